@@ -31,13 +31,15 @@ pub use hstreamdb_proto::parse::number::key as number_key;
 
 use crate::{
     client::Client,
-    consumer::{Acker, Consumer, HandlerContext},
+    consumer::{Acker, Consumer, HandlerContext, RunOptions},
     error::{Error, ErrorKind, Result},
     producer::{AppendOutcome, CloseReport, Completion, Posted, Producer, Receipt},
     record::{ReceivedBatch, RecordBatch, RecordId},
 };
 use std::{
     fmt::Display,
+    pin::Pin,
+    sync::Arc,
     task::{Poll, Waker},
     time::Duration,
 };
@@ -130,18 +132,37 @@ pub async fn append_batch(
 
 /// Returns whether a handler call that was queued for another language's thread or event loop may still run.
 ///
-/// If not, the consumer was stopped or paused in the meantime, and the binding completes the call with any result.
-/// After a stop, the records go back to the server as unseen. After a pause, the core repeats the call.
+/// If not, the consumer was stopped or paused or has lost the records in the meantime, and the binding completes the call
+/// with any result. After a pause, the core repeats the call. Otherwise the records go back to the server as unseen.
 pub fn admit_handler(context: &HandlerContext) -> bool {
     context.admit()
 }
 
 /// Decides whether a shutdown caused the exception of a handler. Call it when the handler throws, usually with
-/// [`HandlerContext::is_stopping`]. The first decision stands and is returned.
+/// [`HandlerContext::is_cancelled`]. The first decision stands and is returned.
 ///
 /// No failure action applies to an interrupted handler. Its records return to the server, and the attempt does not count.
 pub fn decide_interruption(context: &HandlerContext, is_interrupted: bool) -> bool {
     context.decide_interruption(is_interrupted)
+}
+
+/// Returns the token behind [`HandlerContext::cancelled`]. Consecutive calls of one worker share it, until it is cancelled.
+pub fn call_token(context: &HandlerContext) -> &CancelToken {
+    context.call_token()
+}
+
+/// Makes a run pass its workers to `spawn` instead of the Tokio runtime, so that a binding can call the handlers on its own
+/// threads or event loop.
+///
+/// Each worker calls the handler for one record or batch at a time, and there are at most `concurrency` workers. Poll them
+/// within the context of the client's runtime, whose timers they use. A worker does not yield while it has records and the
+/// handler does not wait. Dropping a worker returns its records to the server, and the run ends with its last worker.
+pub fn with_worker_spawner(
+    mut options: RunOptions,
+    spawn: impl Fn(Pin<Box<dyn Future<Output = ()> + Send>>) + Send + Sync + 'static,
+) -> RunOptions {
+    options.spawner = Some(Arc::new(spawn));
+    options
 }
 
 /// Returns the number of this delivery of a batch, for [`acker_for_delivery`]. It is 0 for a reader's batch.

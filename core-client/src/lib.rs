@@ -44,7 +44,7 @@ pub use client::{Client, ClientBuilder};
 pub use cluster::{AuthToken, ClientEvent, Events, Node, NodeAddress, NodeState};
 pub use consumer::{
     Acker, Batches, Consumer, ConsumerBuilder, ConsumerEvent, ConsumerState, ConsumerStats, Failure,
-    FailureAction, FailureReason, HandlerContext, OnFailure, RunOptions, StopReport,
+    FailureAction, FailureReason, HandlerContext, OnFailure, OrderBy, RunOptions, StopReport,
 };
 pub use error::{Error, ErrorKind, Result};
 pub use hstreamdb_proto::label::{Interval, SqlValue, TypedRow};

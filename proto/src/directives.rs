@@ -101,10 +101,13 @@ pub fn start(ids: &[RecordId]) -> usize {
 
 /// Returns the directives of a message, each with its ids. Skips unknown kinds.
 pub fn parse(ids: &[RecordId]) -> impl Iterator<Item = (Directive, &[RecordId])> {
-    ids.chunk_by(|_, next| !is_directive(next)).filter_map(|group| {
-        let (entry, ids) = group.split_first().filter(|(entry, _)| is_directive(entry))?;
-        Some((Directive::of(entry)?, ids))
-    })
+    groups(ids).filter_map(|(entry, ids)| Some((Directive::of(entry)?, ids)))
+}
+
+/// Returns the entry of each directive of any kind, with its ids.
+pub(crate) fn groups(ids: &[RecordId]) -> impl Iterator<Item = (&RecordId, &[RecordId])> {
+    let groups = ids.chunk_by(|_, next| !is_directive(next));
+    groups.filter_map(|group| group.split_first().filter(|(entry, _)| is_directive(entry)))
 }
 
 /// Shortens the reason for a rejection to [`MAX_REASON_BYTES`], at a character boundary.

@@ -19,6 +19,7 @@ pub mod directives;
 pub mod error_body;
 pub mod id_runs;
 pub mod label;
+pub mod leases;
 #[doc(hidden)]
 pub mod management;
 pub mod metadata;

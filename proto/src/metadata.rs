@@ -74,6 +74,22 @@ pub const DELIVERY_REPORTS: &str = "x-hstream-delivery-reports";
 /// dead-letter stream, otherwise `0`.
 pub const HAS_DEAD_LETTER_STREAM: &str = "x-hstream-has-dead-letter-stream";
 
+/// Capability: consumers can hold their records under a lease. See [`leases`](crate::leases).
+pub const CAPABILITY_SESSION_LEASES: &str = "session-leases";
+
+/// `StreamingFetch` request metadata: the duration of the consumer's lease in milliseconds. If the server grants a
+/// lease, the response metadata has its duration. Requires version 2 of [`DELIVERY_REPORTS`] and a
+/// [`CONSUMER_INSTANCE`].
+pub const LEASE_MS: &str = "x-hstream-lease-ms";
+
+/// `StreamingFetch` response metadata with a lease: `true` if the server has everything that the consumer's earlier
+/// calls had reported, otherwise `false`.
+pub const SESSION_CONTINUED: &str = "x-hstream-session-continued";
+
+/// `CreateSubscription` request metadata: `true` or `false`. Whether all consumers share every shard. `StreamingFetch`
+/// returns it if it is `true`.
+pub const SHARED: &str = "x-hstream-shared";
+
 /// `StreamingFetch` request metadata: decimal `u32`. The total number of records that the consumer accepts in this
 /// call. With 0, the call acknowledges the ids in its first message and ends.
 pub const RECORD_LIMIT: &str = "x-hstream-record-limit";

@@ -28,6 +28,8 @@ described! {
         pub backoff_max_ms: u32,
         /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
         pub strict_order: bool,
+        /// Whether all consumers share every shard.
+        pub shared: bool,
     }
 }
 
@@ -38,6 +40,7 @@ impl SubscriptionPolicy {
         for (key, is_set) in [
             (metadata::REDELIVER_ON_DISCONNECT, self.redeliver_on_disconnect),
             (metadata::STRICT_ORDER, self.strict_order),
+            (metadata::SHARED, self.shared),
         ] {
             if is_set {
                 keys.insert(key, MetadataValue::from_static("true"));
@@ -85,6 +88,7 @@ impl SubscriptionPolicy {
             backoff_base_ms: milliseconds(queue.backoff_base_ms),
             backoff_max_ms: milliseconds(queue.backoff_max_ms),
             strict_order: queue.strict_order,
+            shared: false,
         };
         (policy.subscription_id, settings)
     }

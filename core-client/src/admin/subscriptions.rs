@@ -130,6 +130,14 @@ impl SubscriptionOptions {
         self
     }
 
+    /// Sets whether all consumers share every shard, instead of each shard having one consumer. Default: false.
+    ///
+    /// Records then run in no order, or with [`strict_order`](Self::strict_order) in order per key. Requires server support.
+    pub fn shared(mut self, is_shared: bool) -> Self {
+        self.policy.shared = is_shared;
+        self
+    }
+
     /// Sets an option by name, in snake case or camel case.
     ///
     /// # Errors
@@ -153,6 +161,7 @@ impl SubscriptionOptions {
             }
             "backoff_base_ms" => self.policy.backoff_base_ms = setting.integer()?,
             "backoff_max_ms" => self.policy.backoff_max_ms = setting.integer()?,
+            "shared" => self.policy.shared = setting.bool()?,
             "strict_order" => self.policy.strict_order = setting.bool()?,
             _ => return Err(setting.refuse("this option is not implemented; this is a bug in the client")),
         }

@@ -158,7 +158,10 @@ impl<S: Source> CancelSafe<S> {
             // Pass a limit of 0 on to the source, which rejects it.
             let limit = usize::try_from(max_batches).unwrap_or(usize::MAX);
             if let Some(given) = (limit > 0).then(|| self.state.take_back(limit)).flatten() {
-                break given;
+                if given.1.iter().flatten().all(|batch| self.source.is_valid(batch)) {
+                    break given;
+                }
+                continue;
             }
             tokio::select! {
                 biased;

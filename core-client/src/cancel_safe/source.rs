@@ -21,6 +21,11 @@ pub trait Source: Send + Sync {
         false
     }
 
+    /// Whether a batch that missed its caller may go to the next one.
+    fn is_valid(&self, _batch: &ReceivedBatch) -> bool {
+        true
+    }
+
     /// The current position, if the source has positions.
     fn position(&self) -> Option<StreamPosition>;
 
@@ -40,6 +45,10 @@ impl Source for Consumer {
 
     fn on_arrival(&self) -> Option<OnArrival> {
         Some(Box::new(self.reporter()))
+    }
+
+    fn is_valid(&self, batch: &ReceivedBatch) -> bool {
+        self.is_offered(batch)
     }
 
     fn is_reported_once(error: &Error) -> bool {

@@ -2,14 +2,13 @@
 
 use super::values::Payload;
 use crate::{
-    consumer::{Consumer, Handover},
+    consumer::Consumer,
     error::{Error, Result},
     lock::Mutex,
     record::{ReceivedRecord, RecordId},
 };
 use futures::stream::{self, BoxStream, Stream, StreamExt as _};
 use std::{
-    collections::VecDeque,
     fmt,
     pin::Pin,
     sync::Arc,
@@ -35,12 +34,12 @@ pub struct Responder {
 impl ConsumerStream {
     pub(super) fn new(consumer: Consumer) -> Self {
         let error = Arc::new(Mutex::new(None));
-        let state = (consumer.clone(), None, Arc::clone(&error));
-        let records = stream::unfold(state, |(consumer, mut ready, error)| async move {
-            let record = next(&consumer, &mut ready, &error).await?;
+        let state = (consumer.clone(), Arc::clone(&error));
+        let records = stream::unfold(state, |(consumer, error)| async move {
+            let record = next(&consumer, &error).await?;
             let payload = Payload::received(&record);
             let responder = Responder { consumer: consumer.clone(), record };
-            Some(((payload, responder), (consumer, ready, error)))
+            Some(((payload, responder), (consumer, error)))
         });
         ConsumerStream { consumer, records: records.boxed(), error }
     }
@@ -63,36 +62,17 @@ impl ConsumerStream {
 }
 
 /// Returns the next record, skipping batches that cannot be decoded.
-async fn next(
-    consumer: &Consumer,
-    ready: &mut Option<(VecDeque<ReceivedRecord>, Handover)>,
-    error: &Mutex<Option<Error>>,
-) -> Option<ReceivedRecord> {
+async fn next(consumer: &Consumer, error: &Mutex<Option<Error>>) -> Option<ReceivedRecord> {
     loop {
-        if let Some((records, handover)) = ready
-            && let Some(record) = records.pop_front()
-            && handover.begin(1).await
-        {
-            return Some(record);
-        }
-        *ready = None;
-        match consumer.next_unreported().await {
-            Ok(batch) => {
-                let batch = batch?;
-                let mut handover = consumer.hand_over(batch.clone());
-                match batch.records() {
-                    Ok(records) => *ready = Some((records.into(), handover)),
-                    // Leave it unacknowledged, because another client may be able to decode it.
-                    Err(error) => {
-                        tracing::error!(%error, "skipping a batch that cannot be decoded");
-                        handover.begin(batch.len()).await;
-                    }
-                }
+        let (batch, positions) =
+            consumer.next_record().await.map_err(|reason| *error.lock() = Some(reason)).ok()??;
+        match batch.record(positions.start) {
+            Ok(record) => return Some(record),
+            // Leave it unacknowledged, because another client may be able to decode it.
+            Err(error) if positions.start == 0 => {
+                tracing::error!(%error, "skipping a batch that cannot be decoded")
             }
-            Err(reason) => {
-                *error.lock() = Some(reason);
-                return None;
-            }
+            Err(_) => {}
         }
     }
 }

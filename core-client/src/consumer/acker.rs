@@ -1,6 +1,6 @@
 //! [`Acker`]: a lightweight handle for acknowledging records from any task.
 
-use super::released::DeliveryId;
+use super::deliveries::DeliveryId;
 use super::shared::{ConsumerShared, closed_for};
 use crate::error::Result;
 use crate::record::{ReceivedBatch, RecordId};
@@ -106,6 +106,22 @@ impl Acker {
     /// As for [`Consumer::reject`](super::Consumer::reject).
     pub fn reject(&self, ids: &[RecordId], reason: &str) -> Result<()> {
         self.call("reject", ids, |shared| shared.reject(ids, self.delivery, reason))
+    }
+
+    /// Has records redelivered later without using an attempt, like [`Consumer::postpone`](super::Consumer::postpone).
+    ///
+    /// # Errors
+    /// As for [`Consumer::postpone`](super::Consumer::postpone).
+    pub fn postpone(&self, ids: &[RecordId], delay: Duration) -> Result<()> {
+        self.call("postpone", ids, |shared| shared.postpone(ids, self.delivery, delay))
+    }
+
+    /// Starts the ack timeout of records again, like [`Consumer::extend`](super::Consumer::extend).
+    ///
+    /// # Errors
+    /// As for [`Consumer::extend`](super::Consumer::extend).
+    pub fn extend(&self, ids: &[RecordId]) -> Result<()> {
+        self.call("extend", ids, |shared| shared.extend(ids, self.delivery))
     }
 
     pub(super) fn subscription(&self) -> &str {

@@ -146,6 +146,23 @@ impl ConsumerBuilder {
         self
     }
 
+    /// Sets the time after which the server gives the unstarted records of this consumer to others, if it hears nothing
+    /// from it. From 1 s to 10 min; default: 5 s. Raise it if the application blocks the client's runtime for longer.
+    ///
+    /// Zero asks for no lease. Those records then wait for the ack timeout, and a strict order does not survive a lost
+    /// session.
+    pub fn lease(mut self, duration: Duration) -> Self {
+        self.settings.lease = duration.min(MAX_WAIT);
+        self
+    }
+
+    /// Sets how long the consumer keeps extending the ack deadline of pulled records that have no outcome yet. Default:
+    /// zero, which extends none. Handlers use [`RunOptions::max_ack_extension`](crate::RunOptions::max_ack_extension).
+    pub fn auto_extend(mut self, limit: Duration) -> Self {
+        self.settings.auto_extend = limit.min(MAX_WAIT);
+        self
+    }
+
     /// Sets a listener for consumer events.
     ///
     /// The listener runs on the client's tasks and must not block. A panic in it is caught.

@@ -1,8 +1,8 @@
 //! Delivers records to a sink, as far as its demand in batches or records allows.
 
+use super::deliveries::{Begin, Deliveries};
 use super::event::{ConsumerSink, StopReport};
-use super::handover::Handover;
-use super::shared::{ConsumerShared, Control};
+use super::shared::ConsumerShared;
 use crate::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -68,98 +68,47 @@ impl Credits {
     }
 }
 
-/// A batch that exceeded the demand.
-struct Remainder {
-    handover: Handover,
-    /// The index of the first record that the sink has not received.
-    start: usize,
-}
-
-impl Remainder {
-    /// Delivers as many records as the demand allows. Returns `None` if none is left for this consumer.
-    async fn deliver(mut self, credits: &Credits, sink: &dyn ConsumerSink) -> Option<Self> {
-        let batch = self.handover.batch().clone();
-        let count = credits.allowance().min(batch.len() - self.start);
-        // This waits while the consumer is paused.
-        let has_begun = tokio::select! {
-            biased;
-            () = credits.until(|allowed| allowed < count.max(1)) => return Some(self),
-            has_begun = self.handover.begin(count) => has_begun,
-        };
-        if !has_begun {
-            return None;
-        }
-        credits.spend(count);
-        let records = self.start..self.start + count;
-        self.start = records.end;
-        let is_finished = self.start == batch.len();
-        sink.part(batch, records);
-        (!is_finished).then_some(self)
-    }
-}
-
 /// Moves records to the sink on demand, and calls `closed` once at the end.
 pub(super) async fn pump(shared: Arc<ConsumerShared>, credits: Arc<Credits>, sink: Arc<dyn ConsumerSink>) {
     let mut closing = Closing { sink, reason: None };
     let mut report = shared.report.subscribe();
-    let mut remainder: Option<Remainder> = None;
     loop {
         tokio::select! {
             biased;
-            () = shared.prefetch.closed(), if remainder.is_some() => {
-                remainder = None;
-                continue;
-            }
             () = credits.until(|allowed| allowed > 0) => {}
             // Reporting the end needs no credit, unless batches are still buffered.
-            () = ended(&shared, &mut report) => {
-                closing.reason = shared.prefetch.take_error();
-                return;
-            }
-        }
-        if let Some(held) = remainder.take() {
-            remainder = tokio::select! {
-                biased;
-                () = shared.prefetch.closed() => None,
-                left = held.deliver(&credits, &*closing.sink) => left,
-            };
-            continue;
+            () = ended(&shared, &mut report) => break,
         }
         let next = tokio::select! {
-            next = shared.pull() => next,
+            biased;
             // The credits were withdrawn.
             () = credits.until(|allowed| allowed == 0) => continue,
+            next = shared.pull(|| credits.allowance()) => next,
         };
         match next {
-            Ok(Some(batch)) if (1..batch.len()).contains(&credits.allowance()) => {
-                remainder = Some(Remainder { handover: Handover::announced(&shared, batch), start: 0 });
+            Ok(Some(taken)) => {
+                credits.spend(taken.positions.len());
+                match taken.positions.len() == taken.batch.len() {
+                    true => closing.sink.batch(taken.batch),
+                    false => closing.sink.part(taken.batch, taken.positions),
+                }
             }
-            Ok(Some(batch)) => {
-                credits.spend(batch.len());
-                shared.note_pulled(&batch);
-                closing.sink.batch(batch);
-            }
-            Ok(None) => {
-                closing.reason = shared.prefetch.take_error();
-                return;
-            }
+            Ok(None) => break,
             Err(error) => {
                 closing.reason = Some(error);
                 return;
             }
         }
     }
+    closing.reason = shared.with(Deliveries::take_error);
 }
 
 /// Waits until the consumer has ended and its buffer is empty or discarded.
 async fn ended(shared: &ConsumerShared, report: &mut watch::Receiver<Option<StopReport>>) {
-    if report.wait_for(Option::is_some).await.is_ok() && shared.prefetch.buffered().0 > 0 {
-        let mut control = shared.control.subscribe();
-        tokio::select! {
-            _ = control.wait_for(|control| matches!(control, Control::Stop(_))) => {}
-            () = shared.prefetch.closed() => {}
-        }
-    }
+    let _ = report.wait_for(Option::is_some).await.map(drop);
+    shared
+        .when_ready(|deliveries, _| if deliveries.has_buffered_records() { Begin::Later } else { Begin::Now })
+        .await;
 }
 
 /// Calls the sink's `closed` exactly once, also when the task is dropped with its runtime.

@@ -1,6 +1,7 @@
 //! Tracks running handlers, so that a stop can wait for them.
 
 use crate::runtime::CancelToken;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -20,7 +21,7 @@ pub(super) struct HandlerTracker {
     /// buffered batches.
     stop_requested: AtomicBool,
     /// Cancelled when the consumer is asked to stop.
-    pub stopping: CancelToken,
+    pub stopping: Arc<CancelToken>,
     /// Cancelled when the consumer stops waiting for handlers.
     pub given_up: CancelToken,
 }
@@ -33,7 +34,7 @@ impl Default for HandlerTracker {
             working: AtomicU64::new(0),
             unfinished: AtomicU64::new(0),
             stop_requested: AtomicBool::new(false),
-            stopping: CancelToken::new(),
+            stopping: Arc::default(),
             given_up: CancelToken::new(),
         }
     }

@@ -4,44 +4,32 @@
 //! consumer keeps acknowledgements until they are confirmed, so a reconnect alone causes no duplicates.
 
 mod acker;
-mod backlog;
 mod batches;
 mod builder;
-mod credit;
-mod cursor;
+mod deliveries;
 mod demand;
 mod drain;
 mod event;
 mod handler;
 mod handler_tracker;
-mod handover;
-mod identity;
 mod idle_probe;
 mod incarnation_check;
 mod nack;
 mod name;
 mod owner;
 mod pause;
-mod pending_acks;
-pub(crate) mod prefetch;
 mod pull;
-mod ranges;
-mod redelivery;
-mod released;
-mod reports;
 mod session;
 mod settings;
 mod shared;
 mod store_check;
-mod suspects;
 mod worker;
 
 pub use acker::Acker;
 pub use batches::Batches;
 pub use builder::ConsumerBuilder;
 pub use event::{ConsumerEvent, ConsumerSink, ConsumerState, StopReport};
-pub use handler::{Failure, FailureAction, FailureReason, HandlerContext, OnFailure, RunOptions};
-pub(crate) use handover::Handover;
+pub use handler::{Failure, FailureAction, FailureReason, HandlerContext, OnFailure, OrderBy, RunOptions};
 
 use crate::client::Client;
 use crate::cluster::{Closable, HandlerSpawner, OutageCause, with_timers};
@@ -49,13 +37,13 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::record::{ReceivedBatch, RecordId};
 use crate::runtime::CallLimit;
 use crate::runtime::spawn_on;
+use deliveries::{Deliveries, DeliveryId, JobKey, Taken};
 use demand::{Credits, pump};
 use futures::future::{BoxFuture, FutureExt as _};
-use hstreamdb_proto::directives::Directive;
-use released::DeliveryId;
 use settings::Settings;
 use shared::{ConsumerShared, Deadlines};
 use std::fmt;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -165,18 +153,34 @@ impl Consumer {
     /// This method is cancel safe: dropping the future loses no batch.
     ///
     /// # Errors
-    /// The error that ended the consumer is returned once, after all buffered batches: `NotFound`,
+    /// The error that ended the consumer is returned once, after the batches that are still valid: `NotFound`,
     /// `FailedPrecondition` if the subscription was deleted, `Unauthenticated` or `InvalidArgument`. A lost
     /// connection is not an error; the consumer reconnects.
     pub async fn next_batch(&self) -> Result<Option<ReceivedBatch>> {
-        Ok(self.next_unreported().await?.inspect(|batch| self.0.shared.note_pulled(batch)))
+        Ok(self.limited(self.0.shared.pull(|| usize::MAX)).await?.as_ref().map(Taken::to_batch))
     }
 
-    /// Like [`next_batch`](Self::next_batch), but the caller reports the start of the batch later.
+    /// Like [`next_batch`](Self::next_batch), for one record. Returns its batch and its position.
+    pub(crate) async fn next_record(&self) -> Result<Option<(ReceivedBatch, Range<usize>)>> {
+        Ok(self.limited(self.0.shared.pull(|| 1)).await?.map(|taken| (taken.batch, taken.positions)))
+    }
+
+    /// Like [`next_batch`](Self::next_batch), but the batch is only offered. The caller reports its start later.
     pub(crate) async fn next_unreported(&self) -> Result<Option<ReceivedBatch>> {
-        let shared = &self.0.shared;
-        let late = || self.0.outage_cause.explain(shared.error(ErrorKind::Timeout, WAIT));
-        CallLimit::keep(with_timers(&self.0.runtime, shared.pull()), late).await
+        let offered = self.0.shared.take(|deliveries, now| deliveries.pull(usize::MAX, now));
+        Ok(self.limited(offered).await?.as_ref().map(Taken::to_batch))
+    }
+
+    async fn limited(&self, next: impl Future<Output = Result<Option<Taken>>>) -> Result<Option<Taken>> {
+        let late = || self.0.outage_cause.explain(self.0.shared.error(ErrorKind::Timeout, WAIT));
+        CallLimit::keep(with_timers(&self.0.runtime, next), late).await
+    }
+
+    /// Returns whether the application may still receive a batch from [`next_unreported`](Self::next_unreported). If the
+    /// lease has lapsed, the batch returns to the server.
+    pub(crate) fn is_offered(&self, batch: &ReceivedBatch) -> bool {
+        JobKey::of(batch, 0)
+            .is_some_and(|key| self.0.shared.with(|deliveries| deliveries.renew_offer(key, Instant::now())))
     }
 
     /// Returns a function that reports a batch from [`next_unreported`](Self::next_unreported) as started.
@@ -184,20 +188,15 @@ impl Consumer {
     pub(crate) fn reporter(&self) -> impl Fn(&ReceivedBatch) + Send + Sync + use<> {
         let shared = Arc::downgrade(&self.0.shared);
         move |batch| {
-            if let Some(shared) = shared.upgrade() {
-                shared.note_pulled(batch);
+            if let Some((shared, key)) = shared.upgrade().zip(JobKey::of(batch, 0)) {
+                shared.with(|deliveries| deliveries.pulled(key, Instant::now()));
             }
         }
     }
 
-    /// Prepares a batch from [`next_unreported`](Self::next_unreported) for record-by-record delivery.
-    pub(crate) fn hand_over(&self, batch: ReceivedBatch) -> Handover {
-        Handover::announced(&self.0.shared, batch)
-    }
-
     /// Returns records of one batch to the server that reached the sink but not the application.
     pub(crate) fn return_unseen(&self, ids: &[RecordId]) {
-        self.0.shared.reports.add(Directive::Returned, ids);
+        self.0.shared.with(|deliveries| deliveries.return_unseen(ids));
     }
 
     /// Returns the batches as a [`futures::Stream`](futures::Stream). The stream keeps the consumer alive.
@@ -262,15 +261,13 @@ impl Consumer {
     /// `Closed` if the consumer ends first.
     pub async fn flush_acks(&self) -> Result<()> {
         let shared = &self.0.shared;
-        let (wanted, nothing_to_do) = {
-            let ack_state = shared.ack_state();
-            (ack_state.pending_acks.generation(), ack_state.pending_acks.unsent() == 0)
-        };
+        let (wanted, nothing_to_do) = shared
+            .with(|deliveries| (deliveries.pending_acks.generation(), deliveries.pending_acks.unsent() == 0));
         if nothing_to_do {
             return Ok(());
         }
         shared.flush_wanted.fetch_max(wanted, Ordering::AcqRel);
-        shared.acks.notify_one();
+        shared.wake_session.notify_one();
         let mut flushed = shared.flushed.subscribe();
         let mut report = shared.report.subscribe();
         tokio::select! {
@@ -329,22 +326,20 @@ impl Consumer {
     /// Returns the consumer's statistics.
     pub fn stats(&self) -> ConsumerStats {
         let shared = &self.0.shared;
-        let (batches, bytes) = shared.prefetch.buffered();
-        let ack_state = shared.ack_state();
-        ConsumerStats {
-            buffered_batches: batches,
-            buffered_bytes: bytes,
-            unsent_acks: ack_state.pending_acks.unsent(),
-            unconfirmed_acks: ack_state.pending_acks.unconfirmed(),
-            forgotten_acks: ack_state.pending_acks.forgotten(),
+        shared.with(|deliveries| ConsumerStats {
+            buffered_batches: deliveries.buffered().0,
+            buffered_bytes: deliveries.buffered().1,
+            unsent_acks: deliveries.pending_acks.unsent(),
+            unconfirmed_acks: deliveries.pending_acks.unconfirmed(),
+            forgotten_acks: deliveries.pending_acks.forgotten(),
             redelivered_records: shared.redelivered.load(Ordering::Relaxed),
             redelivered_acked_records: shared.redelivered_acked.load(Ordering::Relaxed),
             unreadable_batches: shared.unreadable.load(Ordering::Relaxed),
             running_handlers: shared.handlers.working(),
             handler_failures: shared.handler_failures.load(Ordering::Relaxed),
             reconnects: shared.reconnects.load(Ordering::Relaxed),
-            overdue_records: shared.overdue.load(Ordering::Relaxed),
-        }
+            overdue_records: deliveries.overdue,
+        })
     }
 }
 
@@ -389,7 +384,7 @@ fn begin_stop(shared: &ConsumerShared, timeout: Duration) -> Deadlines {
 async fn stopped(shared: &Arc<ConsumerShared>, deadlines: Deadlines) -> Result<StopReport> {
     if handler::is_called_by_handler_of(shared) {
         return Ok(StopReport {
-            unsent_acks: shared.ack_state().pending_acks.unsent(),
+            unsent_acks: shared.with(|deliveries| deliveries.pending_acks.unsent()),
             clean: false,
             unfinished_handlers: shared.handlers.working(),
         });
@@ -448,7 +443,7 @@ async fn start(
     // The worker stores the error before it sets the state to `Closed`.
     let state = *shared.state.borrow();
     if state == ConsumerState::Closed
-        && let Some(error) = shared.prefetch.take_error()
+        && let Some(error) = shared.with(Deliveries::take_error)
     {
         return Err(error);
     }

@@ -1,13 +1,13 @@
-//! Negative acknowledgements: `nack` asks for a redelivery, and `reject` for a dead letter.
+//! The outcomes other than an acknowledgement: `nack`, `postpone` and `reject`. `extend` gives more time for one.
 
 use super::Consumer;
-use super::released::DeliveryId;
-use super::reports::{ReportsFull, Support};
-use super::shared::{ConsumerShared, closed_for};
+use super::deliveries::{DeliveryId, Release, Support};
+use super::shared::ConsumerShared;
 use crate::error::{ErrorKind, Result};
 use crate::record::RecordId;
-use hstreamdb_proto::directives::{Directive, MAX_DELAY_MS};
+use hstreamdb_proto::directives::MAX_DELAY_MS;
 use std::time::Duration;
+use tokio::time::Instant;
 
 impl Consumer {
     /// Reports that records have failed, so that the server redelivers them after `delay` instead of after the
@@ -47,8 +47,7 @@ impl Consumer {
 
     /// Moves records to the subscription's dead-letter stream without further attempts. Never blocks.
     ///
-    /// The dead letters have the first 1,024 bytes of `reason` in the attribute `dead-letter-reason`. If the
-    /// session is lost before the server has read the rejection, the server redelivers the records.
+    /// The dead letters have the first 1,024 bytes of `reason` in the attribute `dead-letter-reason`.
     /// As with [`nack`](Self::nack), the first outcome of a delivery stands.
     ///
     /// # Errors
@@ -56,6 +55,27 @@ impl Consumer {
     /// `work-queues`. `Closed` and `Overloaded` as for [`nack`](Self::nack).
     pub fn reject(&self, ids: &[RecordId], reason: &str) -> Result<()> {
         self.0.shared.reject(ids, None, reason)
+    }
+
+    /// Has the server redeliver records after `delay`, like [`nack`](Self::nack), but their attempt does not count. Use it
+    /// if the records are fine and cannot be processed yet, for example because of a rate limit. Never blocks.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` if the session has no [lease](super::ConsumerBuilder::lease). Otherwise as for
+    /// [`nack`](Self::nack).
+    pub fn postpone(&self, ids: &[RecordId], delay: Duration) -> Result<()> {
+        self.0.shared.postpone(ids, None, delay)
+    }
+
+    /// Starts the ack timeout of records again, because the application is still processing them. Never blocks.
+    ///
+    /// Handlers do not need this. [`auto_extend`](super::ConsumerBuilder::auto_extend) does it for all pulled records.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` if the server lacks the capability `work-queues`. `Closed` and `Overloaded` as for
+    /// [`nack`](Self::nack).
+    pub fn extend(&self, ids: &[RecordId]) -> Result<()> {
+        self.0.shared.extend(ids, None)
     }
 }
 
@@ -68,24 +88,52 @@ impl ConsumerShared {
         delay: Option<Duration>,
         reason: &str,
     ) -> Result<()> {
-        let delay_ms = delay.map(|delay| u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
-        if delay_ms.is_some_and(|delay_ms| delay_ms > MAX_DELAY_MS) {
-            return Err(self
-                .error(ErrorKind::InvalidArgument, "nack")
-                .with_message("the delay exceeds 24 hours"));
+        let delay_ms = delay.map(|delay| self.delay_ms("nack", delay)).transpose()?;
+        self.release("nack", Release::Nack { delay_ms, reason }, ids, delivery)
+    }
+
+    /// See [`Consumer::postpone`].
+    pub(super) fn postpone(
+        &self,
+        ids: &[RecordId],
+        delivery: Option<DeliveryId>,
+        delay: Duration,
+    ) -> Result<()> {
+        let delay_ms = self.delay_ms("postpone", delay)?;
+        if self.with(|deliveries| deliveries.has_lease()) == Some(false) {
+            let problem =
+                "the server lacks the capability session-leases, or lease_ms is 0; use nack instead";
+            return Err(self.error(ErrorKind::FailedPrecondition, "postpone").with_message(problem));
         }
-        self.release("nack", Directive::Nack(delay_ms), ids, delivery, reason)
+        self.release("postpone", Release::Postpone { delay_ms }, ids, delivery)
+    }
+
+    /// See [`Consumer::extend`].
+    pub(super) fn extend(&self, ids: &[RecordId], delivery: Option<DeliveryId>) -> Result<()> {
+        if self.with(|deliveries| deliveries.support()).is_some_and(|support| !support.has_work_queues()) {
+            let problem =
+                "the server lacks the capability work-queues; upgrade it, or use a longer ack timeout";
+            return Err(self.error(ErrorKind::FailedPrecondition, "extend").with_message(problem));
+        }
+        let extended = self.with(|deliveries| deliveries.extend(ids, delivery, Instant::now()));
+        extended.map_err(|refusal| self.refused("extend", refusal))
+    }
+
+    fn delay_ms(&self, operation: &'static str, delay: Duration) -> Result<u64> {
+        u64::try_from(delay.as_millis()).ok().filter(|delay_ms| *delay_ms <= MAX_DELAY_MS).ok_or_else(|| {
+            self.error(ErrorKind::InvalidArgument, operation).with_message("the delay exceeds 24 hours")
+        })
     }
 
     /// See [`Consumer::reject`].
     pub(super) fn reject(&self, ids: &[RecordId], delivery: Option<DeliveryId>, reason: &str) -> Result<()> {
         self.check_reject()?;
-        self.release("reject", Directive::Reject, ids, delivery, reason)
+        self.release("reject", Release::Reject { reason }, ids, delivery)
     }
 
     /// Fails if the last session has shown that records cannot be rejected.
     pub(super) fn check_reject(&self) -> Result<()> {
-        let problem = match self.reports.support() {
+        let problem = match self.with(|deliveries| deliveries.support()) {
             None | Some(Support::WorkQueues { has_dead_letter_stream: true }) => return Ok(()),
             Some(Support::WorkQueues { .. }) => {
                 "the subscription has no dead-letter stream; create it with one, or use nack or ack"
@@ -100,32 +148,14 @@ impl ConsumerShared {
     fn release(
         &self,
         operation: &'static str,
-        directive: Directive,
+        release: Release<'_>,
         ids: &[RecordId],
         delivery: Option<DeliveryId>,
-        reason: &str,
     ) -> Result<()> {
         if ids.is_empty() {
             return Ok(());
         }
-        // Hold the lock until the report is queued, so that a closing session sends it.
-        let mut ack_state = self.ack_state();
-        if ack_state.closed {
-            return Err(closed_for(operation, &self.subscription));
-        }
-        let applies = |id: &&RecordId| {
-            ack_state.is_current(id)
-                && ack_state.released.may_release(id, delivery)
-                && !ack_state.pending_acks.has_run(id.shard_id, id.batch_id, id.batch_index, id.batch_index)
-        };
-        let ids: Vec<RecordId> = ids.iter().filter(applies).copied().collect();
-        let queued = self.reports.release(directive, &ids, reason);
-        ack_state.released.release(&ids, delivery, queued.is_ok());
-        drop(ack_state);
-        self.suspects.release(&ids);
-        queued.map_err(|ReportsFull| {
-            self.error(ErrorKind::Overloaded, operation)
-                .with_message("too many reports wait for a connection; try again later")
-        })
+        self.with(|deliveries| deliveries.release(release, ids, delivery))
+            .map_err(|refusal| self.refused(operation, refusal))
     }
 }

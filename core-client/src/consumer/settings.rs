@@ -22,6 +22,10 @@ pub(super) struct Settings {
     pub reconnect_timeout: Duration,
     /// Idle time before the owner is probed; zero disables probes.
     pub probe_interval: Duration,
+    /// The duration of the lease to ask for; zero asks for none.
+    pub lease: Duration,
+    /// How long the ack deadline of pulled records is extended.
+    pub auto_extend: Duration,
     pub listener: Option<EventListener>,
     pub tracing: Tracing,
 }
@@ -38,6 +42,8 @@ impl Default for Settings {
             reconnect_max_attempts: 0,
             reconnect_timeout: Duration::ZERO,
             probe_interval: Duration::from_secs(15),
+            lease: Duration::from_secs(5),
+            auto_extend: Duration::ZERO,
             listener: None,
             tracing: Tracing::default(),
         }
@@ -64,6 +70,8 @@ impl Settings {
             "reconnect_max_attempts" => self.reconnect_max_attempts = setting.integer()?,
             "reconnect_timeout_ms" => self.reconnect_timeout = setting.millis()?,
             "probe_interval_ms" => self.probe_interval = setting.millis()?,
+            "lease_ms" => self.lease = setting.millis()?,
+            "auto_extend_ms" => self.auto_extend = setting.millis()?,
             _ => return Err(setting.refuse("this version does not use the option")),
         }
         Ok(())

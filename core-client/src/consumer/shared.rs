@@ -1,34 +1,21 @@
 //! The state shared by a consumer's handles and its worker task.
 
-use super::backlog::QueuedBatch;
+use super::deliveries::{Deliveries, DeliveryId, Identity, Refusal};
 use super::event::{ConsumerEvent, ConsumerSink, ConsumerState, StopReport};
 use super::handler_tracker::HandlerTracker;
-use super::identity::Identity;
-use super::pending_acks::{PendingAcks, PendingAcksFull};
-use super::prefetch::Prefetch;
-use super::redelivery::{OpenRecords, RedeliveryTracker};
-use super::released::{DeliveryId, ReleasedRecords};
-use super::reports::Reports;
+use super::idle_probe::sleep_until;
 use super::settings::Settings;
-use super::suspects::Suspects;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
 use crate::metrics::Metrics;
-use crate::record::{DecodeWatch, ReceivedBatch, RecordId};
-use hstreamdb_proto::directives::Directive;
+use crate::record::{DecodeWatch, RecordId};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard, OnceLock};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
-
-/// Maximum number of pending acknowledgement ranges, about 10 MB.
-const MAX_PENDING_ACK_RANGES: usize = 100_000;
-
-/// Maximum time for which a record in its last attempt and other records wait for each other.
-const MAX_ISOLATION: Duration = Duration::from_secs(20);
 
 /// The command for the worker task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,10 +52,13 @@ pub(super) struct ConsumerShared {
     /// A random id that identifies this consumer regardless of its name.
     pub instance: String,
     pub settings: Settings,
-    pub prefetch: Prefetch,
-    pub reports: Reports,
-    pub suspects: Suspects,
-    pub acks: Notify,
+    deliveries: Mutex<Deliveries>,
+    /// Wakes the callers that wait for records.
+    pub available: Notify,
+    /// Wakes the callers that wait for the permission to start records, or for the end of delivery.
+    pub changed: Notify,
+    pub wake_session: Notify,
+    pub wake_timer: Notify,
     pub control: watch::Sender<Control>,
     pub state: watch::Sender<ConsumerState>,
     pub report: watch::Sender<Option<StopReport>>,
@@ -77,10 +67,6 @@ pub(super) struct ConsumerShared {
     /// Generation up to which acknowledgements are sent without batching delay.
     pub flush_wanted: AtomicU64,
     pub handlers: HandlerTracker,
-    /// Whether delivery is paused.
-    pub paused: AtomicBool,
-    /// Wakes the handlers that wait for the end of a pause.
-    pub resumes: Notify,
     /// The deadlines of the stop that follows a drain, once the drain has begun.
     pub drain: OnceLock<Deadlines>,
     pub metrics: Arc<Metrics>,
@@ -89,69 +75,10 @@ pub(super) struct ConsumerShared {
     pub unreadable: AtomicU64,
     pub handler_failures: AtomicU64,
     pub reconnects: AtomicU64,
-    /// Records that waited longer than the ack timeout.
-    pub overdue: AtomicU64,
-    /// The subscription's ack timeout in seconds; 0 while unknown.
-    pub ack_timeout_secs: AtomicU32,
     /// This consumer's contribution to the gauge of pending acknowledgements.
     pending_gauge_share: Mutex<i64>,
     name: Mutex<String>,
-    ack_state: Mutex<AckState>,
     sink: Option<Arc<dyn ConsumerSink>>,
-}
-
-#[derive(Debug)]
-pub(super) struct AckState {
-    pub pending_acks: PendingAcks,
-    pub released: ReleasedRecords,
-    /// The last observed identity of the subscription.
-    pub identity: Identity,
-    /// Batches delivered in any session.
-    pub seen: RedeliveryTracker,
-    /// Batches delivered in the current session.
-    pub session: RedeliveryTracker,
-    /// Whether the subscription has ever been replaced.
-    pub replaced: bool,
-    /// The records delivered since the replacement, if the subscription has a strict order.
-    pub open: Option<OpenRecords>,
-    /// The batches that the application has received since the store went back, if it ever did.
-    pub handed: Option<RedeliveryTracker>,
-    /// The delivered batch that was appended last. A store that has gone back lacks it, if it lacks any.
-    pub newest: Option<NewestBatch>,
-    /// Whether new acknowledgements are rejected.
-    pub closed: bool,
-}
-
-/// Identifies a stored batch, even if its id is assigned again. Later batches are greater.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct NewestBatch {
-    pub publish_time_ms: i64,
-    pub batch_id: u64,
-    pub shard_id: u64,
-}
-
-impl NewestBatch {
-    /// Returns `None` for a batch without records or without a time.
-    pub fn of(batch: &ReceivedBatch) -> Option<NewestBatch> {
-        let (first, publish_time_ms) = (batch.ids().first()?, batch.publish_time_ms());
-        (publish_time_ms != 0).then_some(NewestBatch {
-            publish_time_ms,
-            batch_id: first.batch_id,
-            shard_id: first.shard_id,
-        })
-    }
-}
-
-impl AckState {
-    /// Whether an id is valid. Ids that were not delivered since a replacement belong to the old subscription.
-    pub fn is_current(&self, id: &RecordId) -> bool {
-        let covers = |tracker: &RedeliveryTracker| tracker.covers(id.shard_id, id.batch_id, id.batch_index);
-        let is_delivered = match &self.open {
-            Some(open) => open.contains(id),
-            None => !self.replaced || covers(&self.seen),
-        };
-        is_delivered && self.handed.as_ref().is_none_or(covers)
-    }
 }
 
 impl fmt::Debug for ConsumerShared {
@@ -175,19 +102,18 @@ impl ConsumerShared {
         ConsumerShared {
             subscription: subscription.into(),
             instance: format!("{:032x}", rand::random::<u128>()),
-            prefetch: Prefetch::new(1, settings.prefetch_batches, settings.prefetch_bytes, None),
+            deliveries: Mutex::new(Deliveries::new(settings.clone())),
             settings,
-            reports: Reports::default(),
-            suspects: Suspects::default(),
-            acks: Notify::new(),
+            available: Notify::new(),
+            changed: Notify::new(),
+            wake_session: Notify::new(),
+            wake_timer: Notify::new(),
             control: watch::Sender::new(Control::Run),
             state: watch::Sender::new(ConsumerState::Connecting),
             report: watch::Sender::new(None),
             flushed: watch::Sender::new(0),
             flush_wanted: AtomicU64::new(0),
             handlers: HandlerTracker::default(),
-            paused: AtomicBool::new(false),
-            resumes: Notify::new(),
             drain: OnceLock::new(),
             metrics,
             redelivered: AtomicU64::new(0),
@@ -195,36 +121,43 @@ impl ConsumerShared {
             unreadable: AtomicU64::new(0),
             handler_failures: AtomicU64::new(0),
             reconnects: AtomicU64::new(0),
-            overdue: AtomicU64::new(0),
-            ack_timeout_secs: AtomicU32::new(0),
             pending_gauge_share: Mutex::new(0),
             name: Mutex::new(name),
-            ack_state: Mutex::new(AckState {
-                pending_acks: PendingAcks::new(MAX_PENDING_ACK_RANGES),
-                released: ReleasedRecords::default(),
-                handed: None,
-                newest: None,
-                identity: Identity::default(),
-                seen: RedeliveryTracker::default(),
-                session: RedeliveryTracker::default(),
-                replaced: false,
-                open: None,
-                closed: false,
-            }),
             sink,
         }
     }
 
-    pub fn ack_state(&self) -> MutexGuard<'_, AckState> {
-        self.ack_state.lock()
+    /// Runs a transition of the state machine, and then wakes the tasks that it concerns.
+    pub fn with<T>(&self, transition: impl FnOnce(&mut Deliveries) -> T) -> T {
+        let mut deliveries = self.deliveries.lock();
+        let had_overdue = deliveries.overdue > 0;
+        let result = transition(&mut deliveries);
+        let (wakes, has_overdue) = (deliveries.take_wakes(), deliveries.overdue > 0);
+        drop(deliveries);
+        if wakes.all_takers {
+            self.available.notify_waiters();
+            self.changed.notify_waiters();
+        } else if wakes.one_taker {
+            self.available.notify_one();
+        }
+        if wakes.session {
+            self.wake_session.notify_one();
+        }
+        if wakes.timer {
+            self.wake_timer.notify_one();
+        }
+        if has_overdue && !had_overdue {
+            tracing::warn!(
+                subscription = %self.subscription,
+                "records waited in this consumer for longer than the ack timeout and are left to be delivered again; \
+                 a smaller prefetch_batches leaves them to other consumers"
+            );
+        }
+        result
     }
 
     pub fn name(&self) -> String {
         self.name.lock().clone()
-    }
-
-    pub fn is_paused(&self) -> bool {
-        self.paused.load(Ordering::Acquire)
     }
 
     pub fn rename(&self, name: String) {
@@ -284,31 +217,16 @@ impl ConsumerShared {
         });
     }
 
-    /// Records the subscription identity that the server reported. If it has changed, drops the old
-    /// acknowledgements so that they cannot hide new records.
+    /// Records the subscription identity that the server reported. If it has changed, all earlier deliveries are void.
     pub fn note_identity(&self, seen: Identity) {
-        let mut ack_state = self.ack_state();
-        if ack_state.identity.note(seen) {
-            self.start_over(ack_state);
+        if self.with(|deliveries| deliveries.note_identity(seen)) {
+            self.event(ConsumerEvent::SubscriptionReplaced);
         }
     }
 
-    /// Drops the acknowledgements and deliveries of these shards, because the store has gone back to an earlier state.
-    pub fn note_replaced(&self, shards: impl Iterator<Item = u64>) {
-        shards.for_each(|shard| _ = self.prefetch.remove_shard(0, shard));
-        let mut ack_state = self.ack_state();
-        ack_state.released.end_all_deliveries();
-        (ack_state.handed, ack_state.newest) = (Some(RedeliveryTracker::default()), None);
-        self.start_over(ack_state);
-    }
-
-    fn start_over(&self, mut ack_state: MutexGuard<'_, AckState>) {
-        ack_state.pending_acks.clear();
-        ack_state.seen.clear();
-        ack_state.replaced = true;
-        ack_state.open = None;
-        self.reports.clear();
-        drop(ack_state);
+    /// Makes all earlier deliveries void, because the store has gone back to an earlier state.
+    pub fn note_replaced(&self) {
+        self.with(Deliveries::start_over);
         self.event(ConsumerEvent::SubscriptionReplaced);
     }
 
@@ -317,141 +235,38 @@ impl ConsumerShared {
         Error::new(kind, operation).with_resource(&*self.subscription)
     }
 
-    /// Reports that the application has received a pulled batch. A suspect was reported in advance.
-    pub fn note_pulled(&self, batch: &ReceivedBatch) {
-        if batch.warning().is_none() {
-            self.reports.add(Directive::Started, batch.ids());
-        }
-    }
-
-    /// The subscription's ack timeout, if it is known.
-    fn ack_timeout(&self) -> Option<Duration> {
-        let seconds = self.ack_timeout_secs.load(Ordering::Relaxed);
-        (seconds > 0).then(|| Duration::from_secs(u64::from(seconds)))
-    }
-
-    /// The interval between extensions of an ack deadline. If the ack timeout is unknown, it suits the
-    /// shortest one.
-    pub fn extension_interval(&self) -> Duration {
-        self.ack_timeout().unwrap_or(Duration::from_secs(1)) / 3
-    }
-
-    /// How long a record in its last attempt and other records wait for each other.
-    pub fn isolation_limit(&self) -> Duration {
-        self.ack_timeout().map_or(MAX_ISOLATION, |timeout| timeout.min(MAX_ISOLATION))
-    }
-
-    /// Waits for the next batch whose shard is `free`; see [`Prefetch::next_of`].
-    ///
-    /// Skips redelivered batches that have been acknowledged since. Also skips batches whose ack timeout
-    /// expired in the buffer, because the server redelivers them. With delivery reports, only batches of lost
-    /// sessions expire.
-    pub async fn next_batch_of(
-        &self,
-        free: impl Fn(u64) -> bool,
-        reach: usize,
-    ) -> Result<Option<ReceivedBatch>> {
-        let free = |shard| !self.is_paused() && free(shard);
-        // Called on every check of the buffer.
-        let reach = || {
-            if self.is_paused() {
-                return 1;
-            }
-            self.reports.note_demand();
-            reach
+    /// Returns the error for an outcome that the state machine has refused.
+    pub fn refused(&self, operation: &'static str, refusal: Refusal) -> Error {
+        let text = match (refusal, operation) {
+            (Refusal::Closed, _) => return closed_for(operation, &self.subscription),
+            (Refusal::Full, "ack") => "too many acknowledgements wait for a connection; ack again later",
+            (Refusal::Full, _) => "too many reports wait for a connection; try again later",
         };
-        loop {
-            match self.prefetch.next_of(&free, &reach).await? {
-                None => return Ok(None),
-                Some(next) if self.is_done(&next.batch) || self.is_overdue(&next) => {}
-                Some(QueuedBatch { batch, .. }) => {
-                    let mut ack_state = self.ack_state();
-                    batch.set_delivery_number(ack_state.released.deliver(batch.ids()));
-                    if let Some(handed) = &mut ack_state.handed {
-                        handed.note(batch.ids());
-                    }
-                    return Ok(Some(batch));
-                }
-            }
-        }
+        self.error(ErrorKind::Overloaded, operation).with_message(text)
     }
 
-    fn is_overdue(&self, waiting: &QueuedBatch) -> bool {
-        let has_passed = |since: Instant| self.ack_timeout().is_some_and(|limit| since.elapsed() >= limit);
-        let is_overdue =
-            has_passed(waiting.since) && self.reports.timeout_began(waiting.since).is_some_and(has_passed);
-        if is_overdue {
-            self.note_overdue(waiting.batch.len() as u64);
-        }
-        is_overdue
-    }
-
-    fn note_overdue(&self, records: u64) {
-        if records > 0 && self.overdue.fetch_add(records, Ordering::Relaxed) == 0 {
-            tracing::warn!(
-                subscription = %self.subscription,
-                ack_timeout = ?self.ack_timeout().unwrap_or_default(),
-                "records waited in this consumer for longer than the ack timeout and are left to be delivered again; \
-                 a smaller prefetch_batches leaves them to other consumers"
-            );
-        }
-    }
-
-    /// Drops a shard's undelivered records, which the server reassigns to another consumer.
-    pub fn revoke(&self, shard: u64) {
-        self.reports.revoke(shard);
-        self.note_overdue(self.prefetch.remove_shard(0, shard));
-        self.prefetch.wake_waiters();
-    }
-
-    /// Whether a redelivered batch has been acknowledged since.
-    pub fn is_done(&self, batch: &ReceivedBatch) -> bool {
-        batch.is_redelivered() && self.ack_state().pending_acks.has_all(batch.ids())
-    }
-
-    /// Adds acknowledgements to the pending-ack store, except for records whose delivery has another outcome.
-    /// Without `delivery`, that is the latest one.
+    /// See [`Deliveries::ack`].
     pub fn ack(&self, ids: &[RecordId], delivery: Option<DeliveryId>) -> Result<()> {
         if ids.is_empty() {
             return Ok(());
         }
-        let mut ack_state = self.ack_state();
-        if ack_state.closed {
-            drop(ack_state);
-            return Err(closed_for("ack", &self.subscription));
-        }
-        let before = ack_state.pending_acks.unsent();
-        let result = if ack_state.replaced || ack_state.released.concerns(ids) {
-            let applies =
-                |id: &&RecordId| ack_state.is_current(id) && ack_state.released.may_ack(id, delivery);
-            let of_this: Vec<RecordId> = ids.iter().filter(applies).copied().collect();
-            let result = if of_this.is_empty() { Ok(()) } else { ack_state.pending_acks.ack(&of_this) };
-            if result.is_ok() {
-                ack_state.released.remove(&of_this);
-                if let Some(open) = &mut ack_state.open {
-                    open.remove(&of_this);
-                }
-            }
-            result
-        } else {
-            ack_state.pending_acks.ack(ids)
-        };
-        let after = ack_state.pending_acks.unsent();
-        drop(ack_state);
-        self.suspects.wake_waiters();
-        if before == 0 || after >= self.settings.ack_max_records {
-            self.acks.notify_one();
-        }
-        result.map_err(|PendingAcksFull| {
-            self.error(ErrorKind::Overloaded, "ack")
-                .with_message("too many acknowledgements wait for a connection; ack again later")
-        })
+        self.with(|deliveries| deliveries.ack(ids, delivery)).map_err(|refusal| self.refused("ack", refusal))
     }
 
     /// Stops delivering batches to the application.
     pub fn end_delivery(&self) {
-        self.prefetch.close();
-        self.suspects.close(&self.reports);
+        self.with(Deliveries::close);
+    }
+
+    /// Runs the timer of the state machine. Never returns.
+    pub async fn tick(&self) {
+        loop {
+            let due = self.with(|deliveries| deliveries.tick_at());
+            tokio::select! {
+                () = sleep_until(due) => self.with(|deliveries| deliveries.tick(Instant::now())),
+                () = self.wake_timer.notified() => {}
+            }
+        }
     }
 
     /// Asks the session to stop; the earliest deadline of all requests applies. No handler starts after this.
@@ -499,70 +314,5 @@ pub(super) fn closed_for(operation: &'static str, subscription: &str) -> Error {
 impl DecodeWatch for ConsumerShared {
     fn unreadable(&self, ids: &[RecordId], error: &Error) {
         self.note_unreadable(ids, error);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use futures::FutureExt as _;
-    use hstreamdb_proto::api;
-
-    fn batch(batch_id: u64) -> ReceivedBatch {
-        let received = api::ReceivedRecord {
-            record_ids: vec![api::RecordId { shard_id: 1, batch_id, batch_index: 0 }],
-            record: Some(api::BatchedRecord { batch_size: 1, ..Default::default() }),
-        };
-        ReceivedBatch::from_wire(received, 1000).unwrap()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn batch_queued_beyond_the_ack_timeout_is_dropped() {
-        let metrics = Arc::new(Metrics::new(None));
-        let shared = ConsumerShared::new("sub".into(), "name".into(), Settings::default(), None, metrics);
-        shared.ack_timeout_secs.store(3, Ordering::Relaxed);
-        for number in 1..=3 {
-            shared.prefetch.push(0, batch(number));
-        }
-        tokio::time::advance(Duration::from_secs(2)).await;
-        assert_eq!(shared.pull().await.unwrap().unwrap().ids()[0].batch_id, 1);
-        // The second batch is redelivered while it is queued. The third has gone to another consumer.
-        assert!(shared.prefetch.renew(0, batch(2).ids()));
-        tokio::time::advance(Duration::from_secs(1)).await;
-        assert_eq!(shared.pull().await.unwrap().unwrap().ids()[0].batch_id, 2);
-        assert!(shared.pull().now_or_never().is_none());
-        assert_eq!(shared.overdue.load(Ordering::Relaxed), 1);
-    }
-
-    #[tokio::test]
-    async fn paused_consumer_does_not_extend_its_prefetch() {
-        let metrics = Arc::new(Metrics::new(None));
-        let shared = ConsumerShared::new("sub".into(), "name".into(), Settings::default(), None, metrics);
-        let usual = shared.prefetch.vacancies(0);
-        shared.prefetch.push(0, batch(1));
-        shared.paused.store(true, Ordering::Release);
-        assert!(shared.next_batch_of(|_| true, 8).now_or_never().is_none());
-        assert_eq!(shared.prefetch.vacancies(0), usual - 1);
-        shared.paused.store(false, Ordering::Release);
-        assert!(shared.next_batch_of(|_| false, 8).now_or_never().is_none());
-        assert_eq!(shared.prefetch.vacancies(0), 8 * usual - 1);
-    }
-
-    #[tokio::test]
-    async fn paused_consumer_yields_no_batch_until_resumed() {
-        let metrics = Arc::new(Metrics::new(None));
-        let shared = ConsumerShared::new("sub".into(), "name".into(), Settings::default(), None, metrics);
-        let mut waiting = Box::pin(shared.pull());
-        assert!(waiting.as_mut().now_or_never().is_none());
-        shared.paused.store(true, Ordering::Release);
-        shared.prefetch.push(0, batch(1));
-        assert!(waiting.as_mut().now_or_never().is_none());
-        shared.paused.store(false, Ordering::Release);
-        shared.prefetch.wake_waiters();
-        assert_eq!(waiting.await.unwrap().unwrap().ids()[0].batch_id, 1);
-        shared.paused.store(true, Ordering::Release);
-        shared.prefetch.push(0, batch(2));
-        shared.prefetch.close();
-        assert!(shared.pull().await.unwrap().is_none());
     }
 }

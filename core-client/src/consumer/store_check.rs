@@ -2,9 +2,9 @@
 //!
 //! The consumer then drops its acknowledgements and deliveries, because their ids may belong to other records.
 
-use super::identity::Identity;
+use super::deliveries::{Identity, NewestBatch};
 use super::owner::Owner;
-use super::shared::{ConsumerShared, NewestBatch};
+use super::shared::ConsumerShared;
 use crate::record::ReceivedBatch;
 use hstreamdb_proto::api::shard_offset::Offset;
 use hstreamdb_proto::api::{
@@ -23,10 +23,9 @@ pub(super) async fn check(
     owner: &Owner,
     answer: &Response<GetSubscriptionResponse>,
 ) {
-    let (known, incarnation, newest) = {
-        let mut ack_state = shared.ack_state();
-        (ack_state.pending_acks.take_checkpoints(), ack_state.identity.incarnation, ack_state.newest)
-    };
+    let (known, incarnation, newest) = shared.with(|deliveries| {
+        (deliveries.pending_acks.take_checkpoints(), deliveries.identity.incarnation, deliveries.newest)
+    });
     // A change of the incarnation is handled with the identity. Upstream servers have none.
     if incarnation.is_none() || incarnation != Identity::incarnation_in(answer.metadata()) {
         return;
@@ -48,7 +47,7 @@ pub(super) async fn check(
             subscription = %shared.subscription,
             "{STORE_WAS_REPLACED}; the consumer continues from the subscription's position in that store"
         );
-        shared.note_replaced(offsets.iter().map(|offset| offset.shard_id));
+        shared.note_replaced();
     }
 }
 

@@ -1,13 +1,12 @@
 //! The background task of a consumer: attaches, reconnects after every lost session, and publishes the end.
 
-use super::credit::Credit;
+use super::deliveries::SessionTerms;
 use super::event::{ConsumerEvent, ConsumerState, StopReport};
 use super::idle_probe::{IdleProbe, ProbeKind};
 use super::incarnation_check::IncarnationCheck;
 use super::name;
 use super::owner::{Owner, ProbeResponse};
-use super::reports::Support;
-use super::session::{End, Incoming, Session, first_message, note_subscription};
+use super::session::{End, Incoming, Session, note_subscription, request_of};
 use super::settings::Settings;
 use super::shared::{ConsumerShared, Control};
 use super::store_check;
@@ -70,6 +69,16 @@ impl Worker {
     /// Runs the consumer until it ends. The report is always published, even if the task is dropped.
     pub async fn run(mut self) {
         let mut finish = Finish { shared: Arc::clone(&self.shared), clean: false };
+        let shared = Arc::clone(&self.shared);
+        tokio::select! {
+            biased;
+            () = shared.tick() => {}
+            clean = self.run_sessions() => finish.clean = clean,
+        }
+    }
+
+    /// Returns whether the consumer has left cleanly.
+    async fn run_sessions(&mut self) -> bool {
         let policy = self.cluster.retry_policy().unlimited();
         let mut delays = policy.backoff(rand::random::<f64>);
         // Failures since the last healthy session, and the time of the first.
@@ -78,22 +87,14 @@ impl Worker {
             let started = Instant::now();
             let mut delivered = false;
             let error = match self.attach(&mut delivered).await {
-                End::Left => {
-                    finish.clean = true;
-                    return;
-                }
-                End::TimedOut => return,
+                End::Left => return true,
+                End::TimedOut => return false,
                 End::Lost(error) => error,
             };
-            {
-                let mut ack_state = self.shared.ack_state();
-                ack_state.pending_acks.session_lost();
-                ack_state.session.clear();
-            }
-            self.shared.reports.session_lost();
+            self.shared.with(|deliveries| deliveries.session_lost(Instant::now()));
             if self.note_name(&error) || is_final(&error) {
-                self.shared.prefetch.fail(error);
-                return;
+                self.shared.with(|deliveries| deliveries.end(error));
+                return false;
             }
             if delivered || started.elapsed() >= HEALTHY_SESSION_AGE {
                 delays = policy.backoff(rand::random::<f64>);
@@ -104,8 +105,9 @@ impl Worker {
                 failures = failures.saturating_add(1);
             }
             if self.gives_up(failures, since) {
-                self.shared.prefetch.fail(error.with_tries(failures.max(1), since.elapsed()));
-                return;
+                self.shared
+                    .with(|deliveries| deliveries.end(error.with_tries(failures.max(1), since.elapsed())));
+                return false;
             }
             let mut delay = delays.next().unwrap_or(policy.max);
             if self.passed_over {
@@ -123,8 +125,7 @@ impl Worker {
                 () = self.owner_changes(policy.base.min(delay)) => None,
             };
             if let Some(end) = left {
-                finish.clean = matches!(end, End::Left);
-                return;
+                return matches!(end, End::Left);
             }
         }
     }
@@ -235,12 +236,14 @@ impl Worker {
             }
             // The call may be unsupported, or the owner may have changed. The fetch reports any real problem.
             // The known checkpoints would hide new records if the store has gone back.
-            Ok(_) | Err(_) => _ = shared.ack_state().pending_acks.take_checkpoints(),
+            Ok(_) | Err(_) => _ = shared.with(|deliveries| deliveries.pending_acks.take_checkpoints()),
         }
         self.misled = 0;
         let (requests, outgoing) = mpsc::channel(MAX_QUEUED_REQUESTS);
+        let ((first_message, credit), incarnation) = shared
+            .with(|deliveries| (deliveries.begin_call(Instant::now()), deliveries.identity.incarnation));
         // The channel is empty, so there is room.
-        let _ = requests.try_send(first_message(&shared));
+        let _ = requests.try_send(request_of(&shared, first_message));
         let mut client = node_client.client;
         let mut request = Request::new(ReceiverStream::new(outgoing));
         request.metadata_mut().insert(metadata::ACK_CONFIRMATION, MetadataValue::from_static("1"));
@@ -250,12 +253,15 @@ impl Worker {
         if let Ok(instance) = shared.instance.parse() {
             request.metadata_mut().insert(metadata::CONSUMER_INSTANCE, instance);
         }
-        if let Some(incarnation) = shared.ack_state().identity.incarnation {
+        if let Some(incarnation) = incarnation {
             // After a seek, the server then rejects the call instead of applying stale acknowledgements.
             request.metadata_mut().insert(metadata::SUBSCRIPTION_INCARNATION, incarnation.into());
         }
-        let credit = Credit::new(shared.settings.prefetch_batches, shared.prefetch.vacancies(0));
-        request.metadata_mut().insert(metadata::BATCH_CREDIT, credit.allowed().into());
+        request.metadata_mut().insert(metadata::BATCH_CREDIT, credit.into());
+        if !shared.settings.lease.is_zero() {
+            let lease_ms = u64::try_from(shared.settings.lease.as_millis()).unwrap_or(u64::MAX);
+            request.metadata_mut().insert(metadata::LEASE_MS, lease_ms.into());
+        }
         let mut call = async move { client.streaming_fetch(request).await }.boxed();
         // Some servers answer only with the first batch.
         if let Ok(answer) = tokio::time::timeout(MAX_ATTACH_PERMIT_HOLD, &mut call).await {
@@ -264,7 +270,7 @@ impl Worker {
         let idle_probe = IdleProbe::new(shared.settings.probe_interval, Instant::now());
         // The first session has no earlier acknowledgements to protect.
         let first = shared.reconnects.load(Ordering::Relaxed) == 0;
-        let guarded = shared.ack_state().identity.incarnation.is_some();
+        let guarded = incarnation.is_some();
         let incarnation_check =
             if first || guarded { IncarnationCheck::none() } else { IncarnationCheck::from(Instant::now()) };
         Ok(Session {
@@ -275,17 +281,12 @@ impl Worker {
             incoming: Incoming::Opening(call),
             cluster: self.cluster.clone(),
             confirms: false,
-            short_ids: false,
-            support: Support::None,
-            has_strict_order: false,
-            reports_due: None,
+            terms: SessionTerms::default(),
             delivered: false,
             idle_probe,
             attached: None,
             incarnation_check,
             began: Instant::now(),
-            credit,
-            acked_at: None,
             without: self.without.take(),
         })
     }
@@ -330,14 +331,12 @@ async fn leave_now(shared: &ConsumerShared, mut control: watch::Receiver<Control
         if let Control::Stop(deadlines) = wanted {
             shared.set_state(ConsumerState::Stopping);
             let settled = shared.handlers.settled();
-            let nothing_left = {
-                let mut ack_state = shared.ack_state();
-                let nothing_left = settled
-                    && ack_state.pending_acks.unsent() == 0
-                    && ack_state.pending_acks.unconfirmed() == 0;
-                ack_state.closed |= nothing_left;
+            let nothing_left = shared.with(|deliveries| {
+                let acks = &deliveries.pending_acks;
+                let nothing_left = settled && acks.unsent() == 0 && acks.unconfirmed() == 0;
+                deliveries.refuses_outcomes |= nothing_left;
                 nothing_left
-            };
+            });
             if nothing_left {
                 return End::Left;
             }
@@ -378,27 +377,23 @@ struct Finish {
 
 impl Drop for Finish {
     fn drop(&mut self) {
-        let unsent_acks = {
-            let mut ack_state = self.shared.ack_state();
-            ack_state.closed = true;
-            ack_state.pending_acks.unsent() + ack_state.pending_acks.unconfirmed()
-        };
-        // After a failure, the buffered batches and the error remain available. After a stop, the buffer is
-        // already closed.
-        if !self.shared.prefetch.is_ending() {
-            self.shared.prefetch.fail(
+        let (unsent_acks, error) = self.shared.with(|deliveries| {
+            deliveries.refuses_outcomes = true;
+            let unsent_acks = deliveries.pending_acks.unsent() + deliveries.pending_acks.unconfirmed();
+            // This has no effect after a stop or a failure.
+            deliveries.end(
                 self.shared
                     .error(ErrorKind::Closed, "consume")
                     .with_message("the client's runtime was shut down"),
             );
-        }
+            (unsent_acks, deliveries.error())
+        });
         self.shared.handlers.stopping.cancel();
         self.shared.show_pending(0);
         let unfinished_handlers = self.shared.handlers.unfinished();
         let report = StopReport { unsent_acks, clean: self.clean, unfinished_handlers };
         self.shared.set_state(ConsumerState::Closed);
         self.shared.report.send_replace(Some(report));
-        let error = self.shared.prefetch.error();
         self.shared.notify_listener(&ConsumerEvent::Closed { report, error });
     }
 }

@@ -2,9 +2,9 @@
 
 use super::gap::Gaps;
 use super::pending_reads::PendingReads;
+use super::prefetch::Prefetch;
 use super::source::Step;
 use crate::cluster::{Cluster, NodeAddress, NodeClient, Resource, SilencePolicy};
-use crate::consumer::prefetch::Prefetch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex as SyncMutex;
 use crate::record::ReceivedBatch;

@@ -3,9 +3,9 @@
 use super::bound::{Bounds, start_to_wire, to_wire};
 use super::connections::Connections;
 use super::incoming::{Incoming, reported_gap, request_with_extensions};
+use super::prefetch::Prefetch;
 use super::progress::Progress;
 use super::source::{Source, Step};
-use crate::consumer::prefetch::Prefetch;
 use crate::record::ReceivedBatch;
 use hstreamdb_proto::api::{
     BatchHStreamRecords, BatchedRecord, CompressionType, ReadStreamByKeyRequest, ReadStreamByKeyResponse,

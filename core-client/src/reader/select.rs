@@ -6,11 +6,11 @@
 use super::builder::{PREFETCH_BATCHES, PREFETCH_BYTES};
 use super::gap::Gaps;
 use super::incoming::streaming_call;
+use super::prefetch::Prefetch;
 use super::result_info::ResultInfo;
 use super::source::Ending;
 use super::{Reader, StreamPosition};
 use crate::cluster::{Cluster, NodeAddress, NodeClient, SilencePolicy, Target};
-use crate::consumer::prefetch::Prefetch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::codec::{BatchEncoder, RecordLayout};
 use crate::record::{PayloadKind, ReceivedBatch, RecordView};

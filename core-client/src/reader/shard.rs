@@ -5,9 +5,9 @@ use super::connections::{Connections, ReadConnection};
 use super::incoming::{Incoming, reported_gap, request_with_extensions};
 use super::multiplex::{self, MultiplexedRead};
 use super::position::Start;
+use super::prefetch::Prefetch;
 use super::progress::Progress;
 use super::source::{Source, Step};
-use crate::consumer::prefetch::Prefetch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::ReceivedBatch;
 use hstreamdb_proto::api::{

@@ -1,7 +1,7 @@
 //! The retry loop that drives a reader's sources and reports their end.
 
+use super::prefetch::Prefetch;
 use crate::cluster::Cluster;
-use crate::consumer::prefetch::Prefetch;
 use crate::error::{Error, ErrorKind, Result};
 use hstreamdb_proto::api::ErrorCode;
 use std::sync::Arc;

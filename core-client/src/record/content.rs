@@ -105,8 +105,21 @@ impl BatchContent {
 
     /// Creates owned records whose payloads share the buffer.
     pub(super) fn to_records(&self, ids: &[RecordId], publish_time_ms: i64) -> Vec<ReceivedRecord> {
-        let record = |(id, location): (&RecordId, &RecordLocation)| ReceivedRecord {
-            id: *id,
+        ids.iter()
+            .zip(&self.records)
+            .map(|(id, location)| self.to_record(*id, location, publish_time_ms))
+            .collect()
+    }
+
+    #[inline]
+    pub(super) fn to_record(
+        &self,
+        id: RecordId,
+        location: &RecordLocation,
+        publish_time_ms: i64,
+    ) -> ReceivedRecord {
+        ReceivedRecord {
+            id,
             key: self.key_of(location).to_owned(),
             attributes: if location.has_attributes() {
                 self.attributes_of(location)
@@ -118,8 +131,13 @@ impl BatchContent {
             publish_time_ms,
             kind: location.kind,
             payload: self.bytes.slice(location.payload()),
-        };
-        ids.iter().zip(&self.records).map(record).collect()
+        }
+    }
+
+    /// Returns the content of the records at `positions`, in the same buffer.
+    pub(super) fn at(&self, positions: &[usize]) -> Self {
+        let records = positions.iter().filter_map(|position| self.records.get(*position).copied()).collect();
+        BatchContent { bytes: self.bytes.clone(), records, attributes: self.attributes.clone() }
     }
 
     /// Finds the records in decompressed content: an encoded `BatchHStreamRecords` with about `expected` records.

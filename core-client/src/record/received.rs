@@ -3,11 +3,12 @@
 use super::{BatchContent, HRecord, PayloadKind, RecordId, codec, row, structured};
 use crate::error::{Error, ErrorKind, Result};
 use bytes::Bytes;
-use hstreamdb_proto::{api, directives::Directive, label::TypedRow};
+use hstreamdb_proto::{api, directives::Directive, label::TypedRow, leases};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value as Json};
 use std::{
     fmt,
+    ops::Range,
     sync::{
         Arc, OnceLock, Weak,
         atomic::{AtomicU64, Ordering},
@@ -55,6 +56,8 @@ struct Inner {
     delivery_number: AtomicU64,
     warning: Option<Directive>,
     watch: Option<Weak<dyn DecodeWatch>>,
+    /// For some records of another batch: that batch, and their positions in it.
+    source: Option<(ReceivedBatch, Vec<usize>)>,
     content: OnceLock<Result<BatchContent>>,
     decoded: OnceLock<Vec<ReceivedRecord>>,
 }
@@ -194,6 +197,7 @@ impl ReceivedBatch {
             delivery_number: AtomicU64::new(0),
             warning: None,
             watch: None,
+            source: None,
             content: OnceLock::new(),
             decoded: OnceLock::new(),
         })))
@@ -217,6 +221,7 @@ impl ReceivedBatch {
             delivery_number: AtomicU64::new(0),
             warning: None,
             watch: None,
+            source: None,
             content: OnceLock::new(),
             decoded: OnceLock::new(),
         }));
@@ -239,6 +244,36 @@ impl ReceivedBatch {
             inner.watch = Some(watch);
         }
         self
+    }
+
+    /// Returns the records that `keeps` accepts, as a batch of the same delivery. Does not decode them.
+    pub(crate) fn select(&self, keeps: impl Fn(&RecordId) -> bool) -> Self {
+        self.at(self
+            .0
+            .ids
+            .iter()
+            .enumerate()
+            .filter(|(_, id)| keeps(id))
+            .map(|(position, _)| position)
+            .collect())
+    }
+
+    /// Like [`select`](Self::select), for consecutive records.
+    pub(crate) fn slice(&self, positions: Range<usize>) -> Self {
+        if positions == (0..self.len()) { self.clone() } else { self.at(positions.collect()) }
+    }
+
+    fn at(&self, positions: Vec<usize>) -> Self {
+        ReceivedBatch(Arc::new(Inner {
+            ids: positions.iter().filter_map(|position| self.0.ids.get(*position).copied()).collect(),
+            encoded: api::BatchedRecord::default(),
+            delivery_number: AtomicU64::new(self.delivery_number()),
+            watch: None,
+            source: Some((self.clone(), positions)),
+            content: OnceLock::new(),
+            decoded: OnceLock::new(),
+            ..*self.0
+        }))
     }
 
     /// Distinguishes this delivery from other deliveries of the same records. It is 0 for a reader's batch.
@@ -301,6 +336,11 @@ impl ReceivedBatch {
         self.0.encoded_bytes
     }
 
+    /// Estimates the memory use before the batch is decoded.
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        leases::cost(self.encoded_bytes(), self.len()) as usize
+    }
+
     /// Returns the records as locations in one buffer, for bindings that take over a whole batch. The first call
     /// parses the batch.
     ///
@@ -309,6 +349,9 @@ impl ReceivedBatch {
     /// can still be acknowledged through [`ids`](Self::ids).
     pub fn content(&self) -> Result<&BatchContent> {
         let content = self.0.content.get_or_init(|| {
+            if let Some((source, positions)) = &self.0.source {
+                return Ok(source.content()?.at(positions));
+            }
             codec::decode_batch(&self.0.encoded, &self.0.ids, self.0.limit).map_err(|error| {
                 let error = error.with_resource(self.describe());
                 if let Some(watch) = self.0.watch.as_ref().and_then(Weak::upgrade) {
@@ -327,6 +370,24 @@ impl ReceivedBatch {
     pub fn decoded(&self) -> Result<&[ReceivedRecord]> {
         let content = self.content()?;
         Ok(self.0.decoded.get_or_init(|| content.to_records(&self.0.ids, self.0.publish_time_ms)))
+    }
+
+    /// Returns the content if it has been decoded successfully.
+    pub(crate) fn content_if_decoded(&self) -> Option<&BatchContent> {
+        self.0.content.get()?.as_ref().ok()
+    }
+
+    /// Returns one owned record.
+    ///
+    /// # Errors
+    /// Those of [`content`](Self::content), and `Internal` for a position outside the batch.
+    pub(crate) fn record(&self, position: usize) -> Result<ReceivedRecord> {
+        let content = self.content()?;
+        let (id, location) =
+            self.0.ids.get(position).zip(content.records().get(position)).ok_or_else(|| {
+                Error::new(ErrorKind::Internal, "read a record").with_resource(self.describe())
+            })?;
+        Ok(content.to_record(*id, location, self.0.publish_time_ms))
     }
 
     /// Whether decoding has been attempted and has failed.

@@ -14,6 +14,7 @@ pub(super) fn with_capabilities<T>(mut response: Response<T>) -> Response<T> {
             metadata::CAPABILITY_SUBSCRIPTION_POLICY,
             metadata::CAPABILITY_BATCH_CREDIT,
             metadata::CAPABILITY_DELIVERY_REPORTS,
+            metadata::CAPABILITY_SESSION_LEASES,
             metadata::CAPABILITY_APPEND_BATCHES,
             metadata::CAPABILITY_READ_SHARDS,
             metadata::CAPABILITY_PUSH_QUERY,

@@ -2,8 +2,10 @@
 
 use crate::connection::Peer;
 use crate::listener::ListenerKey;
+use hstreamdb_proto::leases::LEASE_MS;
 use hstreamdb_proto::{directives, metadata};
 use std::net::SocketAddr;
+use std::time::Duration;
 use tonic::Request;
 use tonic::metadata::{KeyAndValueRef, MetadataMap};
 
@@ -40,6 +42,8 @@ pub(super) struct Origin {
     pub(super) short_ids: bool,
     /// The highest version of delivery reports that both sides support, or 0.
     pub(super) reports: u32,
+    /// The duration of the lease that the consumer asks for, within the supported range.
+    pub(super) lease: Option<Duration>,
     /// The listener that received the call; `None` is the main listener.
     pub(super) listener: Option<ListenerKey>,
     /// The metadata as received.
@@ -69,6 +73,9 @@ impl Origin {
             reports: text(metadata::DELIVERY_REPORTS)
                 .and_then(|version| version.parse::<u32>().ok())
                 .map_or(0, |version| version.min(directives::VERSION)),
+            lease: text(metadata::LEASE_MS)
+                .and_then(|ms| ms.parse::<u64>().ok())
+                .map(|ms| Duration::from_millis(ms.clamp(*LEASE_MS.start(), *LEASE_MS.end()))),
             listener: peer.and_then(|peer| peer.listener.clone()),
             keys: keys.clone(),
         }

@@ -111,6 +111,7 @@ fn queue_settings(keys: &MetadataMap) -> Result<QueueSettings> {
     settings.backoff_base_ms = milliseconds(metadata::BACKOFF_BASE_MS)?.unwrap_or(0);
     settings.backoff_max_ms = milliseconds(metadata::BACKOFF_MAX_MS)?.unwrap_or(0);
     settings.strict_order = parsed(keys, metadata::STRICT_ORDER, "true or false")?.unwrap_or(false);
+    settings.shared = parsed(keys, metadata::SHARED, "true or false")?.unwrap_or(false);
     Ok(settings)
 }
 

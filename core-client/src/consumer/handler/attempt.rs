@@ -1,236 +1,220 @@
-//! Runs a handler on one batch, with retries and failure actions.
+//! Runs a handler on one job, with retries and failure actions.
 
 use super::context::HandlerContext;
 use super::failure::{Failure, FailureAction, FailureReason};
 use super::options::RunOptions;
 use super::scope::{CallState, HandlerScope};
 use crate::consumer::acker::Acker;
-use crate::consumer::handover::Handover;
-use crate::consumer::released::DeliveryId;
+use crate::consumer::deliveries::{Begin, CallSignal, DeliveryId, Ending, Taken};
 use crate::consumer::shared::ConsumerShared;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, Result};
 use crate::record::{ReceivedBatch, ReceivedRecord, RecordId};
 use futures::FutureExt as _;
 use std::error::Error as StdError;
+use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::Duration;
-use tokio::time::Instant;
 
-/// Minimum interval between acknowledgements of individually handled records. Records in between are batched.
-const MIN_ACK_INTERVAL: Duration = Duration::from_millis(5);
-/// Delay before retrying acknowledgements when the pending-ack store is full.
-const ACKS_FULL_DELAY: Duration = Duration::from_millis(50);
-
-/// The outcome of handling a batch or record.
+/// The outcome of a job.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// Acknowledge it: it was handled, or is discarded.
-    Acknowledge,
-    /// Leave it unacknowledged.
-    Leave,
-    /// Return it to the server without counting the attempt: a shutdown came before the handler or interrupted it.
-    Return,
-    /// Stop the consumer.
+    End(Ending),
+    /// Leave the records unacknowledged, and stop the consumer.
     Stop(Error),
 }
 
-/// Runs handlers on batches and records. Cheap to clone.
-#[derive(Clone)]
-pub(super) struct Attempts {
-    shared: Arc<ConsumerShared>,
-    options: Arc<RunOptions>,
+/// The argument of a handler: a batch or a record.
+pub(super) trait Work: Sized + Send + 'static {
+    const IS_SINGLE: bool;
+
+    /// Returns the argument for a job, or the failure that keeps it from the handler.
+    fn of(job: &Job<'_>) -> Result<Self, Box<Failure>>;
 }
 
-impl Attempts {
-    pub fn new(shared: &Arc<ConsumerShared>, options: &RunOptions) -> Self {
-        Attempts { shared: Arc::clone(shared), options: Arc::new(options.clone()) }
-    }
+impl Work for ReceivedBatch {
+    const IS_SINGLE: bool = false;
 
-    /// Passes the whole batch to the handler.
-    pub async fn batch<H, F, E>(&self, mut handover: Handover, handler: &H) -> Outcome
-    where
-        H: Fn(ReceivedBatch, HandlerContext) -> F + Sync,
-        F: Future<Output = Result<(), E>> + Send,
-        E: Into<Box<dyn StdError + Send + Sync>> + Send,
-    {
-        let batch = handover.batch().clone();
-        if !handover.begin(batch.len()).await {
-            return Outcome::Return;
-        }
-        let outcome = self.tries(&handover, batch.ids(), |context| handler(batch.clone(), context)).await;
-        match outcome {
-            Outcome::Acknowledge => self.acknowledge(batch.ids(), handover.delivery()).await,
-            Outcome::Return => handover.withdraw(),
-            Outcome::Leave | Outcome::Stop(_) => {}
-        }
-        outcome
+    fn of(job: &Job<'_>) -> Result<Self, Box<Failure>> {
+        Ok(job.taken.batch.clone())
     }
+}
 
-    /// Passes the records of a batch to the handler one at a time.
-    pub async fn records<H, F, E>(&self, mut handover: Handover, handler: &H) -> Outcome
-    where
-        H: Fn(ReceivedRecord, HandlerContext) -> F + Sync,
-        F: Future<Output = Result<(), E>> + Send,
-        E: Into<Box<dyn StdError + Send + Sync>> + Send,
-    {
-        let (batch, delivery) = (handover.batch().clone(), handover.delivery());
-        let records = match batch.decoded() {
-            Ok(records) => records,
-            Err(error) => {
-                if !handover.begin(batch.len()).await {
-                    return Outcome::Return;
-                }
-                let outcome =
-                    self.give_up_on(Failure::unreadable(&self.shared, batch.ids(), error), delivery).await;
-                if matches!(outcome, Outcome::Acknowledge) {
-                    self.acknowledge(batch.ids(), delivery).await;
-                }
-                return outcome;
+impl Work for ReceivedRecord {
+    const IS_SINGLE: bool = true;
+
+    fn of(job: &Job<'_>) -> Result<Self, Box<Failure>> {
+        let record = job.taken.batch.record(job.taken.positions.start);
+        let record = record.map_err(|error| Failure::unreadable(job.shared, job.taken.ids(), error))?;
+        match job.options.expect {
+            Some(kind) if kind != record.kind => {
+                Err(Failure::unexpected(job.shared, record.id, kind, record.kind).into())
             }
+            _ => Ok(record),
+        }
+    }
+}
+
+/// Records that a worker has taken.
+pub(super) struct Job<'a> {
+    pub shared: &'a Arc<ConsumerShared>,
+    pub options: &'a RunOptions,
+    pub taken: &'a Taken,
+    pub signal: &'a Arc<CallSignal>,
+    /// Set if the job is dropped while its attempt counts. Otherwise its records return to the server.
+    pub has_failed: &'a AtomicBool,
+}
+
+impl Job<'_> {
+    fn delivery(&self) -> Option<DeliveryId> {
+        DeliveryId::of(&self.taken.batch)
+    }
+
+    /// Passes the records to the handler, and cancels it at `max_ack_extension`.
+    pub async fn run<W, F, E>(&self, handler: &(impl Fn(W, HandlerContext) -> F + Sync)) -> Outcome
+    where
+        W: Work,
+        F: Future<Output = Result<(), E>> + Send,
+        E: Into<Box<dyn StdError + Send + Sync>> + Send,
+    {
+        if let Some(receipt) = self.taken.receipt
+            && !self.shared.when_ready(|deliveries, now| deliveries.begin(self.taken.key, receipt, now)).await
+        {
+            return Outcome::End(Ending::Return);
+        }
+        let mut count = 1;
+        let outcome = {
+            let mut tries = pin!(self.tries(handler, &mut count));
+            poll_fn(|context| {
+                if self.signal.is_timed_out() {
+                    return Poll::Ready(None);
+                }
+                let polled = tries.as_mut().poll(context).map(Some);
+                if polled.is_pending() {
+                    self.signal.register(context.waker());
+                }
+                if polled.is_pending() && self.signal.is_timed_out() { Poll::Ready(None) } else { polled }
+            })
+            .await
         };
-        let mut done = UnackedRecords { shared: &self.shared, delivery, ids: Vec::new(), taken: None };
-        for record in records {
-            if self.shared.handlers.stopping.is_cancelled() {
-                break;
-            }
-            let handled = async {
-                // Earlier records are acknowledged while this waits for the end of a pause.
-                if !handover.begin(1).await {
-                    return None;
-                }
-                Some(match self.options.expect {
-                    Some(kind) if kind != record.kind => {
-                        self.give_up_on(
-                            Failure::unexpected(&self.shared, record.id, kind, record.kind),
-                            delivery,
-                        )
-                        .await
-                    }
-                    _ => {
-                        self.tries(&handover, &[record.id], |context| handler(record.clone(), context)).await
-                    }
-                })
-            };
-            let Some(outcome) = self.with_timely_acks(&mut done, handled).await else { break };
-            match outcome {
-                Outcome::Acknowledge => done.ids.push(record.id),
-                Outcome::Leave => {}
-                Outcome::Return => {
-                    handover.withdraw();
-                    break;
-                }
-                Outcome::Stop(error) => {
-                    self.acknowledge(&done.take(), delivery).await;
-                    return Outcome::Stop(error);
-                }
-            }
-            // A suspect may crash the process, so send earlier acknowledgements with its start report.
-            if done.is_due() || batch.warning().is_some() {
-                self.acknowledge(&done.take(), delivery).await;
-            }
+        match outcome {
+            Some(outcome) => outcome,
+            // Boxed, to keep the future of every handler call small.
+            None => Box::pin(self.time_out(count)).await,
         }
-        self.acknowledge(&done.take(), delivery).await;
-        Outcome::Leave
     }
 
-    /// Awaits `handled`, and acknowledges earlier records when they become due in the meantime.
-    async fn with_timely_acks<T>(
-        &self,
-        done: &mut UnackedRecords<'_>,
-        handled: impl Future<Output = T>,
-    ) -> T {
-        tokio::pin!(handled);
-        while let Some(due) = done.due() {
-            tokio::select! {
-                biased;
-                outcome = &mut handled => return outcome,
-                () = tokio::time::sleep_until(due) => {}
-            }
-            // Do not block the handler if the pending-ack store is full.
-            match self.shared.ack(&done.ids, done.delivery) {
-                Err(error) if error.kind() == ErrorKind::Overloaded => done.taken = Some(Instant::now()),
-                Ok(()) | Err(_) => drop(done.take()),
-            }
-        }
-        handled.await
+    /// Fails the attempt of a handler that has exceeded `max_ack_extension`. It has no time left for a retry.
+    async fn time_out(&self, tries: u32) -> Outcome {
+        let failure =
+            Failure::of_timeout(self.shared, self.taken.ids(), tries, self.options.max_ack_extension);
+        let action = match self.decide(&failure, || None) {
+            FailureAction::Retry(_) => FailureAction::Nack(None),
+            action => action,
+        };
+        self.follow(failure, action, self.taken.ids()).await.unwrap_or(Outcome::End(Ending::Leave))
     }
 
     /// Calls the handler until it succeeds or no retry is left.
-    async fn tries<F, E>(
+    async fn tries<W, F, E>(
         &self,
-        handover: &Handover,
-        ids: &[RecordId],
-        call: impl Fn(HandlerContext) -> F + Send + Sync,
+        handler: &(impl Fn(W, HandlerContext) -> F + Sync),
+        tries: &mut u32,
     ) -> Outcome
     where
+        W: Work,
         F: Future<Output = Result<(), E>> + Send,
         E: Into<Box<dyn StdError + Send + Sync>> + Send,
     {
-        let mut backoff = self.options.backoff();
-        let mut tries = 1u32;
+        let (shared, ids, mut backoff) = (self.shared, self.taken.ids(), None);
+        let mut is_admitted = !shared.handlers.is_stop_requested();
         loop {
-            if !self.shared.resumed().await || self.shared.handlers.is_stop_requested() {
-                return if tries == 1 { Outcome::Return } else { Outcome::Leave };
+            if !is_admitted {
+                let is_failed = *tries > 1 && !self.signal.is_lost();
+                return Outcome::End(if is_failed { Ending::Leave } else { Ending::Return });
             }
+            let work = match W::of(self) {
+                Ok(work) => work,
+                Err(failure) => return Box::pin(self.give_up_on(*failure)).await,
+            };
             let mut running =
-                RunningCall { shared: &self.shared, handover, state: Arc::default(), has_ended: false };
-            let scope = HandlerScope::new(&self.shared, &running.state);
+                RunningCall { job: self, state: Arc::new(CallState::new(self.taken.key)), has_ended: false };
+            let scope = HandlerScope::new(shared, &running.state);
             let context = HandlerContext {
-                acker: Acker::new(&self.shared).for_delivery(handover.batch().delivery_number(), ids),
-                stopping: self.shared.handlers.stopping.clone(),
-                tries,
-                delivery_count: handover.batch().delivery_count(),
+                acker: Acker::new(shared).for_delivery(self.taken.batch.delivery_number(), ids),
+                stopping: Arc::clone(&shared.handlers.stopping),
+                signal: Arc::clone(self.signal),
+                tries: *tries,
+                delivery_count: self.taken.batch.delivery_count(),
                 scope: scope.clone(),
             };
             let result = {
-                let _working = self.shared.handlers.begin_work();
+                let _working = shared.handlers.begin_work();
                 // Call inside the future: the handler may panic before it returns one.
-                AssertUnwindSafe(scope.run(async { call(context).await })).catch_unwind().await
+                AssertUnwindSafe(scope.run(async { handler(work, context).await })).catch_unwind().await
             };
             let is_declined = running.state.is_declined.load(Ordering::Acquire);
             let is_interrupted = matches!(result, Ok(Err(_)))
-                && scope.decide_interruption(self.shared.handlers.stopping.is_cancelled());
+                && scope
+                    .decide_interruption(shared.handlers.stopping.is_cancelled() || self.signal.is_lost());
             running.has_ended = true;
             drop(running);
-            if is_declined {
-                // The consumer was paused or stopped while the call waited for another language's thread.
-                continue;
+            // A declined call waited for another language's thread, and may no longer start.
+            if !is_declined {
+                let failure = match result {
+                    Ok(Ok(())) => return Outcome::End(Ending::Acknowledge),
+                    Ok(Err(error)) => Failure::of_handler(shared, ids, *tries, error.into()),
+                    Err(panic) => Failure::of_panic(shared, ids, *tries, &*panic),
+                };
+                self.has_failed.store(true, Ordering::Relaxed);
+                let next_delay = || backoff.get_or_insert_with(|| self.options.backoff()).next();
+                if let Some(outcome) = Box::pin(self.fail(failure, is_interrupted, next_delay)).await {
+                    return outcome;
+                }
+                *tries = tries.saturating_add(1);
             }
-            let mut failure = match result {
-                Ok(Ok(())) => return Outcome::Acknowledge,
-                Ok(Err(error)) => Failure::of_handler(&self.shared, ids, tries, error.into()),
-                Err(panic) => Failure::of_panic(&self.shared, ids, tries, &*panic),
-            };
-            if handover.batch().is_known_unreadable() {
-                failure.reason = FailureReason::Unreadable;
-            }
-            if is_interrupted && failure.reason == FailureReason::Error {
-                // The shutdown may not be the cause, so the error is still reported.
-                self.report(&failure, FailureAction::Skip);
-                return Outcome::Return;
-            }
-            // The handler's own nack or rejection takes precedence over the options.
-            let unreleased = handover.unreleased(ids);
-            let unreleased = unreleased.as_deref().unwrap_or(ids);
-            let action = if unreleased.is_empty() {
-                FailureAction::Skip
-            } else {
-                self.decide(&failure, || backoff.next())
-            };
-            if let Some(outcome) = self.follow(failure, action, unreleased, handover.delivery()).await {
-                return outcome;
-            }
-            tries = tries.saturating_add(1);
+            is_admitted =
+                Box::pin(shared.when_ready(|deliveries, now| match shared.handlers.is_stop_requested() {
+                    true => Begin::Never,
+                    false => deliveries.admit(self.taken.key, now),
+                }))
+                .await;
         }
     }
 
+    /// Handles the failure of a handler call. Returns `None` to retry.
+    async fn fail(
+        &self,
+        mut failure: Failure,
+        is_interrupted: bool,
+        next_delay: impl FnOnce() -> Option<Duration>,
+    ) -> Option<Outcome> {
+        if self.taken.batch.is_known_unreadable() {
+            failure.reason = FailureReason::Unreadable;
+        }
+        if is_interrupted && failure.reason == FailureReason::Error {
+            // The interruption may not be the cause, so the error is still reported.
+            self.report(&failure, FailureAction::Skip);
+            return Some(Outcome::End(Ending::Return));
+        }
+        // The handler's own nack or rejection takes precedence over the options.
+        let unreleased: Vec<RecordId> = self.shared.with(|deliveries| {
+            self.taken.ids().iter().filter(|id| deliveries.may_ack(id, self.delivery())).copied().collect()
+        });
+        let action =
+            if unreleased.is_empty() { FailureAction::Skip } else { self.decide(&failure, next_delay) };
+        self.follow(failure, action, &unreleased).await
+    }
+
     /// Handles a permanent failure. It is retried only if the configured action says so.
-    async fn give_up_on(&self, failure: Failure, delivery: Option<DeliveryId>) -> Outcome {
+    async fn give_up_on(&self, failure: Failure) -> Outcome {
+        self.has_failed.store(true, Ordering::Relaxed);
         loop {
             let action = self.decide(&failure, || None);
-            if let Some(outcome) = self.follow(failure.clone(), action, &failure.ids, delivery).await {
+            if let Some(outcome) = self.follow(failure.clone(), action, &failure.ids).await {
                 return outcome;
             }
         }
@@ -243,10 +227,8 @@ impl Attempts {
         if chosen != FailureAction::Default {
             return chosen;
         }
-        let delay = match failure.reason {
-            FailureReason::Error | FailureReason::Panic => next_delay(),
-            FailureReason::Unreadable | FailureReason::UnexpectedKind | FailureReason::Invalid => None,
-        };
+        let delay =
+            matches!(failure.reason, FailureReason::Error | FailureReason::Panic).then(next_delay).flatten();
         delay.map_or_else(|| self.options.last_action(failure.reason), FailureAction::Retry)
     }
 
@@ -258,13 +240,7 @@ impl Attempts {
     }
 
     /// Reports a failure and applies its action to `ids`. Returns `None` to retry.
-    async fn follow(
-        &self,
-        failure: Failure,
-        action: FailureAction,
-        ids: &[RecordId],
-        delivery: Option<DeliveryId>,
-    ) -> Option<Outcome> {
+    async fn follow(&self, failure: Failure, action: FailureAction, ids: &[RecordId]) -> Option<Outcome> {
         self.shared.metrics.consumer_handler_failures.add(1);
         self.shared.handler_failures.fetch_add(1, Ordering::Relaxed);
         self.report(&failure, action);
@@ -274,84 +250,39 @@ impl Attempts {
                 tokio::task::yield_now().await;
                 return tokio::select! {
                     biased;
-                    () = self.shared.handlers.stopping.cancelled() => Some(Outcome::Leave),
+                    () = self.signal.cancel.cancelled() => {
+                        Some(Outcome::End(if self.signal.is_lost() { Ending::Return } else { Ending::Leave }))
+                    }
                     () = tokio::time::sleep(delay) => None,
                 };
             }
-            FailureAction::Acknowledge => return Some(Outcome::Acknowledge),
+            FailureAction::Acknowledge => return Some(Outcome::End(Ending::Acknowledge)),
             FailureAction::Stop => return Some(Outcome::Stop(failure.error)),
             FailureAction::Skip | FailureAction::Default => Ok(()),
-            FailureAction::Nack(delay) => self.shared.nack(ids, delivery, delay, &failure.cause()),
-            FailureAction::Reject => self.shared.reject(ids, delivery, &failure.cause()),
+            FailureAction::Nack(delay) => self.shared.nack(ids, self.delivery(), delay, &failure.cause()),
+            FailureAction::Reject => self.shared.reject(ids, self.delivery(), &failure.cause()),
         };
         if let Err(refusal) = applied {
             failure.log_refusal(&refusal);
         }
-        Some(Outcome::Leave)
-    }
-
-    /// Acknowledges `ids`, waiting while the pending-ack store is full. If the consumer has ended, the server
-    /// redelivers the records.
-    async fn acknowledge(&self, ids: &[RecordId], delivery: Option<DeliveryId>) {
-        while let Err(error) = self.shared.ack(ids, delivery) {
-            if error.kind() != ErrorKind::Overloaded {
-                tracing::debug!(subscription = %self.shared.subscription, %error, "cannot acknowledge handled records");
-                return;
-            }
-            tokio::time::sleep(ACKS_FULL_DELAY).await;
-        }
+        Some(Outcome::End(Ending::Leave))
     }
 }
 
 /// A handler call in progress. If it is dropped with its run, its records return to the server.
 struct RunningCall<'a> {
-    shared: &'a ConsumerShared,
-    handover: &'a Handover,
+    job: &'a Job<'a>,
     state: Arc<CallState>,
     has_ended: bool,
 }
 
 impl Drop for RunningCall<'_> {
     fn drop(&mut self) {
-        // A handler that outlasts the timeout of a stop may hang on its record, so its attempt counts.
-        if !self.has_ended
-            && !self.shared.handlers.given_up.is_cancelled()
-            && *self.state.is_interrupted.get_or_init(|| true)
-        {
-            self.handover.withdraw();
+        if !self.has_ended {
+            // A handler that outlasts the timeout of a stop may hang on its record, so its attempt counts.
+            let is_interrupted = !self.job.shared.handlers.given_up.is_cancelled()
+                && *self.state.is_interrupted.get_or_init(|| true);
+            self.job.has_failed.store(!is_interrupted, Ordering::Relaxed);
         }
-    }
-}
-
-/// Records that are handled but not yet acknowledged.
-struct UnackedRecords<'a> {
-    shared: &'a ConsumerShared,
-    delivery: Option<DeliveryId>,
-    ids: Vec<RecordId>,
-    /// When records were last acknowledged.
-    taken: Option<Instant>,
-}
-
-impl Drop for UnackedRecords<'_> {
-    fn drop(&mut self) {
-        // Some remain only if the run was dropped. If this fails, the server redelivers them.
-        let _ = self.shared.ack(&self.ids, self.delivery);
-    }
-}
-
-impl UnackedRecords<'_> {
-    /// Returns when the records are due to be acknowledged, if there are any.
-    fn due(&self) -> Option<Instant> {
-        let due = || self.taken.map_or_else(Instant::now, |taken| taken + MIN_ACK_INTERVAL);
-        (!self.ids.is_empty()).then(due)
-    }
-
-    fn is_due(&self) -> bool {
-        self.due().is_some_and(|due| due <= Instant::now())
-    }
-
-    fn take(&mut self) -> Vec<RecordId> {
-        self.taken = Some(Instant::now());
-        std::mem::take(&mut self.ids)
     }
 }

@@ -2,7 +2,9 @@
 
 use super::scope::HandlerScope;
 use crate::consumer::acker::Acker;
+use crate::consumer::deliveries::CallSignal;
 use crate::runtime::CancelToken;
+use std::sync::Arc;
 
 /// The context of one handler call: stop signal, acknowledgements and attempt number. Cheap to clone.
 ///
@@ -43,7 +45,8 @@ use crate::runtime::CancelToken;
 #[derive(Debug, Clone)]
 pub struct HandlerContext {
     pub(super) acker: Acker,
-    pub(super) stopping: CancelToken,
+    pub(super) stopping: Arc<CancelToken>,
+    pub(super) signal: Arc<CallSignal>,
     pub(super) tries: u32,
     pub(super) delivery_count: Option<u32>,
     pub(super) scope: HandlerScope,
@@ -65,7 +68,30 @@ impl HandlerContext {
 
     /// Returns the token behind [`stopping`](Self::stopping), to pass to other tasks.
     pub fn cancel_token(&self) -> CancelToken {
-        self.stopping.clone()
+        CancelToken::clone(&self.stopping)
+    }
+
+    /// Waits until the handler should give up its work, for any of these reasons:
+    ///
+    /// - The consumer is [stopping](Self::stopping).
+    /// - The records may go to another consumer, because this one has lost its lease.
+    /// - The subscription was moved by a seek or recreated.
+    /// - The handler has exceeded [`max_ack_extension`](crate::RunOptions::max_ack_extension). It is then dropped.
+    ///
+    /// In the first three cases an error is no failure: no failure action applies, and the attempt does not count. Do not
+    /// wait for this after the handler has returned, because later calls share the signal.
+    pub async fn cancelled(&self) {
+        self.signal.cancel.cancelled().await;
+    }
+
+    /// Whether the handler should give up its work; see [`cancelled`](Self::cancelled).
+    pub fn is_cancelled(&self) -> bool {
+        self.signal.cancel.is_cancelled()
+    }
+
+    /// See [`call_token`](crate::bindings::call_token).
+    pub(crate) fn call_token(&self) -> &CancelToken {
+        &self.signal.cancel
     }
 
     /// Returns a handle for acknowledging records before the handler returns, for example in a large batch.
@@ -101,7 +127,7 @@ impl HandlerContext {
 
     /// See [`decide_interruption`](crate::bindings::decide_interruption).
     pub(crate) fn decide_interruption(&self, is_interrupted: bool) -> bool {
-        self.scope.decide_interruption(is_interrupted)
+        self.scope.decide_interruption(is_interrupted && !self.signal.is_timed_out())
     }
 
     /// Runs `calls` as part of this handler, even in another task.

@@ -30,6 +30,8 @@ named_enum! {
         UnexpectedKind = "unexpected_kind",
         /// The consumer's codec cannot decode the record, or the record fails validation.
         Invalid = "invalid",
+        /// The handler exceeded [`RunOptions::max_ack_extension`](super::RunOptions::max_ack_extension), and was cancelled.
+        Timeout = "timeout",
     }
 }
 
@@ -205,6 +207,12 @@ impl Failure {
         let words = words.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or_default();
         let error = failed(shared, format!("the handler panicked on {}: {words}", name_of(ids)));
         Failure::new(shared, FailureReason::Panic, error, ids, tries)
+    }
+
+    pub(super) fn of_timeout(shared: &ConsumerShared, ids: &[RecordId], tries: u32, limit: Duration) -> Self {
+        let (name, ms) = (name_of(ids), limit.as_millis());
+        let text = format!("the handler of {name} exceeded max_ack_extension_ms ({ms}) and was cancelled");
+        Failure::new(shared, FailureReason::Timeout, failed(shared, text), ids, tries)
     }
 
     pub(super) fn unreadable(shared: &ConsumerShared, ids: &[RecordId], error: Error) -> Self {

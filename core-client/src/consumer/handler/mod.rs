@@ -9,22 +9,17 @@ mod scope;
 
 pub use context::HandlerContext;
 pub use failure::{Failure, FailureAction, FailureReason};
-pub use options::{OnFailure, RunOptions};
+pub use options::{OnFailure, OrderBy, RunOptions};
 pub(super) use scope::{is_called_by_handler_of, spawn_for_handler};
 
 use super::Consumer;
-use super::handover::Handover;
 use super::shared::ConsumerShared;
 use crate::cluster::with_timers;
 use crate::error::{ErrorKind, Result};
 use crate::record::{ReceivedBatch, ReceivedRecord};
-use attempt::{Attempts, Outcome};
-use futures::future::BoxFuture;
+use attempt::Work;
 use std::error::Error as StdError;
 use std::sync::Arc;
-
-/// Handles one batch to completion, including failures.
-type Job = Arc<dyn Fn(Handover) -> BoxFuture<'static, Outcome> + Send + Sync>;
 
 impl Consumer {
     /// Calls `handler` for every batch, and acknowledges the batch if it returns `Ok`. Runs until the
@@ -91,19 +86,19 @@ impl Consumer {
         E: Into<Box<dyn StdError + Send + Sync>> + Send + 'static,
     {
         let shared = &self.0.shared;
-        let handler =
-            Arc::new(shared.settings.tracing.batch_handler(Arc::clone(&shared.subscription), handler));
-        self.run_job(options, move |attempts, batch| {
-            let handler = Arc::clone(&handler);
-            Box::pin(async move { attempts.batch(batch, &*handler).await })
-        })
-        .await
+        if options.ordered && options.order_by == OrderBy::Key {
+            return Err(shared.error(ErrorKind::InvalidArgument, "run consumer").with_message(
+                "a batch has many keys, so ordering by key needs a handler for single records",
+            ));
+        }
+        let handler = shared.settings.tracing.batch_handler(Arc::clone(&shared.subscription), handler);
+        self.run_handler(options, handler).await
     }
 
     /// Calls `handler` for every record, and acknowledges the record if it returns `Ok`.
     ///
-    /// The records of a batch are handled sequentially. For a batch that cannot be decoded,
-    /// [`RunOptions::on_unreadable`] applies.
+    /// Each record is scheduled on its own, so [concurrent](RunOptions::concurrency) handlers share a batch as far as the
+    /// [order](RunOptions::order_by) allows. For a batch that cannot be decoded, [`RunOptions::on_unreadable`] applies.
     ///
     /// In all other respects this behaves like [`run`](Self::run).
     ///
@@ -162,20 +157,17 @@ impl Consumer {
         E: Into<Box<dyn StdError + Send + Sync>> + Send + 'static,
     {
         let shared = &self.0.shared;
-        let handler =
-            Arc::new(shared.settings.tracing.record_handler(Arc::clone(&shared.subscription), handler));
-        self.run_job(options, move |attempts, batch| {
-            let handler = Arc::clone(&handler);
-            Box::pin(async move { attempts.records(batch, &*handler).await })
-        })
-        .await
+        let handler = shared.settings.tracing.record_handler(Arc::clone(&shared.subscription), handler);
+        self.run_handler(options, handler).await
     }
 
-    async fn run_job(
-        &self,
-        options: RunOptions,
-        handle: impl Fn(Attempts, Handover) -> BoxFuture<'static, Outcome> + Send + Sync + 'static,
-    ) -> Result<()> {
+    async fn run_handler<W, H, F, E>(&self, options: RunOptions, handler: H) -> Result<()>
+    where
+        W: Work,
+        H: Fn(W, HandlerContext) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Into<Box<dyn StdError + Send + Sync>> + Send + 'static,
+    {
         let shared: &Arc<ConsumerShared> = &self.0.shared;
         if shared.has_sink() {
             return Err(shared
@@ -185,9 +177,8 @@ impl Consumer {
         if options.on_error == FailureAction::Reject || options.on_unreadable == FailureAction::Reject {
             shared.check_reject()?;
         }
-        let attempts = Attempts::new(shared, &options);
-        let job: Job = Arc::new(move |batch| handle(attempts.clone(), batch));
-        let ended = with_timers(&self.0.runtime, dispatch::run(shared, &options, &job)).await;
+        let stop_timeout = options.stop_timeout;
+        let ended = with_timers(&self.0.runtime, dispatch::run(shared, options, handler)).await;
         if let Some(deadlines) = shared.drain.get() {
             shared.request_stop(*deadlines);
         }
@@ -196,7 +187,7 @@ impl Consumer {
         shared.handlers.calls_completed().await;
         let Some(failure) = ended? else { return Ok(()) };
         // Send the acknowledgements made so far.
-        self.stop(options.stop_timeout).await?;
+        self.stop(stop_timeout).await?;
         Err(failure)
     }
 }

@@ -2,10 +2,13 @@
 
 use super::failure::{Failure, FailureAction, FailureReason};
 use crate::consumer::MAX_WAIT;
+use crate::consumer::deliveries::{HandlerDemand, Order};
 use crate::error::Result;
+use crate::named_enum::named_enum;
 use crate::options::{OptionScope, OptionValue, Setting};
 use crate::record::PayloadKind;
 use crate::retry::RetryPolicy;
+use futures::future::BoxFuture;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +17,21 @@ use std::time::Duration;
 pub type OnFailure = Arc<dyn Fn(&Failure) -> FailureAction + Send + Sync>;
 
 type ReportFailure = Arc<dyn Fn(&Failure, FailureAction) + Send + Sync>;
+
+/// Runs the workers of a run instead of the Tokio runtime.
+pub(crate) type Spawner = Arc<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>;
+
+named_enum! {
+    /// The records that ordered handlers process one at a time.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    #[non_exhaustive]
+    pub enum OrderBy {
+        /// The records of a shard. A shared subscription has no such order.
+        Shard = "shard",
+        /// The records with the same key. Records without a key share one.
+        Key = "key",
+    }
+}
 
 /// Options for [`Consumer::run_with`](crate::Consumer::run_with).
 ///
@@ -51,6 +69,7 @@ type ReportFailure = Arc<dyn Fn(&Failure, FailureAction) + Send + Sync>;
 pub struct RunOptions {
     pub(super) concurrency: usize,
     pub(super) ordered: bool,
+    pub(super) order_by: OrderBy,
     pub(super) retries: u32,
     pub(super) retry_base: Duration,
     pub(super) retry_max: Duration,
@@ -61,6 +80,7 @@ pub struct RunOptions {
     pub(super) max_ack_extension: Duration,
     pub(super) expect: Option<PayloadKind>,
     pub(super) stop_timeout: Duration,
+    pub(crate) spawner: Option<Spawner>,
 }
 
 impl Default for RunOptions {
@@ -68,6 +88,7 @@ impl Default for RunOptions {
         RunOptions {
             concurrency: 1,
             ordered: true,
+            order_by: OrderBy::Shard,
             retries: 0,
             retry_base: Duration::from_millis(100),
             retry_max: Duration::from_secs(5),
@@ -78,6 +99,7 @@ impl Default for RunOptions {
             max_ack_extension: Duration::from_secs(3600),
             expect: None,
             stop_timeout: Duration::from_secs(30),
+            spawner: None,
         }
     }
 }
@@ -98,6 +120,9 @@ impl RunOptions {
         match setting.name() {
             "concurrency" => self.concurrency = setting.integer()?,
             "ordered" => self.ordered = setting.bool()?,
+            "order_by" => {
+                self.order_by = if setting.text()? == "key" { OrderBy::Key } else { OrderBy::Shard }
+            }
             "retries" => self.retries = setting.integer()?,
             "retry_base_ms" => self.retry_base = setting.millis()?,
             "retry_max_ms" => self.retry_max = setting.millis()?,
@@ -126,9 +151,16 @@ impl RunOptions {
         self
     }
 
-    /// Sets whether the batches of a shard are handled in order, one at a time. Default: true.
+    /// Sets whether the records of a shard, or [of a key](Self::order_by), are handled in order and one at a time. Default: true.
     pub fn ordered(mut self, ordered: bool) -> Self {
         self.ordered = ordered;
+        self
+    }
+
+    /// Sets which records are handled in order. Default: [`OrderBy::Shard`]. [`OrderBy::Key`] needs
+    /// [`run_records_with`](crate::Consumer::run_records_with).
+    pub fn order_by(mut self, order_by: OrderBy) -> Self {
+        self.order_by = order_by;
         self
     }
 
@@ -172,6 +204,7 @@ impl RunOptions {
             FailureReason::UnexpectedKind
             | FailureReason::Invalid
             | FailureReason::Error
+            | FailureReason::Timeout
             | FailureReason::Panic => self.on_error,
         }
     }
@@ -197,9 +230,10 @@ impl RunOptions {
     }
 
     /// Sets how long the consumer keeps extending the ack deadline of a batch or record, while its handler runs
-    /// or waits for a retry. Default: 1 hour; zero disables the extension.
+    /// or waits for a retry. The handler is then cancelled, and its attempt fails with [`FailureReason::Timeout`].
+    /// Default: 1 hour; zero disables both the extension and the limit.
     ///
-    /// A server without the capability `work-queues` does not extend deadlines.
+    /// Neither applies with a server that lacks the capability `work-queues`.
     pub fn max_ack_extension(mut self, limit: Duration) -> Self {
         self.max_ack_extension = limit.min(MAX_WAIT);
         self
@@ -219,6 +253,21 @@ impl RunOptions {
         self
     }
 
+    /// Returns what the handlers ask for: single records or batches.
+    pub(super) fn demand(&self, is_single: bool) -> HandlerDemand {
+        let order = match (self.ordered, self.order_by) {
+            (false, _) => Order::None,
+            (true, OrderBy::Shard) => Order::Shard,
+            (true, OrderBy::Key) => Order::Key,
+        };
+        HandlerDemand {
+            is_single,
+            order,
+            concurrency: self.concurrency,
+            max_extension: self.max_ack_extension,
+        }
+    }
+
     /// Returns the back-off delays for one batch or record.
     pub(super) fn backoff(&self) -> impl Iterator<Item = Duration> + Send + use<> {
         let policy =
@@ -232,6 +281,7 @@ impl fmt::Debug for RunOptions {
         f.debug_struct("RunOptions")
             .field("concurrency", &self.concurrency)
             .field("ordered", &self.ordered)
+            .field("order_by", &self.order_by)
             .field("retries", &self.retries)
             .field("retry_base", &self.retry_base)
             .field("retry_max", &self.retry_max)
@@ -242,7 +292,7 @@ impl fmt::Debug for RunOptions {
             .field("max_ack_extension", &self.max_ack_extension)
             .field("expect", &self.expect)
             .field("stop_timeout", &self.stop_timeout)
-            .finish()
+            .finish_non_exhaustive()
     }
 }
 

@@ -3,12 +3,14 @@
 //! The consumer's `stop` and the client's `close` wait for handlers, so they would deadlock when a handler
 //! calls them.
 
+use crate::consumer::deliveries::{Begin, JobKey};
 use crate::consumer::shared::ConsumerShared;
 use crate::runtime::spawn_on;
 use futures::future::BoxFuture;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use tokio::runtime::Handle;
+use tokio::time::Instant;
 
 tokio::task_local! {
     /// The handler that the task runs.
@@ -16,13 +18,20 @@ tokio::task_local! {
 }
 
 /// The state of one handler call. It is dropped when the call ends.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct CallState {
+    job: JobKey,
     /// Whether [`HandlerScope::admit`] has declined the call.
     pub is_declined: AtomicBool,
     /// Whether a shutdown caused the handler's error. A binding sets it when the handler throws, because the
     /// error reaches the core later.
     pub is_interrupted: OnceLock<bool>,
+}
+
+impl CallState {
+    pub fn new(job: JobKey) -> Self {
+        CallState { job, is_declined: false.into(), is_interrupted: OnceLock::new() }
+    }
 }
 
 /// One call of a handler.
@@ -39,15 +48,15 @@ impl HandlerScope {
         HandlerScope { consumer: Arc::downgrade(consumer), running: Arc::downgrade(running) }
     }
 
-    /// Whether the application's handler may start. After a stop or during a pause it may not, and the call is
-    /// marked as declined.
+    /// Whether the application's handler may start. After a stop, during a pause or if its records are lost it may not,
+    /// and the call is marked as declined.
     pub fn admit(&self) -> bool {
-        let may_start =
-            |shared: Arc<ConsumerShared>| !shared.handlers.is_stop_requested() && !shared.is_paused();
-        let is_admitted = self.consumer.upgrade().is_some_and(may_start);
-        if !is_admitted && let Some(call) = self.running.upgrade() {
-            call.is_declined.store(true, Ordering::Release);
-        }
+        let (Some(shared), Some(call)) = (self.consumer.upgrade(), self.running.upgrade()) else {
+            return false;
+        };
+        let is_admitted = !shared.handlers.is_stop_requested()
+            && shared.with(|deliveries| deliveries.admit(call.job, Instant::now())) == Begin::Now;
+        call.is_declined.fetch_or(!is_admitted, Ordering::Release);
         is_admitted
     }
 

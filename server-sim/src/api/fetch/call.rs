@@ -59,7 +59,9 @@ impl Call {
             memory: Some(node.deliveries.clone()),
         };
         let (short_ids, reports) = (caller.short_ids, caller.reports);
-        let fetch = serving.attach(&self.first, self.rest, caller).map_err(status)?;
+        let fetch =
+            serving.attach_with_lease(&self.first, self.rest, caller, self.origin.lease).map_err(status)?;
+        let (lease, is_shared) = (fetch.lease(), fetch.is_shared());
         let incarnation = fetch.incarnation();
         let (has_dead_letters, is_strict) = (fetch.has_dead_letter_stream(), fetch.has_strict_order());
         let mut response = with_capabilities(Response::new(fetch.boxed()));
@@ -77,6 +79,14 @@ impl Call {
         }
         if is_strict {
             response.metadata_mut().insert(metadata::STRICT_ORDER, MetadataValue::from_static("true"));
+        }
+        if is_shared {
+            response.metadata_mut().insert(metadata::SHARED, MetadataValue::from_static("true"));
+        }
+        if let Some((duration, is_continued)) = lease {
+            let is_continued = MetadataValue::from_static(if is_continued { "true" } else { "false" });
+            response.metadata_mut().insert(metadata::LEASE_MS, (duration.as_millis() as u64).into());
+            response.metadata_mut().insert(metadata::SESSION_CONTINUED, is_continued);
         }
         Ok(response)
     }

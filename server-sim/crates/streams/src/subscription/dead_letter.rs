@@ -3,7 +3,6 @@
 //! Each record keeps its key, goes to that key's shard in the dead-letter stream, and gets attributes
 //! with its origin and the reason. A batch that cannot be unpacked is copied whole.
 
-use super::ack_window::Part;
 use crate::stream::Stream;
 use hstream_records::dead_letter::mark;
 use hstream_records::decoder::Unpacked;
@@ -27,8 +26,7 @@ const BATCH_BYTES: usize = 512 << 10;
 /// The unacknowledged records of a part that goes to the dead-letter stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct DeadPart {
-    pub(super) part: Part,
-    pub(super) open: Vec<Range<u32>>,
+    pub(super) indexes: Range<u32>,
     pub(super) deliveries: u32,
     pub(super) reason: Option<Arc<str>>,
 }
@@ -77,9 +75,7 @@ fn apart(
     let mut full = Vec::new();
     let mut filling: BTreeMap<ShardId, Batch> = BTreeMap::new();
     let parts = dead_letters.parts.iter();
-    for (part, batch_index) in
-        parts.flat_map(|part| part.open.iter().cloned().flatten().map(move |at| (part, at)))
-    {
+    for (part, batch_index) in parts.flat_map(|part| part.indexes.clone().map(move |at| (part, at))) {
         let bytes = records.get(batch_index as usize).ok_or("a record index is out of range")?;
         let mut record = HStreamRecord::decode(bytes.clone()).map_err(|error| error.to_string())?;
         let id = RecordId { shard_id: dead_letters.shard, batch_id: batch.lsn, batch_index };
@@ -149,9 +145,9 @@ mod tests {
     }
 
     fn dead_letters(batch: &StoredBatch, open: &[Range<u32>], target: &Stream) -> Vec<(ShardId, NewBatch)> {
-        let part =
-            DeadPart { part: Part { lsn: 7, first: 0 }, open: open.to_vec(), deliveries: 3, reason: None };
-        batches(batch, &DeadLetterBatch { subscription: "s", shard: 5, parts: &[part] }, target).unwrap()
+        let part = |indexes: &Range<u32>| DeadPart { indexes: indexes.clone(), deliveries: 3, reason: None };
+        let parts: Vec<_> = open.iter().map(part).collect();
+        batches(batch, &DeadLetterBatch { subscription: "s", shard: 5, parts: &parts }, target).unwrap()
     }
 
     #[test]

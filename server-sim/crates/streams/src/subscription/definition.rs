@@ -1,6 +1,6 @@
 //! The stored definition of a subscription, and its metadata keys.
 
-use super::ack_window::AckedAhead;
+use super::part::AckedAhead;
 use super::policy::Policy;
 use crate::error::{Result, ServerError};
 use crate::stream::StreamId;
@@ -16,10 +16,10 @@ use tonic::Code;
 pub(super) const DEFINITIONS: &str = "subscription/";
 /// Prefix of all checkpoints.
 pub(super) const CHECKPOINTS: &str = "checkpoint/";
-/// Prefix of acknowledgements after the checkpoints. Older releases neither read nor remove them.
+/// Prefix of the records that a seek skips in the first batch. Releases up to `ecff041c` also store acknowledgements there.
 pub(super) const ACKNOWLEDGED: &str = "acknowledged/";
-/// Prefix of the snapshots of ack windows with delayed records. Older releases neither read nor remove them.
-pub(super) const RETRIES: &str = "retries/";
+/// Prefix of the snapshots of ack windows. Releases before `ecff041c` neither read nor remove them.
+pub(super) const SNAPSHOTS: &str = "retries/";
 /// Minimum ack timeout. A timeout of zero or less would redeliver in a busy loop.
 const MIN_ACK_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -70,12 +70,12 @@ impl Definition {
         (self.stream, self.created_ms) == (other.stream, other.created_ms)
     }
 
-    /// Parses the incarnation and shard from the key of a checkpoint, of acknowledgements or of retries.
+    /// Parses the incarnation and shard from the key of a checkpoint, of acknowledgements or of a snapshot.
     pub(super) fn parse_checkpoint(key: &str) -> Option<(u64, ShardId)> {
         let rest =
-            [CHECKPOINTS, ACKNOWLEDGED, RETRIES].into_iter().find_map(|prefix| key.strip_prefix(prefix))?;
-        let (incarnation, shard) = rest.split_once('/')?;
-        Some((incarnation.parse().ok()?, shard.parse().ok()?))
+            [CHECKPOINTS, ACKNOWLEDGED, SNAPSHOTS].into_iter().find_map(|prefix| key.strip_prefix(prefix))?;
+        let mut numbers = rest.split('/').map(|number| number.parse().ok());
+        Some((numbers.next()??, numbers.next()??))
     }
 
     /// How long a delivered record may wait for its acknowledgement.

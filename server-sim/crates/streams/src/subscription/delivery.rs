@@ -21,10 +21,10 @@ impl Outgoing {
         records(&self.message)
     }
 
-    /// Returns the index after its last record.
-    pub(super) fn end(&self) -> u32 {
+    /// Returns the indexes of its records.
+    pub(super) fn indexes(&self) -> Vec<Range<u32>> {
         let ids = self.message.received_records.as_ref().map_or(&[][..], |received| &received.record_ids);
-        id_runs::runs(ids).last().map_or(0, |run| run.last.saturating_add(1))
+        id_runs::runs(ids).into_iter().map(|run| run.first..run.last.saturating_add(1)).collect()
     }
 
     /// Appends a directive after the ids.

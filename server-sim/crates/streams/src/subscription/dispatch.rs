@@ -1,17 +1,19 @@
 //! The dispatcher task, which executes the jobs that [`State`](super::state::State) chooses, one at a time.
 
-use super::ack_window::Part;
+use super::ConsumerId;
 use super::dead_letter::{self, DeadLetterBatch, DeadPart};
 use super::delivery::{self, Outgoing};
 use super::key_order;
 use super::live::LiveSubscription;
+use super::part::WHOLE_BATCH;
 use super::shard::NewRecords;
-use super::state::Job;
+use super::state::{Job, Redelivery};
 use crate::error::{Class, ServerError};
 use futures::FutureExt as _;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use hstream_records::decoder::Unpacked;
 use hstream_store::{GapKind, Lsn, ReadLimits, ShardId, StoreError, StoredBatch, TailWatch};
+use hstreamdb_proto::api::CompressionType;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +21,12 @@ use tokio::time::Instant;
 
 /// Minimum interval between two warnings that dead letters cannot be written.
 const DEAD_LETTER_WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// Interval between two checks for trimmed records, while consumers are attached and records are unsettled.
+const TRIM_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Byte limit of one read for the keys of restored records.
+const MAX_KEY_READ_BYTES: usize = 512 << 10;
+/// Records are extracted on the blocking thread pool if their batch is compressed and larger than this.
+const MAX_INLINE_BYTES: usize = 16 << 10;
 
 impl LiveSubscription {
     /// Delivers until the subscription ends.
@@ -58,88 +66,82 @@ impl LiveSubscription {
             }
             open.then(|| moved(shard, tail))
         };
+        let mut trims_due = Instant::now();
+        // The batch that was admitted last. Its records are usually sent next.
+        let mut admitted: Option<(ShardId, StoredBatch)> = None;
         loop {
+            let now = Instant::now();
+            if now >= trims_due {
+                trims_due = now + TRIM_CHECK_INTERVAL;
+                self.apply_trims();
+            }
             while let Some(Some((shard, tail, open))) = tails.next().now_or_never() {
                 tails.extend(note(shard, tail, open));
             }
             let (job, must_save) = {
                 let mut state = self.state();
-                (state.next_job(Instant::now()), state.must_save())
+                (state.next_job(now), state.must_save())
             };
             if must_save {
                 self.dirty.notify_one();
             }
-            match job {
+            let is_admitted =
+                |shard, lsn| move |(of, batch): &(ShardId, StoredBatch)| (*of, batch.lsn) == (shard, lsn);
+            let last_admitted = admitted.take();
+            let read = match job {
                 Job::Read { shard, from, limits } => {
                     let chunk = self.log.read(shard, from, limits).await;
-                    match chunk {
-                        Ok(chunk) => self.state().arrived(shard, chunk, Instant::now()),
-                        Err(error) => {
-                            self.state().failed(shard, Instant::now());
-                            if let Some(error) = self.read_failed(shard, error) {
-                                return error;
-                            }
-                        }
-                    }
+                    let read = chunk.map(|chunk| self.state().arrived(shard, chunk, Instant::now()));
                     // Skipped gaps move the checkpoint without any acknowledgement.
                     self.dirty.notify_one();
+                    Some((shard, read))
                 }
-                Job::Part { shard, records, open, stored } => {
-                    if let Err(error) = self.deliver_part(shard, records, open, stored).await {
-                        self.state().failed(shard, Instant::now());
-                        if let Some(error) = self.read_failed(shard, error) {
-                            return error;
-                        }
-                    }
+                Job::Part { shard, to, records, open, stored } => {
+                    Some((shard, self.deliver_part(shard, to, records, open, stored).await))
                 }
-                Job::Redeliver { shard, part, open } => {
-                    if let Err(error) = self.redeliver(shard, part, open).await {
-                        self.state().postpone_redelivery(shard, part, Instant::now());
-                        if let Some(error) = self.read_failed(shard, error) {
-                            return error;
-                        }
-                    }
+                Job::Redeliver(plan) => {
+                    let stored =
+                        last_admitted.filter(is_admitted(plan.shard, plan.lsn)).map(|(_, batch)| batch);
+                    Some((plan.shard, self.redeliver(&plan, stored).await))
                 }
-                Job::DeadLetter { shard, part, open, deliveries } => {
-                    if !self
-                        .dead_letter_parts(shard, vec![DeadPart { part, open, deliveries, reason: None }])
-                        .await
-                    {
-                        self.state().postpone_redelivery(shard, part, Instant::now());
-                    }
-                }
-                Job::Reject { shard, parts } => {
-                    let count = parts.len();
-                    match self.dead_letter_parts(shard, parts).await {
-                        true => self.state().rejected(count),
-                        false => self.state().rejection_failed(count, Instant::now()),
+                Job::Reject { shard, lsn, parts, rejections } => {
+                    match self.dead_letter_parts(shard, lsn, parts).await {
+                        true => self.state().rejected(rejections),
+                        false => self.state().rejection_failed(rejections, Instant::now()),
                     }
                     self.rejected.notify_waiters();
+                    None
                 }
                 Job::Keys { shard, records, stored } => {
-                    if let Err(error) = self.admit(shard, &records, stored).await {
-                        self.state().failed(shard, Instant::now());
-                        if let Some(error) = self.read_failed(shard, error) {
-                            return error;
-                        }
-                    }
+                    admitted = stored.clone().map(|batch| (shard, batch));
+                    Some((shard, self.admit(shard, &records, stored).await))
+                }
+                Job::RestoreKeys { shard, batches } => {
+                    Some((shard, self.restore_keys(shard, &batches).await))
                 }
                 Job::Wait(until) => {
-                    let timer = async {
-                        match until {
-                            Some(at) => tokio::time::sleep_until(at).await,
-                            None => std::future::pending().await,
-                        }
+                    // Without consumers, neither appends nor trims need to wake the dispatcher.
+                    let (listened_to, is_settled) = {
+                        let state = self.state();
+                        (state.has_consumers(), state.is_settled())
                     };
-                    // Without consumers, appends need not wake the dispatcher.
-                    let listened_to = self.state().has_consumers();
+                    let until =
+                        until.into_iter().chain((listened_to && !is_settled).then_some(trims_due)).min();
+                    let timer = futures::future::OptionFuture::from(until.map(tokio::time::sleep_until));
                     tokio::select! {
                         () = self.wake.notified() => {}
                         Some((shard, tail, open)) = tails.next(), if listened_to => {
                             tails.extend(note(shard, tail, open));
                         }
-                        () = timer => {}
+                        Some(()) = timer => {}
                     }
+                    None
+                }
+            };
+            if let Some((shard, Err(error))) = read {
+                self.state().failed(shard, Instant::now());
+                if let Some(error) = self.read_failed(shard, error) {
+                    return error;
                 }
             }
             // Cached reads never suspend, so yield to other tasks.
@@ -185,8 +187,11 @@ impl LiveSubscription {
             },
         };
         let unpacked = self.batch_cache.clone();
-        // Unpacking can decompress megabytes.
-        let cut = tokio::task::spawn_blocking(move || {
+        let is_cheap = match (&kept, &stored) {
+            (Some(kept), _) => kept.kind() == CompressionType::None || kept.bytes() <= MAX_INLINE_BYTES,
+            (None, stored) => stored.as_ref().is_none_or(|stored| open.iter().eq([&(0..stored.records)])),
+        };
+        let extract = move || {
             let batch = match (kept, stored) {
                 (Some(kept), _) => kept,
                 (None, Some(stored)) if open.iter().eq([&(0..stored.records)]) => {
@@ -206,8 +211,14 @@ impl LiveSubscription {
                 (None, None) => return Cut::Gone,
             };
             delivery::part(shard, lsn, &batch, &open).map_or_else(Cut::Never, Cut::Part)
-        });
-        let cut = cut.await.map_err(|error| StoreError::Io(error.to_string()))?;
+        };
+        // Unpacking can decompress megabytes.
+        let cut = match is_cheap {
+            true => extract(),
+            false => tokio::task::spawn_blocking(extract)
+                .await
+                .map_err(|error| StoreError::Io(error.to_string()))?,
+        };
         if let Cut::Never(reason) = &cut {
             tracing::error!(
                 subscription = self.definition.id,
@@ -224,16 +235,17 @@ impl LiveSubscription {
     async fn deliver_part(
         &self,
         shard: ShardId,
+        to: ConsumerId,
         records: NewRecords,
         open: Vec<Range<u32>>,
         stored: Option<StoredBatch>,
     ) -> Result<(), StoreError> {
         let lsn = records.lsn;
         match self.cut(shard, lsn, open, stored).await? {
-            Cut::Part(outgoing) => self.state().cut_out(shard, &records, outgoing, Instant::now()),
+            Cut::Part(outgoing) => self.state().cut_out(shard, to, &records, outgoing, Instant::now()),
             Cut::Whole(outgoing, count) => {
                 let all = NewRecords { lsn, indexes: 0..count };
-                self.state().cut_out(shard, &all, outgoing, Instant::now());
+                self.state().cut_out(shard, to, &all, outgoing, Instant::now());
             }
             Cut::Gone | Cut::Never(_) => self.pass_over(shard, lsn),
         }
@@ -266,47 +278,63 @@ impl LiveSubscription {
         }
         match batch.and_then(|batch| key_order::keys(&batch, &records.indexes)) {
             Some(keys) => self.state().admit(shard, records, &keys),
-            None => self.state().admit_whole(shard),
+            None => self.state().admit_whole(shard, lsn),
         }
         Ok(())
     }
 
-    async fn redeliver(&self, shard: ShardId, part: Part, open: Vec<Range<u32>>) -> Result<(), StoreError> {
-        match self.cut(shard, part.lsn, open, None).await? {
+    /// Reads the keys of restored records, in the first of `batches` and in those that follow it closely.
+    async fn restore_keys(&self, shard: ShardId, batches: &[Lsn]) -> Result<(), StoreError> {
+        let Some(&first) = batches.first() else { return Ok(()) };
+        let limits = ReadLimits { max_batches: batches.len(), max_bytes: MAX_KEY_READ_BYTES };
+        let chunk = self.log.read(shard, first, limits).await?;
+        if chunk.batches.first().is_none_or(|batch| batch.lsn != first) {
+            self.gone(shard, first);
+        }
+        for batch in chunk.batches.into_iter().filter(|batch| batches.binary_search(&batch.lsn).is_ok()) {
+            let (lsn, indexes) = (batch.lsn, 0..batch.records);
+            let keys =
+                Unpacked::open_aside(batch).await.ok().and_then(|batch| key_order::keys(&batch, &indexes));
+            self.state().restore_keys(shard, lsn, &keys.unwrap_or_default());
+        }
+        Ok(())
+    }
+
+    async fn redeliver(&self, plan: &Redelivery, stored: Option<StoredBatch>) -> Result<(), StoreError> {
+        match self.cut(plan.shard, plan.lsn, plan.open.clone(), stored).await? {
             Cut::Part(outgoing) | Cut::Whole(outgoing, _) => {
-                self.state().again(shard, part, outgoing, Instant::now());
+                self.state().again(plan, outgoing, Instant::now())
             }
-            Cut::Gone | Cut::Never(_) => self.count_if_removed(shard, part.lsn, self.gone(shard, part)),
+            Cut::Gone | Cut::Never(_) => self.gone(plan.shard, plan.lsn),
         }
         Ok(())
     }
 
     fn pass_over(&self, shard: ShardId, lsn: Lsn) {
         let records = self.state().pass_over(shard, lsn);
+        self.count_if_removed(shard, lsn, records.into());
+    }
+
+    /// Settles the records of a batch that can no longer be delivered.
+    fn gone(&self, shard: ShardId, lsn: Lsn) {
+        let records = self.state().gone(shard, lsn, WHOLE_BATCH);
         self.count_if_removed(shard, lsn, records);
     }
 
-    /// Acknowledges a part, and returns its number of open records.
-    fn gone(&self, shard: ShardId, part: Part) -> u32 {
-        let records = self.state().gone(shard, part);
-        self.dirty.notify_one();
-        records
-    }
-
     /// Counts records that the subscription has given up, if retention or a trim has removed their batch.
-    fn count_if_removed(&self, shard: ShardId, lsn: Lsn, records: u32) {
+    fn count_if_removed(&self, shard: ShardId, lsn: Lsn, records: u64) {
         if self.log.trim_point(shard).is_ok_and(|first| first > lsn) {
-            self.stats.count_removed_unread(records.into());
+            self.stats.count_removed_unread(records);
         }
     }
 
     /// Appends parts of one batch to the dead-letter stream, and then acknowledges them. Returns false if that failed.
     ///
     /// A crash or a change of owner between the two steps appends them twice.
-    async fn dead_letter_parts(&self, shard: ShardId, parts: Vec<DeadPart>) -> bool {
-        let Some(&DeadPart { part: Part { lsn, .. }, deliveries, .. }) = parts.first() else { return true };
-        let (subscription, keys) =
-            (&self.definition.id, parts.iter().map(|dead| dead.part).collect::<Vec<_>>());
+    async fn dead_letter_parts(&self, shard: ShardId, lsn: Lsn, parts: Vec<DeadPart>) -> bool {
+        let Some(&DeadPart { deliveries, .. }) = parts.first() else { return true };
+        let subscription = &self.definition.id;
+        let ranges: Vec<_> = parts.iter().map(|dead| dead.indexes.clone()).collect();
         let appended = self.append_dead_letters(shard, lsn, parts).await;
         match &appended {
             Ok(true) => {
@@ -327,7 +355,7 @@ impl LiveSubscription {
                 return false;
             }
         }
-        let records = keys.into_iter().map(|part| self.gone(shard, part)).sum();
+        let records = ranges.into_iter().map(|indexes| self.state().gone(shard, lsn, indexes)).sum();
         if appended == Ok(false) {
             self.count_if_removed(shard, lsn, records);
         }

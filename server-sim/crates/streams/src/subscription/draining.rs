@@ -11,12 +11,12 @@
 //! A node also checks before it creates a subscription whose name a draining one still has. Set-up code can
 //! therefore re-create a stream and its subscriptions without waiting.
 
-use super::ack_window::AckedAhead;
 use super::definition::Definition;
 use super::early_acks::EarlyAcks;
 use super::entries::Entry;
 use super::lag::progress;
 use super::live::{read_acknowledged, read_checkpoints};
+use super::part::AckedAhead;
 use super::registry::Subscriptions;
 use super::remove::Reason;
 use super::serving::Claiming;

@@ -1,14 +1,14 @@
 //! This node's mirror of the subscription definitions, with the local state of each.
 
-use super::ack_window::AckedAhead;
 use super::definition::{DEFINITIONS, Definition};
 use super::live::LiveSubscription;
 use super::removals::Removals;
 use crate::error::{Class, Result, ServerError};
 use crate::stats::SubscriptionStats;
 use crate::stream::StreamId;
+use bytes::Bytes;
 use hstream_cluster::ownership::{Claim, Ownership};
-use hstream_store::{MetaStore, MirrorState, ShardId, StoreError, Versioned};
+use hstream_store::{MetaStore, MirrorState, StoreError, Versioned};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -135,13 +135,13 @@ impl Entry {
         self.definition.read().clone()
     }
 
-    /// Durably replaces the definition, and stores `acked` as the acknowledgements after its new start.
+    /// Durably replaces the definition, and stores the entries with its `progress` after a seek.
     ///
     /// The caller must hold the entry's `operation_lock` lock and the claim.
     pub(super) async fn redefine(
         &self,
         definition: Definition,
-        acked: &[(ShardId, AckedAhead)],
+        progress: &[(String, Bytes)],
         meta: &dyn MetaStore,
         ownership: &Ownership,
         claim: &Claim,
@@ -149,7 +149,7 @@ impl Entry {
         let before = self.definition();
         // Write the definition first, because a starting node removes acknowledgements that have none.
         let mut values = vec![(Definition::key(&definition.id), definition.encode()?)];
-        values.extend(definition.encode_acknowledged(acked)?);
+        values.extend_from_slice(progress);
         match ownership.write(claim, meta, values).await {
             Ok(()) => {}
             Err(StoreError::Conflict { .. }) => {
@@ -172,7 +172,7 @@ impl Entry {
         let live = self.live();
         if let Some(live) = &live {
             if live.incarnation() == definition.incarnation {
-                live.set_policy(&definition.policy);
+                live.redefine(&definition);
             } else {
                 // No effect after a seek on this node, which has already ended delivery.
                 let text = format!("subscription {} was moved or created again", definition.id);

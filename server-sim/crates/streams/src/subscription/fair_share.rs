@@ -11,7 +11,7 @@ use std::collections::HashMap;
 #[derive(Debug)]
 pub(super) struct FairShares {
     max: u64,
-    /// Unacknowledged records of all shards, including those of departed consumers.
+    /// The records that consumers hold, including departed ones.
     unacked: u64,
     held: HashMap<ConsumerId, ConsumerLoad>,
     /// The reservation per consumer: half of an even share.
@@ -45,8 +45,12 @@ impl FairShares {
         FairShares { max, unacked: 0, held: HashMap::new(), part: 0, step: 1, lacking: 0 }
     }
 
-    /// Unacknowledged records.
-    #[cfg(test)]
+    /// Changes the capacity. Call [`FairShares::share_among`] afterwards.
+    pub(super) fn resize(&mut self, max: u64) {
+        self.max = max;
+    }
+
+    /// Returns the number of records that consumers hold.
     pub(super) fn unacked(&self) -> u64 {
         self.unacked
     }
@@ -54,6 +58,11 @@ impl FairShares {
     /// Returns the free capacity of the whole window.
     pub(super) fn free(&self) -> u64 {
         self.max.saturating_sub(self.unacked)
+    }
+
+    /// Returns whether a consumer holds no record.
+    pub(super) fn holds_nothing(&self, consumer: ConsumerId) -> bool {
+        self.held.get(&consumer).is_none_or(|held| held.records == 0)
     }
 
     /// Adds a consumer.
@@ -90,24 +99,17 @@ impl FairShares {
         self.lacking = self.held.values().map(|held| held.lacks(self.part)).sum();
     }
 
-    /// Counts records delivered to a consumer for the first time.
+    /// Counts records that a consumer begins to hold.
     pub(super) fn take(&mut self, consumer: ConsumerId, records: u64) {
         self.unacked += records;
         self.change(consumer, |held| held + records);
         self.held.entry(consumer).and_modify(|held| held.was_sent(records));
     }
 
-    /// Counts records that are acknowledged or gone.
+    /// Counts records that a consumer no longer holds.
     pub(super) fn give_back(&mut self, consumer: ConsumerId, records: u64) {
         self.unacked -= records;
         self.change(consumer, |held| held - records);
-    }
-
-    /// Counts unacknowledged records that went from one consumer to another.
-    pub(super) fn hand_over(&mut self, from: ConsumerId, to: ConsumerId, records: u64) {
-        self.change(from, |held| held - records);
-        self.change(to, |held| held + records);
-        self.held.entry(to).and_modify(|held| held.was_sent(records));
     }
 
     fn change(&mut self, consumer: ConsumerId, change: impl FnOnce(u64) -> u64) {
@@ -196,9 +198,8 @@ mod tests {
         shares.take(A, 3);
         shares.give_back(A, 3);
         assert_eq!(shares.room(A), 2);
-        shares.take(B, 4);
-        shares.hand_over(B, A, 4);
-        assert_eq!((shares.room(A), shares.wants(A)), (0, 0), "what comes again counts, too");
+        shares.take(A, 2);
+        assert_eq!((shares.room(A), shares.wants(A)), (0, 0));
     }
 
     #[test]
@@ -210,7 +211,7 @@ mod tests {
         #[test]
         fn cached_total_shortfall_matches_the_sum_over_consumers(
             max in 0u64..50,
-            steps in proptest::collection::vec((0u8..5, 0u64..4, 0u64..4, 0u64..9), 0..80)
+            steps in proptest::collection::vec((0u8..4, 0u64..4, 0u64..4, 0u64..9), 0..80)
         ) {
             let mut shares = FairShares::new(max);
             for (step, one, other, records) in steps {
@@ -227,7 +228,6 @@ mod tests {
                     }
                     (2, Some(_)) => shares.take(one, records.min(shares.room(one))),
                     (3, Some(held)) => shares.give_back(one, held.min(records)),
-                    (4, Some(held)) => shares.hand_over(one, other, held.min(records)),
                     _ => {}
                 }
                 let lacking: u64 = shares.held.values().map(|held| held.lacks(shares.part)).sum();

@@ -3,6 +3,7 @@
 use super::ConsumerId;
 use super::live::LiveSubscription;
 use super::outbox::{End, Outbox};
+use super::state::Sender;
 use crate::limits::Budget;
 use futures::{Stream, StreamExt as _};
 use hstream_store::background;
@@ -54,6 +55,8 @@ pub struct Fetch {
     over: bool,
     /// Whether the consumer supports run-length encoded record ids.
     short_ids: bool,
+    /// The duration of its lease, and whether it continues the consumer's earlier calls.
+    pub(super) lease: Option<(Duration, bool)>,
     /// Notifies the request reader on drop.
     _gone: DropGuard,
 }
@@ -61,13 +64,12 @@ pub struct Fetch {
 impl Fetch {
     /// Creates the response stream and spawns a task that reads acknowledgements from `requests`.
     ///
-    /// When the consumer closes its side, the call ends once its acknowledgements are durable. `informed` is
-    /// whether the consumer knows the subscription's incarnation.
+    /// When the consumer closes its side, the call ends once its acknowledgements are durable.
     pub(super) fn new<S>(
         live: Arc<LiveSubscription>,
         id: ConsumerId,
         outbox: Arc<Outbox>,
-        informed: bool,
+        sender: Sender,
         short_ids: bool,
         reports: bool,
         requests: S,
@@ -77,9 +79,9 @@ impl Fetch {
     {
         let gone = CancellationToken::new();
         let reader =
-            Reader { live: live.clone(), id, outbox: outbox.clone(), informed, reports, gone: gone.clone() };
+            Reader { live: live.clone(), id, outbox: outbox.clone(), sender, reports, gone: gone.clone() };
         background::spawn(reader.run(requests));
-        Fetch { live, id, outbox, over: false, short_ids, _gone: gone.drop_guard() }
+        Fetch { live, id, outbox, over: false, short_ids, lease: None, _gone: gone.drop_guard() }
     }
 
     /// Returns the subscription's incarnation. Acknowledgements for other incarnations do not apply.
@@ -94,7 +96,20 @@ impl Fetch {
 
     /// Returns whether the subscription has strict order.
     pub fn has_strict_order(&self) -> bool {
-        self.live.state().has_strict_order()
+        self.live.state().queue_settings().strict_order
+    }
+
+    /// Returns whether the consumers share every shard.
+    #[doc(hidden)]
+    pub fn is_shared(&self) -> bool {
+        self.live.state().queue_settings().shared
+    }
+
+    /// Returns the duration of the consumer's lease, and whether this node has everything that the consumer's earlier
+    /// calls had reported.
+    #[doc(hidden)]
+    pub fn lease(&self) -> Option<(Duration, bool)> {
+        self.lease
     }
 }
 
@@ -103,7 +118,7 @@ struct Reader {
     live: Arc<LiveSubscription>,
     id: ConsumerId,
     outbox: Arc<Outbox>,
-    informed: bool,
+    sender: Sender,
     /// Whether the requests can contain directives.
     reports: bool,
     /// Cancelled when the response stream is dropped.
@@ -168,7 +183,7 @@ impl Reader {
                 self.live.room();
             }
         }
-        self.live.ack(&ids, self.informed);
+        self.live.ack(&ids, self.sender);
         if self.reports {
             self.live.report(self.id, &reported, reason, !ids.is_empty());
         }

@@ -2,7 +2,7 @@
 //!
 //! Keys are compared by hash. A collision makes two keys wait for each other, which never breaks their order.
 
-use super::ack_window::Part;
+use super::part::Part;
 use bytes::Bytes;
 use hstream_records::decoder::Unpacked;
 use hstream_store::Lsn;
@@ -10,9 +10,13 @@ use prost::Message;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hasher as _};
-use std::ops::{Range, RangeInclusive};
+use std::ops::Range;
 
 pub(super) type KeyHash = u64;
+
+/// The approximate memory use of a key, and of each of its records.
+const KEY_BYTES: usize = 100;
+const RECORD_BYTES: usize = 24;
 
 /// The fields of `HStreamRecord` that lead to its key. Decoding it copies neither attributes nor payload.
 #[derive(Message)]
@@ -46,13 +50,17 @@ pub(super) struct KeyOrder {
     heads: BTreeMap<Part, KeyHash>,
     /// The other records of each key in `heads`.
     blocked: HashMap<KeyHash, VecDeque<Part>>,
-    records: u64,
+    records: usize,
 }
 
 impl KeyOrder {
-    /// Returns the number of records in all queues.
-    pub(super) fn records(&self) -> u64 {
-        self.records
+    pub(super) fn is_empty(&self) -> bool {
+        self.heads.is_empty()
+    }
+
+    /// Returns the approximate memory use.
+    pub(super) fn bytes(&self) -> usize {
+        self.heads.len() * KEY_BYTES + self.records * RECORD_BYTES
     }
 
     /// Adds the next record of the shard. Returns whether it is the first of its key.
@@ -74,16 +82,8 @@ impl KeyOrder {
     /// Removes acknowledged records, and passes the next record of each of their keys to `unblock`.
     ///
     /// `unblock` returns false if that record is acknowledged too.
-    pub(super) fn finish(
-        &mut self,
-        lsn: Lsn,
-        indexes: RangeInclusive<u32>,
-        mut unblock: impl FnMut(Part) -> bool,
-    ) {
-        if self.heads.is_empty() || indexes.is_empty() {
-            return;
-        }
-        let records = Part { lsn, first: *indexes.start() }..=Part { lsn, first: *indexes.end() };
+    pub(super) fn finish(&mut self, lsn: Lsn, indexes: Range<u32>, mut unblock: impl FnMut(Part) -> bool) {
+        let records = Part { lsn, first: indexes.start }..Part { lsn, first: indexes.end };
         let finished: Vec<_> = self.heads.extract_if(records, |_, _| true).collect();
         for (_, key) in finished {
             self.records -= 1;
@@ -99,6 +99,9 @@ impl KeyOrder {
                 }
                 self.records -= 1;
             }
+        }
+        if self.heads.is_empty() {
+            self.blocked.shrink_to(1024);
         }
     }
 }

@@ -1,18 +1,18 @@
 //! Computes the lag of subscriptions.
 
-use super::ack_window::AckedAhead;
-use super::definition::{ACKNOWLEDGED, CHECKPOINTS, Definition, RETRIES};
+use super::definition::{ACKNOWLEDGED, CHECKPOINTS, Definition, SNAPSHOTS};
 use super::entries::Entry;
 use super::live::{read_acknowledged, read_checkpoints};
+use super::part::AckedAhead;
 use super::registry::Subscriptions;
-use super::retries::Retries;
+use super::snapshot::{Snapshot, StoredPages};
 use super::state::Progress;
 use crate::error::Result;
 use futures::future::{join, join_all};
 use hstream_cluster::ownership::Kind;
 use hstream_store::{Lag, Lsn, Measured, ShardId, StoreError, Versioned};
 use serde::de::DeserializeOwned;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -68,7 +68,7 @@ pub struct MeasuredLag<T> {
 struct Stored {
     checkpoints: HashMap<(u64, ShardId), Lsn>,
     acknowledged: HashMap<(u64, ShardId), AckedAhead>,
-    retries: HashMap<(u64, ShardId), Retries>,
+    snapshots: BTreeMap<(u64, ShardId), (Snapshot, StoredPages)>,
 }
 
 impl Subscriptions {
@@ -99,12 +99,17 @@ impl Subscriptions {
         let stored = futures::future::try_join3(
             read_checkpoints(definition, &*self.meta),
             read_acknowledged(definition, &*self.meta),
-            Retries::read(definition, &*self.meta),
+            Snapshot::read(definition, &*self.meta),
         );
-        let (checkpoints, acknowledged, retries) = stored.await?;
+        let (checkpoints, acknowledged, snapshots) = stored.await?;
         let of_shard = |shard| (checkpoints.get(&shard).copied(), acknowledged.get(&shard));
         let shards = progress(definition, of_shard).into_iter();
-        Ok(shards.map(|stored| with_snapshot(stored, retries.get(&stored.shard))).collect())
+        Ok(shards.map(|stored| self.with_snapshot(stored, snapshots.get(&stored.shard))).collect())
+    }
+
+    fn with_snapshot(&self, stored: Progress, snapshot: Option<&(Snapshot, StoredPages)>) -> Progress {
+        let first_stored = || self.log.trim_point(stored.shard).unwrap_or(0);
+        snapshot.map_or(stored, |(snapshot, _)| with_snapshot(stored, snapshot, first_stored()))
     }
 
     /// Returns the lag of every subscription that this node owns or would own, in name order.
@@ -152,14 +157,14 @@ impl Subscriptions {
         let (progress, consumers) = match entry.live() {
             Some(live) => (live.progress(), live.consumer_count()),
             None => {
-                let Stored { checkpoints, acknowledged, retries } = stored?;
+                let Stored { checkpoints, acknowledged, snapshots } = stored?;
                 let of_shard = |shard| {
                     let key = (definition.incarnation, shard);
                     (checkpoints.get(&key).copied(), acknowledged.get(&key))
                 };
-                let snapshot = |shard| retries.get(&(definition.incarnation, shard));
+                let snapshot = |shard| snapshots.get(&(definition.incarnation, shard));
                 let shards = progress(&definition, of_shard).into_iter();
-                (shards.map(|stored| with_snapshot(stored, snapshot(stored.shard))).collect(), 0)
+                (shards.map(|stored| self.with_snapshot(stored, snapshot(stored.shard))).collect(), 0)
             }
         };
         let lags = join_all(progress.iter().map(|progress| self.open_records(progress))).await;
@@ -174,19 +179,27 @@ impl Subscriptions {
     async fn all_stored(&self) -> Option<Stored> {
         let meta = &self.meta;
         let listed =
-            futures::future::try_join3(meta.list(CHECKPOINTS), meta.list(ACKNOWLEDGED), meta.list(RETRIES));
-        let (checkpoints, acknowledged, retries) =
+            futures::future::try_join3(meta.list(CHECKPOINTS), meta.list(ACKNOWLEDGED), meta.list(SNAPSHOTS));
+        let (checkpoints, acknowledged, snapshots) =
             timeout(CHECKPOINT_READ_TIMEOUT, listed).await.ok()?.ok()?;
         let (checkpoints, acknowledged) = (by_shard(&checkpoints), by_shard(&acknowledged));
-        Some(Stored { checkpoints, acknowledged, retries: by_shard(&retries) })
+        Some(Stored { checkpoints, acknowledged, snapshots: Snapshot::decode_all(&snapshots) })
     }
 
     async fn shard_lag(&self, progress: &Progress) -> Result<MeasuredLag<ShardLag>, StoreError> {
-        let &Progress { shard, committed, delivered, unacked, .. } = progress;
+        let &Progress { shard, committed, delivered, unacked, undelivered, .. } = progress;
         let (tail, readable) = (self.log.tail(shard)?, self.log.trim_point(shard)?);
         let batches = tail.saturating_sub(committed.max(readable.saturating_sub(1)));
         let Measured { lag, is_estimate, .. } = self.open_records(progress).await?;
-        let value = ShardLag { shard, committed, delivered, tail, batches, unacked_records: unacked, lag };
+        let value = ShardLag {
+            shard,
+            committed,
+            delivered,
+            tail,
+            batches,
+            unacked_records: unacked - undelivered,
+            lag,
+        };
         Ok(MeasuredLag { value, is_estimate })
     }
 
@@ -216,14 +229,17 @@ fn by_shard<T: DeserializeOwned>(entries: &[(String, Versioned)]) -> HashMap<(u6
 }
 
 /// Adds the acknowledgements of a snapshot to the stored progress, unless the checkpoint has passed the snapshot.
-fn with_snapshot(stored: Progress, snapshot: Option<&Retries>) -> Progress {
-    let Some(Retries { end, open }) = snapshot.filter(|snapshot| snapshot.last_batch() > stored.committed)
-    else {
+///
+/// The batches before `first_stored` are trimmed.
+fn with_snapshot(stored: Progress, snapshot: &Snapshot, first_stored: Lsn) -> Progress {
+    if snapshot.last_batch() <= stored.committed {
         return stored;
-    };
-    let open = open.iter().filter(|open| open.lsn > stored.committed);
-    let unacked = open.map(|open| open.indexes.len() as u64).sum();
-    Progress { delivered: end.0.saturating_sub(1), begun: u64::from(end.1), unacked, ..stored }
+    }
+    let open = snapshot.open.iter().filter(|open| open.lsn > stored.committed && open.lsn >= first_stored);
+    let unacked = open.clone().map(|open| open.indexes.len() as u64).sum();
+    let undelivered = open.filter(|open| open.attempts == 0).map(|open| open.indexes.len() as u64).sum();
+    let begun = if snapshot.end.lsn >= first_stored { snapshot.end.first.into() } else { 0 };
+    Progress { delivered: snapshot.end.lsn.saturating_sub(1), begun, unacked, undelivered, ..stored }
 }
 
 /// Filters out the result for a deleted shard.
@@ -243,7 +259,7 @@ pub(super) fn progress<'a>(
         let committed = checkpoint.unwrap_or(0).max(first.saturating_sub(1));
         let behind = acked.into_iter().flatten().filter(|(lsn, _)| *lsn > committed);
         let begun = behind.map(|(_, records)| records.len() as u64).sum();
-        Progress { shard, committed, delivered: committed, begun, unacked: 0, open: None }
+        Progress { shard, committed, delivered: committed, begun, unacked: 0, undelivered: 0, open: None }
     };
     definition.start.iter().map(of_shard).collect()
 }
@@ -251,7 +267,8 @@ pub(super) fn progress<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::subscription::retries::OpenRecords;
+    use crate::subscription::part::Part;
+    use crate::subscription::snapshot::OpenRecords;
 
     #[test]
     fn a_snapshot_counts_until_the_checkpoint_passes_it() {
@@ -261,14 +278,22 @@ mod tests {
             delivered: committed,
             begun: 0,
             unacked: 0,
+            undelivered: 0,
             open: None,
         };
-        let open = [5, 7].map(|lsn| OpenRecords { lsn, indexes: 1..3, attempts: 1, due_ms: 0 }).to_vec();
-        let snapshot = Retries { end: (30, 4), open };
+        let open = [5, 7]
+            .map(|lsn| OpenRecords { lsn, indexes: 1..3, attempts: 1, ..OpenRecords::default() })
+            .to_vec();
+        let snapshot = Snapshot { end: Part { lsn: 30, first: 4 }, open };
         assert_eq!(
-            with_snapshot(at(5), Some(&snapshot)),
+            with_snapshot(at(5), &snapshot, 1),
             Progress { delivered: 29, begun: 4, unacked: 2, ..at(5) }
         );
-        assert_eq!(with_snapshot(at(30), Some(&snapshot)), at(30));
+        assert_eq!(
+            with_snapshot(at(5), &snapshot, 31),
+            Progress { delivered: 29, ..at(5) },
+            "all is trimmed"
+        );
+        assert_eq!(with_snapshot(at(30), &snapshot, 1), at(30));
     }
 }

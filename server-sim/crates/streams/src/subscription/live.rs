@@ -1,28 +1,29 @@
 //! A running subscription, started by its first consumer on this node.
 //!
-//! One task delivers (`dispatch`) and another writes checkpoints. Both end with the subscription. The state
+//! One task delivers (`dispatch`) and another stores its progress (`saving`). Both end with the subscription. The state
 //! is kept after the last consumer leaves, so the next one continues from it.
 //!
 //! Nothing is delivered without a valid ownership claim, and the claim guards every checkpoint write.
 
 use super::ConsumerId;
-use super::ack_window::AckedAhead;
 use super::batch_cache::BatchCache;
 use super::dead_letter_target::{self, Makers};
 use super::definition::Definition;
 use super::delivery;
+use super::leases::StoredLeases;
 use super::outbox::Outbox;
-use super::policy::{DeadLetter, Policy};
+use super::part::AckedAhead;
+use super::policy::DeadLetter;
 use super::queue_settings::QueueSettings;
-use super::retries::Retries;
-use super::state::{ConsumerSettings, Progress, Rules, Start, State, WallClock};
+use super::snapshot::{Snapshot, StoredPages};
+use super::state::{ConsumerSettings, Progress, Restored, Rules, Sender, Start, State, WallClock};
+use super::window_memory::NodeWindowMemory;
 use crate::auth::Tokens;
 use crate::error::{Class, Result, ServerError};
 use crate::stats::SubscriptionStats;
 use crate::stream::{Stream, Streams};
-use bytes::Bytes;
 use hstream_cluster::ownership::{Claim, Ownership};
-use hstream_store::{Expect, LogStore, Lsn, MetaStore, ShardId, StoreError, background, now_ms};
+use hstream_store::{LogStore, Lsn, MetaStore, ShardId, background, now_ms};
 use hstreamdb_proto::api::{Consumer, RecordId, StreamingFetchResponse};
 use hstreamdb_proto::id_runs;
 use parking_lot::{Mutex, MutexGuard};
@@ -34,22 +35,14 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
-/// Acknowledgements are batched for this long before their checkpoint is written.
-const CHECKPOINT_DELAY: Duration = Duration::from_millis(100);
-/// Delay before a failed checkpoint write is retried.
-const CHECKPOINT_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Changes of a window with delayed records are batched for this long before its snapshot is written.
-const RETRIES_DELAY: Duration = Duration::from_millis(500);
 /// Maximum wait of a leaving consumer for the dead letters of its rejections.
 const REJECTIONS_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum wait for a checkpoint to become durable.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct LiveSubscription {
     pub(super) definition: Arc<Definition>,
     pub(super) log: Arc<dyn LogStore>,
-    meta: Arc<dyn MetaStore>,
+    pub(super) meta: Arc<dyn MetaStore>,
     pub(super) streams: Arc<Streams>,
     pub(super) batch_cache: Arc<BatchCache>,
     state: Mutex<State>,
@@ -67,32 +60,29 @@ pub(super) struct LiveSubscription {
     pub(super) rejected: Notify,
     pub(super) stop: CancellationToken,
     /// Notified when all records of a deleted stream are acknowledged.
-    finished: Arc<Notify>,
+    pub(super) finished: Arc<Notify>,
     pub(super) stats: Arc<SubscriptionStats>,
-    ownership: Arc<Ownership>,
-    claim: Claim,
+    pub(super) ownership: Arc<Ownership>,
+    pub(super) claim: Claim,
     /// Serialises checkpoint writes, so that a checkpoint never moves back.
-    writing: tokio::sync::Mutex<CheckpointWrite>,
+    pub(super) writing: tokio::sync::Mutex<Writing>,
+}
+
+/// What the store has.
+#[derive(Debug)]
+pub(super) struct Writing {
+    pub(super) last: CheckpointWrite,
+    pub(super) pages: BTreeMap<ShardId, StoredPages>,
 }
 
 /// The outcome of the last checkpoint write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum CheckpointWrite {
+pub(super) enum CheckpointWrite {
     Answered,
     /// The write may or may not have been applied.
     Unanswered,
     /// No further checkpoints are written.
     Sealed,
-}
-
-/// What a write stores. Each level includes the previous ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Extent {
-    Checkpoints,
-    /// The snapshots of windows with delayed records.
-    Retries,
-    /// The acknowledgements in partly acknowledged batches.
-    All,
 }
 
 /// The dependencies of a running subscription.
@@ -104,6 +94,7 @@ pub(super) struct LiveContext {
     pub(super) batch_cache: Arc<BatchCache>,
     pub(super) finished: Arc<Notify>,
     pub(super) tokens: Tokens,
+    pub(super) window_memory: NodeWindowMemory,
 }
 
 impl LiveSubscription {
@@ -116,31 +107,41 @@ impl LiveSubscription {
         claim: Claim,
         stats: Arc<SubscriptionStats>,
     ) -> Result<Arc<Self>> {
-        let LiveContext { log, meta, streams, ownership, batch_cache, finished, tokens } = context;
-        let stored = futures::future::try_join5(
-            read_checkpoints(&definition, &*meta),
-            read_acknowledged(&definition, &*meta),
-            Retries::read(&definition, &*meta),
-            QueueSettings::read(&definition, &*meta),
-            Makers::read(&definition, &*meta),
-        );
-        let (checkpoints, mut acknowledged, retries, queue, makers) = stored.await?;
+        let LiveContext { log, meta, streams, ownership, batch_cache, finished, tokens, window_memory } =
+            context;
+        let ((checkpoints, mut acknowledged, mut snapshots), (queue, makers, leases)) =
+            futures::future::try_join(
+                futures::future::try_join3(
+                    read_checkpoints(&definition, &*meta),
+                    read_acknowledged(&definition, &*meta),
+                    Snapshot::read(&definition, &*meta),
+                ),
+                futures::future::try_join3(
+                    QueueSettings::read(&definition, &*meta),
+                    Makers::read(&definition, &*meta),
+                    StoredLeases::read(&definition, &*meta),
+                ),
+            )
+            .await?;
+        let mut pages = BTreeMap::new();
         let starts = definition.start.iter().map(|(&shard, &first)| {
             let checkpoint = checkpoints.get(&shard).copied();
             let done = checkpoint.unwrap_or(0).max(first.saturating_sub(1));
-            Start { shard, done, checkpoint, acked: acknowledged.remove(&shard).unwrap_or_default() }
+            let (snapshot, stored) = snapshots.remove(&shard).unzip();
+            pages.extend(stored.map(|stored| (shard, stored)));
+            Start {
+                shard,
+                done,
+                checkpoint,
+                acked: acknowledged.remove(&shard).unwrap_or_default(),
+                snapshot,
+            }
         });
-        let rules = Rules {
-            subscription: definition.id.clone(),
-            ack_timeout: definition.ack_timeout(),
-            max_unacked: definition.max_unacked(),
-            redeliver_on_disconnect: definition.policy.redeliver_on_disconnect,
-            max_deliveries: definition.policy.max_deliveries,
-        };
         let clock = WallClock { instant: Instant::now(), ms: now_ms() };
-        let state = State::new(rules, starts, clock.instant)
-            .resuming(queue, retries, clock)
-            .counted_by(stats.clone());
+        let restored =
+            Restored { starts: starts.collect(), leases, incarnation: definition.incarnation, clock };
+        let state =
+            State::new(rules_of(&definition), queue, restored, window_memory).counted_by(stats.clone());
         let dead_letter = definition.policy.dead_letter.clone();
         let live = Arc::new(LiveSubscription {
             definition,
@@ -161,10 +162,10 @@ impl LiveSubscription {
             stop: CancellationToken::new(),
             finished,
             stats,
-            writing: tokio::sync::Mutex::new(CheckpointWrite::Answered),
+            writing: tokio::sync::Mutex::new(Writing { last: CheckpointWrite::Answered, pages }),
         });
         background::spawn(live.clone().deliver());
-        background::spawn(live.clone().write_checkpoints());
+        background::spawn(live.clone().save_periodically());
         Ok(live)
     }
 
@@ -219,9 +220,9 @@ impl LiveSubscription {
     }
 
     /// Applies the acknowledgements of one request, from any consumer.
-    pub(super) fn ack(&self, ids: &[RecordId], informed: bool) {
+    pub(super) fn ack(&self, ids: &[RecordId], sender: Sender) {
         self.stats.request(id_runs::count(ids).min(id_runs::MAX_RECORDS as usize));
-        if !ids.is_empty() && self.state().ack(ids, informed) {
+        if !ids.is_empty() && self.state().ack(ids, sender) {
             self.wake.notify_one();
             self.dirty.notify_one();
         }
@@ -282,11 +283,26 @@ impl LiveSubscription {
     /// pending write may already be visible to other nodes.
     pub(super) fn checkpoints(&self) -> Option<Vec<(ShardId, Lsn)>> {
         let writing = self.writing.try_lock().ok()?;
-        (*writing == CheckpointWrite::Answered && self.owned()).then(|| self.state().checkpoints())
+        (writing.last == CheckpointWrite::Answered && self.owned()).then(|| self.state().checkpoints())
+    }
+
+    /// Settles the records that retention or a trim has removed.
+    pub(super) fn apply_trims(&self) {
+        let shards = self.state().unsettled_shards();
+        for shard in shards {
+            let Ok(first) = self.log.trim_point(shard) else { continue };
+            let removed = self.state().trim(shard, first);
+            if let Some(unread) = removed {
+                self.stats.count_removed_unread(unread);
+                self.wake.notify_one();
+                self.dirty.notify_one();
+            }
+        }
     }
 
     /// Returns the progress of every shard.
     pub(super) fn progress(&self) -> Vec<Progress> {
+        self.apply_trims();
         self.state().progress()
     }
 
@@ -295,10 +311,10 @@ impl LiveSubscription {
         self.definition.incarnation
     }
 
-    /// Applies a new policy.
-    pub(super) fn set_policy(&self, policy: &Policy) {
-        *self.dead_letter.lock() = policy.dead_letter.clone();
-        self.state().set_policy(policy.redeliver_on_disconnect, policy.max_deliveries);
+    /// Applies the policy, the ack timeout and the window of a changed definition.
+    pub(super) fn redefine(&self, definition: &Definition) {
+        *self.dead_letter.lock() = definition.policy.dead_letter.clone();
+        self.state().set_rules(rules_of(definition), Instant::now());
         self.wake.notify_one();
     }
 
@@ -315,7 +331,7 @@ impl LiveSubscription {
     }
 
     /// Returns whether the stream was deleted and, as far as this node knows, is fully acknowledged.
-    fn is_finished(&self) -> bool {
+    pub(super) fn is_finished(&self) -> bool {
         let is_done = |shard: &Progress| self.log.tail(shard.shard).is_ok_and(|tail| shard.committed >= tail);
         self.streams.by_id(self.definition.stream).is_none_or(|stream| stream.archived)
             && self.progress().iter().all(is_done)
@@ -341,161 +357,20 @@ impl LiveSubscription {
         self.stop.cancel();
         true
     }
+}
 
-    /// Persists the checkpoints, the delays, and the acknowledgements in partly acknowledged batches.
-    ///
-    /// # Errors
-    /// Returns any store error, or UNAVAILABLE after [`FLUSH_TIMEOUT`]. The acknowledgements then still apply
-    /// in this process, and the write is retried.
-    ///
-    /// Returns UNAVAILABLE if the subscription moved to another node, or its end reason if it ended first.
-    /// The acknowledgements are then lost.
-    pub(super) async fn flush(self: &Arc<Self>) -> Result<()> {
-        self.write(Extent::All).await
-    }
-
-    async fn write(self: &Arc<Self>, extent: Extent) -> Result<()> {
-        // Use a separate task, because a cancelled write could be applied after a later one.
-        let written = background::spawn(self.clone().write_once(extent));
-        match tokio::time::timeout(FLUSH_TIMEOUT, written).await {
-            Ok(Ok(result)) => result,
-            Ok(Err(error)) => Err(ServerError::plain(Code::Internal, format!("checkpoint: {error}"))),
-            Err(_) => Err(ServerError::plain(
-                Code::Unavailable,
-                format!(
-                    "the checkpoint of subscription {:?} was not written within {FLUSH_TIMEOUT:?}; records \
-                     acknowledged last may be delivered again",
-                    self.definition.id
-                ),
-            )),
-        }
-    }
-
-    /// Waits for any checkpoint write in progress and prevents further ones.
-    pub(super) async fn seal(&self) {
-        *self.writing.lock().await = CheckpointWrite::Sealed;
-    }
-
-    async fn write_once(self: Arc<Self>, extent: Extent) -> Result<()> {
-        let mut writing = self.writing.lock().await;
-        let (unsaved, retries, unremembered) = {
-            let state = self.state();
-            let retries = if extent >= Extent::Retries { state.unsaved_retries() } else { Vec::new() };
-            (state.unsaved(), retries, if extent == Extent::All { state.unremembered() } else { Vec::new() })
-        };
-        if unsaved.is_empty() && retries.is_empty() && unremembered.is_empty() {
-            return Ok(());
-        }
-        if *writing == CheckpointWrite::Sealed {
-            let ended = self.state().ended().cloned();
-            return Err(ended.unwrap_or_else(|| moved(&self.definition.id)));
-        }
-        let prefix = self.definition.checkpoints();
-        let mut values: Vec<(String, Bytes)> = unsaved
-            .iter()
-            .map(|(shard, lsn)| (format!("{prefix}{shard}"), Bytes::from(lsn.to_string())))
-            .collect();
-        values.extend(self.definition.encode_acknowledged(&unremembered)?);
-        for (shard, snapshot) in &retries {
-            values.push(snapshot.encode(&self.definition, *shard)?);
-        }
-        *writing = CheckpointWrite::Unanswered;
-        match self.ownership.write(&self.claim, &*self.meta, values).await {
-            Ok(()) => *writing = CheckpointWrite::Answered,
-            Err(StoreError::Conflict { .. }) => {
-                *writing = CheckpointWrite::Sealed;
-                self.fenced();
-                return Err(moved(&self.definition.id));
-            }
-            Err(error) => return Err(error.into()),
-        }
-        {
-            let mut state = self.state();
-            for (shard, lsn) in unsaved {
-                state.saved(shard, lsn);
-            }
-            for (shard, acked) in unremembered {
-                state.remembered(shard, acked);
-            }
-            for (shard, snapshot) in retries {
-                state.saved_retries(shard, snapshot);
-            }
-        }
-        if self.is_finished() {
-            self.finished.notify_one();
-        }
-        Ok(())
-    }
-
-    async fn write_checkpoints(self: Arc<Self>) {
-        let mut retries_due: Option<Instant> = None;
-        loop {
-            let retries = futures::future::OptionFuture::from(retries_due.map(tokio::time::sleep_until));
-            tokio::select! {
-                () = self.stop.cancelled() => return,
-                () = self.claim.lost().cancelled() => return self.lost().await,
-                () = self.dirty.notified() => {}
-                Some(()) = retries => {}
-            }
-            tokio::select! {
-                () = self.stop.cancelled() => return,
-                () = self.claim.lost().cancelled() => return self.lost().await,
-                () = tokio::time::sleep(CHECKPOINT_DELAY) => {}
-            }
-            let now = Instant::now();
-            let extent = if retries_due.take_if(|due| *due <= now).is_some() {
-                Extent::Retries
-            } else {
-                retries_due = retries_due.or_else(|| self.state().has_retries().then(|| now + RETRIES_DELAY));
-                Extent::Checkpoints
-            };
-            let flushed = tokio::select! {
-                // Notify consumers of a lost claim even if the store hangs. The write continues in its task.
-                () = self.claim.lost().cancelled() => return self.lost().await,
-                flushed = self.write(extent) => flushed,
-            };
-            if let Err(error) = flushed {
-                tracing::warn!(subscription = self.definition.id, %error, "checkpoint not written, trying again");
-                tokio::select! {
-                    () = self.stop.cancelled() => return,
-                    () = tokio::time::sleep(CHECKPOINT_RETRY_DELAY) => self.dirty.notify_one(),
-                }
-            }
-        }
-    }
-
-    /// Handles the loss of the claim.
-    async fn lost(self: Arc<Self>) {
-        self.fenced();
-        // If no node has taken over yet, this write avoids redelivering the last acknowledged records.
-        if let Err(error) = self.flush().await {
-            tracing::debug!(subscription = self.definition.id, %error, "cannot save the last acknowledgements after losing ownership");
-        }
-    }
-
-    /// Removes the checkpoints of a removed definition. The next start removes any that remain.
-    pub(super) async fn forget_checkpoints(definition: &Definition, meta: &dyn MetaStore) {
-        let prefixes = [definition.checkpoints(), definition.acknowledged(), Retries::prefix(definition)];
-        let keys = match futures::future::try_join_all(prefixes.iter().map(|prefix| meta.list(prefix))).await
-        {
-            Ok(lists) => lists.into_iter().flatten().map(|(key, _)| key).collect::<Vec<_>>(),
-            Err(error) => {
-                tracing::warn!(subscription = definition.id, %error, "checkpoints of a deleted subscription remain");
-                return;
-            }
-        };
-        // Delete concurrently, so that the store can commit them as a group.
-        let deletions = keys.iter().map(|key| meta.delete(key, Expect::Any));
-        for outcome in futures::future::join_all(deletions).await {
-            if let Err(error) = outcome {
-                tracing::warn!(subscription = definition.id, %error, "checkpoint of a deleted subscription remains");
-            }
-        }
+fn rules_of(definition: &Definition) -> Rules {
+    Rules {
+        subscription: definition.id.clone(),
+        ack_timeout: definition.ack_timeout(),
+        max_unacked: definition.max_unacked(),
+        redeliver_on_disconnect: definition.policy.redeliver_on_disconnect,
+        max_deliveries: definition.policy.max_deliveries,
     }
 }
 
 /// Returns the error that tells consumers to find the subscription's new owner.
-fn moved(id: &str) -> ServerError {
+pub(super) fn moved(id: &str) -> ServerError {
     let text = format!("subscription {id} moves to another node; look it up and attach again");
     ServerError::new(Class::ServerNotAvailable, text)
 }

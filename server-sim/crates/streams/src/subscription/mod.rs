@@ -8,7 +8,8 @@
 //! | `serving` | attaching a consumer |
 //! | `entries` | the local mirror of all definitions |
 //! | `definition` | the stored definition and its keys |
-//! | `live` | a running subscription, with its tasks and checkpoints |
+//! | `live` | a running subscription |
+//! | `saving` | the task that stores its checkpoints, snapshots and leases |
 //! | `lag`, `seek` | measuring and changing the position |
 //! | `removals`, `removal_watch` | counting the records that are removed unread |
 //! | `policy` | redelivery and dead-letter settings |
@@ -16,10 +17,12 @@
 //! | `settings_keys` | the keys of settings that are stored beside a definition |
 //! | `state` | the delivery state machine, without I/O |
 //! | `shard` | read, delivery and acknowledgement positions of one shard |
-//! | `ack_window`, `unacked` | unacknowledged records of one shard |
-//! | `attempt` | the count and stage of delivery attempts |
+//! | `record_state` | the state of a record, and its transitions |
+//! | `ack_window`, `part` | the unsettled records of one shard |
+//! | `window_memory` | the memory limits of ack windows |
+//! | `leases` | the leases of consumers |
 //! | `key_order` | the order of each key's unacknowledged records |
-//! | `retries` | the stored ack window of a shard with delayed records |
+//! | `snapshot` | the stored ack window of a shard |
 //! | `early_acks` | acknowledgements that arrive before delivery |
 //! | `assignment` | assignment of shards to consumers |
 //! | `fair_share` | each consumer's share of the ack window |
@@ -35,7 +38,6 @@
 
 mod ack_window;
 mod assignment;
-mod attempt;
 mod batch_cache;
 mod create;
 mod dead_letter;
@@ -50,24 +52,28 @@ mod fair_share;
 mod fetch;
 mod key_order;
 mod lag;
+mod leases;
 mod live;
 mod outbox;
+mod part;
 mod policy;
 mod queue_settings;
 mod ready_shards;
 mod reconfigure;
+mod record_state;
 mod redrive;
 mod registry;
 mod removal_watch;
 mod removals;
 mod remove;
-mod retries;
+mod saving;
 mod seek;
 mod serving;
 mod settings_keys;
 mod shard;
+mod snapshot;
 mod state;
-mod unacked;
+mod window_memory;
 
 pub use create::NewSubscription;
 pub use definition::Definition;

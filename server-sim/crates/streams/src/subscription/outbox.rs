@@ -10,8 +10,9 @@ use crate::limits::{Budget, Charge, hand_over};
 use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::api::{ReceivedRecord, RecordId, StreamingFetchResponse};
 use hstreamdb_proto::directives::Directive;
+use hstreamdb_proto::leases::{self, LeaseDirective};
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
@@ -38,8 +39,12 @@ struct Inner {
     confirmed: BTreeMap<ShardId, Lsn>,
     /// The newest receipt that the consumer requested and has not been sent.
     receipt: Option<u64>,
-    /// Shards with revoked prefetched records, of which the consumer has not been notified.
-    revoked: BTreeSet<ShardId>,
+    /// Shards with revoked prefetched records, and the number of the message that the notice precedes.
+    revoked: BTreeMap<ShardId, u64>,
+    /// The subscription's settings, if they have changed since the consumer was told.
+    settings: Vec<LeaseDirective>,
+    /// The credit of a consumer with a lease.
+    lease_credit: Option<LeaseCredit>,
     bytes: usize,
     /// Messages taken so far, which is the number of the first one in the queue.
     taken: u64,
@@ -54,7 +59,42 @@ struct Inner {
     waker: Option<Waker>,
 }
 
+/// The totals of a call: what the consumer allows, and what was queued.
+#[derive(Debug, Default)]
+struct LeaseCredit {
+    allowed_bytes: u64,
+    bytes: u64,
+    allowed_records: Option<u64>,
+    records: u64,
+}
+
+/// The free capacity of an outbox.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Room {
+    pub(super) messages: usize,
+    pub(super) bytes: usize,
+    pub(super) records: u64,
+}
+
 impl Inner {
+    /// Returns the number of records that the consumer's lease credit allows.
+    fn record_credit(&self) -> u64 {
+        match &self.lease_credit {
+            Some(credit) if credit.bytes >= credit.allowed_bytes => 0,
+            Some(LeaseCredit { allowed_records: Some(allowed), records, .. }) => {
+                allowed.saturating_sub(*records)
+            }
+            _ => u64::MAX,
+        }
+    }
+
+    fn has_notice(&self) -> bool {
+        !self.confirmed.is_empty()
+            || self.receipt.is_some()
+            || !self.settings.is_empty()
+            || self.revoked.values().any(|message| *message <= self.taken)
+    }
+
     fn half_empty(&self) -> bool {
         self.queue.len() <= MAX_MESSAGES / 2 && self.bytes <= MAX_BYTES / 2
     }
@@ -67,18 +107,41 @@ impl Outbox {
         Outbox { inner: Mutex::new(inner), memory, credited: credit.is_some() }
     }
 
-    /// Returns the free capacity in messages and bytes, or `None` if nothing can be added.
+    /// Makes the outbox accept nothing until the consumer grants [credit](Outbox::grant).
+    pub(super) fn with_lease(self) -> Self {
+        self.inner.lock().lease_credit = Some(LeaseCredit::default());
+        self
+    }
+
+    /// Raises the total credit of a consumer with a lease.
+    pub(super) fn grant(&self, directive: LeaseDirective) {
+        let Some(credit) = &mut self.inner.lock().lease_credit else { return };
+        match directive {
+            LeaseDirective::ByteCredit(bytes) => credit.allowed_bytes = credit.allowed_bytes.max(bytes),
+            LeaseDirective::RecordCredit(records) => {
+                credit.allowed_records = credit.allowed_records.max(Some(records))
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the free capacity, or `None` if nothing can be added.
     ///
     /// A full outbox reopens only when it is half empty, so that reads stay large.
-    pub(super) fn room(&self) -> Option<(usize, usize)> {
+    pub(super) fn room(&self) -> Option<Room> {
         let mut inner = self.inner.lock();
         let full = inner.queue.len() >= MAX_MESSAGES || inner.bytes >= MAX_BYTES;
         inner.wanted = full || inner.wanted && !inner.half_empty();
         // The first message may exceed this amount, which only delays the next one.
         inner.short = self.memory.as_ref().is_some_and(|memory| !memory.has_room(MIN_FREE_MEMORY));
         let allowed = self.allowed(&inner);
-        let room = !inner.closed && !inner.wanted && !inner.short && allowed > 0;
-        room.then(|| (allowed.min(MAX_MESSAGES - inner.queue.len()), MAX_BYTES - inner.bytes))
+        let records = inner.record_credit();
+        let room = !inner.closed && !inner.wanted && !inner.short && allowed > 0 && records > 0;
+        room.then(|| Room {
+            messages: allowed.min(MAX_MESSAGES - inner.queue.len()),
+            bytes: MAX_BYTES - inner.bytes,
+            records,
+        })
     }
 
     /// Returns the consumer's remaining credit.
@@ -116,6 +179,12 @@ impl Outbox {
         }
         let number = inner.taken + inner.queue.len() as u64;
         let charge = self.memory.as_ref().and_then(|memory| memory.try_reserve(bytes));
+        if let Some(credit) = &mut inner.lease_credit {
+            let batch = message.received_records.as_ref().and_then(|received| received.record.as_ref());
+            let records = records(&message);
+            credit.bytes += leases::cost(batch.map_or(0, |batch| batch.payload.len()), records);
+            credit.records += records as u64;
+        }
         inner.queue.push_back((message, bytes, charge));
         inner.bytes += bytes;
         wake(inner);
@@ -139,10 +208,20 @@ impl Outbox {
         wake(inner);
     }
 
-    /// Tells the consumer, before any batch, to drop the records of a shard that it has not started.
+    /// Tells the consumer, before any batch, the subscription's current settings.
+    pub(super) fn announce(&self, settings: Vec<LeaseDirective>) {
+        let mut inner = self.inner.lock();
+        inner.settings = settings;
+        wake(inner);
+    }
+
+    /// Tells the consumer to give up the records of a shard that it has not started. A consumer with a lease returns
+    /// them, so its notice follows the queued batches.
     pub(super) fn revoke(&self, shard: ShardId) {
         let mut inner = self.inner.lock();
-        inner.revoked.insert(shard);
+        let queued = if inner.lease_credit.is_some() { inner.queue.len() as u64 } else { 0 };
+        let message = inner.taken + queued;
+        inner.revoked.insert(shard, message);
         wake(inner);
     }
 
@@ -179,7 +258,7 @@ impl Outbox {
         context: &mut Context<'_>,
     ) -> Poll<Result<(StreamingFetchResponse, bool), End>> {
         let mut inner = self.inner.lock();
-        if !inner.confirmed.is_empty() || inner.receipt.is_some() || !inner.revoked.is_empty() {
+        if inner.has_notice() {
             return Poll::Ready(Ok((notice(&mut inner), false)));
         }
         if let Some((message, bytes, charge)) = inner.queue.pop_front() {
@@ -205,10 +284,13 @@ impl Outbox {
 fn notice(inner: &mut Inner) -> StreamingFetchResponse {
     let id = |(shard_id, batch_id)| RecordId { shard_id, batch_id, batch_index: 0 };
     let mut record_ids: Vec<_> = std::mem::take(&mut inner.confirmed).into_iter().map(id).collect();
-    if !inner.revoked.is_empty() {
+    let taken = inner.taken;
+    let revoked: Vec<_> = inner.revoked.extract_if(.., |_, message| *message <= taken).collect();
+    if !revoked.is_empty() {
         record_ids.push(Directive::Revoked.entry());
-        record_ids.extend(std::mem::take(&mut inner.revoked).into_iter().map(|shard| id((shard, 0))));
+        record_ids.extend(revoked.into_iter().map(|(shard, _)| id((shard, 0))));
     }
+    record_ids.extend(inner.settings.drain(..).map(LeaseDirective::entry));
     record_ids.extend(inner.receipt.take().map(|number| Directive::Receipt(number).entry()));
     StreamingFetchResponse { received_records: Some(ReceivedRecord { record_ids, record: None }) }
 }
@@ -233,6 +315,10 @@ mod tests {
         outbox.poll(&mut Context::from_waker(Waker::noop()))
     }
 
+    fn room(messages: usize, bytes: usize) -> Option<Room> {
+        Some(Room { messages, bytes, records: u64::MAX })
+    }
+
     #[test]
     fn outbox_is_limited_by_messages_and_bytes() {
         let outbox = Outbox::default();
@@ -248,7 +334,7 @@ mod tests {
             assert!(matches!(poll(&outbox), Poll::Ready(Ok((_, wakes))) if wakes == last));
             assert!(outbox.took(taken - 1) && !outbox.took(taken));
         }
-        assert_eq!(outbox.room(), Some((half, MAX_BYTES - half)));
+        assert_eq!(outbox.room(), room(half, MAX_BYTES - half));
         outbox.push(StreamingFetchResponse::default(), 2 * MAX_BYTES);
         assert!(matches!(poll(&outbox), Poll::Ready(Ok((_, false)))));
         assert_eq!(outbox.room(), None, "one message may exceed the bytes, a second one waits");
@@ -257,18 +343,18 @@ mod tests {
     #[test]
     fn consumer_gets_no_more_batches_than_its_credit() {
         let outbox = Outbox::new(None, Some(2));
-        assert_eq!(outbox.room(), Some((2, MAX_BYTES)));
+        assert_eq!(outbox.room(), room(2, MAX_BYTES));
         outbox.push(StreamingFetchResponse::default(), 0);
         assert!(poll(&outbox).is_ready());
         outbox.confirm(1, 1);
         assert!(poll(&outbox).is_ready(), "checkpoints cost nothing");
-        assert_eq!(outbox.room(), Some((1, MAX_BYTES)));
+        assert_eq!(outbox.room(), room(1, MAX_BYTES));
         assert!(!outbox.allow(2), "there was room");
         outbox.push(StreamingFetchResponse::default(), 0);
         assert_eq!(outbox.room(), None);
         assert!(!outbox.allow(1) && !outbox.allow(2), "it counts from the first batch");
         assert!(outbox.allow(u64::MAX));
-        assert_eq!(outbox.room(), Some((MAX_MESSAGES - 1, MAX_BYTES)));
+        assert_eq!(outbox.room(), room(MAX_MESSAGES - 1, MAX_BYTES));
     }
 
     #[test]

@@ -14,8 +14,6 @@ pub struct Policy {
     /// A consumer that only lost its connection may then process them at the same time as their new consumer.
     pub redeliver_on_disconnect: bool,
     /// Maximum delivery attempts before a record goes to the dead-letter stream. 0 means no limit.
-    ///
-    /// Counts reset when the subscription restarts or moves, except in shards with a delayed record.
     pub max_deliveries: u32,
     /// The dead-letter stream. Set if and only if there is a delivery limit.
     pub dead_letter: Option<DeadLetter>,

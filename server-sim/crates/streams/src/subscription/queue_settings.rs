@@ -26,18 +26,25 @@ pub struct QueueSettings {
     pub backoff_max_ms: u64,
     /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
     pub strict_order: bool,
+    /// Whether all consumers share every shard.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub shared: bool,
 }
 
 impl QueueSettings {
-    /// Returns the wait after `attempts` failed attempts.
-    pub(super) fn backoff(&self, attempts: u32) -> Duration {
+    /// Returns the wait after `attempts` failed attempts. `jitter` from 0 to 1 lengthens it by up to a quarter, or near
+    /// the maximum shortens it by up to a fifth. It stays between the base and the maximum.
+    pub(super) fn backoff(&self, attempts: u32, jitter: f64) -> Duration {
         let Some(doublings) = attempts.checked_sub(1) else { return Duration::ZERO };
         let max = match self.backoff_max_ms {
             0 => DEFAULT_BACKOFF_MAX_MS.max(self.backoff_base_ms),
             max => max,
         };
         let wait = self.backoff_base_ms.saturating_mul(2u64.saturating_pow(doublings));
-        Duration::from_millis(wait.min(max).min(MAX_DELAY_MS))
+        let longest = wait.saturating_add(wait / 4).min(max).min(MAX_DELAY_MS);
+        let shortest = (longest - longest / 5).max(self.backoff_base_ms).min(longest);
+        Duration::from_millis(shortest + ((longest - shortest) as f64 * jitter) as u64)
     }
 
     /// Checks the ranges of the settings.
@@ -101,16 +108,17 @@ impl AllQueueSettings {
 mod tests {
     use super::*;
 
-    fn waits(backoff_base_ms: u64, backoff_max_ms: u64) -> [u128; 5] {
-        let settings = QueueSettings { backoff_base_ms, backoff_max_ms, strict_order: false };
-        [0, 1, 2, 3, u32::MAX].map(|attempts| settings.backoff(attempts).as_millis())
+    fn waits(backoff_base_ms: u64, backoff_max_ms: u64, jitter: f64) -> [u128; 5] {
+        let settings = QueueSettings { backoff_base_ms, backoff_max_ms, ..QueueSettings::default() };
+        [0, 1, 2, 3, u32::MAX].map(|attempts| settings.backoff(attempts, jitter).as_millis())
     }
 
     #[test]
-    fn the_back_off_doubles_up_to_its_maximum() {
-        assert_eq!(waits(0, 0), [0; 5]);
-        assert_eq!(waits(100, 300), [0, 100, 200, 300, 300]);
-        assert_eq!(waits(100, 0), [0, 100, 200, 400, 600_000]);
-        assert_eq!(waits(700_000, 0), [0, 700_000, 700_000, 700_000, 700_000]);
+    fn the_back_off_doubles_and_its_jitter_stays_between_the_base_and_the_maximum() {
+        assert_eq!(waits(0, 0, 1.0), [0; 5]);
+        assert_eq!(waits(100, 300, 0.0), [0, 100, 200, 240, 240]);
+        assert_eq!(waits(100, 300, 1.0), [0, 125, 250, 300, 300]);
+        assert_eq!(waits(100, 0, 0.0), [0, 100, 200, 400, 480_000]);
+        assert_eq!(waits(700_000, 0, 0.5), [0, 700_000, 700_000, 700_000, 700_000]);
     }
 }

@@ -56,9 +56,9 @@ impl Subscriptions {
                 }
             }
             let changed = Definition { policy: policy.clone(), ..(*definition).clone() };
-            entry.redefine(changed, &[], &*this.meta, &this.ownership, &claim).await?;
+            entry.redefine(changed.clone(), &[], &*this.meta, &this.ownership, &claim).await?;
             if let Some(live) = entry.live() {
-                live.set_policy(&policy);
+                live.redefine(&changed);
             }
             Ok(policy)
         })

@@ -1,10 +1,11 @@
 //! Seeks a subscription forwards or backwards.
 
-use super::ack_window::AckedAhead;
 use super::definition::Definition;
 use super::entries::{Entry, Phase};
 use super::live::{LiveSubscription, read_acknowledged, read_checkpoints};
+use super::part::{AckedAhead, Part};
 use super::registry::{Subscriptions, in_task};
+use super::snapshot::{OpenRecords, Snapshot, StoredPages};
 use crate::error::{Class, Result, ServerError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_cluster::ownership::Claim;
@@ -35,15 +36,21 @@ struct ShardPosition {
     first: Lsn,
     /// Records from `first` on that must be skipped.
     acked: AckedAhead,
+    /// The ack window of a shard that keeps its position.
+    snapshot: Option<Snapshot>,
 }
 
 impl ShardPosition {
     fn at(first: Lsn) -> Self {
-        ShardPosition { first, acked: Vec::new() }
+        ShardPosition { first, acked: Vec::new(), snapshot: None }
     }
 
     /// The first record to deliver.
     fn record(&self, shard_id: ShardId) -> RecordId {
+        if let Some(snapshot) = &self.snapshot {
+            let Part { lsn, first } = snapshot.open.first().map_or(snapshot.end, OpenRecords::start);
+            return RecordId { shard_id, batch_id: lsn, batch_index: first };
+        }
         let of_first = self.acked.iter().find(|(lsn, records)| (*lsn, records.start) == (self.first, 0));
         let batch_index = of_first.map_or(0, |(_, records)| records.end);
         RecordId { shard_id, batch_id: self.first, batch_index }
@@ -139,9 +146,14 @@ impl Subscriptions {
             .filter(|(_, shard_position)| !shard_position.acked.is_empty())
             .map(|(&shard, shard_position)| (shard, shard_position.acked.clone()))
             .collect();
+        let mut progress = moved.encode_acknowledged(&acked)?;
+        for (&shard, ShardPosition { snapshot, .. }) in &positions {
+            progress
+                .extend(snapshot.iter().flat_map(|kept| StoredPages::default().update(kept, &moved, shard)));
+        }
         // Writing the definition commits the seek atomically, because old checkpoints belong to the old
-        // incarnation. If a crash loses `acked`, those records are redelivered.
-        let outcome = entry.redefine(moved, &acked, &*self.meta, &self.ownership, claim).await;
+        // incarnation. If a crash loses `progress`, those records are redelivered.
+        let outcome = entry.redefine(moved, &progress, &*self.meta, &self.ownership, claim).await;
         *entry.phase() = Phase::Idle;
         outcome?;
         LiveSubscription::forget_checkpoints(&definition, &*self.meta).await;
@@ -160,11 +172,12 @@ impl Subscriptions {
             let text = format!("shard {} does not belong to subscription {}", id.shard_id, definition.id);
             return Err(ServerError::new(Class::ShardNotExists, text));
         }
-        let stored = futures::future::try_join(
+        let stored = futures::future::try_join3(
             read_checkpoints(definition, &*self.meta),
             read_acknowledged(definition, &*self.meta),
+            Snapshot::read(definition, &*self.meta),
         );
-        let (checkpoints, mut acknowledged) = stored.await?;
+        let (checkpoints, mut acknowledged, mut snapshots) = stored.await?;
         if !matches!(position, Position::Time(_)) {
             self.log.catch_up(&definition.start.keys().copied().collect::<Vec<_>>()).await?;
         }
@@ -183,7 +196,9 @@ impl Subscriptions {
                     let first = checkpoint.map_or(first, |done| first.max(done.saturating_add(1)));
                     let mut acked = acknowledged.remove(&shard).unwrap_or_default();
                     acked.retain(|(lsn, _)| *lsn >= first);
-                    Ok(ShardPosition { first, acked })
+                    let snapshot =
+                        snapshots.remove(&shard).and_then(|(kept, _)| kept.after(first.saturating_sub(1)));
+                    Ok(ShardPosition { first, acked, snapshot })
                 }
             };
             match at {
@@ -207,7 +222,7 @@ impl Subscriptions {
         let chunk = self.log.read(id.shard_id, first, ReadLimits { max_batches: 1, max_bytes: 0 }).await?;
         Ok(match chunk.batches.first().filter(|batch| batch.lsn == first) {
             Some(batch) if id.batch_index < batch.records => {
-                ShardPosition { first, acked: vec![(first, 0..id.batch_index)] }
+                ShardPosition { acked: vec![(first, 0..id.batch_index)], ..ShardPosition::at(first) }
             }
             Some(_) => ShardPosition::at(first.saturating_add(1)),
             None => ShardPosition::at(first),

@@ -2,13 +2,14 @@
 
 use super::fetch::{Caller, Fetch};
 use super::live::LiveSubscription;
-use super::state::ConsumerSettings;
+use super::state::{ConsumerSettings, Sender};
 use crate::error::{Class, Result, ServerError};
 use futures::Stream;
 use hstream_cluster::NodeId;
 use hstream_cluster::ownership::ClaimError;
 use hstreamdb_proto::api::StreamingFetchRequest;
 use std::sync::Arc;
+use std::time::Duration;
 use tonic::Status;
 
 /// Whether to claim an unowned subscription whose placement is on another node.
@@ -66,6 +67,24 @@ impl Serving {
     where
         S: Stream<Item = Result<StreamingFetchRequest, Status>> + Send + Unpin + 'static,
     {
+        self.attach_with_lease(first, requests, caller, None)
+    }
+
+    /// Like [`Serving::attach`], and grants a lease to a consumer that has an instance and version 2 of the reports.
+    ///
+    /// # Errors
+    /// As [`Serving::attach`].
+    #[doc(hidden)]
+    pub fn attach_with_lease<S>(
+        self,
+        first: &StreamingFetchRequest,
+        requests: S,
+        caller: Caller,
+        lease: Option<Duration>,
+    ) -> Result<Fetch>
+    where
+        S: Stream<Item = Result<StreamingFetchRequest, Status>> + Send + Unpin + 'static,
+    {
         let live = self.0;
         let Caller {
             uri,
@@ -80,8 +99,13 @@ impl Serving {
             memory,
         } = caller;
         check_incarnation(&live, first, incarnation)?;
-        // A reconnecting client may start with pending acknowledgements. Apply them before delivering.
-        live.ack(&first.ack_ids, incarnation.is_some());
+        let lease = lease.filter(|_| reports >= 2 && instance.as_ref().is_some_and(|id| !id.is_empty()));
+        let mut sender = Sender { is_informed: incarnation.is_some(), with_lease: None };
+        // A reconnecting client may start with pending acknowledgements. Apply them before delivering, which with a
+        // lease begins only later.
+        if lease.is_none() {
+            live.ack(&first.ack_ids, sender);
+        }
         let name = first.consumer_name.clone();
         let (consumer, outbox) = live.attach(ConsumerSettings {
             name,
@@ -94,8 +118,16 @@ impl Serving {
             reports: reports >= 1,
             counts: reports >= 2,
             memory,
+            lease,
         })?;
-        Ok(Fetch::new(live, consumer, outbox, incarnation.is_some(), short_ids, reports >= 1, requests))
+        let lease = lease.map(|duration| (duration, live.state().is_continued(consumer)));
+        if lease.is_some() {
+            sender.with_lease = Some(consumer);
+            live.ack(&first.ack_ids, sender);
+        }
+        let mut fetch = Fetch::new(live, consumer, outbox, sender, short_ids, reports >= 1, requests);
+        fetch.lease = lease;
+        Ok(fetch)
     }
 
     /// Durably applies the acknowledgements in `first` without attaching a consumer.
@@ -105,7 +137,7 @@ impl Serving {
     pub async fn acknowledge(self, first: &StreamingFetchRequest, incarnation: Option<u64>) -> Result<()> {
         let live = self.0;
         check_incarnation(&live, first, incarnation)?;
-        live.ack(&first.ack_ids, incarnation.is_some());
+        live.ack(&first.ack_ids, Sender { is_informed: incarnation.is_some(), with_lease: None });
         live.flush().await
     }
 }

@@ -14,7 +14,9 @@ use std::collections::HashSet;
 pub(super) const QUEUE_SETTINGS: &str = "queue/";
 /// Prefix of the names of the tokens that configured dead-letter streams.
 pub(super) const DEAD_LETTER_MAKERS: &str = "dead-letter-maker/";
-const PREFIXES: [&str; 2] = [QUEUE_SETTINGS, DEAD_LETTER_MAKERS];
+/// Prefix of the consumers' leases.
+pub(super) const LEASES: &str = "consumer-leases/";
+const PREFIXES: [&str; 3] = [QUEUE_SETTINGS, DEAD_LETTER_MAKERS, LEASES];
 /// Age at which settings without a definition are removed. A creation writes the settings first.
 const ORPHAN_AGE_MS: u64 = 3_600_000;
 
@@ -23,7 +25,7 @@ pub(super) fn key(prefix: &str, definition: &Definition) -> String {
 }
 
 /// Returns all keys that a subscription can have.
-pub(super) fn keys(definition: &Definition) -> [String; 2] {
+pub(super) fn keys(definition: &Definition) -> [String; 3] {
     PREFIXES.map(|prefix| key(prefix, definition))
 }
 

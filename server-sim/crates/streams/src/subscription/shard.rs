@@ -1,16 +1,13 @@
 //! The read, delivery and acknowledgement positions of one shard of a subscription.
 
-use super::ack_window::{AckWindow, AckedAhead, Part};
-use super::key_order::KeyOrder;
+use super::ack_window::AckWindow;
+use super::part::Part;
+use super::record_state::Stage;
 use super::removals::Reads;
-use super::retries::Retries;
 use hstream_store::{Lsn, StoredBatch};
 use std::collections::VecDeque;
-use std::ops::{Range, RangeInclusive};
+use std::ops::Range;
 use tokio::time::Instant;
-
-/// Maximum number of acknowledged runs stored with a checkpoint, at about 40 bytes each.
-const MAX_REMEMBERED: usize = 1000;
 
 /// Undelivered records of one batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,25 +41,27 @@ pub(super) struct Shard {
     pub(super) retry_at: Option<Instant>,
     /// The last checkpoint known to be durable; `None` before the first.
     pub(super) persisted: Option<Lsn>,
-    /// The acknowledgements after the checkpoint that were last written.
-    pub(super) remembered: AckedAhead,
     /// The position at which delivery started. A checkpoint is only written beyond it.
     started_after: Lsn,
-    /// The queues of the keys in the window. Empty without strict order.
-    pub(super) order: KeyOrder,
-    /// The last batch with a record that was delayed.
-    pub(super) last_delayed: Lsn,
-    /// The previous owner's snapshot, until delivery reaches its end.
-    pub(super) restored: Option<Retries>,
-    /// The snapshot that was last written.
-    pub(super) saved_retries: Option<Retries>,
+    /// The record at which a restored snapshot ends, until its batch is read.
+    resumes_at: Option<Part>,
+    /// With strict order, the first batch of a restored window whose keys have not been read.
+    pub(super) unkeyed: Option<Lsn>,
+    /// Whether the previous owner's consumers may hold records of this shard.
+    pub(super) has_former_holders: bool,
+    /// The version of the window in the stored snapshot.
+    pub(super) saved_version: u64,
+    /// The number of entries of that snapshot.
+    pub(super) saved_parts: usize,
+    /// The parts and bytes of the window that the subscription has accounted for.
+    pub(super) accounted: (usize, usize),
 }
 
 impl Shard {
     /// Creates a shard in which everything up to and including `done` is acknowledged.
-    pub(super) fn new(done: Lsn, checkpoint: Option<Lsn>, now: Instant) -> Self {
+    pub(super) fn new(done: Lsn, checkpoint: Option<Lsn>) -> Self {
         Shard {
-            window: AckWindow::new(done, now),
+            window: AckWindow::new(done),
             next: done.saturating_add(1),
             reads: Reads::after(done),
             tail: 0,
@@ -72,65 +71,43 @@ impl Shard {
             yields_until: None,
             retry_at: None,
             persisted: checkpoint,
-            remembered: Vec::new(),
             started_after: done,
-            order: KeyOrder::default(),
-            last_delayed: 0,
-            restored: None,
-            saved_retries: None,
+            resumes_at: None,
+            unkeyed: None,
+            has_former_holders: false,
+            saved_version: 0,
+            saved_parts: 0,
+            accounted: (0, 0),
         }
     }
 
-    /// Returns whether there is undelivered data.
+    /// Continues reading at the end of a restored snapshot.
+    pub(super) fn resume_at(&mut self, end: Part) {
+        let done = end.lsn.saturating_sub(1);
+        self.window.pass(done);
+        (self.next, self.reads) = (end.lsn, Reads::after(done));
+        self.resumes_at = (end.first > 0).then_some(end);
+    }
+
+    /// Returns whether there are records to deliver, or keys to read.
     pub(super) fn has_data(&self) -> bool {
+        self.window.records_in(Stage::Waiting) > 0 || self.unkeyed.is_some() || self.has_new_records()
+    }
+
+    pub(super) fn has_new_records(&self) -> bool {
         self.rest.is_some() || !self.ahead.is_empty() || self.next <= self.tail
     }
 
     /// Returns when the shard next needs attention if no new data arrives.
-    pub(super) fn timer(&mut self) -> Option<Instant> {
+    pub(super) fn timer(&self) -> Option<Instant> {
         self.retry_at.or_else(|| self.window.next_deadline().into_iter().chain(self.yields_until).min())
-    }
-
-    /// Whether a record was never delivered since the subscription started here.
-    pub(super) fn is_new(&self, lsn: Lsn, index: u32) -> bool {
-        match &self.rest {
-            Some(rest) if rest.lsn == lsn => index >= rest.indexes.start,
-            _ => lsn > self.window.position(),
-        }
     }
 
     /// Returns the first record that has not entered the window. It may not exist yet.
     pub(super) fn first_new(&self) -> Part {
-        match &self.rest {
-            Some(rest) => Part { lsn: rest.lsn, first: rest.indexes.start },
-            None => Part { lsn: self.window.position().saturating_add(1), first: 0 },
-        }
-    }
-
-    /// Counts the undelivered batches before `lsn` as acknowledged. Returns false if there are none, or if one is
-    /// partly delivered.
-    pub(super) fn skip_to(&mut self, lsn: Lsn) -> bool {
-        if self.rest.is_some() || lsn <= self.first_new().lsn {
-            return false;
-        }
-        while self.ahead.front().is_some_and(|batch| batch.lsn < lsn) {
-            self.take_ahead();
-        }
-        if lsn > self.next {
-            (self.next, self.reads) = (lsn, Reads::after(lsn - 1));
-        }
-        self.window.pass(lsn - 1);
-        true
-    }
-
-    /// Makes the next record of each key due, after these records were acknowledged.
-    pub(super) fn unblock_after(&mut self, lsn: Lsn, indexes: RangeInclusive<u32>) {
-        self.order.finish(lsn, indexes, |next| self.window.unblock(next));
-    }
-
-    /// Returns whether the checkpoint has yet to pass a record that was delayed.
-    pub(super) fn has_retries(&self) -> bool {
-        self.last_delayed > self.window.committed()
+        let after_position = Part::start_of(self.window.position().saturating_add(1));
+        let in_batch = self.rest.as_ref().map(|rest| Part { lsn: rest.lsn, first: rest.indexes.start });
+        in_batch.or(self.resumes_at).map_or(after_position, |in_batch| in_batch.max(after_position))
     }
 
     /// Returns the checkpoint if it is ahead of the durable one.
@@ -139,18 +116,17 @@ impl Shard {
         (committed > self.persisted.unwrap_or(self.started_after)).then_some(committed)
     }
 
-    /// Returns the acknowledgements in partly acknowledged batches, unless they are already stored.
-    pub(super) fn unremembered(&self) -> Option<AckedAhead> {
-        let rest = self.rest.as_ref().map(|rest| Part { lsn: rest.lsn, first: rest.indexes.start });
-        let acked = self.window.acked_before_open(rest, MAX_REMEMBERED);
-        (!acked.is_empty() && acked != self.remembered).then_some(acked)
-    }
-
     /// Buffers batches until they can be delivered.
     pub(super) fn read_ahead(&mut self, batches: Vec<StoredBatch>) {
         self.ahead_bytes += batches.iter().map(|batch| batch.bytes.len()).sum::<usize>();
         self.reads.records += batches.iter().map(|batch| u64::from(batch.records)).sum::<u64>();
         self.ahead.extend(batches);
+        if let Some(next) = self.upcoming()
+            && let Some(end) = self.resumes_at.take().filter(|end| end.lsn == next.lsn)
+        {
+            self.begin_parts();
+            self.went_up_to(end.first.min(next.indexes.end));
+        }
     }
 
     /// Returns the next records to deliver, if they are known.
@@ -164,9 +140,14 @@ impl Shard {
         self.rest.is_some()
     }
 
+    /// Returns whether this batch is the one that is partly delivered.
+    pub(super) fn continues(&self, lsn: Lsn) -> bool {
+        self.rest.as_ref().is_some_and(|rest| rest.lsn == lsn)
+    }
+
     /// Records of the next batch that were delivered, or count as acknowledged.
     pub(super) fn begun(&self) -> u32 {
-        self.rest.as_ref().map_or(0, |rest| rest.indexes.start)
+        self.first_new().first
     }
 
     /// Takes the next batch to deliver it whole.

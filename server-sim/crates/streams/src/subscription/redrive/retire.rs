@@ -7,7 +7,7 @@ use crate::subscription::definition::Definition;
 use crate::subscription::entries::Entry;
 use crate::subscription::live::read_checkpoints;
 use crate::subscription::registry::Subscriptions;
-use crate::subscription::retries::Retries;
+use crate::subscription::snapshot::Snapshot;
 use hstream_cluster::ownership::Kind;
 use hstream_store::{Expect, ShardId};
 use std::collections::HashMap;
@@ -66,8 +66,10 @@ impl Subscriptions {
         let (_, claim) = self.to_change(&definition.id).await?;
         let mut reduced = Definition::clone(&*self.settled_definition(entry, &claim).await?);
         reduced.start.remove(&shard);
-        let prefixes = [reduced.checkpoints(), reduced.acknowledged(), Retries::prefix(&reduced)];
-        let keys = prefixes.map(|prefix| format!("{prefix}{shard}"));
+        let prefixes = [reduced.checkpoints(), reduced.acknowledged(), Snapshot::prefix(&reduced)];
+        let mut keys = prefixes.map(|prefix| format!("{prefix}{shard}")).to_vec();
+        let further_pages = self.meta.list(&format!("{}{shard}/", Snapshot::prefix(&reduced))).await?;
+        keys.extend(further_pages.into_iter().map(|(key, _)| key));
         entry.redefine(reduced, &[], &*self.meta, &self.ownership, &claim).await?;
         if let Some(live) = entry.live() {
             live.state().remove_temporary_shard(shard, Instant::now());

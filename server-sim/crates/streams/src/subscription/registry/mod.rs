@@ -5,14 +5,15 @@
 
 use super::batch_cache::BatchCache;
 use super::dead_letter_target::{self, Makers};
-use super::definition::{ACKNOWLEDGED, CHECKPOINTS, DEFINITIONS, Definition, RETRIES};
+use super::definition::{ACKNOWLEDGED, CHECKPOINTS, DEFINITIONS, Definition, SNAPSHOTS};
 use super::entries::{Entries, Entry, Phase};
 use super::fetch::{Caller, Fetch};
 use super::live::{LiveContext, LiveSubscription, read_checkpoints};
 use super::queue_settings::{AllQueueSettings, QueueSettings};
-use super::retries::Retries;
 use super::serving::{Claiming, NotServed, Serving};
 use super::settings_keys;
+use super::snapshot::Snapshot;
+use super::window_memory::NodeWindowMemory;
 use crate::auth::Tokens;
 use crate::error::{Class, Result, ServerError};
 use crate::stats::SubscriptionStats;
@@ -45,6 +46,7 @@ pub struct Subscriptions {
     pub(super) ownership: Arc<Ownership>,
     pub(super) entries: Arc<MetaMirror<Entries>>,
     batch_cache: Arc<BatchCache>,
+    window_memory: NodeWindowMemory,
     tokens: RwLock<Tokens>,
     closed: AtomicBool,
     /// Signals that a subscription of a deleted stream may be drained.
@@ -67,7 +69,7 @@ impl Subscriptions {
         // List these before the definitions, because a definition is written before its checkpoints.
         let checkpoints = meta.list(CHECKPOINTS).await?;
         let acknowledged = meta.list(ACKNOWLEDGED).await?;
-        let retries = meta.list(RETRIES).await?;
+        let snapshots = meta.list(SNAPSHOTS).await?;
         let settings = settings_keys::stored(&*meta).await?;
         let entries = MetaMirror::open(meta.clone(), &[DEFINITIONS], Entries::default()).await?;
         let incarnations: HashSet<u64> =
@@ -76,7 +78,7 @@ impl Subscriptions {
             Definition::parse_checkpoint(key)
                 .is_some_and(|(incarnation, _)| !incarnations.contains(&incarnation))
         };
-        for (key, _) in acknowledged.iter().chain(&retries).filter(|(key, _)| of_none(key)) {
+        for (key, _) in acknowledged.iter().chain(&snapshots).filter(|(key, _)| of_none(key)) {
             meta.delete(key, Expect::Any).await?;
         }
         let in_use =
@@ -84,8 +86,9 @@ impl Subscriptions {
         for key in settings.iter().filter(|key| settings_keys::is_orphan(key, &in_use)) {
             meta.delete(key, Expect::Any).await?;
         }
-        let snapshots = retries.iter().filter_map(|(key, found)| Retries::decode(key, &found.value));
-        let mut passed: Vec<_> = snapshots.map(|(shard, snapshot)| (shard, snapshot.last_batch())).collect();
+        let snapshots = Snapshot::decode_all(&snapshots).into_iter();
+        let mut passed: Vec<_> =
+            snapshots.map(|((_, shard), (snapshot, _))| (shard, snapshot.last_batch())).collect();
         for (key, value) in checkpoints {
             if of_none(&key) {
                 meta.delete(&key, Expect::Any).await?;
@@ -112,6 +115,7 @@ impl Subscriptions {
             ownership,
             entries,
             batch_cache: Arc::default(),
+            window_memory: NodeWindowMemory::default(),
             tokens: RwLock::default(),
             closed: AtomicBool::new(false),
             finished: Arc::default(),
@@ -384,6 +388,7 @@ impl Subscriptions {
             batch_cache: self.batch_cache.clone(),
             finished: self.finished.clone(),
             tokens: self.tokens.read().clone(),
+            window_memory: self.window_memory.clone(),
         };
         let live = LiveSubscription::start(definition, context, claim, entry.stats.clone()).await?;
         entry.run(live.clone());

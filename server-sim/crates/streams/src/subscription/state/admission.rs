@@ -1,194 +1,103 @@
-//! Adds records to the ack window before they are sent, if their key or their history decides when they are due.
-//!
-//! This applies to all records of a subscription with strict order, and to those of a restored [`Retries`] snapshot.
-//! Admitted records are delivered like redeliveries.
+//! Under strict order, adds records to the ack window before they are sent, because their key decides when they are due.
 
 use super::{Job, State};
 use crate::subscription::ConsumerId;
-use crate::subscription::ack_window::{Due, Part};
-use crate::subscription::attempt::{Attempts, Stage};
+use crate::subscription::ack_window::Change;
 use crate::subscription::key_order::KeyHash;
-use crate::subscription::queue_settings::QueueSettings;
-use crate::subscription::retries::Retries;
+use crate::subscription::part::{Part, WHOLE_BATCH};
+use crate::subscription::record_state::{RecordState, Stage};
 use crate::subscription::shard::{NewRecords, Shard};
-use hstream_store::ShardId;
-use hstreamdb_proto::directives::MAX_DELAY_MS;
-use std::collections::BTreeMap;
-use std::ops::Range;
-use std::time::Duration;
-use tokio::time::Instant;
+use hstream_store::{Lsn, ShardId};
 
 /// Maximum number of records that one step admits.
-const MAX_ADMITTED: u64 = 4096;
-/// Maximum number of records that a subscription keeps in key order, at about 200 bytes each.
-const MAX_ORDERED: u64 = 100_000;
-/// Maximum number of entries in the snapshot of one shard, at up to 100 bytes each.
-const MAX_SNAPSHOT_ENTRIES: usize = 1000;
-/// The number of entries that the snapshots of all shards share.
-const MAX_SHARED_ENTRIES: usize = 10_000;
-/// The number of entries that a snapshot may have, however many shards have one.
-const MIN_SNAPSHOT_ENTRIES: usize = 16;
-
-/// Converts between instants and milliseconds since the Unix epoch.
-#[derive(Debug, Clone, Copy)]
-pub(in crate::subscription) struct WallClock {
-    pub(in crate::subscription) instant: Instant,
-    pub(in crate::subscription) ms: u64,
-}
-
-impl WallClock {
-    fn ms_at(self, at: Instant) -> u64 {
-        let elapsed = at.saturating_duration_since(self.instant).as_millis();
-        self.ms.saturating_add(u64::try_from(elapsed).unwrap_or(u64::MAX))
-    }
-
-    /// The limit guards against a previous owner whose clock was far ahead.
-    fn instant_at(self, ms: u64) -> Instant {
-        self.instant + Duration::from_millis(ms.saturating_sub(self.ms).min(MAX_DELAY_MS))
-    }
-}
+const MAX_ADMITTED: u32 = 4096;
+/// The shards together hold back up to this many records, or `maxUnackedRecords`, even if no consumer is idle.
+const MAX_ROUTINELY_BLOCKED: u64 = 100_000;
+/// A shard stops searching for unblocked keys when it holds back this many records.
+const MAX_BLOCKED: u64 = 1_250_000;
+/// Maximum number of restored batches whose keys one step reads.
+const MAX_RESTORED_BATCHES: u64 = 100;
 
 impl State {
-    /// Sets the queue settings and the stored snapshots of a new state.
-    pub(in crate::subscription) fn resuming(
-        mut self,
-        queue: QueueSettings,
-        snapshots: BTreeMap<ShardId, Retries>,
-        clock: WallClock,
-    ) -> Self {
-        for (id, snapshot) in snapshots {
-            if let Some(shard) = self.shards.get_mut(&id) {
-                shard.restored = Some(snapshot);
-            }
-        }
-        State { queue, clock, ..self }
-    }
-
-    /// Applies a new back-off. Running delays keep their deadlines.
-    pub(in crate::subscription) fn set_backoff(&mut self, settings: QueueSettings) {
-        self.queue = QueueSettings { strict_order: self.queue.strict_order, ..settings };
-    }
-
-    pub(in crate::subscription) fn has_strict_order(&self) -> bool {
-        self.queue.strict_order
-    }
-
-    /// Skips the batches that a shard's snapshot shows as acknowledged, and drops the snapshot at its end.
-    pub(super) fn skip_acknowledged(&mut self, id: ShardId) {
-        let Some(shard) = self.shards.get_mut(&id) else { return };
-        let Some(snapshot) = &shard.restored else { return };
-        let (end, next_open) = (snapshot.end, snapshot.next_open(shard.first_new().lsn));
-        let buffered = shard.ahead_bytes();
-        if shard.skip_to(next_open) {
-            self.ahead_bytes -= buffered - shard.ahead_bytes();
-            self.early.forget(id, next_open, 0);
-            self.must_save = true;
-        }
-        let Part { lsn, first } = shard.first_new();
-        if (lsn, first) >= end {
-            shard.restored = None;
-        }
+    /// Returns whether a shard may read further records for a consumer, although it holds others back.
+    pub(super) fn may_admit(&self, id: ShardId, to: ConsumerId) -> bool {
+        let blocked = self.shards.get(&id).map_or(0, |shard| shard.window.records_in(Stage::Blocked));
+        let share = self.rules.max_unacked.min(MAX_ROUTINELY_BLOCKED) / self.shards.len().max(1) as u64;
+        let is_idle = self.idle.contains(&to) || self.shares.holds_nothing(to);
+        blocked < share.max(1) || (is_idle && blocked < MAX_BLOCKED && self.memory.has_room_to_search())
     }
 
     /// Plans the admission of a shard's next records.
     pub(super) fn begin_admission(&mut self, id: ShardId, next: NewRecords) -> Option<Job> {
-        let mut room = self.shares.free().min(MAX_ADMITTED).min(u64::from(next.count()));
-        // Each shard has an equal share, so that the records behind a failing one do not stop the other shards.
-        let share = (self.rules.max_unacked.min(MAX_ORDERED) / self.shards.len().max(1) as u64).max(1);
-        let shard = self.shards.get_mut(&id)?;
-        if self.queue.strict_order {
-            room = room.min(share.saturating_sub(shard.order.records()));
-        }
-        if room == 0 && next.count() > 0 {
-            return None;
-        }
-        let end = next.indexes.start + u32::try_from(room).ok()?;
-        let records = NewRecords { lsn: next.lsn, indexes: next.indexes.start..end };
-        let stored = shard.begin_parts();
+        let end = next.indexes.start + next.count().min(MAX_ADMITTED);
+        let stored = self.shards.get_mut(&id)?.begin_parts();
         self.ahead_bytes -= stored.as_ref().map_or(0, |batch| batch.bytes.len());
-        if self.queue.strict_order {
-            return Some(Job::Keys { shard: id, records, stored });
-        }
-        self.admit(id, &records, &[]);
-        self.sent = true;
-        None
+        Some(Job::Keys {
+            shard: id,
+            records: NewRecords { lsn: next.lsn, indexes: next.indexes.start..end },
+            stored,
+        })
     }
 
     /// Takes the result of a [`Job::Keys`] for a batch that cannot be unpacked. It is delivered whole, in no key order.
-    pub(in crate::subscription) fn admit_whole(&mut self, id: ShardId) {
-        if let Some(rest) = self.shards.get(&id).and_then(Shard::upcoming) {
+    pub(in crate::subscription) fn admit_whole(&mut self, id: ShardId, lsn: Lsn) {
+        if let Some(rest) = self.shards.get(&id).and_then(Shard::upcoming).filter(|rest| rest.lsn == lsn) {
             self.admit(id, &rest, &[]);
         }
     }
 
     /// Takes the result of a [`Job::Keys`]. Records without an entry in `keys` wait for no other record.
     pub(in crate::subscription) fn admit(&mut self, id: ShardId, records: &NewRecords, keys: &[KeyHash]) {
-        let Some(shard) = self.shards.get_mut(&id) else { return };
-        let (lsn, unacked, parts) = (records.lsn, shard.window.unacked(), shard.window.parts());
+        let lsn = records.lsn;
+        let Some(shard) = self.shards.get_mut(&id).filter(|shard| shard.continues(lsn)) else { return };
         let mut acked = self.early.among(id, lsn, &records.indexes).into_iter().flatten().peekable();
-        // A restored record gets at least one more attempt, because its last one may have been cut short.
-        let max_attempts = self.rules.max_deliveries.checked_sub(1).unwrap_or(u32::MAX);
-        let mut groups: Vec<(Range<u32>, Attempts, Due)> = Vec::new();
-        for (offset, index) in records.indexes.clone().enumerate() {
-            let record = Part { lsn, first: index };
-            let history = shard.restored.as_ref().map_or(Some((0, 0)), |snapshot| snapshot.history(record));
-            let (None, Some((count, due_ms))) = (acked.next_if_eq(&index), history) else {
+        for (offset, first) in records.indexes.clone().enumerate() {
+            if acked.next_if_eq(&first).is_some() {
+                shard.window.note_history(lsn);
                 self.must_save = true;
                 continue;
-            };
-            let (stage, due) = if keys.get(offset).is_some_and(|key| !shard.order.push(record, *key)) {
-                (Stage::Blocked, Due::Never)
-            } else if count > 0 {
-                shard.last_delayed = lsn;
-                (Stage::Delayed, Due::At(self.clock.instant_at(due_ms)))
-            } else {
-                (Stage::Queued, Due::Now)
-            };
-            let attempts = Attempts::unsent(count.min(max_attempts), stage);
-            match groups.last_mut() {
-                // A blocked record is a part of its own, because it becomes due on its own.
-                Some((group, same, at))
-                    if (group.end, *same, *at) == (index, attempts, due) && due != Due::Never =>
-                {
-                    group.end += 1;
-                }
-                _ => groups.push((index..index + 1, attempts, due)),
             }
-        }
-        for (indexes, attempts, due) in groups {
-            shard.window.admit(lsn, indexes, attempts, due);
+            let is_first = keys.get(offset).is_none_or(|key| shard.window.enqueue(Part { lsn, first }, *key));
+            let stage = if is_first { Stage::Waiting } else { Stage::Blocked };
+            shard.window.insert(lsn, first..first + 1, RecordState::new(stage, 0, None));
         }
         shard.went_up_to(records.indexes.end);
         self.early.forget(id, lsn, records.indexes.end);
-        self.shares.take(ConsumerId::NONE, shard.window.unacked() - unacked);
-        self.in_flight += shard.window.parts() - parts;
-        self.skip_acknowledged(id);
         self.note(id);
     }
 
-    /// Returns whether a delayed record holds back a checkpoint.
-    pub(in crate::subscription) fn has_retries(&self) -> bool {
-        self.shards.values().any(Shard::has_retries)
+    /// Plans the reading of the next restored keys, if a shard has any left.
+    pub(super) fn next_unkeyed(&mut self, id: ShardId) -> Option<Job> {
+        let shard = self.shards.get_mut(&id)?;
+        let mut restored =
+            shard.window.parts_from(Part::start_of(shard.unkeyed?)).map(|(lsn, ..)| lsn).peekable();
+        let first = restored.peek().copied();
+        let is_near = |lsn: &Lsn| first.is_some_and(|first| lsn - first < MAX_RESTORED_BATCHES);
+        let mut batches: Vec<Lsn> = restored.take_while(is_near).collect();
+        batches.dedup();
+        shard.unkeyed = first;
+        first.map(|_| Job::RestoreKeys { shard: id, batches })
     }
 
-    /// Returns the snapshots that differ from the stored ones.
-    pub(in crate::subscription) fn unsaved_retries(&self) -> Vec<(ShardId, Retries)> {
-        // A snapshot that is still being restored has more information than the window.
-        let shards =
-            || self.shards.iter().filter(|(_, shard)| shard.has_retries() && shard.restored.is_none());
-        let max =
-            (MAX_SHARED_ENTRIES / shards().count().max(1)).clamp(MIN_SNAPSHOT_ENTRIES, MAX_SNAPSHOT_ENTRIES);
-        let changed = shards().filter_map(|(id, shard)| {
-            let snapshot = Retries::of(&shard.window, shard.first_new(), max, |at| self.clock.ms_at(at));
-            (shard.saved_retries.as_ref() != Some(&snapshot)).then_some((*id, snapshot))
-        });
-        changed.collect()
-    }
-
-    /// Records that a snapshot is durable.
-    pub(in crate::subscription) fn saved_retries(&mut self, id: ShardId, snapshot: Retries) {
-        if let Some(shard) = self.shards.get_mut(&id) {
-            shard.saved_retries = Some(snapshot);
+    /// Takes a result of a [`Job::RestoreKeys`]: the keys of all records of a batch, or none if it cannot be unpacked.
+    pub(in crate::subscription) fn restore_keys(&mut self, id: ShardId, lsn: Lsn, keys: &[KeyHash]) {
+        let Some(shard) = self.shards.get_mut(&id) else { return };
+        let is_next =
+            |from| shard.window.parts_from(Part::start_of(from)).next().is_some_and(|(next, ..)| next == lsn);
+        if !shard.unkeyed.is_some_and(is_next) {
+            return;
         }
+        let records: Vec<u32> =
+            shard.window.among(lsn, WHOLE_BATCH).flat_map(|(indexes, _)| indexes).collect();
+        for first in records {
+            if keys.get(first as usize).is_none_or(|key| shard.window.enqueue(Part { lsn, first }, *key)) {
+                shard.window.change(lsn, first..first + 1, |_, state| match state.stage {
+                    Stage::Blocked => Change::To(state.waiting()),
+                    _ => Change::Keep,
+                });
+            }
+        }
+        shard.unkeyed = Some(lsn.saturating_add(1));
+        self.note(id);
     }
 }

@@ -4,6 +4,7 @@ use crate::limits::Budget;
 use crate::subscription::outbox::Outbox;
 use hstream_store::ShardId;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// The settings with which a consumer attaches.
@@ -27,6 +28,8 @@ pub(in crate::subscription) struct ConsumerSettings {
     pub(in crate::subscription) counts: bool,
     /// The budget that its outgoing messages are charged to.
     pub(in crate::subscription) memory: Option<Arc<Budget>>,
+    /// The duration of its lease. A consumer with a lease has an instance and sends reports.
+    pub(in crate::subscription) lease: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -43,4 +46,6 @@ pub(super) struct Attached {
     pub(super) active_at: Instant,
     /// It has stalled, and owns no shards until it reports that it is ready.
     pub(super) suspended: bool,
+    /// It has a lease, and is still reporting what remains of its earlier calls.
+    pub(super) is_resuming: bool,
 }

@@ -1,47 +1,49 @@
-//! Attaches and detaches consumers, and hands shards over between them.
+//! Attaches and detaches consumers, and ends their leases.
 
 use super::State;
 use super::attached::{Attached, ConsumerSettings};
 use crate::error::{Class, ServerError};
 use crate::subscription::ConsumerId;
-use crate::subscription::attempt::Departure;
+use crate::subscription::ack_window::{Change, Load};
 use crate::subscription::outbox::Outbox;
+use crate::subscription::part::Part;
+use crate::subscription::record_state::{Departure, NO_MESSAGE, RecordState, Stage};
 use hstream_store::ShardId;
 use hstreamdb_proto::api::Consumer;
+use hstreamdb_proto::leases::LeaseDirective;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::time::Instant;
-
-/// How long a reassigned shard holds back new records while its previous owner has unacknowledged ones.
-///
-/// This lets a healthy consumer finish, without a stalled one causing much delay.
-pub(super) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl State {
     /// Adds a consumer. Returns `None` if another consumer with that name is attached.
     ///
-    /// An earlier call of the same instance, or one that is already departing, is replaced.
+    /// An earlier call of the same instance, or one that is already departing, is replaced. With a lease, the new call
+    /// takes over the records of the earlier one.
     pub(in crate::subscription) fn attach(
         &mut self,
         settings: ConsumerSettings,
         now: Instant,
     ) -> Option<(ConsumerId, Arc<Outbox>)> {
+        const REPLACED: &str = "a newer call of this consumer has replaced this one";
+        self.expire_leases(now);
+        let lease = settings.instance.clone().zip(settings.lease);
+        let earlier = lease.as_ref().and_then(|(instance, _)| self.leases.call_of(instance));
         let mut others = self.consumers.iter();
         if let Some((&id, other)) = others.find(|(_, other)| other.settings.name == settings.name) {
             let same = settings.instance.is_some() && other.settings.instance == settings.instance;
             if !same && !other.departing {
                 return None;
             }
-            let outbox = other.outbox.clone();
-            self.detach(id, now);
-            outbox.end(Err(ServerError::new(
-                Class::ServerNotAvailable,
-                "a newer call of this consumer has replaced this one",
-            )));
+            if Some(id) != earlier {
+                let outbox = other.outbox.clone();
+                self.detach(id, now);
+                outbox.end(Err(ServerError::new(Class::ServerNotAvailable, REPLACED)));
+            }
         }
         let id = ConsumerId(self.next_consumer);
         self.next_consumer += 1;
-        let outbox = Arc::new(Outbox::new(settings.memory.clone(), settings.credit));
+        let outbox = Outbox::new(settings.memory.clone(), settings.credit);
+        let outbox = Arc::new(if lease.is_some() { outbox.with_lease() } else { outbox });
         if settings.confirm {
             for (shard, state) in &self.shards {
                 if let Some(checkpoint) = state.persisted {
@@ -49,7 +51,10 @@ impl State {
                 }
             }
         }
-        let record_limit = settings.record_limit;
+        self.shares.attach(id);
+        if let Some(records) = settings.record_limit {
+            self.shares.limit(id, records);
+        }
         let attached = Attached {
             settings,
             outbox: outbox.clone(),
@@ -57,15 +62,48 @@ impl State {
             departing: false,
             active_at: now,
             suspended: false,
+            is_resuming: lease.is_some(),
         };
+        self.announce_rules(&attached);
+        if let Some(earlier) = earlier {
+            self.end_call(earlier, REPLACED, now);
+            self.change_held(earlier, |state| Change::To(state.held_by(id)));
+        }
+        if let Some((instance, duration)) = lease {
+            self.leases.grant(id, instance, duration, now);
+            self.must_save |= self.queue.strict_order;
+        }
         self.consumers.insert(id, attached);
         let moved = self.assignment.attach(id);
-        self.shares.attach(id);
-        if let Some(records) = record_limit {
-            self.shares.limit(id, records);
-        }
         self.reassigned(moved, now);
         Some((id, outbox))
+    }
+
+    /// Tells a consumer with a lease the rules that it depends on.
+    pub(super) fn announce_rules(&self, consumer: &Attached) {
+        if consumer.settings.lease.is_some() {
+            consumer.outbox.announce(vec![
+                LeaseDirective::AckTimeout(self.rules.ack_timeout.as_millis() as u64),
+                LeaseDirective::HasDeadLetterStream(self.has_dead_letter_stream()),
+            ]);
+        }
+    }
+
+    /// Returns whether this node has everything that the earlier calls of a consumer with a lease had reported.
+    pub(in crate::subscription) fn is_continued(&self, id: ConsumerId) -> bool {
+        self.leases.get(id).is_some_and(|lease| lease.is_continued)
+    }
+
+    /// Completes the attachment of a consumer with a lease. It has dropped the records that it has not reported as
+    /// started.
+    pub(super) fn resume(&mut self, id: ConsumerId, now: Instant) {
+        if self.consumers.get_mut(&id).is_some_and(|consumer| std::mem::take(&mut consumer.is_resuming)) {
+            self.leases.resume(id);
+            self.change_held(id, |state| {
+                if state.stage == Stage::Sent { Change::To(state.waiting()) } else { Change::Keep }
+            });
+            self.hand_over(self.shards_held_by(id), now);
+        }
     }
 
     /// Marks a consumer's call as ended. Its name becomes free and it is no longer listed.
@@ -77,12 +115,17 @@ impl State {
 
     /// Removes a disconnected consumer.
     ///
-    /// Its unsent records are due immediately. The others are due after the ack timeout, or immediately with
-    /// `redeliver_on_disconnect`.
+    /// With a lease, it keeps its records until the lease ends. Otherwise its unsent records are due immediately, and the
+    /// others after the ack timeout, or immediately with `redeliver_on_disconnect`.
     pub(in crate::subscription) fn detach(&mut self, id: ConsumerId, now: Instant) {
-        let is_brief = |consumer: &Attached| consumer.settings.record_limit.is_some();
-        let keeps = self.consumers.get(&id).is_some_and(is_brief);
-        self.remove(id, now, self.rules.redeliver_on_disconnect && !keeps, false);
+        let Some((settings, first_unsent)) = self.remove(id, now) else { return };
+        let at_once = self.rules.redeliver_on_disconnect && settings.record_limit.is_none();
+        if settings.lease.is_none() {
+            let departure = settings.reports.then(|| self.departure(id, false));
+            self.abandon(id, departure, first_unsent, at_once.then_some(now));
+        } else if at_once && !self.queue.strict_order {
+            self.end_lease(id, now);
+        }
     }
 
     /// Removes a consumer that left gracefully.
@@ -91,37 +134,65 @@ impl State {
     /// acknowledge them. With a delivery limit and no delivery reports, they wait for the ack timeout.
     /// Otherwise a few restarts would dead-letter records that no application has seen.
     pub(in crate::subscription) fn leave(&mut self, id: ConsumerId, now: Instant) {
-        let Some(Attached { settings, .. }) = self.consumers.get(&id) else { return };
+        let Some((settings, first_unsent)) = self.remove(id, now) else { return };
         let at_once = settings.reports || (settings.instance.is_some() && self.rules.max_deliveries == 0);
-        self.remove(id, now, at_once || self.rules.redeliver_on_disconnect, true);
+        let departure = settings.reports.then(|| self.departure(id, true));
+        self.abandon(
+            id,
+            departure,
+            first_unsent,
+            (at_once || self.rules.redeliver_on_disconnect).then_some(now),
+        );
+        self.leases.remove(id);
     }
 
-    fn remove(&mut self, id: ConsumerId, now: Instant, all_is_due: bool, orderly: bool) {
-        let Some(consumer) = self.consumers.remove(&id) else { return };
-        self.stats.not_sent(consumer.outbox.records());
-        let first_unsent = consumer.outbox.close();
-        let from = if all_is_due { 0 } else { first_unsent };
-        let departure = consumer.settings.reports.then(|| {
-            let windows = self.shards.values().map(|shard| &shard.window);
-            let held = windows.filter(|window| window.held_by(id) > 0);
-            let single_record = held.map(|window| window.started_by(id)).sum::<u64>() == 1;
-            Departure { orderly, single_record, max_deliveries: self.rules.max_deliveries }
-        });
-        let mut touched = Vec::new();
-        for (shard, state) in &mut self.shards {
-            if state.window.held_by(id) > 0 {
-                if let Some(departure) = departure {
-                    state.window.abandon(id, departure, first_unsent);
+    /// Ends the leases whose consumers have been silent for too long.
+    pub(super) fn expire_leases(&mut self, now: Instant) {
+        while let Some((_, id)) = self.leases.first_end().filter(|(end, _)| *end <= now) {
+            self.end_call(id, "the consumer has not renewed its lease in time; attach again", now);
+            self.end_lease(id, now);
+        }
+    }
+
+    /// Frees the unstarted records of a consumer whose call is over. The others wait for the ack timeout, because
+    /// their handlers may still be running.
+    fn end_lease(&mut self, id: ConsumerId, now: Instant) {
+        let (departure, at_once) = (self.departure(id, false), self.rules.redeliver_on_disconnect);
+        self.change_held(id, |state| {
+            let departed = state.departed(departure);
+            Change::To(match state.stage {
+                Stage::Sent if departed.has_run() && departure.max_deliveries > 0 => {
+                    departed.failed(Stage::Waiting, None)
                 }
-                // Use the earliest existing deadline, so that the shard's batches are redelivered in order.
-                let due = state.window.next_deadline().map_or(now, |first| first.min(now));
-                state.window.expire(id, from, due);
-                touched.push(*shard);
+                Stage::Sent => state.waiting(),
+                _ if at_once => departed.until(now),
+                _ => departed,
+            })
+        });
+        self.leases.expire(id);
+        for expired in self.leases.expired() {
+            if self.shards_held_by(expired).is_empty() {
+                self.leases.remove(expired);
             }
         }
-        touched.into_iter().for_each(|shard| self.note(shard));
+        self.must_save = true;
+    }
+
+    fn end_call(&mut self, id: ConsumerId, reason: &str, now: Instant) {
+        if let Some(outbox) = self.consumers.get(&id).map(|consumer| consumer.outbox.clone()) {
+            self.remove(id, now);
+            outbox.end(Err(ServerError::new(Class::ServerNotAvailable, reason)));
+        }
+    }
+
+    /// Removes a call, but not its records. Returns its settings and the number of its first unsent message.
+    fn remove(&mut self, id: ConsumerId, now: Instant) -> Option<(ConsumerSettings, u64)> {
+        let consumer = self.consumers.remove(&id)?;
+        self.stats.not_sent(consumer.outbox.records());
+        let first_unsent = consumer.outbox.close();
         let moved = self.assignment.detach(id);
         self.shares.detach(id);
+        self.idle.remove(&id);
         self.reassigned(moved, now);
         // Shards need an owner, even a stalled one.
         if self.consumers.values().all(|other| other.suspended)
@@ -129,30 +200,52 @@ impl State {
         {
             self.reinstate(first, now);
         }
+        Some((consumer.settings, first_unsent))
     }
 
-    /// Call this after every change of the assignment.
-    pub(super) fn reassigned(&mut self, moved: Vec<ShardId>, now: Instant) {
-        self.shares.share_among(|consumer| self.assignment.owns(consumer));
-        self.hand_over(moved, now);
+    fn departure(&self, id: ConsumerId, orderly: bool) -> Departure {
+        let started: u64 = self.shards.values().map(|shard| shard.window.load_of(id).started).sum();
+        Departure { orderly, single_record: started == 1, max_deliveries: self.rules.max_deliveries }
     }
 
-    /// Holds back new records of reassigned shards while other attached consumers have unacknowledged ones.
-    fn hand_over(&mut self, shards: Vec<ShardId>, now: Instant) {
-        for id in shards {
-            let foreign = self.is_held_by_others(id);
-            if let Some(shard) = self.shards.get_mut(&id) {
-                shard.yields_until = foreign.then(|| now + HANDOVER_TIMEOUT);
-                self.note(id);
-            }
+    /// Gives up the records of a departed consumer. They are `due` then, or else after their ack timeout.
+    fn abandon(
+        &mut self,
+        id: ConsumerId,
+        departure: Option<Departure>,
+        first_unsent: u64,
+        due: Option<Instant>,
+    ) {
+        let is_unsent = |state: RecordState| (first_unsent..NO_MESSAGE).contains(&state.message);
+        for shard in self.shards_held_by(id) {
+            self.change_window(shard, |window| {
+                // The deadlines of prefetched records were extended one by one. A common one restores their order.
+                let held = window.parts_from(Part::default()).map(|(.., state)| state);
+                let latest = held
+                    .filter(|state| state.holder == id && !is_unsent(*state))
+                    .filter_map(|state| state.deadline)
+                    .max();
+                window.change_held(id, |state| {
+                    if is_unsent(state) {
+                        return Change::To(state.withdrawn(None));
+                    }
+                    let departed = departure.map_or(state, |departure| state.departed(departure));
+                    let deadline = due.or(latest.filter(|_| state.stage == Stage::Sent));
+                    Change::To(deadline.map_or(departed, |deadline| departed.until(deadline)))
+                })
+            });
         }
     }
 
-    /// Whether an attached consumer that does not own the shard has unacknowledged records of it.
-    pub(super) fn is_held_by_others(&self, id: ShardId) -> bool {
-        let owner = self.assignment.owner(id);
-        let is_other = |holder| Some(holder) != owner && self.consumers.contains_key(&holder);
-        self.shards.get(&id).is_some_and(|shard| shard.window.holders().any(is_other))
+    pub(super) fn shards_held_by(&self, id: ConsumerId) -> Vec<ShardId> {
+        let held = self.shards.iter().filter(|(_, shard)| shard.window.load_of(id) != Load::default());
+        held.map(|(id, _)| *id).collect()
+    }
+
+    fn change_held(&mut self, id: ConsumerId, change: impl Fn(RecordState) -> Change) {
+        for shard in self.shards_held_by(id) {
+            self.change_window(shard, |window| window.change_held(id, &change));
+        }
     }
 
     pub(in crate::subscription) fn consumers(&self) -> Vec<Consumer> {

@@ -1,26 +1,36 @@
-//! Handles failed attempts: negative acknowledgements, back-off and rejections.
+//! Handles failed attempts: negative acknowledgements, timeouts, back-off and rejections.
 
-use super::{Job, MAX_IN_FLIGHT, READ_RETRY_DELAY, State};
+use super::{Job, READ_RETRY_DELAY, State};
 use crate::subscription::ConsumerId;
-use crate::subscription::ack_window::{Due, Part};
-use crate::subscription::attempt::{Attempts, Stage};
+use crate::subscription::ack_window::Change;
 use crate::subscription::dead_letter::DeadPart;
-use hstream_store::ShardId;
-use hstreamdb_proto::directives::MAX_DELAY_MS;
+use crate::subscription::part::Part;
+use crate::subscription::record_state::{RecordState, Stage};
+use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::id_runs::Run;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Maximum number of parts that wait for the dead-letter stream, which bounds their reasons to 10 MB. Further parts
-/// are redelivered after the ack timeout.
+/// Maximum number of rejections that wait for the dead-letter stream, which bounds their reasons to 10 MB. Further ones
+/// with a reason are redelivered after the ack timeout.
 pub(super) const MAX_REJECTIONS: usize = 10_000;
 
-/// The parts that wait for their append to the dead-letter stream. They need no attached consumer.
+#[derive(Debug)]
+struct Rejection {
+    shard: ShardId,
+    lsn: Lsn,
+    indexes: Range<u32>,
+    reason: Option<Arc<str>>,
+}
+
+/// The records that wait for their append to the dead-letter stream. They need no attached consumer.
 #[derive(Debug, Default)]
 pub(super) struct Rejections {
-    queue: VecDeque<(ShardId, Part, Option<Arc<str>>)>,
+    queue: VecDeque<Rejection>,
     /// Number of entries that have left the queue.
     finished: u64,
     /// Set while appends fail.
@@ -34,6 +44,27 @@ impl Rejections {
     pub(super) fn timer(&self) -> Option<Instant> {
         self.retry_at
     }
+
+    pub(super) fn push(&mut self, shard: ShardId, lsn: Lsn, indexes: Range<u32>, reason: Option<Arc<str>>) {
+        self.queue.push_back(Rejection { shard, lsn, indexes, reason });
+    }
+
+    /// Returns the reason of each rejection, by its first record.
+    pub(super) fn reasons(&self) -> BTreeMap<(ShardId, Part), &str> {
+        let start = |one: &Rejection| (one.shard, Part { lsn: one.lsn, first: one.indexes.start });
+        self.queue.iter().map(|one| (start(one), one.reason.as_deref().unwrap_or_default())).collect()
+    }
+}
+
+/// The end of an attempt that did not succeed.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Failure<'a> {
+    pub(super) at: Instant,
+    /// The delay that the consumer asked for. Without one, the back-off applies.
+    pub(super) delay: Option<Duration>,
+    /// Whether the records go to the dead-letter stream even if they have attempts left.
+    pub(super) is_final: bool,
+    pub(super) reason: Option<&'a Arc<str>>,
 }
 
 impl State {
@@ -46,99 +77,87 @@ impl State {
         &mut self,
         id: ConsumerId,
         run: Run,
-        delay_ms: Option<u64>,
+        delay: Option<Duration>,
         reason: Option<&Arc<str>>,
         now: Instant,
     ) {
-        let delay = delay_ms.map(|ms| Duration::from_millis(ms.min(MAX_DELAY_MS)));
-        for (part, attempts) in self.failed_parts(run, |holder, attempts| attempts.may_run_at(holder == id)) {
-            if self.rules.max_deliveries > 0 && attempts.count >= self.rules.max_deliveries {
-                self.queue_rejection(run.shard_id, part, attempts, reason, now);
-            } else {
-                let delay = delay.unwrap_or_else(|| self.queue.backoff(attempts.count));
-                self.delay(run.shard_id, part, attempts, now + delay);
-            }
-        }
-        self.note(run.shard_id);
+        let failure = Failure { at: now, delay, is_final: false, reason };
+        self.fail_run(id, run, failure, |state, current| state.may_run_at(id, run, current));
     }
 
     /// Sends records to the dead-letter stream. Like an acknowledgement, this is valid from any consumer.
-    pub(super) fn reject(&mut self, run: Run, reason: Option<&Arc<str>>, now: Instant) {
-        let applies = |_, attempts: Attempts| !matches!(attempts.stage, Stage::Blocked | Stage::Rejected);
-        for (part, attempts) in self.failed_parts(run, applies) {
-            self.queue_rejection(run.shard_id, part, attempts, reason, now);
-        }
-        self.note(run.shard_id);
+    pub(super) fn reject(&mut self, id: ConsumerId, run: Run, reason: Option<&Arc<str>>, now: Instant) {
+        let is_fenced = self.queue.strict_order && self.leases.get(id).is_some();
+        self.fail_run(id, run, Failure { at: now, delay: None, is_final: true, reason }, |state, current| {
+            match current.stage {
+                Stage::Rejected => false,
+                Stage::Blocked => state.is_unkeyed(run),
+                _ => !is_fenced || state.may_settle(id, run, current),
+            }
+        });
     }
 
-    /// Returns the parts of `run` with their attempts, including the one that failed.
-    fn failed_parts(
+    fn fail_run(
         &mut self,
+        id: ConsumerId,
         run: Run,
-        applies: impl Fn(ConsumerId, Attempts) -> bool,
-    ) -> Vec<(Part, Attempts)> {
+        failure: Failure<'_>,
+        applies: impl Fn(&State, RecordState) -> bool,
+    ) {
         // A part that cannot be split would take other records with it. The ack timeout applies instead.
-        if self.in_flight >= MAX_IN_FLIGHT {
-            return Vec::new();
-        }
-        let parts = self.parts_of(run, applies);
-        let Some(shard) = self.shards.get(&run.shard_id) else { return Vec::new() };
-        parts.into_iter().filter_map(|part| Some((part, shard.window.attempts(part)?.running()))).collect()
-    }
-
-    /// Starts the back-off of a part whose attempt has timed out or lost its consumer. Returns false if none applies.
-    pub(super) fn back_off(&mut self, id: ShardId, part: Part, attempts: Attempts) -> bool {
-        let backoff = self.queue.backoff(attempts.count);
-        if backoff.is_zero() || !attempts.has_run() {
-            return false;
-        }
-        let Some(failed_at) = self.shards.get(&id).and_then(|shard| shard.window.deadline(part)) else {
-            return false;
+        let Some(shard) = self.shards.get(&run.shard_id).filter(|_| self.memory.has_room_to_split()) else {
+            return;
         };
-        self.delay(id, part, attempts, failed_at + backoff);
-        true
-    }
-
-    fn delay(&mut self, id: ShardId, part: Part, attempts: Attempts, until: Instant) {
-        self.hold_back(id, part, attempts.held_back(Stage::Delayed), Due::At(until));
-        if let Some(shard) = self.shards.get_mut(&id) {
-            shard.last_delayed = shard.last_delayed.max(part.lsn);
-            self.must_save = true;
+        let parts = shard.window.among(run.batch_id, run.first..run.last.saturating_add(1));
+        for (indexes, state) in parts
+            .filter(|(_, state)| applies(self, *state) && !self.is_later_delivery(id, *state))
+            .collect::<Vec<_>>()
+        {
+            self.fail(run.shard_id, run.batch_id, indexes, state.running(id, failure.at), failure);
         }
     }
 
-    fn hold_back(&mut self, id: ShardId, part: Part, attempts: Attempts, due: Due) {
-        let held = self.shards.get_mut(&id).and_then(|shard| shard.window.hold_back(part, attempts, due));
-        if let Some((from, records)) = held {
-            self.shares.hand_over(from, ConsumerId::NONE, u64::from(records));
-        }
-    }
-
-    fn queue_rejection(
+    /// Delays or rejects records whose attempt, which `state` includes, has failed.
+    pub(super) fn fail(
         &mut self,
         id: ShardId,
-        part: Part,
-        attempts: Attempts,
-        reason: Option<&Arc<str>>,
-        now: Instant,
+        lsn: Lsn,
+        indexes: Range<u32>,
+        state: RecordState,
+        failure: Failure<'_>,
     ) {
-        if self.rules.max_deliveries == 0 || self.rejections.queue.len() >= MAX_REJECTIONS {
-            return self.keep_rejected(id, part, attempts, now);
-        }
-        self.hold_back(id, part, attempts.held_back(Stage::Rejected), Due::Never);
-        self.rejections.queue.push_back((id, part, reason.cloned()));
+        let is_last = self.has_dead_letter_stream() && state.attempts >= self.rules.max_deliveries;
+        let has_room = failure.reason.is_none() || self.rejections.queue.len() < MAX_REJECTIONS;
+        // The jitter depends on the record, so that records that failed together return at different times.
+        let seed = lsn ^ (u64::from(indexes.start) << 32) ^ u64::from(state.attempts).rotate_right(8);
+        let jitter = xxh3_64_with_seed(&id.to_le_bytes(), seed) as f64 / u64::MAX as f64;
+        let backoff = self.queue.backoff(state.attempts, jitter);
+        let delay = if !failure.is_final && !is_last {
+            Some(failure.delay.unwrap_or(backoff))
+        } else if self.has_dead_letter_stream() && has_room {
+            self.rejections.push(id, lsn, indexes.clone(), failure.reason.cloned());
+            None
+        } else {
+            self.warn_without_dead_letter_stream();
+            Some(backoff.max(self.rules.ack_timeout))
+        };
+        let failed = match delay {
+            Some(Duration::ZERO) => state.failed(Stage::Waiting, None),
+            Some(delay) => state.failed(Stage::Delayed, Some(failure.at + delay)),
+            None => state.failed(Stage::Rejected, None),
+        };
+        self.change_window(id, |window| window.change(lsn, indexes, |_, _| Change::To(failed)));
+        // The dispatcher has to look again, for the rejection and for the room in the window.
+        (self.must_save, self.sent) = (true, true);
     }
 
-    /// Schedules the redelivery of a rejected part that cannot be dead-lettered. Records are never dropped.
-    fn keep_rejected(&mut self, id: ShardId, part: Part, attempts: Attempts, now: Instant) {
-        if self.rules.max_deliveries == 0 && !std::mem::replace(&mut self.rejections.has_warned, true) {
+    fn warn_without_dead_letter_stream(&mut self) {
+        if !self.has_dead_letter_stream() && !std::mem::replace(&mut self.rejections.has_warned, true) {
             tracing::warn!(
                 subscription = self.rules.subscription,
                 "a consumer rejects records, but the subscription has no dead-letter stream; they are redelivered"
             );
         }
-        let delay = self.queue.backoff(attempts.count).max(self.rules.ack_timeout);
-        self.delay(id, part, attempts, now + delay);
     }
 
     /// Returns the job for the oldest rejection, and for those of the same batch that follow it.
@@ -146,39 +165,58 @@ impl State {
         if self.rejections.retry_at.is_some_and(|at| at > now) {
             return None;
         }
-        while let Some(&(id, first, _)) = self.rejections.queue.front() {
-            let window = self.shards.get(&id).map(|shard| &shard.window);
-            let of_batch = self.rejections.queue.iter().map_while(|(shard, part, reason)| {
-                let window = window.filter(|_| (*shard, part.lsn) == (id, first.lsn))?;
-                let (open, deliveries) = (window.open(*part)?, window.attempts(*part)?.count);
-                Some(DeadPart { part: *part, open, deliveries, reason: reason.clone() })
-            });
-            match window.and_then(|window| window.attempts(first)) {
-                Some(_) if self.rules.max_deliveries > 0 => {
-                    return Some(Job::Reject { shard: id, parts: of_batch.collect() });
-                }
-                // The dead-letter stream was removed from the policy meanwhile.
-                Some(attempts) => self.keep_rejected(id, first, attempts, now),
-                None => {}
+        while let Some(&Rejection { shard: id, lsn, .. }) = self.rejections.queue.front() {
+            let of_batch = self.rejections.queue.iter().take_while(|one| (one.shard, one.lsn) == (id, lsn));
+            let (rejections, mut rejected) = (of_batch.clone().count(), Vec::new());
+            for Rejection { indexes, reason, .. } in of_batch {
+                let parts = self
+                    .shards
+                    .get(&id)
+                    .into_iter()
+                    .flat_map(|shard| shard.window.among(lsn, indexes.clone()));
+                let parts = parts.filter(|(_, state)| state.stage == Stage::Rejected);
+                rejected.extend(parts.map(|(indexes, state)| (indexes, state, reason.clone())));
             }
-            self.rejected(1);
-            self.note(id);
+            if self.has_dead_letter_stream() && !rejected.is_empty() {
+                let dead = |(indexes, state, reason): (_, RecordState, _)| DeadPart {
+                    indexes,
+                    deliveries: state.attempts,
+                    reason,
+                };
+                return Some(Job::Reject {
+                    shard: id,
+                    lsn,
+                    parts: rejected.into_iter().map(dead).collect(),
+                    rejections,
+                });
+            }
+            // The dead-letter stream was removed from the policy meanwhile. Records are never dropped.
+            for (indexes, state, _) in rejected {
+                self.fail(
+                    id,
+                    lsn,
+                    indexes,
+                    state,
+                    Failure { at: now, delay: None, is_final: true, reason: None },
+                );
+            }
+            self.rejected(rejections);
         }
         self.rejections.retry_at = None;
         None
     }
 
-    /// Ends a [`Job::Reject`] of this many parts, after [`State::gone`] was called for each.
-    pub(in crate::subscription) fn rejected(&mut self, parts: usize) {
+    /// Ends a [`Job::Reject`] after [`State::gone`] was called for each of its parts.
+    pub(in crate::subscription) fn rejected(&mut self, rejections: usize) {
         let Rejections { queue, finished, retry_at, .. } = &mut self.rejections;
-        *finished += queue.drain(..parts.min(queue.len())).len() as u64;
+        *finished += queue.drain(..rejections.min(queue.len())).len() as u64;
         *retry_at = None;
     }
 
     /// Ends a failed [`Job::Reject`]. Its parts are retried after the others.
-    pub(in crate::subscription) fn rejection_failed(&mut self, parts: usize, now: Instant) {
+    pub(in crate::subscription) fn rejection_failed(&mut self, rejections: usize, now: Instant) {
         let Rejections { queue, retry_at, .. } = &mut self.rejections;
-        queue.rotate_left(parts.min(queue.len()));
+        queue.rotate_left(rejections.min(queue.len()));
         *retry_at = Some(now + READ_RETRY_DELAY);
     }
 

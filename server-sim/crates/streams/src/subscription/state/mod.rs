@@ -2,33 +2,40 @@
 
 mod admission;
 mod attached;
+mod capacity;
 mod consumers;
 mod failures;
+mod handover;
 mod new_records;
 mod redelivery;
 mod reports;
+mod settling;
+mod storage;
 mod temporary_shards;
 
-pub(super) use admission::WallClock;
 pub(super) use attached::ConsumerSettings;
+pub(super) use redelivery::Redelivery;
+pub(super) use settling::Sender;
+pub(super) use storage::{Restored, Start, UnsavedWindow, WallClock};
 
 use super::ConsumerId;
-use super::ack_window::{AckedAhead, Part};
+use super::ack_window::{AckWindow, Change};
 use super::assignment::Assignment;
 use super::dead_letter::DeadPart;
 use super::early_acks::EarlyAcks;
 use super::fair_share::FairShares;
+use super::leases::Leases;
 use super::queue_settings::QueueSettings;
 use super::ready_shards::ReadyShards;
+use super::record_state::{RecordState, Stage};
 use super::removals::ReadCursor;
 use super::shard::{NewRecords, Shard};
+use super::window_memory::{NodeWindowMemory, WindowMemory};
 use crate::error::ServerError;
 use crate::stats::SubscriptionStats;
 use attached::Attached;
 use failures::Rejections;
 use hstream_store::{Lsn, ReadLimits, ShardId, StoredBatch};
-use hstreamdb_proto::api::RecordId;
-use hstreamdb_proto::id_runs::{self, Run};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -37,12 +44,6 @@ use tokio::time::Instant;
 
 /// Delay before a shard is read again after a failure.
 const READ_RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// The message number of a part that could not be queued, and is due immediately.
-const NEVER_SENT: u64 = u64::MAX;
-
-/// Maximum number of parts in flight, which bounds memory regardless of `maxUnackedRecords`.
-const MAX_IN_FLIGHT: usize = 1 << 20;
 
 /// Delay before retrying when the node's delivery memory is exhausted.
 const MEMORY_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -55,13 +56,19 @@ pub(super) enum Job {
     /// Extract the `open` records from a batch and pass them to [`State::cut_out`].
     ///
     /// The batch is read unless it is in `stored`. A batch that cannot be unpacked is passed whole.
-    Part { shard: ShardId, records: NewRecords, open: Vec<Range<u32>>, stored: Option<StoredBatch> },
-    /// Reread a batch and pass a part's unacknowledged records to [`State::again`].
-    Redeliver { shard: ShardId, part: Part, open: Vec<Range<u32>> },
-    /// Reread a batch, dead-letter a part's unacknowledged records, and call [`State::gone`].
-    DeadLetter { shard: ShardId, part: Part, open: Vec<Range<u32>>, deliveries: u32 },
-    /// Dead-letter parts of one batch, call [`State::gone`] for each, and then [`State::rejected`].
-    Reject { shard: ShardId, parts: Vec<DeadPart> },
+    Part {
+        shard: ShardId,
+        to: ConsumerId,
+        records: NewRecords,
+        open: Vec<Range<u32>>,
+        stored: Option<StoredBatch>,
+    },
+    /// Reread a batch and pass waiting records of it to [`State::again`].
+    Redeliver(Redelivery),
+    /// Dead-letter parts of one batch, call [`State::gone`] for each, and pass `rejections` to [`State::rejected`].
+    Reject { shard: ShardId, lsn: Lsn, parts: Vec<DeadPart>, rejections: usize },
+    /// Pass the keys of the first of these batches, or of more, to [`State::restore_keys`].
+    RestoreKeys { shard: ShardId, batches: Vec<Lsn> },
     /// Pass the keys of new records to [`State::admit`]. The batch is read unless it is in `stored`.
     Keys { shard: ShardId, records: NewRecords, stored: Option<StoredBatch> },
     /// Wait for a wake-up, or until this time.
@@ -69,30 +76,18 @@ pub(super) enum Job {
 }
 
 /// The delivery settings of a subscription.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Rules {
     /// The subscription's name, for logging.
     pub(super) subscription: String,
     /// How long a delivered record may wait for its acknowledgement.
     pub(super) ack_timeout: Duration,
-    /// Maximum number of unacknowledged records. 0 delivers nothing.
+    /// Maximum number of records that consumers hold. 0 delivers nothing.
     pub(super) max_unacked: u64,
     /// Whether a departed consumer's records are redelivered immediately.
     pub(super) redeliver_on_disconnect: bool,
     /// Attempts of a record before it goes to the dead-letter stream; 0 is no limit.
     pub(super) max_deliveries: u32,
-}
-
-/// The position at which a shard resumes.
-#[derive(Debug, Clone)]
-pub(super) struct Start {
-    pub(super) shard: ShardId,
-    /// Everything up to this LSN is acknowledged or skipped.
-    pub(super) done: Lsn,
-    /// The durable checkpoint, if there is one.
-    pub(super) checkpoint: Option<Lsn>,
-    /// Acknowledged records after the checkpoint.
-    pub(super) acked: AckedAhead,
 }
 
 /// The progress of one shard.
@@ -105,8 +100,10 @@ pub(super) struct Progress {
     pub(super) delivered: Lsn,
     /// Number of records after `delivered` that are already delivered or acknowledged.
     pub(super) begun: u64,
-    /// Records delivered and not acknowledged.
+    /// The records in the ack window.
     pub(super) unacked: u64,
+    /// Those of them that are known not to have been delivered.
+    pub(super) undelivered: u64,
     /// The batch of the last unacknowledged record.
     pub(super) open: Option<Lsn>,
 }
@@ -146,15 +143,26 @@ pub(super) struct State {
     rejections: Rejections,
     shards: BTreeMap<ShardId, Shard>,
     consumers: BTreeMap<ConsumerId, Attached>,
+    leases: Leases,
+    /// The owners of the shards, unless the subscription is shared.
     assignment: Assignment,
+    /// The consumer of a shared subscription that was served last.
+    last_served: ConsumerId,
+    /// The consumers that have reported idle handlers since they were last sent a record.
+    idle: BTreeSet<ConsumerId>,
+    /// When unstarted records may next be recalled for idle consumers.
+    recall_at: Instant,
     ready_shards: ReadyShards,
     shares: FairShares,
-    in_flight: usize,
+    /// The number of parts in all ack windows.
+    parts: usize,
+    memory: WindowMemory,
+    incarnation: u64,
     ahead_bytes: usize,
     next_consumer: u64,
     /// Acknowledgements of records not yet delivered.
     early: EarlyAcks,
-    /// Records were skipped or delayed, so the stored progress may change without an acknowledgement.
+    /// The stored progress may have changed without an acknowledgement.
     must_save: bool,
     /// A batch was sent since this was cleared, so shards visited earlier may be able to send now.
     sent: bool,
@@ -163,34 +171,45 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn new(rules: Rules, starts: impl IntoIterator<Item = Start>, now: Instant) -> Self {
-        let mut early = EarlyAcks::default();
-        let mut shards = BTreeMap::new();
-        for Start { shard, done, checkpoint, acked } in starts {
-            shards.insert(shard, Shard::new(done, checkpoint, now));
-            for (lsn, records) in acked.into_iter().filter(|(lsn, _)| *lsn > done) {
-                early.restore(shard, lsn, records);
-            }
-        }
-        State {
+    pub(super) fn new(
+        rules: Rules,
+        queue: QueueSettings,
+        restored: Restored,
+        memory: NodeWindowMemory,
+    ) -> Self {
+        let Restored { starts, leases, incarnation, clock } = restored;
+        let mut next_consumer = 0;
+        let next_id = || {
+            next_consumer += 1;
+            ConsumerId(next_consumer - 1)
+        };
+        let mut state = State {
             shares: FairShares::new(rules.max_unacked),
             rules,
-            queue: QueueSettings::default(),
-            clock: WallClock { instant: now, ms: 0 },
+            queue,
+            clock,
             rejections: Rejections::default(),
-            assignment: Assignment::new(shards.keys().copied()),
-            shards,
+            assignment: Assignment::new(starts.iter().map(|start| start.shard)),
+            shards: BTreeMap::new(),
             consumers: BTreeMap::new(),
+            leases: Leases::restore(leases, incarnation, next_id, clock.instant),
+            last_served: ConsumerId::NONE,
+            idle: BTreeSet::new(),
+            recall_at: clock.instant,
             ready_shards: ReadyShards::default(),
-            in_flight: 0,
+            parts: 0,
+            memory: WindowMemory::of(memory),
+            incarnation,
             ahead_bytes: 0,
-            next_consumer: 0,
-            early,
+            next_consumer,
+            early: EarlyAcks::default(),
             must_save: false,
             sent: false,
             ended: None,
             stats: Arc::default(),
-        }
+        };
+        starts.into_iter().for_each(|start| state.restore_shard(start));
+        state
     }
 
     /// Sets the statistics that this state updates.
@@ -198,10 +217,34 @@ impl State {
         State { stats, ..self }
     }
 
-    /// Applies a new policy. Running ack timeouts keep their deadlines.
-    pub(super) fn set_policy(&mut self, redeliver_on_disconnect: bool, max_deliveries: u32) {
-        self.rules.redeliver_on_disconnect = redeliver_on_disconnect;
-        self.rules.max_deliveries = max_deliveries;
+    /// Applies new rules. Running ack timeouts keep their deadlines, unless the new timeout would end earlier.
+    pub(super) fn set_rules(&mut self, rules: Rules, now: Instant) {
+        if rules == self.rules {
+            return;
+        }
+        if rules.ack_timeout < self.rules.ack_timeout {
+            let latest = now + rules.ack_timeout;
+            for id in self.unsettled_shards() {
+                let is_later = |state: RecordState| state.stage.is_held() && state.deadline > Some(latest);
+                self.change_window(id, |window| {
+                    window.change_all(Lsn::MAX, is_later, |state| Change::To(state.until(latest)))
+                });
+            }
+        }
+        self.shares.resize(rules.max_unacked);
+        self.rules = rules;
+        self.reassigned(Vec::new(), now);
+        self.consumers.values().for_each(|consumer| self.announce_rules(consumer));
+    }
+
+    /// Applies a new back-off. Running delays keep their deadlines.
+    pub(super) fn set_backoff(&mut self, settings: QueueSettings) {
+        let QueueSettings { backoff_base_ms, backoff_max_ms, .. } = settings;
+        self.queue = QueueSettings { backoff_base_ms, backoff_max_ms, ..self.queue };
+    }
+
+    pub(super) fn queue_settings(&self) -> QueueSettings {
+        self.queue
     }
 
     /// Stops delivery and ends every consumer's stream with `reason`. The first reason is kept.
@@ -221,48 +264,6 @@ impl State {
         self.ended.as_ref()
     }
 
-    /// Acknowledges records, and returns true if any were in flight. Unknown and duplicate ids are ignored.
-    ///
-    /// If the consumer is `informed` of the incarnation, acknowledgements of undelivered records are kept,
-    /// and applied when delivery reaches them.
-    pub(super) fn ack(&mut self, ids: &[RecordId], informed: bool) -> bool {
-        let mut changed = false;
-        for runs in id_runs::runs(ids).chunk_by(|one, next| one.shard_id == next.shard_id) {
-            let Some(id) = runs.first().map(|run| run.shard_id) else { continue };
-            let Some(shard) = self.shards.get_mut(&id) else { continue };
-            let parts = shard.window.parts();
-            let mut here = false;
-            for Run { batch_id, first, last, .. } in runs.iter().copied() {
-                let mut next = Some(first);
-                while let Some(index) = next.filter(|next| *next <= last) {
-                    // Fast path: a part is usually acknowledged as a whole.
-                    if let Some((end, holder, records)) = shard.window.ack_part(batch_id, index..=last) {
-                        here = true;
-                        self.shares.give_back(holder, u64::from(records));
-                        next = end.checked_add(1);
-                        continue;
-                    }
-                    if let Some(holder) = shard.window.ack(batch_id, index) {
-                        here = true;
-                        self.shares.give_back(holder, 1);
-                    } else if informed && shard.is_new(batch_id, index) {
-                        self.early.note(id, batch_id, index);
-                    }
-                    next = index.checked_add(1);
-                }
-                if self.queue.strict_order {
-                    shard.unblock_after(batch_id, first..=last);
-                }
-            }
-            self.in_flight -= parts - shard.window.parts();
-            if here {
-                changed = true;
-                self.note(id);
-            }
-        }
-        changed
-    }
-
     /// Updates the tail of a shard.
     pub(super) fn tail(&mut self, shard: ShardId, tail: Lsn) {
         if let Some(state) = self.shards.get_mut(&shard) {
@@ -273,46 +274,76 @@ impl State {
 
     /// Forgets a shard whose data is gone.
     pub(super) fn remove_shard(&mut self, id: ShardId) {
+        self.change_window(id, |window| window.change_all(Lsn::MAX, |_| true, |_| Change::Settle));
         if let Some(shard) = self.shards.remove(&id) {
-            for holder in shard.window.holders() {
-                self.shares.give_back(holder, shard.window.held_by(holder));
-            }
-            self.in_flight -= shard.window.parts();
             self.ahead_bytes -= shard.ahead_bytes();
             self.assignment.remove(id);
             self.ready_shards.remove(id);
-            self.shares.share_among(|consumer| self.assignment.owns(consumer));
+            self.share_window();
             self.early.remove_shard(id);
         }
     }
 
-    /// Updates `ready_shards`. Call this after every change of a shard.
+    /// Changes the ack window of a shard, and returns the result of `change`, or 0 if the shard is gone.
+    fn change_window(&mut self, id: ShardId, change: impl FnOnce(&mut AckWindow) -> u64) -> u64 {
+        let changed = self.shards.get_mut(&id).map_or(0, |shard| change(&mut shard.window));
+        self.note(id);
+        changed
+    }
+
+    /// Updates the shares, the memory and `ready_shards`. Call this after every change of a shard.
     fn note(&mut self, id: ShardId) {
-        if let Some(shard) = self.shards.get_mut(&id) {
-            let timer = shard.timer();
-            self.ready_shards.note(id, shard.has_data(), timer);
+        self.account(id);
+        if let Some(shard) = self.shards.get(&id) {
+            self.ready_shards.note(id, shard.has_data(), shard.timer());
         }
+    }
+
+    fn account(&mut self, id: ShardId) {
+        let Some(shard) = self.shards.get_mut(&id) else { return };
+        for (consumer, change) in shard.window.take_load_changes() {
+            match change > 0 {
+                true => self.shares.take(consumer, change.unsigned_abs()),
+                false => self.shares.give_back(consumer, change.unsigned_abs()),
+            }
+        }
+        let now = (shard.window.parts(), shard.window.bytes());
+        let (parts, bytes) = std::mem::replace(&mut shard.accounted, now);
+        self.parts = self.parts + now.0 - parts;
+        self.memory.change(bytes, now.1);
+    }
+
+    /// Returns whether every ack window is empty.
+    pub(super) fn is_settled(&self) -> bool {
+        self.parts == 0
+    }
+
+    /// Returns the shards whose ack windows have records, or that are in the middle of a batch.
+    pub(super) fn unsettled_shards(&self) -> Vec<ShardId> {
+        let unsettled = self.shards.iter().filter(|(_, shard)| shard.window.parts() > 0 || shard.begun() > 0);
+        unsettled.map(|(id, _)| *id).collect()
     }
 
     /// Sends any buffered batches that fit, and returns the next job.
     pub(super) fn next_job(&mut self, now: Instant) -> Job {
         let job = self.decide(now);
-        self.stats.in_flight(self.in_flight);
+        self.stats.in_flight(self.parts);
         job
     }
 
     fn decide(&mut self, now: Instant) -> Job {
-        if let Some(job) = self.next_rejections(now) {
-            return job;
-        }
-        if self.consumers.is_empty() {
-            return Job::Wait(self.rejections.timer());
-        }
+        self.expire_leases(now);
         loop {
-            self.sent = false;
-            let job = self.find_job(now);
-            if !self.sent || !matches!(job, Job::Wait(_)) {
+            if let Some(job) = self.next_rejections(now) {
                 return job;
+            }
+            self.sent = false;
+            let job = if self.consumers.is_empty() { Job::Wait(None) } else { self.find_job(now) };
+            let Job::Wait(until) = job else { return job };
+            if !self.sent {
+                let lease_end = self.leases.first_end().map(|(end, _)| end);
+                let timers = [until, self.rejections.timer(), lease_end, self.recall_for_idle(now)];
+                return Job::Wait(timers.into_iter().flatten().min());
             }
         }
     }
@@ -321,8 +352,11 @@ impl State {
         let mut round = self.ready_shards.round(now);
         // An upper bound on the number of consumers that own shards.
         let mut full = Full::among(self.consumers.len().min(self.shards.len()));
+        if self.queue.shared && self.next_sharing_consumer().is_none() {
+            round.only_due();
+        }
         while let Some(id) = round.next(&self.ready_shards) {
-            let owner = self.assignment.owner(id);
+            let owner = self.owner(id);
             if full.has(owner) && !round.is_due(id) {
                 continue;
             }
@@ -349,7 +383,7 @@ impl State {
         let window_deadline = self.window_wait_deadline(now);
         let short = self.consumers.values().any(|consumer| consumer.outbox.short_of_memory());
         let again = short.then(|| now + MEMORY_RETRY_DELAY);
-        let timers = [self.ready_shards.next_timer(now), window_deadline, again, self.rejections.timer()];
+        let timers = [self.ready_shards.next_timer(now), window_deadline, again];
         Job::Wait(timers.into_iter().flatten().min())
     }
 
@@ -358,7 +392,7 @@ impl State {
         self.shards.get(&id).is_some_and(Shard::is_in_parts)
     }
 
-    /// Returns whether records were skipped or delayed since the last call.
+    /// Returns whether the stored progress has changed without an acknowledgement since the last call.
     pub(super) fn must_save(&mut self) -> bool {
         std::mem::take(&mut self.must_save)
     }
@@ -371,44 +405,17 @@ impl State {
         }
     }
 
-    /// Checkpoints that are ahead of the durable ones.
-    pub(super) fn unsaved(&self) -> Vec<(ShardId, Lsn)> {
-        self.shards.iter().filter_map(|(id, shard)| Some((*id, shard.unsaved()?))).collect()
-    }
-
-    /// Returns the acknowledgements after the checkpoints that are not stored yet.
-    pub(super) fn unremembered(&self) -> Vec<(ShardId, AckedAhead)> {
-        self.shards.iter().filter_map(|(id, shard)| Some((*id, shard.unremembered()?))).collect()
-    }
-
-    /// Records that the acknowledgements after a checkpoint are durable.
-    pub(super) fn remembered(&mut self, id: ShardId, acked: AckedAhead) {
-        if let Some(shard) = self.shards.get_mut(&id) {
-            shard.remembered = acked;
-        }
-    }
-
-    /// Records that a checkpoint is durable, and confirms it to the consumers that asked.
-    pub(super) fn saved(&mut self, id: ShardId, lsn: Lsn) {
-        let Some(shard) = self.shards.get_mut(&id) else { return };
-        shard.persisted = shard.persisted.max(Some(lsn));
-        for consumer in self.consumers.values().filter(|consumer| consumer.settings.confirm) {
-            consumer.outbox.confirm(id, lsn);
-        }
-    }
-
-    /// The durable checkpoint of every shard, 0 where there is none.
-    pub(super) fn checkpoints(&self) -> Vec<(ShardId, Lsn)> {
-        self.shards.iter().map(|(id, shard)| (*id, shard.persisted.unwrap_or(0))).collect()
-    }
-
     /// Returns the read position of every shard.
     pub(super) fn read_cursors(&self) -> Vec<ReadCursor> {
         let cursor = |(id, shard): (&ShardId, &Shard)| ReadCursor {
             shard: *id,
             position: shard.next.saturating_sub(1),
             reads: shard.reads,
-            acked: if shard.reads.records == 0 { self.early.records(*id) } else { 0 },
+            acked: if shard.reads.records == 0 {
+                self.early.records(*id) + u64::from(shard.begun())
+            } else {
+                0
+            },
         };
         self.shards.iter().map(cursor).collect()
     }
@@ -421,6 +428,7 @@ impl State {
             delivered: shard.window.position(),
             begun: u64::from(shard.begun()) + self.early.records(*id),
             unacked: shard.window.unacked(),
+            undelivered: shard.window.records_in(Stage::Blocked),
             open: shard.window.last_open(),
         };
         self.shards.iter().map(progress).collect()

@@ -3,12 +3,14 @@
 //! `maxUnackedRecords` is never exceeded. A batch that does not fit in its consumer's share is sent in parts,
 //! which are extracted outside the lock ([`Job::Part`]). Whole batches are sent as stored.
 
-use super::{Job, MAX_IN_FLIGHT, NEVER_SENT, READ_RETRY_DELAY, State};
+use super::{Job, READ_RETRY_DELAY, State};
 use crate::subscription::ConsumerId;
-use crate::subscription::ack_window::Delivery;
+use crate::subscription::ack_window::Change;
 use crate::subscription::delivery::{self, Outgoing};
+use crate::subscription::outbox::Room;
+use crate::subscription::record_state::{Delivery, RecordState, Stage};
 use crate::subscription::removals::Reads;
-use crate::subscription::shard::NewRecords;
+use crate::subscription::shard::{NewRecords, Shard};
 use hstream_store::{GapKind, Lsn, ReadChunk, ReadLimits, ShardId, StoredBatch};
 use std::ops::Range;
 use std::time::Duration;
@@ -30,19 +32,21 @@ const MAX_COMPETING_SHARDS: usize = 32;
 impl State {
     /// Sends a shard's buffered batches, and returns the job that gets more.
     pub(super) fn send_new(&mut self, id: ShardId, now: Instant) -> Option<Job> {
-        self.skip_acknowledged(id);
         if !self.send_whole(id, now) {
             return None;
         }
-        let (messages, bytes) = self.may_send(id, now)?;
+        let (to, Room { messages, bytes, records }) = self.may_send(id, now)?;
+        if self.queue.strict_order && !self.may_admit(id, to) {
+            return None;
+        }
         let shard = self.shards.get(&id)?;
         if let Some(next) = shard.upcoming() {
-            if self.queue.strict_order || shard.restored.is_some() {
+            if self.queue.strict_order {
                 return self.begin_admission(id, next);
             }
-            let fits = u64::from(next.count()) <= self.shares.room(self.assignment.owner(id)?);
-            let count = if fits { next.count() } else { self.grant(id, next.count(), now)? };
-            return self.begin_part(id, next, count);
+            let fits = u64::from(next.count()) <= records;
+            let count = if fits { next.count() } else { self.grant(id, to, records, next.count(), now)? };
+            return self.begin_part(id, to, next, count);
         }
         if shard.next > shard.tail {
             return None;
@@ -59,64 +63,43 @@ impl State {
 
     /// Returns a shard's share of the `messages` that its owner can accept, for one turn.
     fn share_of(&self, id: ShardId, messages: usize) -> usize {
-        let owner = self.assignment.owner(id);
+        let owner = self.owner(id);
         let rivals = self.ready_shards.with_data().take(MAX_COMPETING_SHARDS);
         let rivals = match self.consumers.len() {
             1 => rivals.len(),
-            _ => rivals.filter(|shard| self.assignment.owner(*shard) == owner).count(),
+            _ => rivals.filter(|shard| self.owner(*shard) == owner).count(),
         };
         (messages / rivals.max(1)).max(1)
     }
 
-    /// Returns the capacity in messages and bytes for a shard's new records, if any can be sent now.
-    fn may_send(&self, id: ShardId, now: Instant) -> Option<(usize, usize)> {
-        let owner = self.assignment.owner(id)?;
-        if self.in_flight >= MAX_IN_FLIGHT || self.shares.room(owner) == 0 {
-            return None;
-        }
-        if self
-            .consumers
-            .get(&owner)?
-            .waiting
-            .is_some_and(|(first, _)| first != id && self.waits(first, owner, now))
-        {
-            return None;
-        }
-        self.room_for(id, now)
+    /// Returns the consumer for a shard's new records and its capacity, if any can be sent now.
+    fn may_send(&self, id: ShardId, now: Instant) -> Option<(ConsumerId, Room)> {
+        let has_waiting = self.shards.get(&id)?.window.records_in(Stage::Waiting) > 0;
+        let (to, room) = self.capacity(id, now).filter(|_| !has_waiting && self.memory.has_room())?;
+        let first = self.consumers.get(&to)?.waiting.map(|(first, _)| first);
+        first.is_none_or(|first| first == id || !self.waits(first, to, now)).then_some((to, room))
     }
 
     /// Returns whether a shard that waits for window space still blocks its owner's other shards.
     fn waits(&self, id: ShardId, owner: ConsumerId, now: Instant) -> bool {
-        self.assignment.owner(id) == Some(owner)
+        self.owner(id) == Some(owner)
             && self.shards.get(&id).is_some_and(|shard| shard.upcoming().is_some())
-            && self.room_for(id, now).is_some()
+            && !self.is_held_up(id, now)
     }
 
-    /// Returns whether a consumer can accept no new records, except from its waiting shard.
+    /// Returns whether a consumer can accept no records, except from its waiting shard.
     pub(super) fn is_full(&self, id: ConsumerId, now: Instant) -> bool {
-        let Some(consumer) = self.consumers.get(&id) else { return true };
-        self.shares.room(id) == 0
-            || consumer.outbox.room().is_none()
-            || consumer.waiting.is_some_and(|(first, _)| self.waits(first, id, now))
+        let waiting = self.consumers.get(&id).and_then(|consumer| consumer.waiting);
+        self.with_room(id).is_none() || waiting.is_some_and(|(first, _)| self.waits(first, id, now))
     }
 
-    /// Returns the outbox capacity for a shard's new records, ignoring the window.
-    fn room_for(&self, id: ShardId, now: Instant) -> Option<(usize, usize)> {
-        let shard = self.shards.get(&id)?;
-        let yields = shard.yields_until.is_some_and(|until| now < until) && self.is_held_by_others(id);
-        if shard.retry_at.is_some() || yields {
-            return None;
-        }
-        self.consumers.get(&self.assignment.owner(id)?)?.outbox.room()
-    }
-
-    /// Returns how many records of an oversized batch to send now, or `None` to wait for more space.
-    fn grant(&mut self, id: ShardId, records: u32, now: Instant) -> Option<u32> {
-        let owner = self.assignment.owner(id)?;
-        let (room, step) = (self.shares.room(owner), self.shares.step().min(self.shares.wants(owner)));
-        let consumer = self.consumers.get_mut(&owner)?;
+    /// Returns how many of the `records` of an oversized batch to send now, or `None` to wait for more `room`.
+    fn grant(&mut self, id: ShardId, to: ConsumerId, room: u64, records: u32, now: Instant) -> Option<u32> {
+        let step = self.shares.step().min(self.shares.wants(to));
+        let consumer = self.consumers.get_mut(&to)?;
         let since = consumer.waiting.filter(|(waiting, _)| *waiting == id).map_or(now, |(_, since)| since);
-        if room < step.min(u64::from(records)) && now < since + MAX_WINDOW_WAIT {
+        // The consumers of a shared subscription ask for few records on purpose.
+        if !self.queue.shared && room < step.min(u64::from(records)) && now < since + MAX_WINDOW_WAIT {
             consumer.waiting = Some((id, since));
             return None;
         }
@@ -132,48 +115,37 @@ impl State {
     /// Sends a shard's buffered batches that fit whole. Returns false if that ends the shard's turn.
     fn send_whole(&mut self, id: ShardId, now: Instant) -> bool {
         let (mut messages, mut records) = (None, self.shares.step());
-        while let Some((room, _)) = self.may_send(id, now) {
-            let left = messages.get_or_insert_with(|| self.share_of(id, room));
+        while let Some((to, room)) = self.may_send(id, now) {
+            let left = messages.get_or_insert_with(|| self.share_of(id, room.messages));
             if *left == 0 || records == 0 {
                 return false;
             }
             *left -= 1;
-            let Some((owner, batch)) = self.take_whole(id) else { return true };
+            let Some(batch) = self.take_whole(id, room.records) else { return true };
             records = records.saturating_sub(u64::from(batch.records));
-            self.send(id, owner, &batch, now);
+            self.send(id, to, &batch, now);
         }
         true
     }
 
-    /// Takes a shard's next batch if it can be sent whole, and returns it with its consumer.
-    fn take_whole(&mut self, id: ShardId) -> Option<(ConsumerId, StoredBatch)> {
-        let owner = self.assignment.owner(id)?;
+    /// Takes a shard's next batch if it can be sent whole to a consumer with this `room`.
+    fn take_whole(&mut self, id: ShardId, room: u64) -> Option<StoredBatch> {
         let shard = self.shards.get_mut(&id).filter(|shard| !shard.is_in_parts())?;
-        let next = shard.upcoming().filter(|_| !self.queue.strict_order && shard.restored.is_none())?;
-        let fits = u64::from(next.count()) <= self.shares.room(owner);
-        if !fits || !self.early.among(id, next.lsn, &next.indexes).is_empty() {
+        let next = shard.upcoming().filter(|_| !self.queue.strict_order)?;
+        if u64::from(next.count()) > room || !self.early.among(id, next.lsn, &next.indexes).is_empty() {
             return None;
         }
         let batch = shard.take_ahead()?;
         self.ahead_bytes -= batch.bytes.len();
-        Some((owner, batch))
+        Some(batch)
     }
 
-    fn send(&mut self, id: ShardId, owner: ConsumerId, batch: &StoredBatch, now: Instant) {
+    fn send(&mut self, id: ShardId, to: ConsumerId, batch: &StoredBatch, now: Instant) {
         self.sent = true;
-        let Some(consumer) = self.consumers.get(&owner) else { return };
         match delivery::whole(id, batch) {
-            Ok(Outgoing { message, bytes }) => {
-                // If the consumer has just left, mark the batch as never sent and due immediately.
-                let (message, deadline) = match consumer.outbox.push(message, bytes) {
-                    Some(number) => (number, now + self.rules.ack_timeout),
-                    None => {
-                        self.stats.not_sent(batch.records as usize);
-                        (NEVER_SENT, now)
-                    }
-                };
-                let to = Delivery { consumer: owner, message, reports: consumer.settings.reports };
-                self.deliver(id, &NewRecords { lsn: batch.lsn, indexes: 0..batch.records }, to, deadline);
+            Ok(outgoing) => {
+                let delivery = self.push(to, outgoing, now);
+                self.deliver(id, &NewRecords { lsn: batch.lsn, indexes: 0..batch.records }, delivery);
             }
             Err(reason) => tracing::error!(
                 subscription = self.rules.subscription,
@@ -188,58 +160,67 @@ impl State {
         }
     }
 
-    /// Adds sent records to the window, and applies their early acknowledgements.
-    fn deliver(&mut self, id: ShardId, records: &NewRecords, to: Delivery, deadline: Instant) {
+    /// Adds records to the window, and applies their early acknowledgements. Without a delivery, because the consumer has
+    /// just left, they wait.
+    fn deliver(&mut self, id: ShardId, records: &NewRecords, delivery: Option<Delivery>) {
         let Some(shard) = self.shards.get_mut(&id) else { return };
-        if let Some(consumer) = self.consumers.get_mut(&to.consumer) {
-            consumer.waiting.take_if(|(waiting, _)| *waiting == id);
+        let mut state = RecordState::new(Stage::Waiting, 0, None);
+        match delivery.and_then(|delivery| Some((delivery, self.consumers.get_mut(&delivery.consumer)?))) {
+            Some((delivery, consumer)) => {
+                consumer.waiting.take_if(|(waiting, _)| *waiting == id);
+                state = state.sent(delivery);
+            }
+            None => self.stats.not_sent(records.count() as usize),
         }
-        let (unacked, parts) = (shard.window.unacked(), shard.window.parts());
-        shard.window.deliver(records.lsn, records.indexes.clone(), to, deadline);
-        for index in self.early.among(id, records.lsn, &records.indexes).into_iter().flatten() {
-            shard.window.ack(records.lsn, index);
+        shard.window.insert(records.lsn, records.indexes.clone(), state);
+        for indexes in self.early.among(id, records.lsn, &records.indexes) {
+            shard.window.change(records.lsn, indexes, |_, _| Change::Settle);
             self.must_save = true;
         }
         self.early.forget(id, records.lsn, records.indexes.end);
-        self.shares.take(to.consumer, shard.window.unacked() - unacked);
-        self.in_flight += shard.window.parts() - parts;
+        self.account(id);
     }
 
     /// Plans the next part of a batch: its first `count` new records, minus early acknowledgements.
-    fn begin_part(&mut self, id: ShardId, next: NewRecords, count: u32) -> Option<Job> {
+    fn begin_part(&mut self, id: ShardId, to: ConsumerId, next: NewRecords, count: u32) -> Option<Job> {
         let indexes = next.indexes.start..next.indexes.start + count;
         let open = without(&indexes, self.early.among(id, next.lsn, &indexes));
         let stored = self.shards.get_mut(&id)?.begin_parts();
         self.ahead_bytes -= stored.as_ref().map_or(0, |batch| batch.bytes.len());
         if open.is_empty() {
             self.early.forget(id, next.lsn, indexes.end);
-            self.shards.get_mut(&id)?.went_up_to(indexes.end);
+            let shard = self.shards.get_mut(&id)?;
+            shard.went_up_to(indexes.end);
+            shard.window.note_history(next.lsn);
             self.must_save = true;
             self.sent = true;
             return None;
         }
-        Some(Job::Part { shard: id, records: NewRecords { lsn: next.lsn, indexes }, open, stored })
+        Some(Job::Part { shard: id, to, records: NewRecords { lsn: next.lsn, indexes }, open, stored })
     }
 
     /// Takes the result of a [`Job::Part`].
     pub(in crate::subscription) fn cut_out(
         &mut self,
         id: ShardId,
+        to: ConsumerId,
         records: &NewRecords,
         outgoing: Outgoing,
         now: Instant,
     ) {
-        let Some(owner) = self.assignment.owner(id) else { return };
-        let Some(consumer) = self.consumers.get(&owner) else { return };
-        let count = outgoing.records();
-        if let Some(message) = consumer.outbox.push(outgoing.message, outgoing.bytes) {
-            let to = Delivery { consumer: owner, message, reports: consumer.settings.reports };
-            self.deliver(id, records, to, now + self.rules.ack_timeout);
-            if let Some(shard) = self.shards.get_mut(&id) {
-                shard.went_up_to(records.indexes.end);
-            }
-        } else {
-            self.stats.not_sent(count);
+        // Records may have been returned meanwhile, and they come first.
+        let is_next =
+            |shard: &Shard| shard.continues(records.lsn) && shard.window.records_in(Stage::Waiting) == 0;
+        let Some(first) = self.shards.get(&id).filter(|shard| is_next(shard)).map(Shard::begun) else {
+            return;
+        };
+        if !self.may_receive(id, to, now) {
+            return;
+        }
+        let delivery = self.push(to, outgoing, now);
+        self.deliver(id, &NewRecords { lsn: records.lsn, indexes: first..records.indexes.end }, delivery);
+        if let Some(shard) = self.shards.get_mut(&id) {
+            shard.went_up_to(records.indexes.end);
         }
         self.note(id);
     }
@@ -284,7 +265,7 @@ impl State {
         shard.next = shard.next.max(chunk.next);
         let before = shard.ahead_bytes();
         shard.read_ahead(chunk.batches);
-        self.ahead_bytes += shard.ahead_bytes() - before;
+        self.ahead_bytes = self.ahead_bytes + shard.ahead_bytes() - before;
         if stuck {
             // The tail is ahead of what the read can see. Back off instead of spinning.
             shard.retry_at = Some(now + READ_RETRY_DELAY);

@@ -1,17 +1,34 @@
-//! Schedules the parts that are due: their back-off, redelivery or move to the dead-letter stream.
+//! Ends timeouts and delays, and sends the records that wait in the ack window.
 
-use super::{Job, MAX_IN_FLIGHT, NEVER_SENT, READ_RETRY_DELAY, State};
-use crate::subscription::ack_window::{Delivery, Part};
-use crate::subscription::attempt::Stage;
+use super::failures::Failure;
+use super::{Job, State};
+use crate::subscription::ConsumerId;
+use crate::subscription::ack_window::Change;
 use crate::subscription::delivery::Outgoing;
-use crate::subscription::unacked::count;
-use hstream_store::ShardId;
+use crate::subscription::part::{WHOLE_BATCH, count};
+use crate::subscription::record_state::{NO_MESSAGE, RecordState, Stage};
+use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::directives::Directive;
 use std::ops::Range;
+use std::time::Duration;
 use tokio::time::Instant;
 
+/// Under strict order, an attempt does not time out while its consumer has a lease but has been silent for this long.
+/// The consumer may be unable to extend the deadline, and does not know yet that it must stop.
+const MAX_SILENCE: Duration = Duration::from_millis(500);
+
+/// Waiting records of one batch to send to a consumer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::subscription) struct Redelivery {
+    pub(in crate::subscription) shard: ShardId,
+    pub(in crate::subscription) lsn: Lsn,
+    pub(in crate::subscription) open: Vec<Range<u32>>,
+    to: ConsumerId,
+    state: RecordState,
+}
+
 impl State {
-    /// Returns the next job of a shard. Parts that are due precede new records.
+    /// Returns the next job of a shard. Waiting records precede new ones.
     pub(super) fn job_of(&mut self, id: ShardId, now: Instant) -> Option<Job> {
         let shard = self.shards.get_mut(&id)?;
         if shard.retry_at.is_some_and(|at| at > now) {
@@ -19,125 +36,127 @@ impl State {
         }
         shard.retry_at = None;
         shard.yields_until.take_if(|until| *until <= now);
-        while let Some(part) = self.shards.get_mut(&id)?.window.first_due(now) {
-            // Without a consumer the part stays due, and the next one gets it immediately.
-            let owner_id = self.assignment.owner(id)?;
-            let owner = self.consumers.get(&owner_id)?;
-            let shard = self.shards.get_mut(&id)?;
-            let (holder, message) = shard.window.last_delivery(part)?;
-            let attempts = shard.window.attempts(part)?;
-            if attempts.stage == Stage::Prefetched {
-                self.prefetch_expired(id, part, holder, now);
-                continue;
-            }
-            // The part is still in this consumer's outbox, so a redelivery would only duplicate it.
-            if holder == owner_id && message != NEVER_SENT && !owner.outbox.took(message) {
-                shard.window.postpone(part, now + self.rules.ack_timeout);
-                continue;
-            }
-            if self.rules.max_deliveries > 0 && attempts.count >= self.rules.max_deliveries {
-                let open = shard.window.open(part)?;
-                return Some(Job::DeadLetter { shard: id, part, open, deliveries: attempts.count });
-            }
-            let (has_room, reports) = (owner.outbox.room().is_some(), owner.settings.reports);
-            if self.back_off(id, part, attempts) {
-                continue;
-            }
-            // Redeliveries precede new batches, so a full outbox holds back both.
-            let wants = self.shares.wants(owner_id);
-            if !has_room || wants == 0 {
-                return None;
-            }
-            let mut open = self.shards.get(&id)?.window.open(part)?;
-            if attempts.stage == Stage::Queued {
-                keep_first(&mut open, u32::try_from(wants).unwrap_or(u32::MAX));
-            } else if reports && self.in_flight < MAX_IN_FLIGHT {
-                let portion = attempts.portion(count(&open), self.rules.max_deliveries);
-                keep_first(&mut open, portion);
-            }
-            return Some(Job::Redeliver { shard: id, part, open });
+        while let Some((lsn, indexes, state)) = self.shards.get(&id)?.window.first_due(now) {
+            self.deadline_passed(id, lsn, indexes, state, now);
         }
-        self.send_new(id, now)
+        let has_waiting = self.shards.get(&id)?.window.records_in(Stage::Waiting) > 0;
+        if has_waiting && let Some(plan) = self.plan_redelivery(id, now) {
+            return Some(Job::Redeliver(plan));
+        }
+        if let Some(job) = self.next_unkeyed(id) {
+            return Some(job);
+        }
+        if has_waiting { None } else { self.send_new(id, now) }
     }
 
-    /// Takes the result of a [`Job::Redeliver`].
-    pub(in crate::subscription) fn again(
+    fn deadline_passed(
         &mut self,
         id: ShardId,
-        part: Part,
-        mut outgoing: Outgoing,
+        lsn: Lsn,
+        indexes: Range<u32>,
+        state: RecordState,
         now: Instant,
     ) {
-        let owner = self.assignment.owner(id);
-        let Some(shard) = self.shards.get_mut(&id) else { return };
-        // The part was acknowledged meanwhile, or the shard has no owner.
-        let (Some(owner), Some(attempts)) = (owner, shard.window.attempts(part)) else { return };
-        // A report has started, delayed or rejected the part meanwhile.
-        if shard.window.deadline(part).is_none_or(|deadline| deadline > now) {
+        let holder = self.consumers.get(&state.holder);
+        let lease = self.leases.get(state.holder).filter(|_| self.leases.is_running(state.holder));
+        let is_silent =
+            self.queue.strict_order && lease.is_some_and(|lease| lease.heard_at + MAX_SILENCE < now);
+        let is_in_outbox =
+            state.message != NO_MESSAGE && holder.is_some_and(|holder| !holder.outbox.took(state.message));
+        let deadline = match state.stage {
+            Stage::Sent if holder.is_some() => Some(self.prefetch_expired(id, state.holder, now)),
+            Stage::Sent if lease.is_some() => Some(now + self.rules.ack_timeout),
+            // A redelivery would only duplicate the records.
+            Stage::Started if is_in_outbox => Some(now + self.rules.ack_timeout),
+            Stage::Started if is_silent => Some(now + MAX_SILENCE / 2),
+            _ if state.has_run() => {
+                let at = state.deadline.unwrap_or(now);
+                return self.fail(
+                    id,
+                    lsn,
+                    indexes,
+                    state,
+                    Failure { at, delay: None, is_final: false, reason: None },
+                );
+            }
+            _ => None,
+        };
+        self.sent |= deadline.is_none() && state.stage.is_held();
+        let next = deadline.map_or(state.waiting(), |deadline| state.until(deadline));
+        self.change_window(id, |window| {
+            window.change(
+                lsn,
+                indexes,
+                |_, current| if current == state { Change::To(next) } else { Change::Keep },
+            )
+        });
+    }
+
+    /// Selects the first waiting records that fit in one message.
+    fn plan_redelivery(&mut self, id: ShardId, now: Instant) -> Option<Redelivery> {
+        let (to, room) = self.capacity(id, now)?;
+        let max_deliveries =
+            if self.consumers.get(&to)?.settings.reports { self.rules.max_deliveries } else { 0 };
+        let window = &mut self.shards.get_mut(&id)?.window;
+        let (lsn, _, first) = window.waiting().next()?;
+        let goes_with_first = |(of, _, state): &(Lsn, _, RecordState)| *of == lsn && state.goes_with(first);
+        if first.divided(1, max_deliveries) != first {
+            let failed: Vec<_> =
+                window.waiting().take_while(goes_with_first).map(|(_, indexes, _)| indexes).collect();
+            let records = count(&failed);
+            for indexes in failed {
+                window.change(lsn, indexes, |_, state| Change::To(state.divided(records, max_deliveries)));
+            }
+        }
+        let (_, _, state) = window.waiting().next()?;
+        let mut left = state.portion(max_deliveries).min(u32::try_from(room.records).unwrap_or(u32::MAX));
+        let mut open: Vec<Range<u32>> = Vec::new();
+        for (_, indexes, _) in
+            window.waiting().take_while(|(of, _, other)| *of == lsn && other.goes_with(state))
+        {
+            let end = indexes.end.min(indexes.start.saturating_add(left));
+            left -= end - indexes.start;
+            match open.last_mut() {
+                Some(last) if last.end == indexes.start => last.end = end,
+                _ => open.push(indexes.start..end),
+            }
+            if left == 0 {
+                break;
+            }
+        }
+        Some(Redelivery { shard: id, lsn, open, to, state })
+    }
+
+    /// Takes the result of a [`Job::Redeliver`]. A batch that cannot be unpacked arrives whole.
+    pub(in crate::subscription) fn again(&mut self, plan: &Redelivery, mut outgoing: Outgoing, now: Instant) {
+        let &Redelivery { shard: id, lsn, to, state, .. } = plan;
+        let (Some(shard), Some(consumer)) = (self.shards.get(&id), self.consumers.get(&to)) else { return };
+        // A report may have settled, started or delayed records meanwhile.
+        let parts = plan.open.iter().flat_map(|indexes| shard.window.among(lsn, indexes.clone()));
+        let unchanged: usize =
+            parts.filter(|(_, now)| now.goes_with(state)).map(|(indexes, _)| indexes.len()).sum();
+        if unchanged != count(&plan.open) as usize || !self.may_receive(id, to, now) {
             return;
         }
-        let Some(consumer) = self.consumers.get(&owner) else { return };
-        let (records, end, reports) = (outgoing.records(), outgoing.end(), consumer.settings.reports);
-        if shard.window.open(part).is_none_or(|open| open.first().is_none_or(|open| open.start >= end)) {
-            return;
-        }
-        // Split only now: a batch that cannot be unpacked arrives whole and must stay one part.
-        let parts = shard.window.parts();
-        shard.window.portion(part, end, u32::try_from(records).unwrap_or(u32::MAX));
-        self.in_flight += shard.window.parts() - parts;
-        if let Some(warning) = attempts.warning(self.rules.max_deliveries).filter(|_| reports) {
+        let (records, max_deliveries) = (outgoing.records(), self.rules.max_deliveries);
+        let sent = if outgoing.indexes() == plan.open { plan.open.clone() } else { vec![WHOLE_BATCH] };
+        let state = state.with_attempt_left(max_deliveries);
+        if let Some(warning) = state.warning(max_deliveries).filter(|_| consumer.settings.reports) {
             outgoing.add(warning);
         }
-        if consumer.settings.counts && attempts.count > 0 {
-            outgoing.add(Directive::Deliveries(attempts.count.saturating_add(1)));
+        if consumer.settings.counts && state.attempts > 0 {
+            outgoing.add(Directive::Deliveries(state.attempts.saturating_add(1)));
         }
-        if let Some(message) = consumer.outbox.push(outgoing.message, outgoing.bytes) {
-            if attempts.stage != Stage::Queued {
-                self.stats.resent(records);
-            }
-            let delivery = Delivery { consumer: owner, message, reports };
-            let moved = shard.window.redeliver(part, delivery, now + self.rules.ack_timeout);
-            if let Some((from, records)) = moved {
-                self.shares.hand_over(from, owner, u64::from(records));
-            }
-        } else {
-            self.stats.not_resent(records);
+        let Some(delivery) = self.push(to, outgoing, now) else { return self.stats.not_resent(records) };
+        if state.deliveries > 0 || state.attempts > 0 {
+            self.stats.resent(records);
         }
-        self.note(id);
+        let send = |_, state: RecordState| match state.stage {
+            Stage::Waiting => Change::To(state.with_attempt_left(max_deliveries).sent(delivery)),
+            _ => Change::Keep,
+        };
+        self.change_window(id, |window| {
+            sent.into_iter().map(|indexes| window.change(lsn, indexes, send)).sum()
+        });
     }
-
-    /// Acknowledges a part that was dead-lettered or can no longer be read. Returns its number of open records.
-    pub(in crate::subscription) fn gone(&mut self, id: ShardId, part: Part) -> u32 {
-        if let Some(shard) = self.shards.get_mut(&id)
-            && let Some(indexes) = shard.window.indexes(part)
-            && let Some((holder, records)) = shard.window.drop_part(part)
-        {
-            shard.unblock_after(part.lsn, indexes);
-            self.shares.give_back(holder, u64::from(records));
-            self.in_flight -= 1;
-            self.note(id);
-            return records;
-        }
-        0
-    }
-
-    /// Postpones a part that could not be reread. New records can overtake it meanwhile.
-    pub(in crate::subscription) fn postpone_redelivery(&mut self, id: ShardId, part: Part, now: Instant) {
-        if let Some(shard) = self.shards.get_mut(&id)
-            && shard.window.deadline(part).is_some_and(|deadline| deadline <= now)
-        {
-            shard.window.postpone(part, now + READ_RETRY_DELAY);
-            self.note(id);
-        }
-    }
-}
-
-/// Shortens ranges to their first `records` indexes.
-fn keep_first(ranges: &mut Vec<Range<u32>>, mut records: u32) {
-    ranges.retain_mut(|range| {
-        let kept = records.min(range.end - range.start);
-        range.end = range.start + kept;
-        records -= kept;
-        kept > 0
-    });
 }

@@ -1,14 +1,15 @@
-//! Applies delivery reports, and revokes prefetched records from stalled consumers.
+//! Applies the delivery reports of consumers.
 
-use super::{MAX_IN_FLIGHT, State};
+use super::State;
 use crate::subscription::ConsumerId;
-use crate::subscription::ack_window::Part;
-use crate::subscription::attempt::{Attempts, Stage};
-use hstream_store::ShardId;
+use crate::subscription::ack_window::Change;
+use crate::subscription::record_state::{RecordState, Stage};
 use hstreamdb_proto::api::RecordId;
-use hstreamdb_proto::directives::{self, Directive};
+use hstreamdb_proto::directives::{self, Directive, MAX_DELAY_MS};
 use hstreamdb_proto::id_runs::{self, Run};
+use hstreamdb_proto::leases::{self, LeaseDirective};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::Instant;
 
 impl State {
@@ -23,153 +24,120 @@ impl State {
         acknowledged: bool,
         now: Instant,
     ) {
-        let mut is_active = acknowledged;
-        let reason = (!reason.is_empty()).then(|| Arc::<str>::from(directives::reason(reason)));
-        for (directive, ids) in directives::parse(entries) {
-            let Some(consumer) = self.consumers.get(&id) else { return };
-            match directive {
-                Directive::Started | Directive::StartedAlone => {
-                    is_active = true;
-                    let alone = directive == Directive::StartedAlone;
-                    id_runs::runs(ids).into_iter().for_each(|run| self.start(id, run, alone, now));
-                }
-                Directive::Returned => {
-                    id_runs::runs(ids).into_iter().for_each(|run| self.withdraw(id, run, now))
-                }
-                Directive::Ready => {
-                    is_active = true;
-                    self.reinstate(id, now);
-                }
-                Directive::Receipt(number) => consumer.outbox.receipt(number),
-                Directive::Nack(delay_ms) => {
-                    is_active = true;
-                    id_runs::runs(ids)
-                        .into_iter()
-                        .for_each(|run| self.nack(id, run, delay_ms, reason.as_ref(), now));
-                }
-                Directive::Reject => {
-                    is_active = true;
-                    id_runs::runs(ids).into_iter().for_each(|run| self.reject(run, reason.as_ref(), now));
-                }
-                Directive::Extend => {
-                    is_active = true;
-                    let applies = |holder, attempts: Attempts| attempts.may_run_at(holder == id);
-                    for run in id_runs::runs(ids) {
-                        self.restart_timeout(id, run, applies, Attempts::running, now);
-                    }
-                }
-                Directive::Suspect
-                | Directive::LastAttempt
-                | Directive::Revoked
-                | Directive::Deliveries(_) => {}
-            }
-        }
-        if is_active && let Some(consumer) = self.consumers.get_mut(&id) {
+        let Some(outbox) = self.consumers.get(&id).map(|consumer| consumer.outbox.clone()) else { return };
+        let receipt = directives::parse(entries).filter_map(|(directive, _)| match directive {
+            Directive::Receipt(number) => Some(number),
+            _ => None,
+        });
+        let receipt = receipt.max();
+        // A consumer with a lease resends unconfirmed reports. Under strict order, those from before a crash are void.
+        let applies = self.leases.get(id).is_none_or(|lease| {
+            receipt.is_none_or(|number| number > lease.applied)
+                && (lease.is_continued || !self.queue.strict_order)
+        });
+        let is_active = applies && self.apply_reports(id, entries, reason, now);
+        if (is_active || acknowledged)
+            && let Some(consumer) = self.consumers.get_mut(&id)
+        {
             consumer.active_at = now;
         }
+        for (directive, _) in leases::parse(entries) {
+            if matches!(directive, LeaseDirective::ByteCredit(_)) {
+                self.resume(id, now);
+            }
+            outbox.grant(directive);
+        }
+        self.leases.renew(id, receipt.unwrap_or(0), now);
+        if let Some(number) = receipt {
+            outbox.receipt(number);
+        }
     }
 
-    /// Counts an attempt and starts the ack timeout. The records may have come in an earlier call of the consumer.
-    fn start(&mut self, id: ConsumerId, run: Run, alone: bool, now: Instant) {
-        let applies =
-            |holder, attempts: Attempts| attempts.may_run_at(holder == id) && !attempts.is_started();
-        self.restart_timeout(id, run, applies, |attempts| attempts.started(alone), now);
-    }
-
-    /// Gives the parts of `run` that `applies` accepts to a consumer, for one ack timeout.
-    fn restart_timeout(
-        &mut self,
-        id: ConsumerId,
-        run: Run,
-        applies: impl Fn(ConsumerId, Attempts) -> bool,
-        change: impl Fn(Attempts) -> Attempts,
-        now: Instant,
-    ) {
-        let parts = self.parts_of(run, applies);
-        let Some(shard) = self.shards.get_mut(&run.shard_id) else { return };
-        for part in parts {
-            let Some(attempts) = shard.window.attempts(part) else { continue };
-            let moved = shard.window.start(part, id, change(attempts), now + self.rules.ack_timeout);
-            if let Some((from, records)) = moved.filter(|(from, _)| *from != id) {
-                self.shares.hand_over(from, id, u64::from(records));
+    /// Returns whether the reports show that the application is active.
+    fn apply_reports(&mut self, id: ConsumerId, entries: &[RecordId], reason: &str, now: Instant) -> bool {
+        let reason = (!reason.is_empty()).then(|| Arc::<str>::from(directives::reason(reason)));
+        let (deadline, mut is_active) = (now + self.rules.ack_timeout, false);
+        let delay_of = |ms: u64| Duration::from_millis(ms.min(MAX_DELAY_MS));
+        for (directive, ids) in directives::parse(entries) {
+            is_active |= !matches!(directive, Directive::Returned | Directive::Receipt(_));
+            if directive == Directive::Ready {
+                self.reinstate(id, now);
+                self.idle.extend(self.leases.get(id).map(|_| id));
+            }
+            for run in id_runs::runs(ids) {
+                match directive {
+                    Directive::Started | Directive::StartedAlone => {
+                        let is_alone = directive == Directive::StartedAlone;
+                        self.change_run(run, |state, current| {
+                            let starts =
+                                current.stage != Stage::Started && state.may_run_at(id, run, current);
+                            if starts {
+                                Change::To(current.started(id, is_alone, deadline))
+                            } else {
+                                Change::Keep
+                            }
+                        });
+                    }
+                    Directive::Extend => {
+                        self.change_run(run, |state, current| {
+                            let extends =
+                                state.may_run_at(id, run, current) && !state.is_later_delivery(id, current);
+                            if extends { Change::To(current.running(id, deadline)) } else { Change::Keep }
+                        });
+                    }
+                    Directive::Returned => self.withdraw(id, run, None),
+                    Directive::Nack(delay_ms) => {
+                        self.nack(id, run, delay_ms.map(delay_of), reason.as_ref(), now)
+                    }
+                    Directive::Reject => self.reject(id, run, reason.as_ref(), now),
+                    _ => {}
+                }
+                self.note(run.shard_id);
             }
         }
-        self.note(run.shard_id);
-    }
-
-    fn withdraw(&mut self, id: ConsumerId, run: Run, now: Instant) {
-        let applies = |holder, attempts: Attempts| {
-            holder == id && (attempts.stage == Stage::Prefetched || attempts.is_started())
-        };
-        let parts = self.parts_of(run, applies);
-        let Some(shard) = self.shards.get_mut(&run.shard_id) else { return };
-        parts.into_iter().for_each(|part| shard.window.withdraw(part, now));
-        self.note(run.shard_id);
-    }
-
-    pub(super) fn parts_of(&mut self, run: Run, applies: impl Fn(ConsumerId, Attempts) -> bool) -> Vec<Part> {
-        let Some(shard) = self.shards.get_mut(&run.shard_id) else { return Vec::new() };
-        let before = shard.window.parts();
-        let parts = shard.window.parts_of(run, self.in_flight < MAX_IN_FLIGHT, applies);
-        self.in_flight += shard.window.parts() - before;
-        parts
-    }
-
-    /// Handles a part that has stayed in the buffer of `holder` for the ack timeout.
-    ///
-    /// It is revoked if its shard has a new owner, or if the holder has stalled and another consumer is
-    /// available.
-    pub(super) fn prefetch_expired(&mut self, id: ShardId, part: Part, holder: ConsumerId, now: Instant) {
-        let stalls_at =
-            self.consumers.get(&holder).map_or(now, |held| held.active_at + self.rules.ack_timeout);
-        if self.assignment.owner(id) != Some(holder) {
-            self.revoke(holder, id, now);
-        } else if stalls_at <= now && self.has_substitute(holder) {
-            self.suspend(holder, now);
-        } else if let Some(shard) = self.shards.get_mut(&id) {
-            let next = if stalls_at > now { stalls_at } else { now + self.rules.ack_timeout };
-            shard.window.postpone(part, next);
-        }
-    }
-
-    /// Returns whether another consumer could take over. Those with a record limit are too short-lived.
-    fn has_substitute(&self, stalled: ConsumerId) -> bool {
-        self.consumers.iter().any(|(id, other)| {
-            *id != stalled && !other.suspended && !other.departing && other.settings.record_limit.is_none()
-        })
-    }
-
-    fn revoke(&mut self, holder: ConsumerId, id: ShardId, now: Instant) {
-        if self.shards.get_mut(&id).is_some_and(|shard| shard.window.revoke(holder, now)) {
-            if let Some(consumer) = self.consumers.get(&holder) {
-                consumer.outbox.revoke(id);
+        for (directive, ids) in leases::parse(entries) {
+            let LeaseDirective::Postpone(delay_ms) = directive else { continue };
+            for run in id_runs::runs(ids) {
+                self.withdraw(id, run, Some(now + delay_of(delay_ms)));
+                self.note(run.shard_id);
+                (is_active, self.must_save) = (true, true);
             }
-            self.note(id);
-            // Shards other than the current one may be due now.
-            self.sent = true;
+        }
+        is_active
+    }
+
+    /// Returns whether the application of a consumer can have the records, from this call or an earlier one.
+    pub(super) fn may_run_at(&self, id: ConsumerId, run: Run, state: RecordState) -> bool {
+        match state.stage {
+            Stage::Sent | Stage::Started => {
+                state.holder == id
+                    || !(self.consumers.contains_key(&state.holder) || self.leases.is_running(state.holder))
+            }
+            Stage::Waiting => true,
+            Stage::Blocked => self.is_unkeyed(run),
+            Stage::Delayed | Stage::Rejected => false,
         }
     }
 
-    /// Gives the shards and the prefetched records of a stalled consumer to the others, until it reports that it is ready.
-    fn suspend(&mut self, id: ConsumerId, now: Instant) {
-        let Some(consumer) = self.consumers.get_mut(&id) else { return };
-        consumer.suspended = true;
-        tracing::info!(
-            subscription = self.rules.subscription,
-            consumer = consumer.settings.name,
-            "the consumer took no record within the ack timeout; its shards go to other consumers"
-        );
-        let shards: Vec<ShardId> = self.shards.keys().copied().collect();
-        shards.into_iter().for_each(|shard| self.revoke(id, shard, now));
-        let moved = self.assignment.detach(id);
-        self.reassigned(moved, now);
+    /// Returns whether a report about running records must refer to an earlier delivery than the current one. A consumer
+    /// with a lease reports their start first.
+    pub(super) fn is_later_delivery(&self, id: ConsumerId, state: RecordState) -> bool {
+        (state.stage, state.holder) == (Stage::Sent, id) && self.leases.get(id).is_some()
     }
 
-    /// Lets a suspended consumer own shards again.
-    pub(super) fn reinstate(&mut self, id: ConsumerId, now: Instant) {
-        if self.consumers.get_mut(&id).is_some_and(|consumer| std::mem::take(&mut consumer.suspended)) {
-            let moved = self.assignment.attach(id);
-            self.reassigned(moved, now);
-        }
+    /// Takes records back without counting their attempt. They are due at `until`, or else now.
+    fn withdraw(&mut self, id: ConsumerId, run: Run, until: Option<Instant>) {
+        let is_resuming = self.consumers.get(&id).is_some_and(|consumer| consumer.is_resuming);
+        self.change_run(run, |state, current| match current.stage {
+            _ if until.is_some() && state.is_later_delivery(id, current) => Change::Keep,
+            Stage::Sent | Stage::Started if current.holder == id => Change::To(current.withdrawn(until)),
+            // The consumer was running them before the restart.
+            Stage::Waiting | Stage::Blocked
+                if is_resuming && until.is_some() && state.may_run_at(id, run, current) =>
+            {
+                Change::To(current.running(id, state.clock.instant).withdrawn(until))
+            }
+            _ => Change::Keep,
+        });
     }
 }

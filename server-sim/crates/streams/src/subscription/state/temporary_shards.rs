@@ -11,7 +11,7 @@ impl State {
         if self.shards.contains_key(&id) {
             return;
         }
-        self.shards.insert(id, Shard::new(FIRST_LSN - 1, None, now));
+        self.shards.insert(id, Shard::new(FIRST_LSN - 1, None));
         let moved = self.assignment.add(id);
         self.reassigned(moved, now);
         self.tail(id, tail);

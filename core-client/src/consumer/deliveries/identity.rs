@@ -5,7 +5,7 @@ use tonic::metadata::MetadataMap;
 
 /// Distinguishes a subscription from a recreated one of the same name, and from itself before a seek.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Identity {
+pub(in crate::consumer) struct Identity {
     /// Creation time as (seconds, nanoseconds), if the server reports it.
     pub created: Option<(i64, i32)>,
     /// Reported by servers that support seeking.
@@ -14,12 +14,12 @@ pub(super) struct Identity {
 
 impl Identity {
     /// Reads the incarnation from response metadata.
-    pub(super) fn incarnation_in(metadata: &MetadataMap) -> Option<u64> {
+    pub(in crate::consumer) fn incarnation_in(metadata: &MetadataMap) -> Option<u64> {
         metadata.get(SUBSCRIPTION_INCARNATION)?.to_str().ok()?.parse().ok()
     }
 
     /// Merges a newly observed identity. Returns true if the subscription has changed.
-    pub(super) fn note(&mut self, seen: Identity) -> bool {
+    pub(in crate::consumer) fn note(&mut self, seen: Identity) -> bool {
         let differs = match (self.incarnation, seen.incarnation) {
             (Some(before), Some(now)) => before != now,
             _ => matches!((self.created, seen.created), (Some(before), Some(now)) if before != now),

@@ -4,40 +4,14 @@
 //! highest one seen for its shard is therefore a redelivery, so one position per shard is enough.
 
 use crate::record::RecordId;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 /// Maximum number of tracked shards. A subscription has at most 1,000.
 const MAX_SHARDS: usize = 10_000;
-/// Maximum number of ids in [`OpenRecords`]. A server keeps at most 100,000 records in key order.
-const MAX_OPEN_RECORDS: usize = 200_000;
-
-/// The delivered records that are not acknowledged. With a strict order, one position per shard cannot identify them.
-#[derive(Debug, Default)]
-pub(super) struct OpenRecords(HashSet<RecordId>);
-
-impl OpenRecords {
-    /// Records a delivery. A full set is emptied first, which at worst causes redeliveries.
-    pub fn note(&mut self, ids: &[RecordId]) {
-        if self.0.len() >= MAX_OPEN_RECORDS {
-            self.0.clear();
-        }
-        self.0.extend(ids);
-    }
-
-    pub fn contains(&self, id: &RecordId) -> bool {
-        self.0.contains(id)
-    }
-
-    pub fn remove(&mut self, ids: &[RecordId]) {
-        for id in ids {
-            self.0.remove(id);
-        }
-    }
-}
 
 /// The last record seen of each shard, as batch and index.
 #[derive(Debug, Default)]
-pub(super) struct RedeliveryTracker(BTreeMap<u64, (u64, u32)>);
+pub(in crate::consumer) struct RedeliveryTracker(BTreeMap<u64, (u64, u32)>);
 
 impl RedeliveryTracker {
     /// Records a delivery from one batch. Returns true if any of the records was delivered before.

@@ -1,25 +1,20 @@
 //! One `StreamingFetch` session of a consumer: receives batches and sends acknowledgements.
 
-mod reporting;
-
-use super::credit::Credit;
+use super::deliveries::{Identity, Message, SessionTerms, Support};
 use super::event::{ConsumerEvent, ConsumerState};
-use super::identity::Identity;
 use super::idle_probe::{IdleProbe, ProbeKind, sleep_until};
 use super::incarnation_check::IncarnationCheck;
 use super::owner::{Owner, ProbeResponse};
-use super::pending_acks::Delivery;
-use super::reports::{Support, Urgency};
-use super::shared::{ConsumerShared, Control, Deadlines, NewestBatch};
+use super::shared::{ConsumerShared, Control, Deadlines};
 use crate::cluster::{Capabilities, Cluster, NodeAddress, ProbeAction, SessionOutageGuard};
 use crate::error::{Error, ErrorKind, Result};
-use crate::record::{DecodeWatch, ReceivedBatch, RecordId};
+use crate::record::{DecodeWatch, ReceivedBatch};
 use futures::future::BoxFuture;
 use hstreamdb_proto::api::{
-    self, GetSubscriptionResponse, ReceivedRecord, StreamingFetchRequest, StreamingFetchResponse,
+    GetSubscriptionResponse, ReceivedRecord, StreamingFetchRequest, StreamingFetchResponse,
 };
-use hstreamdb_proto::id_runs;
-use hstreamdb_proto::metadata::{ID_RUNS, STRICT_ORDER, SUBSCRIPTION_OWNER};
+use hstreamdb_proto::leases::LEASE_MS;
+use hstreamdb_proto::{id_runs, metadata};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -28,12 +23,6 @@ use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Response, Status, Streaming};
 
-/// Maximum number of ids per message. 1,000 ids take about 25 KB.
-const MAX_IDS_PER_MESSAGE: usize = 1000;
-/// Maximum number of ids per message with run encoding, where a run takes at most two entries.
-const MAX_SHORT_IDS_PER_MESSAGE: usize = 20_000;
-/// Minimum interval between acknowledgement messages when `ack_max_age` is zero.
-const MIN_ACK_MESSAGE_INTERVAL: Duration = Duration::from_millis(2);
 /// Interval between checkpoint requests while acknowledgements are unconfirmed.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 /// That interval while the pending-ack store is more than half full.
@@ -93,14 +82,8 @@ pub(super) struct Session {
     pub cluster: Cluster,
     /// Whether the server pushes durable checkpoints.
     pub confirms: bool,
-    /// Whether record ids are run-encoded in both directions.
-    pub short_ids: bool,
-    /// The delivery reports that the server understands.
-    pub support: Support,
-    /// Whether the server holds back a record until the earlier records of its key are finished.
-    pub has_strict_order: bool,
-    /// When the next delivery reports are due.
-    pub reports_due: Option<Instant>,
+    /// What the server supports. Nothing until it has responded.
+    pub terms: SessionTerms,
     /// Set once a batch has arrived, which marks the session as healthy.
     pub delivered: bool,
     /// Schedules probes while the server is idle.
@@ -111,12 +94,19 @@ pub(super) struct Session {
     pub incarnation_check: IncarnationCheck,
     /// When the call was made.
     pub began: Instant,
-    /// Batches that the server may send ahead.
-    pub credit: Credit,
-    /// When acknowledgements were last sent.
-    pub acked_at: Option<Instant>,
     /// Counts the consumer as disconnected until this session is attached.
     pub without: Option<SessionOutageGuard>,
+}
+
+/// The next steps of a session.
+struct Agenda {
+    send_at: Option<Instant>,
+    may_read: bool,
+    lapses_at: Option<Instant>,
+    /// The numbers of unsent and unconfirmed acknowledgements, and the used capacity of their store in percent.
+    unsent: u64,
+    unconfirmed: u64,
+    fill: usize,
 }
 
 /// Decrements the gauge of attached sessions on drop.
@@ -131,7 +121,6 @@ impl Drop for Attached {
 impl Session {
     /// Runs until the session ends.
     pub async fn run(&mut self) -> End {
-        let mut due: Option<Instant> = None;
         let mut asked_at = Instant::now();
         let mut question: Option<BoxFuture<'static, Result<ProbeResponse>>> = None;
         let mut action = self.owner.next_probe_action();
@@ -144,16 +133,11 @@ impl Session {
                 }
                 give_up_at = Some(deadlines.session);
             }
-            let (unsent, unconfirmed, fill) = self.settle();
-            let now = Instant::now();
-            due = (unsent > 0).then(|| due.unwrap_or_else(|| self.acks_due(now)));
-            let incarnation_check = self.incarnation_check.is_open();
-            let update_threshold = self.credit.update_threshold();
-            let send_now = !incarnation_check
-                && (unsent >= self.shared.settings.ack_max_records
-                    || (unsent > 0 && self.shared.flush_is_wanted())
-                    || due.is_some_and(|due| due <= now)
-                    || update_threshold.is_some_and(|batches| self.shared.prefetch.vacancies(0) >= batches));
+            let (now, incarnation_check) = (Instant::now(), self.incarnation_check.is_open());
+            let Agenda { send_at, may_read, lapses_at, unconfirmed, fill, .. } =
+                self.agenda(self.shared.flush_is_wanted(), now);
+            let send_at = send_at.filter(|_| !incarnation_check);
+            let send_now = send_at.is_some_and(|at| at <= now);
             let interval = if fill > 50 { CHECKPOINT_INTERVAL_FULL } else { CHECKPOINT_INTERVAL };
             // Pushed checkpoints queue behind batches while the buffer is full, so poll if the store fills
             // up.
@@ -166,9 +150,7 @@ impl Session {
             // Poll an opening call even if no batch can be accepted yet, because of the incarnation check or
             // a full buffer. Acknowledgements need the call to be open.
             let opening = matches!(self.incoming, Incoming::Opening(_));
-            let room = opening || (!incarnation_check && self.may_read());
-            let report_at = self.next_report(now);
-            let report_now = report_at.is_some_and(|at| at <= now);
+            let room = opening || (!incarnation_check && may_read);
             let shared = Arc::clone(&self.shared);
             // Dropped after this iteration: the request stream ends only when its last sender is dropped.
             let requests = self.requests.clone();
@@ -177,10 +159,8 @@ impl Session {
                 biased;
                 _ = self.control.changed() => {}
                 () = sleep_until(give_up_at) => return End::TimedOut,
-                permit = requests.reserve(), if send_now || report_now => match permit {
-                    Ok(permit) if report_now => _ = self.send_reports(permit),
-                    // Acknowledgements that did not fit in the message are due immediately.
-                    Ok(permit) => due = self.send_acks(permit, Vec::new()).then_some(now),
+                permit = requests.reserve(), if send_now => match permit {
+                    Ok(permit) => self.send(permit, shared.flush_is_wanted()),
                     Err(_) => return self.drain_responses().await,
                 },
                 answer = pending_or(&mut question) => {
@@ -208,41 +188,49 @@ impl Session {
                 () = sleep_until(check_at) => {
                     question = Some(self.owner.ask_in_session(self.incarnation_check.ask(), shared.name()));
                 }
-                () = sleep_until(due), if !send_now && !incarnation_check => {}
-                () = shared.acks.notified(), if !send_now => {}
-                () = sleep_until(report_at), if !report_now => {}
-                () = shared.reports.changed.notified(), if !report_now => {}
-                true = shared.prefetch.room(0), if !room && !incarnation_check => {}
-                () = shared.prefetch.vacant(0, update_threshold.unwrap_or(usize::MAX)),
-                    if room && !send_now && !incarnation_check && update_threshold.is_some() => {}
+                () = sleep_until(send_at), if !send_now => {}
+                () = shared.wake_session.notified(), if !send_now || !room => {}
                 arrival = self.incoming.next(), if room => match arrival {
                     Ok(Arrival::Opened(keys)) => self.opened(&keys),
-                    Ok(Arrival::Message(message)) => self.receive(message),
+                    Ok(Arrival::Message(message)) => _ = self.receive(message),
                     Ok(Arrival::Ended) => return End::Lost(self.ended()),
                     Err(status) => return End::Lost(self.error(&status)),
+                },
+                () = sleep_until(lapses_at) => if let Some(error) = self.lapsed() {
+                    return End::Lost(error);
                 },
             }
         }
     }
 
-    /// Returns when to send acknowledgements, given that the first is pending at `now`.
-    fn acks_due(&self, now: Instant) -> Instant {
-        let age = self.shared.settings.ack_max_age;
-        let apart = self.acked_at.filter(|_| age.is_zero()).map(|before| before + MIN_ACK_MESSAGE_INTERVAL);
-        apart.map_or(now + age, |apart| apart.max(now))
+    /// Publishes a completed flush, and returns what the session has to do. `is_urgent` skips the batching of
+    /// acknowledgements.
+    fn agenda(&self, is_urgent: bool, now: Instant) -> Agenda {
+        let heard_at = self.owner.node_client.state.last_heard().received_at();
+        let (agenda, generation) = self.shared.with(|deliveries| {
+            let (send_at, acks) = (deliveries.next_message_at(is_urgent, now), &deliveries.pending_acks);
+            let agenda = Agenda {
+                send_at,
+                may_read: deliveries.may_read(),
+                lapses_at: deliveries.lapses_at(heard_at),
+                unsent: acks.unsent(),
+                unconfirmed: acks.unconfirmed(),
+                fill: acks.fill_percent(),
+            };
+            (agenda, acks.generation())
+        });
+        if agenda.unsent == 0 {
+            self.shared.publish_flushed(generation);
+        }
+        self.shared.show_pending(agenda.unsent + agenda.unconfirmed);
+        agenda
     }
 
-    /// Publishes a completed flush. Returns the unsent count, the unconfirmed count and the fill percentage.
-    fn settle(&self) -> (u64, u64, usize) {
-        let ack_state = self.shared.ack_state();
-        let pending_acks = &ack_state.pending_acks;
-        if pending_acks.unsent() == 0 {
-            self.shared.publish_flushed(pending_acks.generation());
-        }
-        let state = (pending_acks.unsent(), pending_acks.unconfirmed(), pending_acks.fill_percent());
-        drop(ack_state);
-        self.shared.show_pending(state.0 + state.1);
-        state
+    /// Returns an error if the lease has lapsed on a silent connection. While data arrives, the renewal may be behind it.
+    fn lapsed(&self) -> Option<Error> {
+        let now = Instant::now();
+        let has_lapsed = self.agenda(false, now).lapses_at.is_some_and(|at| at <= now);
+        has_lapsed.then(|| self.lost("the server has not renewed the consumer's lease").with_transport(true))
     }
 
     /// Handles the result of a probe. Returns an error if the session is lost.
@@ -284,9 +272,9 @@ impl Session {
         self.cluster.metrics().consumer_sessions.change(1);
         self.attached = Some(Attached(self.cluster.clone()));
         self.without = None;
-        self.note_capabilities(keys);
         let incarnation = Identity::incarnation_in(keys);
         self.shared.note_identity(Identity { created: None, incarnation });
+        self.note_terms(keys);
         if incarnation.is_some() {
             self.incarnation_check = IncarnationCheck::none();
         }
@@ -297,91 +285,89 @@ impl Session {
         });
     }
 
-    fn note_capabilities(&mut self, keys: &MetadataMap) {
+    fn note_terms(&mut self, keys: &MetadataMap) {
         let able = Capabilities::from_metadata(keys).unwrap_or_default();
+        let text = |key| keys.get(key).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let support = match text(metadata::DELIVERY_REPORTS) {
+            "1" => Support::Attempts,
+            "2" => {
+                Support::WorkQueues { has_dead_letter_stream: text(metadata::HAS_DEAD_LETTER_STREAM) == "1" }
+            }
+            _ => Support::None,
+        };
+        let lease_ms = text(metadata::LEASE_MS)
+            .parse()
+            .ok()
+            .filter(|ms| LEASE_MS.contains(ms) && support.has_work_queues());
         self.confirms = able.ack_confirmation;
-        self.credit.is_kept = able.batch_credit;
-        self.short_ids = keys.get(ID_RUNS).is_some_and(|value| value == "1");
-        self.has_strict_order = keys.get(STRICT_ORDER).is_some_and(|value| value == "true");
-        self.support = reporting::support_in(keys);
-        self.shared.reports.session_began(self.support);
+        self.terms = SessionTerms {
+            support,
+            has_short_ids: text(metadata::ID_RUNS) == "1",
+            counts_batches: able.batch_credit,
+            has_strict_order: text(metadata::STRICT_ORDER) == "true",
+            is_shared: text(metadata::SHARED) == "true",
+            lease: lease_ms.map(Duration::from_millis),
+            is_continued: text(metadata::SESSION_CONTINUED) == "true",
+        };
+        if self.shared.with(|deliveries| deliveries.opened(self.terms, Instant::now())) {
+            tracing::warn!(
+                subscription = %self.shared.subscription,
+                "the server has crashed or the lease has expired; to keep the strict order, records whose \
+                 acknowledgements it had not stored run again"
+            );
+        }
     }
 
     /// Returns the owner: the called node, or the node that it forwards to.
     fn served_by(&self, keys: &MetadataMap) -> NodeAddress {
-        let reported_owner = keys.get(SUBSCRIPTION_OWNER).and_then(|value| value.to_str().ok()?.parse().ok());
+        let reported_owner =
+            keys.get(metadata::SUBSCRIPTION_OWNER).and_then(|value| value.to_str().ok()?.parse().ok());
         reported_owner.map_or_else(
             || self.owner.address.clone(),
             |owner: NodeAddress| self.cluster.settings().host_mapping.apply(owner.host(), owner.port()),
         )
     }
 
-    /// Expands run-encoded ids to one id per record.
-    fn expand_id_runs(&self, received: &mut ReceivedRecord) {
-        if self.short_ids {
+    /// Applies a message. Returns the shard of its batch, if it has one.
+    fn receive(&mut self, message: StreamingFetchResponse) -> Option<u64> {
+        let now = Instant::now();
+        self.idle_probe.on_activity(now);
+        let mut received = message.received_records?;
+        let is_notice = self.confirms && received.record.is_none();
+        let arrival = self.shared.with(|deliveries| {
+            let arrival = deliveries.take_directives(&mut received.record_ids, now);
+            // The ids of a message without a batch are durable checkpoints.
+            for id in received.record_ids.iter().filter(|_| is_notice) {
+                deliveries.pending_acks.checkpoint(id.shard_id, id.batch_id);
+            }
+            arrival
+        });
+        if is_notice {
+            return None;
+        }
+        if self.terms.has_short_ids {
             received.record_ids = id_runs::expanded(std::mem::take(&mut received.record_ids));
         }
-    }
-
-    /// Applies a message that carries only durable checkpoints. Returns false for any other message.
-    fn note_confirmation(&self, received: &ReceivedRecord) -> bool {
-        let is_one = self.confirms && received.record.is_none();
-        if is_one {
-            let mut ack_state = self.shared.ack_state();
-            for id in &received.record_ids {
-                ack_state.pending_acks.checkpoint(id.shard_id, id.batch_id);
-            }
-        }
-        is_one
-    }
-
-    fn receive(&mut self, message: StreamingFetchResponse) {
-        self.idle_probe.on_activity(Instant::now());
-        let Some(mut received) = message.received_records else { return };
-        let (warning, delivery_count) = self.take_directives(&mut received);
-        if self.note_confirmation(&received) {
-            return;
-        }
-        self.expand_id_runs(&mut received);
         self.delivered = true;
-        self.credit.record_received();
-        let Some(batch) = self.unpack(received) else { return };
-        let metrics = self.cluster.metrics();
+        let batch = self.unpack(received)?;
+        let (metrics, shard, records) = (self.cluster.metrics(), batch.shard_id(), batch.len() as u64);
         metrics.consumer_batches.add(1);
-        metrics.consumer_records.add(batch.len() as u64);
+        metrics.consumer_records.add(records);
         metrics.consumer_bytes.add(batch.encoded_bytes() as u64);
-        let (delivery, is_behind, is_behind_in_session) = {
-            let (ack_state, ids) = (&mut *self.shared.ack_state(), batch.ids());
-            if ack_state.replaced && self.has_strict_order {
-                ack_state.open.get_or_insert_default().note(ids);
-            } else {
-                ack_state.open = None;
-            }
-            ack_state.newest = ack_state.newest.max(NewestBatch::of(&batch));
-            (ack_state.pending_acks.delivered(ids), ack_state.seen.note(ids), ack_state.session.note(ids))
-        };
-        let acked = match delivery {
-            Delivery::Fresh => 0,
-            Delivery::Partly(records) | Delivery::Known(records) => records,
-        };
-        // With a strict order, first deliveries are not in id order either.
-        let is_repeated = is_behind && !(self.has_strict_order && is_behind_in_session);
-        let again = is_repeated || acked > 0 || delivery_count.is_some_and(|count| count > 1);
-        if again {
-            let records = batch.len() as u64;
-            self.shared.redelivered.fetch_add(records, Ordering::Relaxed);
-            self.shared.redelivered_acked.fetch_add(acked, Ordering::Relaxed);
-            metrics.consumer_redelivered_records.add(records);
-            metrics.consumer_redelivered_acked_records.add(acked);
+        let watch = Arc::downgrade(&self.shared) as Weak<dyn DecodeWatch>;
+        let redelivered = self.shared.with(|deliveries| {
+            // Count before a caller can take the batch.
+            deliveries.receive(batch, arrival, watch, now).inspect(|&acked| {
+                self.shared.redelivered.fetch_add(records, Ordering::Relaxed);
+                self.shared.redelivered_acked.fetch_add(acked, Ordering::Relaxed);
+                metrics.consumer_redelivered_records.add(records);
+                metrics.consumer_redelivered_acked_records.add(acked);
+            })
+        });
+        if let Some(acked) = redelivered {
             self.shared.event(ConsumerEvent::Redelivered { records, acked });
         }
-        // Do not queue a batch that is still buffered.
-        let waiting = (again || is_behind) && self.shared.prefetch.renew(0, batch.ids());
-        if !waiting && !matches!(delivery, Delivery::Known(_)) {
-            let shared: Arc<dyn DecodeWatch> = Arc::clone(&self.shared) as Arc<dyn DecodeWatch>;
-            let watch: Weak<dyn DecodeWatch> = Arc::downgrade(&shared);
-            self.shared.prefetch.push(0, batch.delivered(again, delivery_count, warning, watch));
-        }
+        Some(shard)
     }
 
     /// Extracts the batch from a message. Decoding is deferred until the application accesses the records.
@@ -421,73 +407,67 @@ impl Session {
             if let Control::Stop(now) = *self.control.borrow_and_update() {
                 deadlines = now;
             }
-            let settled = shared.handlers.settled();
-            let unsent = {
-                let mut ack_state = shared.ack_state();
-                let unsent = ack_state.pending_acks.unsent() > 0;
-                if !ack_state.pending_acks.reaches_beyond(&ack_state.session) {
-                    awaited = None;
+            let (settled, now) = (shared.handlers.settled(), Instant::now());
+            let is_done = shared.with(|deliveries| {
+                awaited = awaited.filter(|until| *until > now && deliveries.expects_redelivery(None));
+                // The server treats all records that are unreported at the end as undelivered.
+                if settled {
+                    deliveries.flush_reports();
                 }
-                let overdue = awaited.is_none_or(|until| until <= Instant::now());
-                if settled && !unsent && overdue {
-                    // Later acknowledgements could not be sent.
-                    ack_state.closed = true;
-                    break;
-                }
-                unsent
-            };
-            // Running handlers still need their ack deadlines extended.
-            let now = Instant::now();
-            let report_at = self.next_report(now).filter(|_| !settled);
-            let report_now = report_at.is_some_and(|at| at <= now);
+                let is_sent = deliveries.pending_acks.unsent() == 0 && !deliveries.has_unsent_reports();
+                // Later outcomes could not be sent.
+                let is_done = settled && is_sent && awaited.is_none();
+                deliveries.refuses_outcomes |= is_done;
+                is_done
+            });
+            // Running handlers still need their ack deadlines extended, and the lease renewed.
+            let Agenda { send_at, may_read, lapses_at, .. } = self.agenda(true, now);
+            if is_done {
+                break;
+            }
+            let send_now = send_at.is_some_and(|at| at <= now);
             // Dropped after this iteration: the request stream ends only when its last sender is dropped.
             let requests = self.requests.clone();
             tokio::select! {
                 biased;
                 () = tokio::time::sleep_until(deadlines.session) => return End::TimedOut,
                 _ = self.control.changed() => {}
-                permit = requests.reserve(), if unsent || report_now => match permit {
-                    Ok(permit) if report_now => _ = self.send_reports(permit),
-                    Ok(permit) => _ = self.send_acks(permit, Vec::new()),
+                permit = requests.reserve(), if send_now => match permit {
+                    Ok(permit) => self.send(permit, true),
                     Err(_) => return self.drain_responses().await,
                 },
                 () = shared.handlers.settle(deadlines.handlers), if !settled => {}
-                () = shared.acks.notified(), if !unsent => {}
-                () = sleep_until(report_at), if !report_now => {}
-                () = shared.reports.changed.notified(), if !settled && !report_now => {}
-                // Batches read now are discarded, so do not read until the handlers have finished.
-                () = sleep_until(awaited), if settled && !unsent => {}
-                arrival = self.incoming.next(), if settled => match self.discard(arrival) {
-                    Ok(true) => awaited = awaited.map(|_| Instant::now() + REDELIVERY_TIMEOUT),
-                    Ok(false) => {}
-                    Err(end) => return end,
+                () = shared.wake_session.notified(), if !send_now => {}
+                () = sleep_until(send_at), if !send_now => {}
+                () = sleep_until(awaited), if settled => {}
+                // Without a lease, batches read now are discarded, so that waits until the handlers have finished.
+                arrival = self.incoming.next(), if settled || may_read => match arrival {
+                    Ok(Arrival::Opened(keys)) => self.note_terms(&keys),
+                    Ok(Arrival::Message(message)) => {
+                        let shard = self.receive(message);
+                        if shard.is_some() && shared.with(|deliveries| deliveries.expects_redelivery(shard)) {
+                            awaited = awaited.map(|_| Instant::now() + REDELIVERY_TIMEOUT);
+                        }
+                    }
+                    Ok(Arrival::Ended) => return End::Lost(self.ended()),
+                    Err(status) => return End::Lost(self.error(&status)),
+                },
+                () = sleep_until(lapses_at) => if let Some(error) = self.lapsed() {
+                    return End::Lost(error);
                 },
                 error = &mut silent => return End::Lost(error),
             }
         }
-        self.settle();
         // The response headers may not have arrived yet. A server that reports incarnations also understands
         // the last message.
-        let understands = self.confirms || shared.ack_state().identity.incarnation.is_some();
-        // The server treats all records that are unreported at the end as undelivered.
-        let mut has_reports = self.takes_reports() && shared.reports.urgency() != Urgency::None;
-        while has_reports {
-            let requests = self.requests.clone();
-            tokio::select! {
-                biased;
-                () = tokio::time::sleep_until(deadlines.session) => return End::TimedOut,
-                permit = requests.reserve() => has_reports = permit.is_ok_and(|permit| self.send_reports(permit)),
-                error = &mut silent => return End::Lost(error),
-            }
-        }
-        if understands {
-            // The last message lets the server reassign the remaining records immediately.
+        if self.confirms || shared.with(|deliveries| deliveries.identity.incarnation.is_some()) {
+            // An empty message lets the server reassign the remaining records immediately.
             tokio::select! {
                 biased;
                 () = tokio::time::sleep_until(deadlines.session) => return End::TimedOut,
                 // If the call has already ended, its status is read below.
                 permit = self.requests.reserve() => if let Ok(permit) = permit {
-                    permit.send(last_message(&shared));
+                    permit.send(request_of(&shared, Message::default()));
                 },
                 error = &mut silent => return End::Lost(error),
             }
@@ -500,7 +480,7 @@ impl Session {
                 () = tokio::time::sleep_until(deadlines.session) => return End::TimedOut,
                 arrival = self.incoming.next() => match arrival {
                     Ok(Arrival::Ended) => {
-                        shared.ack_state().pending_acks.confirm_sent();
+                        shared.with(|deliveries| deliveries.pending_acks.confirm_sent());
                         return End::Left;
                     }
                     Err(status) => return End::Lost(self.error(&status)),
@@ -512,66 +492,17 @@ impl Session {
         }
     }
 
-    /// Sends the next acknowledgements, a credit update and `directives`. Returns whether acknowledgements
-    /// remain.
-    fn send_acks(
-        &mut self,
-        permit: mpsc::Permit<'_, StreamingFetchRequest>,
-        directives: Vec<api::RecordId>,
-    ) -> bool {
-        self.acked_at = Some(Instant::now());
-        let (runs, all_up_to) = {
-            let mut ack_state = self.shared.ack_state();
-            let most = if self.short_ids { MAX_SHORT_IDS_PER_MESSAGE } else { MAX_IDS_PER_MESSAGE };
-            let runs = ack_state.pending_acks.take_unsent_runs(most);
-            (runs, (ack_state.pending_acks.unsent() == 0).then(|| ack_state.pending_acks.generation()))
-        };
-        let mut message = ack_message(&self.shared, &[]);
-        runs.into_iter().for_each(|run| id_runs::push(&mut message.ack_ids, run));
-        let records = id_runs::count(&message.ack_ids);
-        if !self.short_ids {
-            message.ack_ids = id_runs::expanded(message.ack_ids);
-        }
-        message.ack_ids.extend(self.credit.raise(self.shared.prefetch.vacancies(0)));
-        message.ack_ids.extend(directives);
+    /// Sends what is due. `is_urgent` skips the batching of acknowledgements.
+    fn send(&self, permit: mpsc::Permit<'_, StreamingFetchRequest>, is_urgent: bool) {
+        let (message, flushed) = self.shared.with(|deliveries| {
+            let message = deliveries.take_message(is_urgent, Instant::now());
+            (message, (deliveries.pending_acks.unsent() == 0).then(|| deliveries.pending_acks.generation()))
+        });
         // An empty message would signal the end of the acknowledgements.
-        if message.ack_ids.is_empty() {
-            return false;
+        if !message.ids.is_empty() {
+            permit.send(request_of(&self.shared, message));
         }
-        permit.send(message);
-        self.cluster.metrics().consumer_acks.add(records as u64);
-        if let Some(generation) = all_up_to {
-            self.shared.publish_flushed(generation);
-        }
-        all_up_to.is_none()
-    }
-
-    /// Discards a batch, but requeues any acknowledgements for it. Returns whether more acknowledged records
-    /// of its shard may be redelivered.
-    fn discard(&mut self, arrival: Result<Arrival, Status>) -> Result<bool, End> {
-        match arrival {
-            Ok(Arrival::Opened(keys)) => {
-                self.note_capabilities(&keys);
-                Ok(false)
-            }
-            Ok(Arrival::Message(message)) => {
-                let mut received = message.received_records.unwrap_or_default();
-                self.take_directives(&mut received);
-                if self.note_confirmation(&received) {
-                    return Ok(false);
-                }
-                self.expand_id_runs(&mut received);
-                let ids: Vec<RecordId> = received.record_ids.into_iter().map(RecordId::from).collect();
-                let mut ack_state = self.shared.ack_state();
-                ack_state.session.note(&ids);
-                ack_state.pending_acks.delivered(&ids);
-                Ok(ids.first().is_some_and(|id| {
-                    ack_state.pending_acks.reaches_beyond_in(id.shard_id, &ack_state.session)
-                }))
-            }
-            Ok(Arrival::Ended) => Err(End::Lost(self.ended())),
-            Err(status) => Err(End::Lost(self.error(&status))),
-        }
+        flushed.into_iter().for_each(|generation| self.shared.publish_flushed(generation));
     }
 
     /// Reads the remaining responses after the request stream has closed, to get the final status. The peer
@@ -581,7 +512,7 @@ impl Session {
             loop {
                 match self.incoming.next().await {
                     Ok(Arrival::Opened(_)) => {}
-                    Ok(Arrival::Message(message)) => self.receive(message),
+                    Ok(Arrival::Message(message)) => _ = self.receive(message),
                     Ok(Arrival::Ended) => return self.ended(),
                     Err(status) => return self.error(&status),
                 }
@@ -618,42 +549,27 @@ pub(super) fn note_subscription(shared: &ConsumerShared, answer: &Response<GetSu
     let incarnation = Identity::incarnation_in(answer.metadata());
     let answer = answer.get_ref();
     if let Some(subscription) = &answer.subscription {
-        let limit = u32::try_from(subscription.ack_timeout_seconds).unwrap_or_default();
-        shared.ack_timeout_secs.store(limit, Ordering::Relaxed);
+        let seconds = u64::try_from(subscription.ack_timeout_seconds).unwrap_or_default();
+        shared.with(|deliveries| deliveries.set_ack_timeout(Duration::from_secs(seconds)));
     }
     let time = answer.subscription.as_ref().and_then(|subscription| subscription.creation_time.as_ref());
     shared.note_identity(Identity { created: time.map(|time| (time.seconds, time.nanos)), incarnation });
-    let mut ack_state = shared.ack_state();
-    for offset in &answer.offsets {
+    shared.with(|deliveries| {
         // 0 means that nothing is committed.
-        if offset.batch_id != 0 {
-            ack_state.pending_acks.checkpoint(offset.shard_id, offset.batch_id);
+        for offset in answer.offsets.iter().filter(|offset| offset.batch_id != 0) {
+            deliveries.pending_acks.checkpoint(offset.shard_id, offset.batch_id);
         }
-    }
+    });
 }
 
-/// Builds the message that attaches the consumer. It carries pending acknowledgements to prevent
-/// redeliveries, but only if the server checks the incarnation.
-pub(super) fn first_message(shared: &ConsumerShared) -> StreamingFetchRequest {
-    let ids = {
-        let mut ack_state = shared.ack_state();
-        let is_sure = ack_state.identity.incarnation.is_some();
-        if is_sure { ack_state.pending_acks.take_unsent(MAX_IDS_PER_MESSAGE) } else { Vec::new() }
-    };
-    shared.metrics.consumer_acks.add(ids.len() as u64);
-    ack_message(shared, &ids)
-}
-
-/// Builds an empty message. After the first message, that signals the end of the acknowledgements.
-fn last_message(shared: &ConsumerShared) -> StreamingFetchRequest {
-    ack_message(shared, &[])
-}
-
-fn ack_message(shared: &ConsumerShared, ids: &[RecordId]) -> StreamingFetchRequest {
+/// Converts a message, and counts its acknowledgements.
+pub(super) fn request_of(shared: &ConsumerShared, message: Message) -> StreamingFetchRequest {
+    shared.metrics.consumer_acks.add(message.acks);
     StreamingFetchRequest {
         subscription_id: shared.subscription.to_string(),
-        consumer_name: shared.name(),
-        ack_ids: ids.iter().map(|id| id.to_wire()).collect(),
+        // The protocol carries the reason in place of the consumer's name.
+        consumer_name: message.reason.map_or_else(|| shared.name(), |reason| reason.to_string()),
+        ack_ids: message.ids,
     }
 }
 

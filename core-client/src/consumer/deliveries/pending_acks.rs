@@ -25,11 +25,11 @@ impl BatchAcks {
 
 /// The store is full of unsent acknowledgements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct PendingAcksFull;
+pub(in crate::consumer) struct PendingAcksFull;
 
 /// How much of a delivered batch was already acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Delivery {
+pub(in crate::consumer) enum Delivery {
     /// No records: the application must receive the batch.
     Fresh,
     /// This many records, but not all: the application receives the batch again.
@@ -40,7 +40,7 @@ pub(super) enum Delivery {
 
 /// Acknowledgements that are unsent or unconfirmed, per shard and batch.
 #[derive(Debug)]
-pub(super) struct PendingAcks {
+pub(in crate::consumer) struct PendingAcks {
     shards: BTreeMap<u64, BTreeMap<u64, BatchAcks>>,
     /// Batches with unsent acknowledgements, so that sending needs no search.
     dirty: BTreeSet<(u64, u64)>,
@@ -91,15 +91,17 @@ impl PendingAcks {
         self.ranges.saturating_mul(100) / self.max_ranges
     }
 
-    /// Returns a counter that increases with every call of [`PendingAcks::ack`].
+    /// Returns a counter that increases with every call of [`PendingAcks::ack_runs`].
     pub fn generation(&self) -> u64 {
         self.generation
     }
 
-    /// Adds acknowledgements, ignoring duplicates. If the store is full, none of `ids` is added.
-    pub fn ack(&mut self, ids: &[RecordId]) -> Result<(), PendingAcksFull> {
-        let runs = runs_of(ids);
-        let needed = runs.len();
+    /// Adds acknowledgements, ignoring duplicates. If the store is full, none of the `needed` runs is added.
+    pub fn ack_runs(
+        &mut self,
+        runs: impl Iterator<Item = Run>,
+        needed: usize,
+    ) -> Result<(), PendingAcksFull> {
         if self.ranges + needed > self.max_ranges {
             // Free an eighth at a time, so that a full store does not search on every call.
             let room = needed.max(self.max_ranges / 8);
@@ -108,7 +110,7 @@ impl PendingAcks {
                 return Err(PendingAcksFull);
             }
         }
-        for (shard, batch, start, end) in runs {
+        for Run { shard_id: shard, batch_id: batch, first: start, last: end } in runs {
             let entry = self.shards.entry(shard).or_default().entry(batch).or_default();
             let before = entry.ranges();
             if entry.sent.is_empty() {
@@ -130,14 +132,6 @@ impl PendingAcks {
     }
 
     /// Takes up to `limit` unsent acknowledgements, oldest batches of the lowest shard first, and counts them as sent.
-    pub fn take_unsent(&mut self, limit: usize) -> Vec<RecordId> {
-        let ids = |Run { shard_id, batch_id, first, last }| {
-            (first..=last).map(move |batch_index| RecordId { shard_id, batch_id, batch_index })
-        };
-        self.take_unsent_runs(limit).into_iter().flat_map(ids).collect()
-    }
-
-    /// Like [`take_unsent`](Self::take_unsent), as runs. The cost does not depend on the length of a run.
     pub fn take_unsent_runs(&mut self, limit: usize) -> Vec<Run> {
         let (mut runs, mut taken) = (Vec::new(), 0);
         while taken < limit {
@@ -225,7 +219,7 @@ impl PendingAcks {
             return Delivery::Fresh;
         }
         let mut known = 0;
-        for (shard, batch, first, last) in runs_of(ids) {
+        for Run { shard_id: shard, batch_id: batch, first, last } in runs_of(ids) {
             let entry = self.shards.get_mut(&shard).and_then(|batches| batches.get_mut(&batch));
             let Some(entry) = entry else { continue };
             let before = entry.ranges();
@@ -251,15 +245,12 @@ impl PendingAcks {
         }
     }
 
-    /// Whether all these records are acknowledged or covered by a checkpoint.
-    pub fn has_all(&self, ids: &[RecordId]) -> bool {
-        !ids.is_empty()
-            && runs_of(ids)
-                .into_iter()
-                .all(|(shard, batch, first, last)| self.has_run(shard, batch, first, last))
+    /// Whether a record is acknowledged or covered by a checkpoint.
+    pub fn has(&self, id: &RecordId) -> bool {
+        self.has_run(id.shard_id, id.batch_id, id.batch_index, id.batch_index)
     }
 
-    /// Like [`has_all`](Self::has_all), for the records `first..=last` of a batch.
+    /// Like [`has`](Self::has), for the records `first..=last` of a batch.
     pub fn has_run(&self, shard: u64, batch: u64, first: u32, last: u32) -> bool {
         if self.covered.get(&shard).is_some_and(|covered| batch <= *covered) {
             return true;
@@ -320,26 +311,41 @@ impl PendingAcks {
     }
 }
 
-/// Groups consecutive ids of one batch into `(shard, batch, first, last)` runs.
-pub(super) fn runs_of(ids: &[RecordId]) -> Vec<(u64, u64, u32, u32)> {
-    let mut runs: Vec<(u64, u64, u32, u32)> = Vec::new();
-    for id in ids {
-        match runs.last_mut() {
-            Some((shard, batch, _, last))
-                if (*shard, *batch) == (id.shard_id, id.batch_id)
-                    && last.checked_add(1) == Some(id.batch_index) =>
-            {
-                *last = id.batch_index;
-            }
-            _ => runs.push((id.shard_id, id.batch_id, id.batch_index, id.batch_index)),
-        }
-    }
-    runs
+/// Groups consecutive ids of one batch into runs.
+pub(super) fn runs_of(ids: &[RecordId]) -> Vec<Run> {
+    let follows = |one: &RecordId, next: &RecordId| {
+        (one.shard_id, one.batch_id, one.batch_index.checked_add(1))
+            == (next.shard_id, next.batch_id, Some(next.batch_index))
+    };
+    let run = |ids: &[RecordId]| {
+        let (&RecordId { shard_id, batch_id, batch_index: first }, last) =
+            (ids.first()?, ids.last()?.batch_index);
+        Some(Run { shard_id, batch_id, first, last })
+    };
+    ids.chunk_by(follows).filter_map(run).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl PendingAcks {
+        fn ack(&mut self, ids: &[RecordId]) -> Result<(), PendingAcksFull> {
+            let runs = runs_of(ids);
+            self.ack_runs(runs.iter().copied(), runs.len())
+        }
+
+        fn take_unsent(&mut self, limit: usize) -> Vec<RecordId> {
+            let ids = |Run { shard_id, batch_id, first, last }| {
+                (first..=last).map(move |batch_index| RecordId { shard_id, batch_id, batch_index })
+            };
+            self.take_unsent_runs(limit).into_iter().flat_map(ids).collect()
+        }
+
+        fn has_all(&self, ids: &[RecordId]) -> bool {
+            !ids.is_empty() && ids.iter().all(|id| self.has(id))
+        }
+    }
 
     fn id(shard_id: u64, batch_id: u64, batch_index: u32) -> RecordId {
         RecordId { shard_id, batch_id, batch_index }

@@ -4,6 +4,7 @@
 //! refers to that delivery, and a call with bare ids refers to the latest one.
 
 use crate::record::{ReceivedBatch, RecordId};
+use hstreamdb_proto::id_runs::Run;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +17,7 @@ static LAST_DELIVERY: AtomicU64 = AtomicU64::new(0);
 
 /// One delivery of a batch to the application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct DeliveryId {
+pub(in crate::consumer) struct DeliveryId {
     pub number: u64,
     /// The shard and the id of the batch.
     batch: (u64, u64),
@@ -113,10 +114,9 @@ impl ReleasedRecords {
     }
 
     /// Forgets acknowledged records.
-    pub fn remove(&mut self, ids: &[RecordId]) {
-        for id in ids {
-            self.records.remove(id);
-        }
+    pub fn remove(&mut self, Run { shard_id, batch_id, first, last }: Run) {
+        let id = |batch_index| RecordId { shard_id, batch_id, batch_index };
+        self.records.extract_if(id(first)..=id(last), |_, _| true).for_each(drop);
     }
 
     fn forget_older_half(&mut self) {

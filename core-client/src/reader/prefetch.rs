@@ -1,13 +1,12 @@
-//! The bounded prefetch buffer between the network and the application.
+//! The bounded prefetch buffer of a reader, between the network and the application.
 //!
-//! Each source has its own queue, or lane: one for a consumer, and one per shard for a stream reader.
+//! Each source has its own queue, or lane. A stream reader has one per shard.
 //! Non-empty lanes are served round-robin, so a fast shard cannot starve a slow one. A source reads only
 //! while its lane has space, so a slow application applies backpressure to the server through HTTP/2.
 
-use super::backlog::{Backlog, QueuedBatch};
 use crate::error::{Error, Result};
 use crate::lock::Mutex;
-use crate::record::{ReceivedBatch, RecordId};
+use crate::record::ReceivedBatch;
 use std::collections::VecDeque;
 use std::sync::MutexGuard;
 use tokio::sync::Notify;
@@ -35,16 +34,13 @@ struct PrefetchState {
     closed: bool,
     /// Number of batches that may still be taken.
     budget: Option<u64>,
-    /// Multiplier for the batch limit. Raised while an idle caller can use none of the buffered batches.
-    limit_factor: usize,
 }
 
 #[derive(Debug, Default)]
 struct PrefetchQueue {
-    backlog: Backlog,
+    batches: VecDeque<ReceivedBatch>,
+    bytes: usize,
     finished: bool,
-    /// Minimum number of free slots at which the source is woken.
-    wake_threshold: usize,
 }
 
 impl Prefetch {
@@ -61,7 +57,6 @@ impl Prefetch {
                 repeats_error: false,
                 closed: budget == Some(0),
                 budget,
-                limit_factor: 1,
             }),
             items: Notify::new(),
             space_available: (0..space_available).map(|_| Notify::new()).collect(),
@@ -80,45 +75,13 @@ impl Prefetch {
         self.state.lock().closed
     }
 
-    /// Waits until the buffer is closed.
-    pub async fn closed(&self) {
-        loop {
-            let notified = self.items.notified();
-            tokio::pin!(notified);
-            notified.as_mut().enable();
-            if self.is_closed() {
-                return;
-            }
-            notified.await;
-        }
-    }
-
     /// Whether the lane can accept a batch.
     pub fn has_room(&self, queue_index: usize) -> bool {
         let state = self.state.lock();
-        let most = self.max_queue_batches.saturating_mul(state.limit_factor);
-        !state.closed
-            && state.queues.get(queue_index).is_some_and(|queue_index| {
-                queue_index.backlog.batches() < most && queue_index.backlog.bytes() < self.max_queue_bytes
-            })
-    }
-
-    /// Whether the lane is below its byte limit, ignoring the batch limit.
-    pub fn has_room_in_bytes(&self, queue_index: usize) -> bool {
-        let state = self.state.lock();
-        !state.closed
-            && state
-                .queues
-                .get(queue_index)
-                .is_some_and(|queue_index| queue_index.backlog.bytes() < self.max_queue_bytes)
-    }
-
-    /// Returns the lane's free batch slots, ignoring the byte limit.
-    pub fn vacancies(&self, queue_index: usize) -> usize {
-        let state = self.state.lock();
-        let most = self.max_queue_batches.saturating_mul(state.limit_factor);
-        let waiting = state.queues.get(queue_index).map_or(most, |queue_index| queue_index.backlog.batches());
-        if state.closed { 0 } else { most.saturating_sub(waiting) }
+        let has_room = |queue: &PrefetchQueue| {
+            queue.batches.len() < self.max_queue_batches && queue.bytes < self.max_queue_bytes
+        };
+        !state.closed && state.queues.get(queue_index).is_some_and(has_room)
     }
 
     /// Waits for space in the lane. Returns false once the buffer is closed. Supports one waiter per lane.
@@ -126,7 +89,6 @@ impl Prefetch {
         let Some(notify) = self.space_available.get(queue_index) else { return false };
         loop {
             let notified = notify.notified();
-            self.wake_for(queue_index, 0);
             if self.is_closed() {
                 return false;
             }
@@ -137,26 +99,6 @@ impl Prefetch {
         }
     }
 
-    /// Waits until the lane has `batches` free slots. Shares the lane's single waiter with
-    /// [`room`](Self::room).
-    pub async fn vacant(&self, queue_index: usize, batches: usize) {
-        let Some(notify) = self.space_available.get(queue_index) else { return std::future::pending().await };
-        loop {
-            let notified = notify.notified();
-            self.wake_for(queue_index, batches);
-            if self.vacancies(queue_index) >= batches {
-                return;
-            }
-            notified.await;
-        }
-    }
-
-    fn wake_for(&self, queue_index: usize, vacancies: usize) {
-        if let Some(queue_index) = self.state.lock().queues.get_mut(queue_index) {
-            queue_index.wake_threshold = vacancies;
-        }
-    }
-
     /// Adds a received batch, even if the lane is full. After a close, the batch is dropped.
     pub fn push(&self, queue_index: usize, batch: ReceivedBatch) {
         let mut state = self.state.lock();
@@ -164,36 +106,13 @@ impl Prefetch {
             return;
         }
         let Some(queue) = state.queues.get_mut(queue_index) else { return };
-        let bytes = cost(&batch);
-        queue.backlog.push(batch, bytes);
-        if queue.backlog.batches() == 1 {
+        queue.bytes += batch.buffered_bytes();
+        queue.batches.push_back(batch);
+        if queue.batches.len() == 1 {
             state.ready.push_back(queue_index);
         }
         drop(state);
-        // Wake all callers: not every caller can take every batch.
         self.items.notify_waiters();
-    }
-
-    /// Handles a redelivery; see [`Backlog::renew`].
-    pub fn renew(&self, queue_index: usize, ids: &[RecordId]) -> bool {
-        let mut state = self.state.lock();
-        let Some(queue) = state.queues.get_mut(queue_index) else { return false };
-        let waits = queue.backlog.renew(ids);
-        if queue.backlog.batches() == 0 {
-            state.ready.retain(|ready| *ready != queue_index);
-        }
-        waits
-    }
-
-    /// Drops the batches of a shard from a lane, and returns the number of their records.
-    pub fn remove_shard(&self, queue_index: usize, shard: u64) -> u64 {
-        let mut state = self.state.lock();
-        let Some(queue) = state.queues.get_mut(queue_index) else { return 0 };
-        let records = queue.backlog.remove_shard(shard);
-        if queue.backlog.batches() == 0 {
-            state.ready.retain(|ready| *ready != queue_index);
-        }
-        records
     }
 
     /// Marks the lane as finished. The buffer ends with its last lane.
@@ -228,12 +147,6 @@ impl Prefetch {
         self.wake_sources();
     }
 
-    /// Whether the buffer has failed, is closed, or has no open lane.
-    pub fn is_ending(&self) -> bool {
-        let state = self.state.lock();
-        state.closed || state.open == 0
-    }
-
     /// Closes the buffer and drops its batches.
     pub fn close(&self) {
         let mut state = self.state.lock();
@@ -248,52 +161,18 @@ impl Prefetch {
         self.wake_sources();
     }
 
-    /// Wakes the callers that wait for a batch, because other shards may be free now.
-    pub fn wake_waiters(&self) {
-        self.items.notify_waiters();
-    }
-
     fn wake_sources(&self) {
         for queue_index in &self.space_available {
             queue_index.notify_one();
         }
     }
 
-    /// Returns the error, unless it has been taken.
-    pub fn error(&self) -> Option<Error> {
-        self.state.lock().error.clone()
-    }
-
-    /// Takes the error without waiting for the buffered batches.
-    pub fn take_error(&self) -> Option<Error> {
-        self.state.lock().error.take()
-    }
-
-    /// Returns the number of buffered batches and bytes.
-    pub fn buffered(&self) -> (usize, usize) {
-        let state = self.state.lock();
-        let backlogs = || state.queues.iter().map(|queue_index| &queue_index.backlog);
-        (backlogs().map(Backlog::batches).sum(), backlogs().map(Backlog::bytes).sum())
-    }
-
     /// Waits for the next batch. Returns `None` at the end. Cancel safe.
     pub async fn next(&self) -> Result<Option<ReceivedBatch>> {
-        Ok(self.next_of(|_| true, || 1).await?.map(|waiting| waiting.batch))
-    }
-
-    /// Waits for the next batch of a `free` shard. While only other shards are buffered, the batch limit is
-    /// multiplied by `limit_factor`.
-    pub(super) async fn next_of(
-        &self,
-        free: impl Fn(u64) -> bool,
-        limit_factor: impl Fn() -> usize,
-    ) -> Result<Option<QueuedBatch>> {
         loop {
+            // Created before the check, so that no notification is missed.
             let notified = self.items.notified();
-            tokio::pin!(notified);
-            // Register before checking, so that no notification is missed.
-            notified.as_mut().enable();
-            if let Some(result) = self.try_next(&free, limit_factor()) {
+            if let Some(result) = self.try_next() {
                 return result;
             }
             notified.await;
@@ -302,67 +181,38 @@ impl Prefetch {
 
     /// Returns a buffered batch without waiting. Only [`next`](Self::next) reports errors and the end.
     pub fn take_ready(&self) -> Option<ReceivedBatch> {
-        self.take(self.state.lock(), &|_| true).ok().map(|waiting| waiting.batch)
+        self.take(self.state.lock()).ok()
     }
 
-    /// Takes the next batch of a free shard, or returns the lock if there is none.
+    /// Takes the next batch, or returns the lock if there is none.
     fn take<'a>(
         &'a self,
         mut state: MutexGuard<'a, PrefetchState>,
-        free: &impl Fn(u64) -> bool,
-    ) -> Result<QueuedBatch, MutexGuard<'a, PrefetchState>> {
-        for step in 0..state.ready.len() {
-            let Some(&queue_index) = state.ready.get(step) else { break };
-            let Some(queue) = state.queues.get_mut(queue_index) else { break };
-            let Some(taken) = queue.backlog.take(free) else { continue };
-            let waiting = queue.backlog.batches();
-            let wakes = self.max_queue_batches.saturating_sub(waiting) >= queue.wake_threshold;
-            state.ready.remove(step);
-            if waiting > 0 {
-                state.ready.push_back(queue_index);
-            }
-            state.limit_factor = 1;
-            let spent = match &mut state.budget {
-                Some(left) => {
-                    *left -= 1;
-                    *left == 0
-                }
-                None => false,
-            };
-            drop(state);
-            if let Some(notify) = self.space_available.get(queue_index)
-                && wakes
-            {
-                notify.notify_one();
-            }
-            if spent {
-                self.close();
-            }
-            return Ok(taken);
+    ) -> Result<ReceivedBatch, MutexGuard<'a, PrefetchState>> {
+        let Some(queue_index) = state.ready.pop_front() else { return Err(state) };
+        let Some(queue) = state.queues.get_mut(queue_index) else { return Err(state) };
+        let Some(batch) = queue.batches.pop_front() else { return Err(state) };
+        queue.bytes -= batch.buffered_bytes();
+        if !queue.batches.is_empty() {
+            state.ready.push_back(queue_index);
         }
-        Err(state)
+        state.budget = state.budget.map(|left| left - 1);
+        let is_spent = state.budget == Some(0);
+        drop(state);
+        self.space_available.get(queue_index).into_iter().for_each(Notify::notify_one);
+        if is_spent {
+            self.close();
+        }
+        Ok(batch)
     }
 
-    fn try_next(
-        &self,
-        free: &impl Fn(u64) -> bool,
-        limit_factor: usize,
-    ) -> Option<Result<Option<QueuedBatch>>> {
-        let mut state = match self.take(self.state.lock(), free) {
-            Ok(taken) => return Some(Ok(Some(taken))),
+    fn try_next(&self) -> Option<Result<Option<ReceivedBatch>>> {
+        let mut state = match self.take(self.state.lock()) {
+            Ok(batch) => return Some(Ok(Some(batch))),
             Err(state) => state,
         };
         if state.closed {
             return Some(Ok(None));
-        }
-        if !state.ready.is_empty() {
-            // Buffered batches come before the end.
-            if state.limit_factor < limit_factor {
-                state.limit_factor = limit_factor;
-                drop(state);
-                self.wake_sources();
-            }
-            return None;
         }
         if state.open == 0 {
             if state.repeats_error {
@@ -378,11 +228,6 @@ impl Prefetch {
         }
         None
     }
-}
-
-/// Estimates the memory use of an undecoded batch: payload, ids and overhead.
-fn cost(batch: &ReceivedBatch) -> usize {
-    batch.encoded_bytes() + std::mem::size_of_val(batch.ids()) + 128
 }
 
 #[cfg(test)]
@@ -437,22 +282,6 @@ mod tests {
         assert!(!queue.has_room(0), "a large batch fills the lane alone");
         queue.next().await.unwrap();
         assert!(queue.has_room(0));
-        assert_eq!(queue.buffered(), (0, 0));
-    }
-
-    #[tokio::test]
-    async fn source_wakes_when_enough_slots_are_vacant() {
-        let queue = Prefetch::new(1, 4, 10_000, None);
-        for number in 0..4 {
-            queue.push(0, batch(0, number, 1));
-        }
-        let vacant = queue.vacant(0, 2);
-        tokio::pin!(vacant);
-        assert!(vacant.as_mut().now_or_never().is_none());
-        queue.next().await.unwrap();
-        assert!(vacant.as_mut().now_or_never().is_none());
-        queue.next().await.unwrap();
-        vacant.now_or_never().unwrap();
     }
 
     #[tokio::test]
@@ -505,36 +334,6 @@ mod tests {
             queue.push(0, batch(0, 7, 1));
         }
         assert_eq!(ids(queue.next().await), (0, 7));
-    }
-
-    #[tokio::test]
-    async fn idle_taker_extends_prefetch_past_busy_shards() {
-        let queue = Prefetch::new(1, 2, 10_000, None);
-        queue.push(0, batch(1, 0, 1));
-        queue.push(0, batch(1, 1, 1));
-        assert!(!queue.has_room(0) && queue.vacancies(0) == 0);
-        let waiting = queue.next_of(|shard| shard != 1, || 3);
-        tokio::pin!(waiting);
-        assert!(waiting.as_mut().now_or_never().is_none());
-        assert!(queue.room(0).now_or_never().unwrap() && queue.vacancies(0) == 4, "three times two");
-        queue.push(0, batch(2, 0, 1));
-        assert_eq!(waiting.await.unwrap().unwrap().batch.shard_id(), 2);
-        assert!(!queue.has_room(0), "it has found one");
-        queue.fail(Error::new(ErrorKind::NotFound, "read"));
-        assert!(queue.next_of(|shard| shard != 1, || 3).now_or_never().is_none(), "the end comes last");
-        assert_eq!(ids(queue.next().await), (1, 0));
-        assert_eq!(ids(queue.next().await), (1, 1));
-        assert_eq!(queue.next().await.unwrap_err().kind(), ErrorKind::NotFound);
-    }
-
-    #[tokio::test]
-    async fn renew_matches_only_queued_batches() {
-        let queue = Prefetch::new(1, 10, 10_000, None);
-        queue.push(0, batch(0, 7, 1));
-        assert!(queue.renew(0, batch(0, 7, 1).ids()));
-        assert!(!queue.renew(0, batch(0, 8, 1).ids()) && !queue.renew(0, batch(1, 7, 1).ids()));
-        queue.next().await.unwrap();
-        assert!(!queue.renew(0, batch(0, 7, 1).ids()));
     }
 
     #[tokio::test]

@@ -50,15 +50,24 @@ impl Ranges {
 
     /// Removes one index; false if it was not there.
     pub fn remove(&mut self, index: u32) -> bool {
-        let at = self.0.partition_point(|&(_, end)| end < index);
-        let Some(&(start, end)) = self.0.get(at) else { return false };
-        if index < start {
-            return false;
-        }
-        let left = (start < index).then(|| (start, index - 1));
-        let right = (index < end).then(|| (index + 1, end));
-        self.0.splice(at..=at, left.into_iter().chain(right));
-        true
+        self.remove_range(index, index) > 0
+    }
+
+    /// Removes `start..=end` and returns how many indices were there.
+    pub fn remove_range(&mut self, start: u32, end: u32) -> u64 {
+        let (first, last) =
+            (self.0.partition_point(|&(_, e)| e < start), self.0.partition_point(|&(s, _)| s <= end));
+        let overlapping = self.0.get(first..last).unwrap_or_default();
+        let removed = overlapping.iter().map(|&(s, e)| u64::from(e.min(end) - s.max(start)) + 1).sum();
+        let left = overlapping.first().filter(|(s, _)| *s < start).map(|&(s, _)| (s, start - 1));
+        let right = overlapping.last().filter(|(_, e)| *e > end).map(|&(_, e)| (end + 1, e));
+        self.0.splice(first..last, left.into_iter().chain(right));
+        removed
+    }
+
+    /// Returns the first and the last index of each range.
+    pub fn iter(&self) -> impl Iterator<Item = (u32, u32)> + Clone {
+        self.0.iter().copied()
     }
 
     /// Takes up to `limit` of the lowest indices of the first range.

@@ -1,0 +1,252 @@
+//! The records that wait for the application, and the choice of the next ones.
+//!
+//! The oldest record goes first whose lane, a shard or a key, has no running handler.
+
+use super::ranges::Ranges;
+use crate::record::{ReceivedBatch, RecordId};
+use std::collections::hash_map::Entry as MapEntry;
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::hash::{BuildHasher as _, RandomState};
+use std::ops::Range;
+use tokio::time::Instant;
+
+/// The records that handlers must process one at a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::consumer) enum Order {
+    None,
+    Shard,
+    Key,
+}
+
+/// What a running handler occupies. Keys are compared by hash, so a collision only makes two keys wait for each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lane {
+    None,
+    Shard(u64),
+    Key(u64),
+}
+
+/// The arrival number of a batch, and the position of a record in it.
+type Place = (u64, u32);
+
+#[derive(Debug)]
+struct Entry {
+    batch: ReceivedBatch,
+    /// The positions of the records that wait.
+    waiting: Ranges,
+    /// The records before this position are taken, or parked behind their key.
+    scanned: u32,
+    /// When the batch was last delivered.
+    since: Instant,
+    /// Whether a record of it was taken or parked. It then no longer uses a slot of `prefetch_batches`.
+    is_begun: bool,
+}
+
+/// The next records that may be taken.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Candidate {
+    arrival: u64,
+    first: u32,
+    /// The key, if it was parked.
+    parked_key: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Buffer {
+    /// By arrival number.
+    entries: BTreeMap<u64, Entry>,
+    /// The entries of each shard that have unscanned records.
+    queues: HashMap<u64, VecDeque<u64>>,
+    /// The shards by the first entry of their queue.
+    oldest: BTreeMap<u64, u64>,
+    /// The number of holds on each busy shard.
+    busy_shards: BTreeMap<u64, usize>,
+    /// The parked records of each key that has a running handler or a record in `unparked`.
+    busy_keys: HashMap<u64, VecDeque<Place>>,
+    /// Parked records whose turn has come.
+    unparked: VecDeque<(u64, Place)>,
+    hasher: RandomState,
+    arrivals: u64,
+    batches: usize,
+    bytes: usize,
+    records: u64,
+}
+
+impl Buffer {
+    /// Returns the number of batches that are not begun.
+    pub fn batches(&self) -> usize {
+        self.batches
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub fn records(&self) -> u64 {
+        self.records
+    }
+
+    /// Adds a batch that has at least one record.
+    pub fn push(&mut self, batch: ReceivedBatch, now: Instant) {
+        let (shard, arrival, mut waiting) = (batch.shard_id(), self.arrivals, Ranges::default());
+        self.arrivals += 1;
+        self.batches += 1;
+        self.bytes += batch.buffered_bytes();
+        self.records += waiting.insert(0, batch.len() as u32 - 1);
+        let queue = self.queues.entry(shard).or_default();
+        if queue.is_empty() {
+            self.oldest.insert(arrival, shard);
+        }
+        queue.push_back(arrival);
+        self.entries.insert(arrival, Entry { batch, waiting, scanned: 0, since: now, is_begun: false });
+    }
+
+    /// Finds the next records. With [`Order::Key`], it passes over busy keys only in batches that are decoded.
+    pub fn peek(&mut self, order: Order) -> Option<Candidate> {
+        if let Some(&(key, (arrival, first))) = self.unparked.front() {
+            return Some(Candidate { arrival, first, parked_key: Some(key) });
+        }
+        loop {
+            let (&arrival, _) =
+                self.oldest.iter().find(|(_, shard)| !self.busy_shards.contains_key(shard))?;
+            let entry = self.entries.get(&arrival)?;
+            let first = entry.scanned;
+            let key = (order == Order::Key).then(|| self.key_at(entry, first)).flatten();
+            match key.and_then(|key| self.busy_keys.get_mut(&key)) {
+                Some(parked) => parked.push_back((arrival, first)),
+                None => return Some(Candidate { arrival, first, parked_key: None }),
+            }
+            self.scan(arrival, 1);
+        }
+    }
+
+    fn key_at(&self, entry: &Entry, position: u32) -> Option<u64> {
+        let content = entry.batch.content_if_decoded()?;
+        Some(self.hasher.hash_one(content.key_of(content.records().get(position as usize)?)))
+    }
+
+    /// Returns the batch of a candidate, and when it was delivered.
+    pub fn batch_of(&self, candidate: Candidate) -> Option<(&ReceivedBatch, Instant)> {
+        self.entries.get(&candidate.arrival).map(|entry| (&entry.batch, entry.since))
+    }
+
+    /// Takes up to `max` records of a candidate and occupies their lane. Returns their batch and positions.
+    pub fn take(
+        &mut self,
+        candidate: Candidate,
+        max: usize,
+        order: Order,
+    ) -> Option<(ReceivedBatch, Range<usize>, Lane)> {
+        let Candidate { arrival, first, parked_key } = candidate;
+        let entry = self.entries.get(&arrival)?;
+        let batch = entry.batch.clone();
+        let count = if parked_key.is_some() { 1 } else { max.clamp(1, batch.len() - first as usize) as u32 };
+        let lane = match order {
+            Order::None => Lane::None,
+            Order::Shard => Lane::Shard(batch.shard_id()),
+            Order::Key => parked_key.or_else(|| self.key_at(entry, first)).map_or(Lane::None, Lane::Key),
+        };
+        match parked_key {
+            Some(key) => {
+                self.unparked.pop_front();
+                if lane != Lane::Key(key) {
+                    self.release(Lane::Key(key));
+                }
+            }
+            None => self.scan(arrival, count),
+        }
+        self.occupy(lane);
+        let entry = self.entries.get_mut(&arrival)?;
+        self.records -= entry.waiting.remove_range(first, first + count - 1);
+        if entry.waiting.is_empty() {
+            self.bytes -= batch.buffered_bytes();
+            self.entries.remove(&arrival);
+        }
+        Some((batch, first as usize..(first + count) as usize, lane))
+    }
+
+    /// Advances over records of the first entry of a shard.
+    fn scan(&mut self, arrival: u64, records: u32) {
+        let Some(entry) = self.entries.get_mut(&arrival) else { return };
+        self.batches -= usize::from(!std::mem::replace(&mut entry.is_begun, true));
+        entry.scanned += records;
+        if (entry.scanned as usize) < entry.batch.len() {
+            return;
+        }
+        let shard = entry.batch.shard_id();
+        self.oldest.remove(&arrival);
+        if let MapEntry::Occupied(mut queue) = self.queues.entry(shard) {
+            queue.get_mut().pop_front();
+            match queue.get().front() {
+                Some(next) => _ = self.oldest.insert(*next, shard),
+                None => _ = queue.remove(),
+            }
+        }
+    }
+
+    pub fn occupy(&mut self, lane: Lane) {
+        match lane {
+            Lane::None => {}
+            Lane::Shard(shard) => *self.busy_shards.entry(shard).or_default() += 1,
+            Lane::Key(key) => _ = self.busy_keys.entry(key).or_default(),
+        }
+    }
+
+    pub fn release(&mut self, lane: Lane) {
+        match lane {
+            Lane::None => {}
+            Lane::Shard(shard) => match self.busy_shards.get_mut(&shard) {
+                Some(holds) if *holds > 1 => *holds -= 1,
+                _ => _ = self.busy_shards.remove(&shard),
+            },
+            Lane::Key(key) => match self.busy_keys.get_mut(&key).and_then(VecDeque::pop_front) {
+                Some(next) => self.unparked.push_back((key, next)),
+                None => _ = self.busy_keys.remove(&key),
+            },
+        }
+    }
+
+    /// Removes the records of a shard, or all records. Returns the ids of each batch, and when it was delivered.
+    pub fn remove(&mut self, shard: Option<u64>) -> Vec<(Vec<RecordId>, Instant)> {
+        let is_selected = |other: u64| shard.is_none_or(|shard| shard == other);
+        let mut removed = Vec::new();
+        for (_, entry) in self.entries.extract_if(.., |_, entry| is_selected(entry.batch.shard_id())) {
+            self.batches -= usize::from(!entry.is_begun);
+            self.bytes -= entry.batch.buffered_bytes();
+            self.records -= entry.waiting.total();
+            removed.push((entry.ids().collect(), entry.since));
+        }
+        self.queues.retain(|shard, _| !is_selected(*shard));
+        self.oldest.retain(|_, shard| !is_selected(*shard));
+        for parked in self.busy_keys.values_mut() {
+            parked.retain(|(arrival, _)| self.entries.contains_key(arrival));
+        }
+        for (key, place) in std::mem::take(&mut self.unparked) {
+            match self.entries.contains_key(&place.0) {
+                true => self.unparked.push_back((key, place)),
+                false => self.release(Lane::Key(key)),
+            }
+        }
+        removed
+    }
+
+    /// Returns the waiting records of a batch that the server has sent again, and resets their age.
+    pub fn renew(&mut self, shard_id: u64, batch_id: u64, now: Instant) -> Ranges {
+        let mut indexes = Ranges::default();
+        for entry in self.entries.values_mut() {
+            if entry.batch.ids().first().is_some_and(|id| (id.shard_id, id.batch_id) == (shard_id, batch_id))
+            {
+                entry.since = now;
+                entry.ids().for_each(|id| _ = indexes.insert(id.batch_index, id.batch_index));
+            }
+        }
+        indexes
+    }
+}
+
+impl Entry {
+    fn ids(&self) -> impl Iterator<Item = RecordId> {
+        let positions = self.waiting.iter().flat_map(|(first, last)| first as usize..=last as usize);
+        positions.filter_map(|position| self.batch.ids().get(position).copied())
+    }
+}

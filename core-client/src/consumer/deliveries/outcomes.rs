@@ -1,0 +1,212 @@
+//! Applies the application's outcomes. The first outcome of a delivery stands.
+
+use super::pending_acks::{PendingAcksFull, runs_of};
+use super::reports::Kind;
+use super::{Deliveries, DeliveryId, JobKey};
+use crate::record::RecordId;
+use hstreamdb_proto::directives::{self, Directive};
+use hstreamdb_proto::id_runs::Run;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// The reason why an outcome was not accepted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::consumer) enum Refusal {
+    /// The consumer has stopped.
+    Closed,
+    /// Too many outcomes wait for a connection.
+    Full,
+}
+
+/// An outcome other than an acknowledgement.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::consumer) enum Release<'a> {
+    Nack { delay_ms: Option<u64>, reason: &'a str },
+    Reject { reason: &'a str },
+    Postpone { delay_ms: u64 },
+}
+
+/// What happens to the records of a handler's job that have no outcome when it ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::consumer) enum Ending {
+    Acknowledge,
+    /// They wait for the ack timeout.
+    Leave,
+    /// They return to the server, and the attempt does not count.
+    Return,
+}
+
+impl Deliveries {
+    /// Queues a report for the next tick, if the server understands reports.
+    pub(super) fn report(
+        &mut self,
+        kind: Kind,
+        runs: impl IntoIterator<Item = Run>,
+        reason: Option<&Arc<str>>,
+    ) {
+        if self.takes_reports() {
+            self.reports.push(kind, runs, reason);
+            self.tick_soon(Instant::now());
+        }
+    }
+
+    /// Returns whether `delivery`, or else the latest delivery of a record, is neither void nor nacked or rejected.
+    pub fn may_ack(&self, id: &RecordId, delivery: Option<DeliveryId>) -> bool {
+        self.is_current(id) && self.released.may_ack(id, delivery)
+    }
+
+    /// Whether the application has received a record since the earlier deliveries became void.
+    fn is_current(&self, id: &RecordId) -> bool {
+        // With a strict order, one position per shard cannot identify the delivered records.
+        let is_in_order = !self.terms.is_some_and(|terms| terms.has_strict_order);
+        self.handed.as_ref().is_none_or(|handed| {
+            (is_in_order && handed.covers(id.shard_id, id.batch_id, id.batch_index))
+                || self.started.contains(id)
+        })
+    }
+
+    /// Acknowledges records, except those whose delivery has another outcome. Without `delivery`, that is the latest one.
+    pub fn ack(&mut self, ids: &[RecordId], delivery: Option<DeliveryId>) -> Result<(), Refusal> {
+        if self.refuses_outcomes {
+            return Err(Refusal::Closed);
+        }
+        let runs = match self.handed.is_some() || self.released.concerns(ids) {
+            true => runs_of(&ids.iter().filter(|id| self.may_ack(id, delivery)).copied().collect::<Vec<_>>()),
+            false => runs_of(ids),
+        };
+        let before = self.pending_acks.unsent();
+        self.settle(runs.iter().copied(), runs.len())?;
+        self.wakes.session |= before == 0 || self.pending_acks.unsent() >= self.settings.ack_max_records;
+        self.close_runs(&runs);
+        Ok(())
+    }
+
+    fn settle(&mut self, runs: impl Iterator<Item = Run> + Clone, count: usize) -> Result<(), Refusal> {
+        self.pending_acks.ack_runs(runs.clone(), count).map_err(|PendingAcksFull| Refusal::Full)?;
+        runs.for_each(|run| self.released.remove(run));
+        Ok(())
+    }
+
+    /// Records that records have an outcome.
+    fn close_runs(&mut self, runs: &[Run]) {
+        for run in runs {
+            for (_, job) in self.started.of_batch(run.shard_id, run.batch_id) {
+                job.open.remove_range(run.first, run.last);
+            }
+            for key in self.started.remove_finished(run.shard_id, run.batch_id) {
+                self.waits.retire(key, &mut self.wakes);
+            }
+        }
+    }
+
+    /// Queues the starts of running handlers of these batches, which must precede other reports about their records.
+    fn report_starts_of(&mut self, runs: &[Run]) {
+        let takes_reports = self.takes_reports();
+        for run in runs.iter().filter(|_| takes_reports) {
+            for (key, job) in
+                self.started.of_batch(run.shard_id, run.batch_id).filter(|(_, job)| !job.is_offered)
+            {
+                if !std::mem::replace(&mut job.is_reported, true) {
+                    self.reports.push(Kind::Plain(Directive::Started), job.runs(*key), None);
+                }
+            }
+        }
+    }
+
+    /// Nacks, rejects or postpones records that have no outcome yet. If the server lacks the report, they wait for the ack
+    /// timeout.
+    pub fn release(
+        &mut self,
+        release: Release<'_>,
+        ids: &[RecordId],
+        delivery: Option<DeliveryId>,
+    ) -> Result<(), Refusal> {
+        if self.refuses_outcomes {
+            return Err(Refusal::Closed);
+        }
+        let applies = |id: &&RecordId| {
+            self.is_current(id) && self.released.may_release(id, delivery) && !self.pending_acks.has(id)
+        };
+        let ids: Vec<RecordId> = ids.iter().filter(applies).copied().collect();
+        let (runs, is_full) = (runs_of(&ids), self.reports.is_full());
+        self.report_starts_of(&runs);
+        self.released.release(&ids, delivery, !is_full);
+        self.close_runs(&runs);
+        if is_full {
+            return Err(Refusal::Full);
+        }
+        let (kind, reason) = match release {
+            Release::Nack { delay_ms, reason } => (Kind::Plain(Directive::Nack(delay_ms)), Some(reason)),
+            Release::Reject { reason } => (Kind::Plain(Directive::Reject), Some(reason)),
+            Release::Postpone { delay_ms } => (Kind::Postpone(delay_ms), None),
+        };
+        if self.has_work_queues() {
+            self.reports.push(kind, runs, reason.map(|reason| directives::reason(reason).into()).as_ref());
+            (self.reports.is_due, self.wakes.session) = (true, true);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the last session had a lease, or `None` before the first session.
+    pub fn has_lease(&self) -> Option<bool> {
+        self.terms.map(|terms| terms.lease.is_some())
+    }
+
+    /// Starts the ack timeout of records that have no outcome again.
+    pub fn extend(
+        &mut self,
+        ids: &[RecordId],
+        delivery: Option<DeliveryId>,
+        now: Instant,
+    ) -> Result<(), Refusal> {
+        if self.refuses_outcomes {
+            return Err(Refusal::Closed);
+        }
+        if self.reports.is_full() {
+            return Err(Refusal::Full);
+        }
+        let ids: Vec<RecordId> = ids.iter().filter(|id| self.may_ack(id, delivery)).copied().collect();
+        let runs = runs_of(&ids);
+        self.report_starts_of(&runs);
+        for run in &runs {
+            let pulled =
+                self.started.of_batch(run.shard_id, run.batch_id).filter(|(_, job)| job.handler.is_none());
+            pulled.for_each(|(_, job)| job.extended_at = now);
+        }
+        self.reports.push(Kind::Plain(Directive::Extend), runs, None);
+        (self.reports.is_due, self.wakes.session) = (true, true);
+        Ok(())
+    }
+
+    /// Returns pulled records that never reached the application.
+    pub fn return_unseen(&mut self, ids: &[RecordId]) {
+        let runs = runs_of(ids);
+        self.close_runs(&runs);
+        self.report(Kind::Plain(Directive::Returned), runs, None);
+    }
+
+    /// Ends the job of a handler. If the acknowledgements do not fit, the job stays.
+    pub fn finish(&mut self, key: JobKey, ending: Ending) -> Result<(), Refusal> {
+        let Some(job) = self.started.handled.remove(&key) else { return Ok(()) };
+        match ending {
+            Ending::Acknowledge if self.refuses_outcomes => {}
+            Ending::Acknowledge => {
+                let (before, max) = (self.pending_acks.unsent(), self.settings.ack_max_records);
+                if let Err(refusal) = self.settle(job.runs(key), job.open.count()) {
+                    self.started.insert(key, job);
+                    return Err(refusal);
+                }
+                // By default, the session sends again within a moment anyway.
+                let is_full = !self.settings.ack_max_age.is_zero() && self.pending_acks.unsent() >= max;
+                self.wakes.session |= before == 0 || is_full || job.open.total() >= max;
+            }
+            Ending::Leave if !job.is_reported => {
+                self.report(Kind::Plain(Directive::Started), job.runs(key), None)
+            }
+            Ending::Leave => {}
+            Ending::Return => self.report(Kind::Plain(Directive::Returned), job.runs(key), None),
+        }
+        self.retire(key, &job);
+        Ok(())
+    }
+}

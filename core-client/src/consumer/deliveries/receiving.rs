@@ -1,0 +1,337 @@
+//! Applies what the server sends: the terms of a session, batches and directives. Also handles the loss of a session.
+
+use super::buffer::Lane;
+use super::pending_acks::{Delivery, runs_of};
+use super::ranges::Ranges;
+use super::redelivery::RedeliveryTracker;
+use super::reports::Kind;
+use super::sending::TRANSIT_PERIOD;
+use super::{Deliveries, Identity, JobKey, Lease};
+use crate::record::{DecodeWatch, ReceivedBatch, RecordId};
+use hstreamdb_proto::api;
+use hstreamdb_proto::directives::{self, Directive};
+use hstreamdb_proto::leases::{self, LeaseDirective};
+use std::sync::Weak;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The reports that a server understands.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::consumer) enum Support {
+    #[default]
+    None,
+    /// Version 1: starts and returns.
+    Attempts,
+    /// Version 2: also nacks, rejections, extensions and delivery counts.
+    WorkQueues { has_dead_letter_stream: bool },
+}
+
+impl Support {
+    pub fn has_work_queues(self) -> bool {
+        matches!(self, Support::WorkQueues { .. })
+    }
+}
+
+/// The result of a session's negotiation.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::consumer) struct SessionTerms {
+    pub support: Support,
+    /// Whether record ids are run-encoded in both directions.
+    pub has_short_ids: bool,
+    /// Whether the server honours the credit in batches.
+    pub counts_batches: bool,
+    /// Whether the server holds back a record until the earlier records of its key are finished.
+    pub has_strict_order: bool,
+    /// Whether all consumers share every shard.
+    pub is_shared: bool,
+    pub lease: Option<Duration>,
+    /// Whether the server has everything that the earlier sessions had reported.
+    pub is_continued: bool,
+}
+
+/// Identifies a stored batch, even if its id is assigned again. Later batches are greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::consumer) struct NewestBatch {
+    pub publish_time_ms: i64,
+    pub batch_id: u64,
+    pub shard_id: u64,
+}
+
+impl NewestBatch {
+    /// Returns `None` for a batch without records or without a time.
+    pub fn of(batch: &ReceivedBatch) -> Option<NewestBatch> {
+        let (&RecordId { shard_id, batch_id, .. }, publish_time_ms) =
+            (batch.ids().first()?, batch.publish_time_ms());
+        (publish_time_ms != 0).then_some(NewestBatch { publish_time_ms, batch_id, shard_id })
+    }
+}
+
+/// The directives that come with a batch.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::consumer) struct Arrival {
+    warning: Option<Directive>,
+    delivery_count: Option<u32>,
+}
+
+impl Deliveries {
+    /// Applies the server's response to a call. Returns whether work of earlier sessions has become void.
+    pub fn opened(&mut self, terms: SessionTerms, now: Instant) -> bool {
+        let Some(call) = &mut self.call else { return false };
+        (call.terms, call.is_resuming) = (Some(terms), terms.lease.is_some());
+        let until = self.lease.map_or(call.began, |earlier| earlier.until);
+        self.signal_if_lapsed(now);
+        (self.terms, self.lease) = (Some(terms), terms.lease.map(|duration| Lease { duration, until }));
+        self.wakes.all_takers = true;
+        self.reports.retain(|kind| match kind {
+            Kind::Postpone(_) => terms.lease.is_some(),
+            Kind::Plain(Directive::Nack(_) | Directive::Reject | Directive::Extend) => {
+                terms.support.has_work_queues()
+            }
+            Kind::Plain(_) => terms.support != Support::None,
+        });
+        // After a crash, the server may run an earlier record of a key again, and then the later ones must follow.
+        let is_void = self.is_fenced() && !terms.is_continued && self.newest.is_some();
+        let had_work =
+            !self.started.is_empty() || self.pending_acks.unsent() + self.pending_acks.unconfirmed() > 0;
+        if is_void {
+            self.void_deliveries();
+        }
+        match terms.lease {
+            Some(_) => self.drop_unstarted(None),
+            None => self.reports.forget_sent(),
+        }
+        self.claim_started(now);
+        is_void && had_work
+    }
+
+    /// Tells a new session's server which records the application still has.
+    fn claim_started(&mut self, now: Instant) {
+        let (has_work_queues, has_lease) = (self.has_work_queues(), self.lease.is_some());
+        for (key, job) in self.started.all().filter(|(_, job)| has_work_queues && !job.is_offered) {
+            if !std::mem::replace(&mut job.is_reported, true) {
+                self.reports.push(Kind::Plain(Directive::Started), job.runs(*key), None);
+            } else if has_lease || now < job.since + job.max_extension {
+                self.reports.push(Kind::Plain(Directive::Extend), job.runs(*key), None);
+            }
+        }
+        self.reports.is_due = true;
+    }
+
+    /// Handles the end of a session. With a lease, its unstarted records end with it.
+    pub fn session_lost(&mut self, now: Instant) {
+        let Some(call) = self.call.take() else { return };
+        self.pending_acks.session_lost();
+        if call.terms.is_some_and(|terms| terms.lease.is_some()) {
+            self.drop_unstarted(None);
+        } else if call.terms.is_some_and(|terms| terms.support != Support::None) {
+            self.lost_at = Some(now);
+        }
+        self.reports.session_lost();
+        self.wakes.all_takers = true;
+    }
+
+    /// Returns when the session counts as lost because the lease has lapsed, given when data last arrived.
+    pub fn lapses_at(&self, heard_at: Instant) -> Option<Instant> {
+        self.call.as_ref()?.terms?.lease?;
+        self.lease.map(|lease| lease.until.max(heard_at + lease.duration))
+    }
+
+    /// Records the subscription's identity. Returns true if it has changed, which makes all deliveries void.
+    pub fn note_identity(&mut self, seen: Identity) -> bool {
+        let has_changed = self.identity.note(seen);
+        if has_changed {
+            self.start_over();
+        }
+        has_changed
+    }
+
+    /// Forgets everything about a subscription that was recreated, moved by a seek, or restored to an earlier state.
+    pub fn start_over(&mut self) {
+        self.void_deliveries();
+        self.seen.clear();
+        self.waits.taken.clear();
+    }
+
+    /// Ensures that no earlier delivery starts or has an outcome. Running handlers are signalled.
+    fn void_deliveries(&mut self) {
+        self.drop_unstarted(None);
+        for job in self.started.handled.values_mut() {
+            job.open.clear();
+            job.handler.iter().for_each(|handler| handler.signal.lose());
+        }
+        for (key, job) in std::mem::take(&mut self.started.pulled) {
+            self.retire(key, &job);
+        }
+        self.pending_acks.clear();
+        self.released.end_all_deliveries();
+        self.reports.retain(|_| false);
+        self.reports.forget_sent();
+        (self.handed, self.newest) = (Some(RedeliveryTracker::default()), None);
+    }
+
+    /// Drops the buffered and offered records of a shard, or of all shards.
+    fn drop_unstarted(&mut self, shard: Option<u64>) {
+        self.buffer.remove(shard);
+        self.drop_offers(shard, false);
+    }
+
+    /// Takes back offered records. Those whose start was announced are returned to the server, and with `returns_all`
+    /// the others too.
+    fn drop_offers(&mut self, shard: Option<u64>, returns_all: bool) {
+        let offered = self
+            .started
+            .all()
+            .filter(|(key, job)| job.is_offered && shard.is_none_or(|shard| shard == key.shard));
+        for key in offered.map(|(key, _)| *key).collect::<Vec<JobKey>>() {
+            let Some(job) = self.started.remove(key) else { continue };
+            if job.is_reported || returns_all {
+                self.report(Kind::Plain(Directive::Returned), job.runs(key), None);
+            }
+            self.retire(key, &job);
+            self.wakes.all_takers = true;
+        }
+    }
+
+    /// Gives up the unstarted records of a shard. With a lease they are returned; otherwise the server has taken them.
+    fn revoke(&mut self, shard: u64, now: Instant) {
+        let has_lease = self.lease.is_some();
+        self.drop_offers(Some(shard), has_lease);
+        for (ids, since) in self.buffer.remove(Some(shard)) {
+            let is_overdue = self.ack_timeout.is_some_and(|timeout| now >= since + timeout.mul_f64(0.9));
+            self.overdue += if is_overdue || !has_lease { ids.len() as u64 } else { 0 };
+            if has_lease {
+                self.report(Kind::Plain(Directive::Returned), runs_of(&ids), None);
+            }
+        }
+        // The server must not take running records for unstarted ones.
+        self.report_starts();
+        (self.reports.is_due, self.waits.owes_ready, self.wakes.all_takers) = (true, true, true);
+    }
+
+    /// Removes the directives from the ids of a message and applies them. Returns those that concern its batch.
+    pub fn take_directives(&mut self, ids: &mut Vec<api::RecordId>, now: Instant) -> Arrival {
+        if !self.takes_reports() {
+            return Arrival::default();
+        }
+        let entries = ids.split_off(directives::start(ids));
+        let mut arrival = Arrival { warning: None, delivery_count: self.has_work_queues().then_some(1) };
+        for (directive, ids) in directives::parse(&entries) {
+            match directive {
+                Directive::Suspect | Directive::LastAttempt => arrival.warning = Some(directive),
+                Directive::Deliveries(count) => arrival.delivery_count = Some(count),
+                Directive::Receipt(number) => self.confirm(number, now),
+                Directive::Revoked => ids.iter().for_each(|id| self.revoke(id.shard_id, now)),
+                _ => {}
+            }
+        }
+        for (directive, _) in leases::parse(&entries) {
+            match (directive, &mut self.terms) {
+                (LeaseDirective::AckTimeout(ms), _) => {
+                    self.set_ack_timeout(Duration::from_millis(ms.min(u64::from(u32::MAX) * 1000)))
+                }
+                (LeaseDirective::HasDeadLetterStream(has_dead_letter_stream), Some(terms)) => {
+                    terms.support = Support::WorkQueues { has_dead_letter_stream };
+                }
+                _ => {}
+            }
+        }
+        arrival
+    }
+
+    /// Applies a receipt, which renews the lease from the time at which its message was sent.
+    fn confirm(&mut self, number: u64, now: Instant) {
+        self.wakes.all_takers |= self.reports.awaits_receipt() || self.has_lapsed(now);
+        let Some(sent_at) = self.reports.confirm(number) else { return };
+        self.signal_if_lapsed(now);
+        self.call.iter_mut().for_each(|call| call.round_trip = now - sent_at);
+        if let Some(lease) = &mut self.lease {
+            // The margin covers a faster clock of the server, and the time from this check to the handler.
+            lease.until = lease.until.max(sent_at + lease.duration - lease.duration / 10);
+        }
+    }
+
+    /// Adds the records of a batch to the buffer, except those that the consumer already has or has acknowledged.
+    ///
+    /// For a redelivery, returns the number of records that were already acknowledged.
+    pub fn receive(
+        &mut self,
+        batch: ReceivedBatch,
+        arrival: Arrival,
+        watch: Weak<dyn DecodeWatch>,
+        now: Instant,
+    ) -> Option<u64> {
+        let (call, ids) = (self.call.as_mut()?, batch.ids());
+        let &RecordId { shard_id, batch_id, .. } = ids.first()?;
+        call.batches.count(1);
+        call.bytes.count(batch.buffered_bytes() as u64);
+        call.records.count(ids.len() as u64);
+        call.received_bytes.count(batch.buffered_bytes() as u64, TRANSIT_PERIOD, now);
+        let (is_behind, is_behind_in_call, terms) =
+            (self.seen.note(ids), call.seen.note(ids), call.terms.unwrap_or_default());
+        self.newest = self.newest.max(NewestBatch::of(&batch));
+        let acked = match self.pending_acks.delivered(ids) {
+            Delivery::Fresh => 0,
+            Delivery::Partly(records) | Delivery::Known(records) => records,
+        };
+        // With a strict order or other consumers on the shard, first deliveries are not in id order either. Nor is a
+        // record repeated that was dropped unstarted.
+        let is_repeated =
+            is_behind && terms.lease.is_none() && !(terms.has_strict_order && is_behind_in_call);
+        let was_handed = terms.lease.is_some()
+            && !terms.has_strict_order
+            && !terms.is_shared
+            && self.waits.taken.covers(shard_id, batch_id, ids[0].batch_index);
+        let again =
+            is_repeated || was_handed || acked > 0 || arrival.delivery_count.is_some_and(|count| count > 1);
+        let mut known = self.merge_with_started(ids, now);
+        if is_behind && terms.lease.is_none() {
+            known.absorb(&mut self.buffer.renew(shard_id, batch_id, now));
+        }
+        let mut batch = batch.delivered(again, arrival.delivery_count, arrival.warning, watch);
+        if acked > 0 || !known.is_empty() {
+            batch = batch
+                .select(|id| !known.contains(id.batch_index) && (acked == 0 || !self.pending_acks.has(id)));
+        }
+        if !batch.is_empty() && !(self.is_closed && terms.lease.is_none()) {
+            self.buffer.push(batch, now);
+            self.wakes.one_taker = true;
+        }
+        self.waits.owes_ready |= terms.lease.is_some() && (terms.is_shared || terms.has_strict_order);
+        if self.waits.owes_ready && self.waits.starved_since.is_some() {
+            self.tick_soon(now);
+        }
+        again.then_some(acked)
+    }
+
+    /// Returns the indexes among `ids` that the application still has. Their running attempt continues as this one.
+    fn merge_with_started(&mut self, ids: &[RecordId], now: Instant) -> Ranges {
+        let (mut known, mut merged, mut blocked) = (Ranges::default(), Vec::new(), 0);
+        let Some(&RecordId { shard_id, batch_id, .. }) = ids.first() else { return known };
+        for (_, job) in self.started.of_batch(shard_id, batch_id) {
+            // Pulled records return to the application after their ack timeout, but not merely after a restart.
+            let continues = job.handler.is_some() || (self.lease.is_some() && job.call != self.calls);
+            for id in ids {
+                if continues && job.open.contains(id.batch_index) {
+                    known.insert(id.batch_index, id.batch_index);
+                    merged.push(*id);
+                    job.extended_at = now;
+                } else if let Some(handler) =
+                    job.handler.as_mut().filter(|handler| handler.span.contains(&id.batch_index))
+                {
+                    blocked += usize::from(
+                        !self.pending_acks.has(id) && !std::mem::replace(&mut handler.blocks_shard, true),
+                    );
+                }
+            }
+            if job.open.iter().all(|(first, last)| known.end_of(first).is_some_and(|end| end >= last)) {
+                job.call = self.calls;
+            }
+        }
+        (0..blocked).for_each(|_| self.buffer.occupy(Lane::Shard(shard_id)));
+        if !merged.is_empty() {
+            self.report(Kind::Plain(Directive::Started), runs_of(&merged), None);
+            self.reports.is_due = true;
+        }
+        known
+    }
+}

@@ -1,0 +1,263 @@
+//! Builds the messages of a session: acknowledgements, reports, heartbeats and credit.
+
+use super::credit::{Credit, Pace, Space};
+use super::redelivery::RedeliveryTracker;
+use super::reports::Bundle;
+use super::{Deliveries, SessionTerms, Support};
+use hstreamdb_proto::api::RecordId;
+use hstreamdb_proto::id_runs::{self, Run};
+use hstreamdb_proto::leases::LeaseDirective;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Maximum number of ids per message. 1,000 ids take about 25 KB.
+const MAX_IDS_PER_MESSAGE: usize = 1000;
+/// Maximum number of ids per message with run encoding, where a run takes at most two entries.
+const MAX_SHORT_IDS_PER_MESSAGE: usize = 20_000;
+/// Minimum interval between acknowledgement messages when `ack_max_age` is zero.
+const MIN_ACK_MESSAGE_INTERVAL: Duration = Duration::from_millis(2);
+/// Number of heartbeats per lease.
+const HEARTBEATS_PER_LEASE: u32 = 4;
+/// The interval of heartbeats under strict order while the application has records. The server lets an attempt time out
+/// only if it has heard from the consumer recently.
+const BUSY_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
+/// The batches in transit are limited to what the link delivers in this time, plus [`MIN_TRANSIT_BYTES`]. The renewal
+/// of the lease queues behind them.
+pub(super) const TRANSIT_PERIOD: Duration = Duration::from_millis(500);
+const MIN_TRANSIT_BYTES: u64 = 64 << 10;
+/// On a shared subscription, the consumer prefetches the work of this time plus two round trips.
+const PREFETCH_PERIOD: Duration = Duration::from_millis(50);
+
+/// One `StreamingFetch` call.
+#[derive(Debug)]
+pub(super) struct Call {
+    /// `None` until the server has responded.
+    pub terms: Option<SessionTerms>,
+    pub began: Instant,
+    /// Batches delivered in this call.
+    pub seen: RedeliveryTracker,
+    /// Whether the server waits for the reports about earlier calls, which the first byte credit ends.
+    pub is_resuming: bool,
+    pub batches: Credit,
+    pub bytes: Credit,
+    pub records: Credit,
+    pub received_bytes: Pace,
+    pub taken_records: Pace,
+    pub round_trip: Duration,
+    /// When the pending acknowledgements are due, and when the last ones were sent.
+    acks_due: Option<Instant>,
+    acked_at: Option<Instant>,
+    heartbeat_at: Instant,
+}
+
+impl Call {
+    pub fn prefetch_period(&self) -> Duration {
+        PREFETCH_PERIOD + 2 * self.round_trip
+    }
+}
+
+/// A message to the server.
+#[derive(Debug, Default)]
+pub(in crate::consumer) struct Message {
+    pub ids: Vec<RecordId>,
+    /// The reason for its nacks and rejections, if it has any.
+    pub reason: Option<Arc<str>>,
+    /// The number of acknowledged records.
+    pub acks: u64,
+}
+
+impl Deliveries {
+    /// Begins a session. Returns its first message, and its credit in batches.
+    ///
+    /// The message carries pending acknowledgements to prevent redeliveries, but only if the server checks the
+    /// incarnation.
+    pub fn begin_call(&mut self, now: Instant) -> (Message, u64) {
+        // A credit of 0 would mean no limit.
+        let batches = self.batch_space().free.max(1);
+        self.calls += 1;
+        self.call = Some(Call {
+            terms: None,
+            began: now,
+            seen: RedeliveryTracker::default(),
+            is_resuming: false,
+            batches: Credit::new(batches),
+            bytes: Credit::default(),
+            records: Credit::default(),
+            received_bytes: Pace::new(now),
+            taken_records: Pace::new(now),
+            round_trip: Duration::ZERO,
+            acks_due: None,
+            acked_at: None,
+            heartbeat_at: now,
+        });
+        let mut message = Message::default();
+        if self.identity.incarnation.is_some() {
+            self.add_acks(&mut message, false);
+        }
+        (message, batches)
+    }
+
+    fn batch_space(&self) -> Space {
+        let limit = self.settings.prefetch_batches as u64;
+        let free = limit.saturating_mul(self.waits.reach as u64).saturating_sub(self.buffer.batches() as u64);
+        Space { free: if self.is_closed { 0 } else { free }, limit }
+    }
+
+    fn byte_space(&self, call: &Call) -> Space {
+        let in_transit = MIN_TRANSIT_BYTES + call.received_bytes.per_period.max(call.received_bytes.current);
+        let free = self.settings.prefetch_bytes.saturating_sub(self.buffer.bytes()) as u64;
+        Space { free: free.min(in_transit), limit: in_transit.min(self.settings.prefetch_bytes as u64) }
+    }
+
+    fn record_space(&self, call: &Call) -> Space {
+        let limit = self.waits.handlers as u64 + call.taken_records.per_period;
+        // Records behind a busy key do not feed idle handlers.
+        let free = limit.saturating_mul(self.waits.reach as u64).saturating_sub(self.buffer.records());
+        Space { free: if self.is_closed { 0 } else { free.min(limit) }, limit }
+    }
+
+    /// Returns whether the server should be told of more space in the buffer.
+    pub(super) fn is_credit_due(&self) -> bool {
+        let Some((call, terms)) = self.call.as_ref().and_then(|call| Some((call, call.terms?))) else {
+            return false;
+        };
+        (terms.counts_batches && call.batches.is_due(self.batch_space()))
+            || (terms.lease.is_some() && !self.is_closed && call.bytes.is_due(self.byte_space(call)))
+            || (terms.lease.is_some() && terms.is_shared && call.records.is_due(self.record_space(call)))
+    }
+
+    /// Whether the session may read its next message.
+    ///
+    /// Directives must reach a consumer whose buffer is full. With a lease, the credit bounds all batches ahead of them.
+    pub fn may_read(&self) -> bool {
+        let Some(terms) = self.call.as_ref().and_then(|call| call.terms) else { return true };
+        let has_bytes = !self.is_closed && self.buffer.bytes() < self.settings.prefetch_bytes;
+        match terms.support {
+            _ if terms.lease.is_some() => true,
+            Support::Attempts | Support::WorkQueues { .. } if terms.counts_batches => {
+                has_bytes || self.reports.awaits_receipt()
+            }
+            _ => has_bytes && self.batch_space().free > 0,
+        }
+    }
+
+    /// Returns whether the server understands reports and lacks some.
+    pub fn has_unsent_reports(&self) -> bool {
+        self.takes_reports() && self.reports.has_unsent()
+    }
+
+    /// Returns whether acknowledged batches have not been delivered in this session, in one shard or in any. A restarted
+    /// server may have ignored their acknowledgements.
+    pub fn expects_redelivery(&self, shard: Option<u64>) -> bool {
+        self.call.as_ref().is_some_and(|call| match shard {
+            Some(shard) => self.pending_acks.reaches_beyond_in(shard, &call.seen),
+            None => self.pending_acks.reaches_beyond(&call.seen),
+        })
+    }
+
+    /// Returns when the pending acknowledgements are due. `is_urgent` skips their batching.
+    fn acks_due(&mut self, is_urgent: bool, now: Instant) -> Option<Instant> {
+        let (unsent, age, call) =
+            (self.pending_acks.unsent(), self.settings.ack_max_age, self.call.as_mut()?);
+        let apart = call.acked_at.filter(|_| age.is_zero()).map(|before| before + MIN_ACK_MESSAGE_INTERVAL);
+        call.acks_due = (unsent > 0).then(|| call.acks_due.unwrap_or(apart.unwrap_or(now + age)));
+        call.acks_due.map(|due| if is_urgent || unsent >= self.settings.ack_max_records { now } else { due })
+    }
+
+    /// Returns when the next reports, or a heartbeat, are due.
+    fn reports_due(&self, now: Instant) -> Option<Instant> {
+        let call = self.call.as_ref()?;
+        let terms = call.terms.filter(|terms| terms.support != Support::None)?;
+        if call.is_resuming || (self.reports.is_due && !self.reports.is_empty()) {
+            return Some(now);
+        }
+        let is_busy = terms.has_strict_order && !self.started.is_empty();
+        Some(
+            call.heartbeat_at
+                + if is_busy { BUSY_HEARTBEAT_INTERVAL } else { terms.lease? / HEARTBEATS_PER_LEASE },
+        )
+        .filter(|_| terms.lease.is_some())
+    }
+
+    /// Returns when the next message is due. `is_urgent` skips the batching of acknowledgements.
+    pub fn next_message_at(&mut self, is_urgent: bool, now: Instant) -> Option<Instant> {
+        let credit = self.is_credit_due().then_some(now);
+        [self.acks_due(is_urgent, now), self.reports_due(now), credit].into_iter().flatten().min()
+    }
+
+    /// Makes the queued reports due.
+    pub fn flush_reports(&mut self) {
+        self.reports.is_due = true;
+    }
+
+    /// Builds the next message. It is empty if nothing is due.
+    pub fn take_message(&mut self, is_urgent: bool, now: Instant) -> Message {
+        let mut message = Message::default();
+        let has_reports = self.reports_due(now).is_some_and(|due| due <= now);
+        let Some((terms, is_resuming)) = self.call.as_ref().map(|call| (call.terms, call.is_resuming)) else {
+            return message;
+        };
+        // A suspect may crash the process. Earlier records are acknowledged with its start, so that they are not blamed.
+        let is_urgent =
+            is_urgent || is_resuming || self.reports.awaits_receipt() || self.settings.ack_max_age.is_zero();
+        if self.acks_due(is_urgent, now).is_some_and(|due| due <= now) {
+            self.add_acks(&mut message, terms.is_some_and(|terms| terms.has_short_ids));
+            if let Some(call) = &mut self.call {
+                // Acknowledgements that did not fit in the message are due immediately.
+                (call.acked_at, call.acks_due) = (Some(now), (self.pending_acks.unsent() > 0).then_some(now));
+            }
+        }
+        let Some(terms) = terms else { return message };
+        let space = self.batch_space();
+        if let Some(allowed) =
+            self.call.as_mut().filter(|_| terms.counts_batches).and_then(|call| call.batches.raise(space))
+        {
+            // No shard has the id 0.
+            message.ids.push(RecordId { shard_id: 0, batch_id: allowed, batch_index: 0 });
+        }
+        let resent = is_resuming.then(|| self.reports.resend(now)).flatten();
+        let is_complete = !is_resuming || (resent.is_none() && self.pending_acks.unsent() == 0);
+        if has_reports {
+            let acks = &self.pending_acks;
+            let is_acked = |run: Run| acks.has_run(run.shard_id, run.batch_id, run.first, run.last);
+            let Bundle { entries, reason } =
+                resent.unwrap_or_else(|| self.reports.take(terms.lease.is_some(), is_acked, now));
+            message.ids.extend(entries);
+            message.reason = reason;
+            self.call.iter_mut().for_each(|call| call.heartbeat_at = now);
+        }
+        if terms.lease.is_some() && is_complete && !(is_resuming && self.reports.has_unsent()) {
+            self.add_lease_credit(&mut message, terms.is_shared);
+        }
+        message
+    }
+
+    fn add_acks(&mut self, message: &mut Message, has_short_ids: bool) {
+        let max = if has_short_ids { MAX_SHORT_IDS_PER_MESSAGE } else { MAX_IDS_PER_MESSAGE };
+        self.pending_acks
+            .take_unsent_runs(max)
+            .into_iter()
+            .for_each(|run| id_runs::push(&mut message.ids, run));
+        message.acks = id_runs::count(&message.ids) as u64;
+        if !has_short_ids {
+            message.ids = id_runs::expanded(std::mem::take(&mut message.ids));
+        }
+    }
+
+    fn add_lease_credit(&mut self, message: &mut Message, is_shared: bool) {
+        let Some((bytes, records)) =
+            self.call.as_ref().map(|call| (self.byte_space(call), self.record_space(call)))
+        else {
+            return;
+        };
+        let Some(call) = &mut self.call else { return };
+        let is_first = std::mem::take(&mut call.is_resuming);
+        if is_shared {
+            let records = call.records.raise(records).or(is_first.then_some(0));
+            message.ids.extend(records.map(|total| LeaseDirective::RecordCredit(total).entry()));
+        }
+        let bytes = call.bytes.raise(bytes).or(is_first.then_some(0));
+        message.ids.extend(bytes.map(|total| LeaseDirective::ByteCredit(total).entry()));
+    }
+}

@@ -1,0 +1,182 @@
+//! The records that the application has, and that have no outcome yet.
+
+use super::buffer::Lane;
+use super::ranges::Ranges;
+use crate::record::{ReceivedBatch, RecordId};
+use crate::runtime::CancelToken;
+use futures::task::AtomicWaker;
+use hstreamdb_proto::id_runs::Run;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Waker;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Identifies a job: records of one batch that go to the application together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::consumer) struct JobKey {
+    pub(super) shard: u64,
+    pub(super) batch: u64,
+    delivery: u64,
+    first: u32,
+}
+
+impl JobKey {
+    /// Returns the key of the job that begins at this position of a delivered batch.
+    pub fn of(batch: &ReceivedBatch, position: usize) -> Option<JobKey> {
+        let &RecordId { shard_id, batch_id, batch_index } = batch.ids().get(position)?;
+        Some(JobKey {
+            shard: shard_id,
+            batch: batch_id,
+            delivery: batch.delivery_number(),
+            first: batch_index,
+        })
+    }
+
+    fn of_batch(shard: u64, batch: u64) -> RangeInclusive<JobKey> {
+        JobKey { shard, batch, delivery: 0, first: 0 }..=JobKey {
+            shard,
+            batch,
+            delivery: u64::MAX,
+            first: u32::MAX,
+        }
+    }
+}
+
+/// The signals to a running handler. Consecutive calls share one, until it fires.
+#[derive(Debug)]
+pub(in crate::consumer) struct CallSignal {
+    /// Asks the handler to return.
+    pub cancel: CancelToken,
+    /// The handler's records may be with another consumer, or a seek has skipped them.
+    is_lost: AtomicBool,
+    /// The handler has exceeded `max_ack_extension`.
+    is_timed_out: AtomicBool,
+    waker: AtomicWaker,
+}
+
+impl CallSignal {
+    /// Creates a signal whose token is also cancelled with `stopping`.
+    pub fn new(stopping: &CancelToken) -> Arc<Self> {
+        let (is_lost, is_timed_out, waker) = Default::default();
+        Arc::new(CallSignal { cancel: stopping.child(), is_lost, is_timed_out, waker })
+    }
+
+    pub fn is_lost(&self) -> bool {
+        self.is_lost.load(Ordering::Acquire)
+    }
+
+    pub fn is_timed_out(&self) -> bool {
+        self.is_timed_out.load(Ordering::Acquire)
+    }
+
+    /// Registers the task to wake at the timeout.
+    pub fn register(&self, waker: &Waker) {
+        self.waker.register(waker);
+    }
+
+    pub(super) fn lose(&self) {
+        self.is_lost.store(true, Ordering::Release);
+        self.cancel.cancel();
+    }
+
+    pub(super) fn time_out(&self) {
+        self.is_timed_out.store(true, Ordering::Release);
+        self.cancel.cancel();
+        self.waker.wake();
+    }
+}
+
+/// The handler of a job.
+#[derive(Debug)]
+pub(super) struct Handler {
+    pub signal: Arc<CallSignal>,
+    pub lane: Lane,
+    /// The indexes from its first to its last record.
+    pub span: RangeInclusive<u32>,
+    /// The server has sent one of its records again, which must not start before this handler ends.
+    pub blocks_shard: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Started {
+    /// The indexes of the records without an outcome.
+    pub open: Ranges,
+    /// Whether the records are still on their way to the application. They can then be taken back.
+    pub is_offered: bool,
+    /// Whether their start is reported.
+    pub is_reported: bool,
+    pub since: Instant,
+    /// When their ack timeout last started.
+    pub extended_at: Instant,
+    /// How long after `since` their deadline is extended.
+    pub max_extension: Duration,
+    /// The number of the session that last delivered them.
+    pub call: u64,
+    /// `None` for pulled records.
+    pub handler: Option<Handler>,
+}
+
+impl Started {
+    pub fn runs(&self, key: JobKey) -> impl Iterator<Item = Run> + Clone {
+        self.open.iter().map(move |(first, last)| Run {
+            shard_id: key.shard,
+            batch_id: key.batch,
+            first,
+            last,
+        })
+    }
+}
+
+/// The jobs. Those with a handler are separate, because they are few and are checked often.
+#[derive(Debug, Default)]
+pub(super) struct StartedRecords {
+    pub handled: BTreeMap<JobKey, Started>,
+    pub pulled: BTreeMap<JobKey, Started>,
+}
+
+impl StartedRecords {
+    pub fn is_empty(&self) -> bool {
+        self.handled.is_empty() && self.pulled.is_empty()
+    }
+
+    pub fn insert(&mut self, key: JobKey, job: Started) {
+        let jobs = if job.handler.is_some() { &mut self.handled } else { &mut self.pulled };
+        jobs.insert(key, job);
+    }
+
+    pub fn get_mut(&mut self, key: JobKey) -> Option<&mut Started> {
+        self.handled.get_mut(&key).or_else(|| self.pulled.get_mut(&key))
+    }
+
+    pub fn remove(&mut self, key: JobKey) -> Option<Started> {
+        self.handled.remove(&key).or_else(|| self.pulled.remove(&key))
+    }
+
+    pub fn all(&mut self) -> impl Iterator<Item = (&JobKey, &mut Started)> {
+        self.handled.iter_mut().chain(&mut self.pulled)
+    }
+
+    pub fn of_batch(&mut self, shard: u64, batch: u64) -> impl Iterator<Item = (&JobKey, &mut Started)> {
+        let keys = JobKey::of_batch(shard, batch);
+        self.handled.range_mut(keys.clone()).chain(self.pulled.range_mut(keys))
+    }
+
+    /// Removes the pulled jobs of a batch whose records all have an outcome, and returns their keys.
+    pub fn remove_finished(&mut self, shard: u64, batch: u64) -> impl Iterator<Item = JobKey> {
+        self.pulled
+            .extract_if(JobKey::of_batch(shard, batch), |_, job| job.open.is_empty())
+            .map(|(key, _)| key)
+    }
+
+    /// Returns whether the application has a record.
+    pub fn contains(&self, id: &RecordId) -> bool {
+        let keys = JobKey::of_batch(id.shard_id, id.batch_id);
+        self.handled
+            .range(keys.clone())
+            .chain(self.pulled.range(keys))
+            .any(|(_, job)| job.open.contains(id.batch_index))
+    }
+}

@@ -1,0 +1,429 @@
+//! Passes buffered records to the application.
+//!
+//! Records are first offered, and then begin. In between, a suspect waits until the server has counted its attempt. A
+//! record in its last attempt runs alone, so that a crash can be attributed to it.
+
+use super::buffer::{Candidate, Lane, Order};
+use super::pending_acks::runs_of;
+use super::ranges::Ranges;
+use super::redelivery::RedeliveryTracker;
+use super::reports::{Kind, Receipt};
+use super::started::{CallSignal, Handler, JobKey, Started};
+use super::{Deliveries, Wakes};
+use crate::error::Error;
+use crate::record::{ReceivedBatch, RecordId};
+use hstreamdb_proto::directives::Directive;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// An application that asks for more for this long before it settles a last attempt collects its records. Later ones
+/// are not isolated, because each would cost it that wait.
+const MAX_PULL_ISOLATION_WAIT: Duration = Duration::from_millis(250);
+
+/// Records for the application.
+#[derive(Debug, Clone)]
+pub(in crate::consumer) struct Taken {
+    pub key: JobKey,
+    pub batch: ReceivedBatch,
+    /// Their positions in `batch`.
+    pub positions: Range<usize>,
+    /// If set, they may start only after [`Deliveries::begin`].
+    pub receipt: Option<Receipt>,
+}
+
+impl Taken {
+    pub fn ids(&self) -> &[RecordId] {
+        self.batch.ids().get(self.positions.clone()).unwrap_or_default()
+    }
+
+    /// Returns a batch of exactly these records.
+    pub fn to_batch(&self) -> ReceivedBatch {
+        self.batch.slice(self.positions.clone())
+    }
+}
+
+/// The result of asking for records.
+#[derive(Debug)]
+pub(in crate::consumer) enum Take {
+    Ready(Taken),
+    /// Decode this batch outside the lock, and ask again.
+    Decode(ReceivedBatch),
+    Wait,
+    /// Delivery has ended. The error is returned once.
+    End(Option<Error>),
+}
+
+/// Whether offered records may start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::consumer) enum Begin {
+    Now,
+    Later,
+    /// They were taken back, or delivery has ended.
+    Never,
+}
+
+/// What a handler asks for.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::consumer) struct HandlerDemand {
+    /// One decoded record instead of a batch.
+    pub is_single: bool,
+    pub order: Order,
+    pub concurrency: usize,
+    pub max_extension: Duration,
+}
+
+/// A last attempt for which other records wait.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Isolation {
+    /// `None` while it waits for the running handlers itself.
+    key: Option<JobKey>,
+    until: Instant,
+    /// Since when an application that pulls batches has been asking for more.
+    asked_at: Option<Instant>,
+}
+
+/// The state of the callers that wait for records.
+#[derive(Debug)]
+pub(super) struct Waits {
+    /// The number of waiting callers.
+    pub callers: usize,
+    /// The number of records that the application can process at once.
+    pub handlers: usize,
+    /// The factor for the prefetch limits. It is raised while an idle handler can use none of the buffered records.
+    pub reach: usize,
+    /// Since when a caller has found no record.
+    pub starved_since: Option<Instant>,
+    /// Whether the server should learn that the application is waiting.
+    pub owes_ready: bool,
+    /// Pulled suspects that wait for their receipt, and since when. They outlast a cancelled call.
+    pub offer: Option<(Taken, Instant)>,
+    pub isolation: Option<Isolation>,
+    /// The application collects pulled records before it acknowledges them.
+    collects: bool,
+    /// The records that have left the buffer.
+    pub taken: RedeliveryTracker,
+}
+
+impl Default for Waits {
+    fn default() -> Self {
+        let (starved_since, owes_ready, offer, isolation, collects, taken) = Default::default();
+        Waits {
+            callers: 0,
+            handlers: 1,
+            reach: 1,
+            starved_since,
+            owes_ready,
+            offer,
+            isolation,
+            collects,
+            taken,
+        }
+    }
+}
+
+impl Waits {
+    /// Records that a job has ended.
+    pub fn retire(&mut self, key: JobKey, wakes: &mut Wakes) {
+        self.offer.take_if(|(offer, _)| offer.key == key);
+        wakes.all_takers |= self.isolation.is_some();
+        if let Some(isolation) = self.isolation.take_if(|isolation| isolation.key == Some(key)) {
+            self.collects |= isolation.asked_at.is_some_and(|at| at.elapsed() >= MAX_PULL_ISOLATION_WAIT);
+        }
+    }
+}
+
+impl Deliveries {
+    /// Counts a caller that begins or ends its wait for records.
+    pub fn set_waiting(&mut self, is_waiting: bool) {
+        self.waits.callers = if is_waiting { self.waits.callers + 1 } else { self.waits.callers - 1 };
+    }
+
+    /// Takes the next job for a handler. It has begun, unless it has a receipt.
+    pub fn take(&mut self, demand: HandlerDemand, signal: &Arc<CallSignal>, now: Instant) -> Take {
+        // The other consumers of a shared subscription work on the same shards, so their order cannot be kept.
+        let is_shared = self.terms.is_some_and(|terms| terms.is_shared);
+        let order = if is_shared && demand.order == Order::Shard { Order::None } else { demand.order };
+        if std::mem::replace(&mut self.waits.handlers, demand.concurrency) != demand.concurrency {
+            self.wakes.session = true;
+        }
+        let taken = self.offer(Some((HandlerDemand { order, ..demand }, signal)), usize::MAX, now);
+        if matches!(taken, Take::Ready(_)) && self.waits.callers > 0 {
+            self.wakes.one_taker |= self.buffer.peek(order).is_some();
+        }
+        taken
+    }
+
+    /// Takes up to `max` records for an application that pulls them. They stay offered until [`Deliveries::pulled`].
+    pub fn pull(&mut self, max: usize, now: Instant) -> Take {
+        if self.is_paused || self.waits.offer.as_ref().is_some_and(|(offer, _)| offer.positions.len() > max) {
+            self.return_offer();
+        }
+        let taken = match self.waits.offer.take() {
+            Some((offer, _)) => offer,
+            None => match self.offer(None, max, now) {
+                Take::Ready(taken) => taken,
+                other => return other,
+            },
+        };
+        if taken
+            .receipt
+            .is_some_and(|receipt| !self.reports.has_received(receipt, now) || self.has_lapsed(now))
+        {
+            self.waits.offer = Some((taken, now));
+            self.tick_soon(now);
+            return Take::Wait;
+        }
+        self.wakes.one_taker |= self.waits.callers > 0 && self.buffer.records() > 0;
+        Take::Ready(taken)
+    }
+
+    /// Returns whether pulled records that missed their caller may go to the next one. If not, they are taken back.
+    pub fn renew_offer(&mut self, key: JobKey, now: Instant) -> bool {
+        if self.has_lapsed(now) {
+            self.return_job(key);
+        }
+        self.started.get_mut(key).is_some()
+    }
+
+    /// Records that pulled records have reached the application.
+    pub fn pulled(&mut self, key: JobKey, now: Instant) {
+        let takes_reports = self.takes_reports();
+        let Some(job) = self.started.get_mut(key).filter(|job| job.is_offered) else { return };
+        (job.is_offered, job.since, job.extended_at) = (false, now, now);
+        if !std::mem::replace(&mut job.is_reported, true) && takes_reports {
+            self.reports.push(Kind::Plain(Directive::Started), job.runs(key), None);
+        }
+        self.pulled_due = self.pulled_due.or(Some(now));
+        self.tick_soon(now);
+    }
+
+    /// Returns the pulled suspects that wait for a caller to the server.
+    pub(super) fn return_offer(&mut self) {
+        if let Some((Taken { key, .. }, _)) = self.waits.offer.take() {
+            self.return_job(key);
+        }
+    }
+
+    fn return_job(&mut self, key: JobKey) {
+        if let Some(job) = self.started.remove(key) {
+            self.report(Kind::Plain(Directive::Returned), job.runs(key), None);
+            self.retire(key, &job);
+        }
+    }
+
+    /// Starts a handler's job that has a receipt, if it may start.
+    pub fn begin(&mut self, key: JobKey, receipt: Receipt, now: Instant) -> Begin {
+        let must_wait = self.is_paused || self.has_lapsed(now) || !self.reports.has_received(receipt, now);
+        match self.started.get_mut(key).filter(|_| !self.is_closed) {
+            None => Begin::Never,
+            Some(_) if must_wait => Begin::Later,
+            Some(job) => {
+                (job.is_offered, job.since) = (false, now);
+                Begin::Now
+            }
+        }
+    }
+
+    /// Returns whether the handler of a job may be called now, for the first time or again.
+    pub fn admit(&mut self, key: JobKey, now: Instant) -> Begin {
+        self.signal_if_lapsed(now);
+        let is_fenced = self.is_fenced();
+        let Some(job) = self.started.get_mut(key) else { return Begin::Never };
+        // Without extensions, another consumer gets the records after the ack timeout.
+        let has_expired =
+            job.max_extension.is_zero() && self.ack_timeout.is_some_and(|timeout| now >= job.since + timeout);
+        if (is_fenced && has_expired) || job.handler.as_ref().is_some_and(|handler| handler.signal.is_lost())
+        {
+            return Begin::Never;
+        }
+        match (self.is_paused, self.is_closed) {
+            (false, _) => Begin::Now,
+            (true, false) => Begin::Later,
+            (true, true) => Begin::Never,
+        }
+    }
+
+    fn offer(
+        &mut self,
+        handler: Option<(HandlerDemand, &Arc<CallSignal>)>,
+        max: usize,
+        now: Instant,
+    ) -> Take {
+        if self.is_closed {
+            return Take::End(None);
+        }
+        if self.has_ended && self.buffer.records() == 0 {
+            let error = self.error.take();
+            self.is_closed |= error.is_some();
+            self.wakes.all_takers = true;
+            return Take::End(error);
+        }
+        if self.is_paused || self.is_isolating(handler.is_none(), now) {
+            return Take::Wait;
+        }
+        let demand = handler.map(|(demand, _)| demand);
+        let (order, was_unread) = (demand.map_or(Order::None, |demand| demand.order), !self.may_read());
+        let taken = loop {
+            let has_lapsed = self.has_lapsed(now);
+            let Some(candidate) = self.buffer.peek(order).filter(|_| !has_lapsed) else {
+                break self.starve(demand.map_or(1, |demand| demand.concurrency), now);
+            };
+            if let Some(taken) = self.offer_candidate(candidate, handler, max, now) {
+                break taken;
+            }
+        };
+        self.wakes.session |= self.is_credit_due() || (was_unread && self.may_read());
+        taken
+    }
+
+    fn is_isolating(&mut self, is_pull: bool, now: Instant) -> bool {
+        let Some(isolation) = self.waits.isolation.as_mut().filter(|isolation| isolation.key.is_some())
+        else {
+            return false;
+        };
+        if is_pull {
+            isolation.asked_at.get_or_insert(now);
+        }
+        if now >= isolation.until {
+            self.waits.collects |= is_pull;
+            self.waits.isolation = None;
+        }
+        self.waits.isolation.is_some()
+    }
+
+    fn starve(&mut self, concurrency: usize, now: Instant) -> Take {
+        self.waits.isolation = None;
+        self.waits.starved_since.get_or_insert(now);
+        if self.buffer.records() > 0 {
+            self.waits.reach = self.waits.reach.max(concurrency);
+        }
+        if self.waits.owes_ready {
+            self.tick_soon(now);
+        }
+        if self.has_ended && self.buffer.records() == 0 { self.offer(None, 1, now) } else { Take::Wait }
+    }
+
+    /// Returns `None` if the candidate's records were dropped instead.
+    fn offer_candidate(
+        &mut self,
+        candidate: Candidate,
+        handler: Option<(HandlerDemand, &Arc<CallSignal>)>,
+        mut max: usize,
+        now: Instant,
+    ) -> Option<Take> {
+        let (batch, since) = self.buffer.batch_of(candidate)?;
+        let (warning, demand) = (batch.warning(), handler.map(|(demand, _)| demand));
+        if self.is_overdue(since, now) {
+            let (_, positions, _) = self.buffer.take(candidate, usize::MAX, Order::None)?;
+            self.overdue += positions.len() as u64;
+            return None;
+        }
+        if demand.is_some_and(|demand| demand.is_single) {
+            match batch.content_if_decoded() {
+                Some(_) => max = 1,
+                None if batch.is_known_unreadable() => {}
+                None => return Some(Take::Decode(batch.clone())),
+            }
+        }
+        let is_last = warning == Some(Directive::LastAttempt);
+        if is_last && handler.is_some() && !self.started.handled.is_empty() {
+            let waiting = Isolation { key: None, until: now + self.isolation_limit(), asked_at: None };
+            if now < self.waits.isolation.get_or_insert(waiting).until {
+                return Some(Take::Wait);
+            }
+        }
+        let (mut batch, mut positions, lane) =
+            self.buffer.take(candidate, max, demand.map_or(Order::None, |demand| demand.order))?;
+        if batch.delivery_number() == 0 {
+            batch.set_delivery_number(self.released.deliver(batch.ids()));
+        }
+        // An earlier delivery may have been acknowledged while this one waited.
+        if batch.is_redelivered() && batch.ids()[positions.clone()].iter().any(|id| self.pending_acks.has(id))
+        {
+            batch = batch.slice(positions).select(|id| !self.pending_acks.has(id));
+            positions = 0..batch.len();
+        }
+        let Some(key) = JobKey::of(&batch, positions.start) else {
+            self.buffer.release(lane);
+            return None;
+        };
+        let mut taken = Taken { key, batch, positions, receipt: None };
+        let mut job = self.job_of(&taken, handler, lane, now);
+        self.waits.isolation = None;
+        if warning.is_some() {
+            let is_alone = is_last
+                && if handler.is_some() { self.started.handled.is_empty() } else { !self.waits.collects };
+            if is_alone {
+                // An application that collects pulled records must still be able to acknowledge them in time.
+                let limit = self.isolation_limit() / if handler.is_some() { 1 } else { 2 };
+                self.waits.isolation = Some(Isolation { key: Some(key), until: now + limit, asked_at: None });
+            }
+            self.report(
+                Kind::Plain(if is_alone { Directive::StartedAlone } else { Directive::Started }),
+                job.runs(key),
+                None,
+            );
+            job.is_reported = true;
+            if self.call.as_ref().is_some_and(|call| call.terms.is_some()) {
+                (taken.receipt, job.is_offered, self.wakes.session) =
+                    (Some(self.reports.request_receipt(now)), true, true);
+            }
+        }
+        self.started.insert(key, job);
+        self.note_taken(taken.ids(), now);
+        Some(Take::Ready(taken))
+    }
+
+    fn job_of(
+        &self,
+        taken: &Taken,
+        handler: Option<(HandlerDemand, &Arc<CallSignal>)>,
+        lane: Lane,
+        now: Instant,
+    ) -> Started {
+        let (ids, mut open) = (taken.ids(), Ranges::default());
+        match ids {
+            [id] => _ = open.insert(id.batch_index, id.batch_index),
+            _ => runs_of(ids).into_iter().for_each(|run| _ = open.insert(run.first, run.last)),
+        }
+        let span = ids.first().map_or(0, |id| id.batch_index)..=ids.last().map_or(0, |id| id.batch_index);
+        Started {
+            open,
+            is_offered: handler.is_none(),
+            is_reported: false,
+            since: now,
+            extended_at: now,
+            max_extension: handler.map_or(self.settings.auto_extend, |(demand, _)| demand.max_extension),
+            call: self.calls,
+            handler: handler.map(|(_, signal)| Handler {
+                signal: Arc::clone(signal),
+                lane,
+                span,
+                blocks_shard: false,
+            }),
+        }
+    }
+
+    fn note_taken(&mut self, ids: &[RecordId], now: Instant) {
+        self.waits.reach = 1;
+        self.waits.taken.note(ids);
+        self.handed.iter_mut().for_each(|handed| _ = handed.note(ids));
+        if self.waits.callers == 0 {
+            self.waits.starved_since = None;
+        }
+        if let Some(call) = &mut self.call {
+            call.taken_records.count(ids.len() as u64, call.prefetch_period(), now);
+        }
+        self.tick_soon(now);
+    }
+
+    /// Whether the server is going to redeliver a batch that arrived at `since`. With delivery reports, it keeps the
+    /// batches of the current session reserved.
+    fn is_overdue(&self, since: Instant, now: Instant) -> bool {
+        let is_reserved = self.takes_reports() && self.call.as_ref().is_some_and(|call| call.began <= since);
+        let began = self.lost_at.map_or(since, |lost_at| lost_at.max(since));
+        !is_reserved && self.ack_timeout.is_some_and(|timeout| now >= began + timeout)
+    }
+}

@@ -1,0 +1,124 @@
+//! The transitions that time causes: delayed reports, extensions, timeouts and the lapse of the lease.
+//!
+//! One coarse timer samples all jobs, so that a record that is handled quickly costs neither a timer nor a report.
+
+use super::Deliveries;
+use super::reports::Kind;
+use hstreamdb_proto::directives::Directive;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The interval of the timer while there is anything to sample. Records that are acknowledged within it need no report.
+const TICK: Duration = Duration::from_millis(50);
+/// How long the application waits for records before the server is told.
+const IDLE_DELAY: Duration = Duration::from_millis(100);
+/// How long pulled records are remembered if the ack timeout is unknown.
+const DEFAULT_ACK_TIMEOUT: Duration = Duration::from_secs(600);
+
+impl Deliveries {
+    /// Returns when [`Deliveries::tick`] is due.
+    pub fn tick_at(&self) -> Option<Instant> {
+        self.tick_at
+    }
+
+    pub(super) fn tick_soon(&mut self, now: Instant) {
+        if self.tick_at.is_none_or(|at| at > now + TICK) {
+            (self.tick_at, self.wakes.timer) = (Some(now + TICK), true);
+        }
+    }
+
+    pub fn tick(&mut self, now: Instant) {
+        self.signal_if_lapsed(now);
+        self.report_starts();
+        self.extend_handlers(now);
+        if self.pulled_due.is_some_and(|due| due <= now) {
+            self.extend_pulled(now);
+        }
+        // A suspect's attempt is counted, so it must not wait indefinitely for the application to ask again.
+        let is_unclaimed =
+            |(_, since): &(_, Instant)| self.waits.callers == 0 && now >= *since + self.isolation_limit() / 2;
+        if self.waits.offer.as_ref().is_some_and(is_unclaimed) {
+            self.return_offer();
+        }
+        let idle_at =
+            self.waits.starved_since.filter(|_| self.waits.owes_ready).map(|since| since + IDLE_DELAY);
+        if idle_at.is_some_and(|at| at <= now) && self.takes_reports() && !self.is_closed {
+            self.reports.push_ready();
+            (self.waits.owes_ready, self.waits.starved_since) = (false, Some(now));
+        }
+        // The session also adapts its heartbeat to the started records.
+        self.reports.is_due |= !self.reports.is_empty();
+        self.wakes.session |= self.reports.is_due || self.is_fenced();
+        let has_timed_waits =
+            self.waits.offer.is_some() || self.waits.isolation.is_some() || self.reports.awaits_receipt();
+        self.wakes.all_takers |= has_timed_waits;
+        // Callers with different orders share one queue of wake-ups.
+        self.wakes.one_taker |= self.waits.callers > 0 && self.buffer.records() > 0;
+        let is_busy =
+            has_timed_waits || !self.started.handled.is_empty() || idle_at.is_some_and(|at| at > now);
+        self.tick_at = if is_busy { Some(now + TICK) } else { self.pulled_due };
+    }
+
+    /// Queues the starts of the running handlers.
+    pub(super) fn report_starts(&mut self) {
+        let takes_reports = self.takes_reports();
+        for (key, job) in self.started.handled.iter_mut().filter(|_| takes_reports) {
+            if !std::mem::replace(&mut job.is_reported, true) {
+                self.reports.push(Kind::Plain(Directive::Started), job.runs(*key), None);
+            }
+        }
+    }
+
+    /// The interval between extensions of an ack deadline. If the ack timeout is unknown, it suits the shortest one.
+    fn extension_interval(&self) -> Duration {
+        self.ack_timeout.unwrap_or(Duration::from_secs(1)) / 3
+    }
+
+    /// Whether extensions reach the server now. A new session begins with one for all started records.
+    fn can_extend(&self) -> bool {
+        self.has_work_queues()
+            && self.call.as_ref().is_some_and(|call| call.terms.is_some())
+            && !self.reports.is_full()
+    }
+
+    fn extend_handlers(&mut self, now: Instant) {
+        let (interval, has_work_queues, can_extend) =
+            (self.extension_interval(), self.has_work_queues(), self.can_extend());
+        for (key, job) in &mut self.started.handled {
+            if !has_work_queues || job.max_extension.is_zero() {
+                continue;
+            }
+            if now >= job.since + job.max_extension && !job.is_offered {
+                job.handler.iter().for_each(|handler| handler.signal.time_out());
+            } else if can_extend && now >= job.extended_at + interval {
+                job.extended_at = now;
+                self.reports.push(Kind::Plain(Directive::Extend), job.runs(*key), None);
+            }
+        }
+    }
+
+    /// Extends the deadlines of pulled records if the consumer is set to, and forgets those whose deadline has passed.
+    fn extend_pulled(&mut self, now: Instant) {
+        let (interval, can_extend) = (self.extension_interval(), self.can_extend());
+        let timeout = self.ack_timeout.unwrap_or(DEFAULT_ACK_TIMEOUT);
+        self.started.pulled.retain(|key, job| {
+            let is_extended = now < job.since + job.max_extension;
+            if is_extended && can_extend && !job.is_offered && now >= job.extended_at + interval {
+                job.extended_at = now;
+                self.reports.push(Kind::Plain(Directive::Extend), job.runs(*key), None);
+            }
+            job.is_offered || is_extended || now < job.extended_at + timeout
+        });
+        self.pulled_due = (!self.started.pulled.is_empty()).then(|| now + (interval / 2).max(TICK));
+    }
+
+    /// Signals the running handlers if another consumer may receive their records: under strict order when the lease
+    /// lapses, otherwise one ack timeout later.
+    pub(super) fn signal_if_lapsed(&mut self, now: Instant) {
+        let Some(lease) = self.lease.filter(|lease| now >= lease.until) else { return };
+        if self.is_fenced() || self.ack_timeout.is_some_and(|timeout| now >= lease.until + timeout) {
+            let running = self.started.handled.values().filter(|job| !job.is_offered);
+            running.filter_map(|job| job.handler.as_ref()).for_each(|handler| handler.signal.lose());
+        }
+    }
+}

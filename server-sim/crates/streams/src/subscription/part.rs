@@ -1,0 +1,29 @@
+//! Positions of records in a shard.
+
+use hstream_store::Lsn;
+use std::ops::Range;
+
+/// The position of a record. It also identifies the consecutive records of a batch that begin there.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(super) struct Part {
+    pub(super) lsn: Lsn,
+    pub(super) first: u32,
+}
+
+impl Part {
+    /// Returns the position of the first record of a batch.
+    pub(super) fn start_of(lsn: Lsn) -> Part {
+        Part { lsn, first: 0 }
+    }
+}
+
+/// Acknowledged records after a shard's checkpoint, as batches with index ranges.
+pub(super) type AckedAhead = Vec<(Lsn, Range<u32>)>;
+
+/// The indexes of all records that a batch can have.
+pub(super) const WHOLE_BATCH: Range<u32> = 0..u32::MAX;
+
+/// Returns the number of indexes in these ranges.
+pub(super) fn count(ranges: &[Range<u32>]) -> u32 {
+    ranges.iter().map(|range| range.end - range.start).sum()
+}

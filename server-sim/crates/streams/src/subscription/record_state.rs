@@ -1,0 +1,234 @@
+//! The state of an unacknowledged record, and its transitions.
+//!
+//! ```text
+//! blocked → waiting → sent → started → settled
+//!              ↑        │       │          ↑
+//!              ├────────┘       ├→ rejected┘
+//!              └──── delayed ←──┘
+//! ```
+//!
+//! A settled record has left the [`AckWindow`](super::ack_window::AckWindow). For a consumer that sends no delivery
+//! reports, a record starts when it is sent. See `docs/decisions/0066-record-states-and-leases.md`.
+
+use super::ConsumerId;
+use hstreamdb_proto::directives::Directive;
+use tokio::time::Instant;
+
+/// With a delivery limit, records that failed together are split into this many groups for redelivery.
+const REDELIVERY_GROUPS: u32 = 8;
+/// The message number of records that are in no outbox.
+pub(super) const NO_MESSAGE: u64 = u64::MAX;
+
+/// Where a record is on its way to being settled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// Held back, because an earlier record of its key is not settled.
+    Blocked,
+    /// Due for delivery.
+    Waiting,
+    /// In the buffer of its holder, or on the way there.
+    Sent,
+    /// Passed to the application of its holder.
+    Started,
+    /// Waiting for the end of a back-off or a delay.
+    Delayed,
+    /// Waiting for the append to the dead-letter stream.
+    Rejected,
+}
+
+impl Stage {
+    pub(super) const COUNT: usize = Stage::Rejected as usize + 1;
+
+    /// Whether a consumer holds the record. Only these records use up `maxUnackedRecords`.
+    pub(super) fn is_held(self) -> bool {
+        matches!(self, Stage::Sent | Stage::Started)
+    }
+}
+
+/// A message to a consumer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Delivery {
+    pub(super) consumer: ConsumerId,
+    pub(super) message: u64,
+    /// Whether the consumer sends delivery reports.
+    pub(super) reports: bool,
+    /// The end of the ack timeout.
+    pub(super) deadline: Instant,
+}
+
+/// The circumstances in which a reporting consumer left.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Departure {
+    /// It stopped gracefully, so its reports are complete.
+    pub(super) orderly: bool,
+    /// Its application had exactly one unacknowledged record.
+    pub(super) single_record: bool,
+    /// The subscription's delivery limit. 0 means no limit.
+    pub(super) max_deliveries: u32,
+}
+
+/// The state of consecutive records with the same history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct RecordState {
+    pub(super) stage: Stage,
+    /// The consumer that holds the records, or [`ConsumerId::NONE`].
+    pub(super) holder: ConsumerId,
+    /// Their number in the holder's outbox, or [`NO_MESSAGE`].
+    pub(super) message: u64,
+    /// The end of the ack timeout or of the delay.
+    pub(super) deadline: Option<Instant>,
+    /// Attempts that have begun.
+    pub(super) attempts: u32,
+    /// How often this node has sent the records, up to 255.
+    pub(super) deliveries: u8,
+    /// The most records that are redelivered in one message.
+    portion: u32,
+    /// They have failed since `portion` was last reduced.
+    has_failed: bool,
+    /// They may have crashed a consumer.
+    is_suspect: bool,
+    /// Their holder has left, and its application saw them or may have.
+    is_abandoned: bool,
+    /// The application is processing no other record.
+    is_alone: bool,
+}
+
+impl RecordState {
+    /// Returns the state of records that enter the window without a holder.
+    pub(super) fn new(stage: Stage, attempts: u32, deadline: Option<Instant>) -> Self {
+        RecordState {
+            stage,
+            holder: ConsumerId::NONE,
+            message: NO_MESSAGE,
+            deadline,
+            attempts,
+            deliveries: 0,
+            portion: u32::MAX,
+            has_failed: attempts > 0,
+            is_suspect: false,
+            is_abandoned: false,
+            is_alone: false,
+        }
+    }
+
+    fn unheld(self, stage: Stage, deadline: Option<Instant>) -> Self {
+        let (holder, message) = (ConsumerId::NONE, NO_MESSAGE);
+        RecordState { stage, holder, message, deadline, is_abandoned: false, is_alone: false, ..self }
+    }
+
+    /// Makes the records due, without a change to their attempts.
+    pub(super) fn waiting(self) -> Self {
+        self.unheld(Stage::Waiting, None)
+    }
+
+    /// Limits the attempts so that one is left. A restart may have cut the last one short, or the limit was lowered.
+    pub(super) fn with_attempt_left(self, max_deliveries: u32) -> Self {
+        RecordState { attempts: self.attempts.min(max_deliveries.checked_sub(1).unwrap_or(u32::MAX)), ..self }
+    }
+
+    pub(super) fn sent(self, to: Delivery) -> Self {
+        RecordState {
+            stage: if to.reports { Stage::Sent } else { Stage::Started },
+            holder: to.consumer,
+            message: to.message,
+            deadline: Some(to.deadline),
+            attempts: self.attempts.saturating_add(u32::from(!to.reports)),
+            deliveries: self.deliveries.saturating_add(1),
+            ..self
+        }
+    }
+
+    /// Begins an attempt.
+    pub(super) fn started(self, holder: ConsumerId, is_alone: bool, deadline: Instant) -> Self {
+        let attempts = self.attempts.saturating_add(1);
+        RecordState { attempts, is_alone, ..self.running(holder, deadline) }
+    }
+
+    /// Applies a report that implies that the application has the records. An attempt from before a restart may
+    /// already be counted, so it is not counted again.
+    pub(super) fn running(self, holder: ConsumerId, deadline: Instant) -> Self {
+        let attempts = self.attempts.saturating_add(u32::from(self.stage == Stage::Sent)).max(1);
+        RecordState { stage: Stage::Started, attempts, ..self.held_by(holder).until(deadline) }
+    }
+
+    /// Moves held records to another call.
+    pub(super) fn held_by(self, holder: ConsumerId) -> Self {
+        let message = if holder == self.holder { self.message } else { NO_MESSAGE };
+        RecordState { holder, message, is_abandoned: false, ..self }
+    }
+
+    pub(super) fn until(self, deadline: Instant) -> Self {
+        RecordState { deadline: Some(deadline), ..self }
+    }
+
+    /// Takes the records from their holder and undoes their start. They are due at `until`, or else now.
+    pub(super) fn withdrawn(self, until: Option<Instant>) -> Self {
+        let attempts = self.attempts.saturating_sub(u32::from(self.stage == Stage::Started));
+        let stage = if until.is_some() { Stage::Delayed } else { Stage::Waiting };
+        RecordState { attempts, ..self.unheld(stage, until) }
+    }
+
+    /// Ends a failed attempt. Records that failed without ending their consumer are no longer suspect.
+    pub(super) fn failed(self, stage: Stage, deadline: Option<Instant>) -> Self {
+        let is_suspect = self.is_suspect && (self.is_abandoned || self.stage != Stage::Started);
+        RecordState { is_suspect, has_failed: true, ..self.unheld(stage, deadline) }
+    }
+
+    /// Records that the reporting holder has left. The records stay with it until their deadline.
+    pub(super) fn departed(self, departure: Departure) -> Self {
+        let abandoned = RecordState { is_abandoned: true, is_suspect: true, ..self };
+        let is_at_fault = self.is_alone || (departure.orderly && departure.single_record);
+        match self.stage {
+            // A consumer reports suspects before its application gets them, and other records a moment later.
+            Stage::Sent if departure.orderly || self.is_suspect => self,
+            // Another record may be at fault, so this was not the last attempt.
+            Stage::Started if !is_at_fault => abandoned.with_attempt_left(departure.max_deliveries),
+            _ => abandoned,
+        }
+    }
+
+    /// Whether an application has or may have received the records since they were sent.
+    pub(super) fn has_run(self) -> bool {
+        self.stage == Stage::Started || self.is_abandoned
+    }
+
+    /// Whether a restart would lose more than the start of a first attempt.
+    pub(super) fn has_history(self) -> bool {
+        let running = u32::from(self.stage == Stage::Started && !self.is_abandoned);
+        self.attempts > running || matches!(self.stage, Stage::Delayed | Stage::Rejected)
+    }
+
+    /// Whether waiting records in these two states may be sent in one message.
+    pub(super) fn goes_with(self, other: RecordState) -> bool {
+        RecordState { deliveries: other.deliveries, ..self } == other
+    }
+
+    /// Splits `records` that failed together into groups, so that a bad record ends up alone.
+    pub(super) fn divided(self, records: u32, max_deliveries: u32) -> Self {
+        if max_deliveries == 0 || !self.has_failed {
+            return self;
+        }
+        let portion = self.portion.min(records).div_ceil(REDELIVERY_GROUPS);
+        RecordState { portion, has_failed: false, ..self }
+    }
+
+    /// Returns the most records to send to a reporting consumer in one message.
+    pub(super) fn portion(self, max_deliveries: u32) -> u32 {
+        match max_deliveries {
+            0 => u32::MAX,
+            _ if (self.attempts > 0 || self.is_suspect) && self.is_next_last(max_deliveries) => 1,
+            _ => self.portion,
+        }
+    }
+
+    /// Returns the directive to send to a reporting consumer with the next delivery.
+    pub(super) fn warning(self, max_deliveries: u32) -> Option<Directive> {
+        let is_last = self.is_next_last(max_deliveries);
+        let warning = if is_last { Directive::LastAttempt } else { Directive::Suspect };
+        (max_deliveries > 0 && self.is_suspect).then_some(warning)
+    }
+
+    fn is_next_last(self, max_deliveries: u32) -> bool {
+        self.attempts.saturating_add(1) >= max_deliveries
+    }
+}

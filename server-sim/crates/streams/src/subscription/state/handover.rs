@@ -1,0 +1,141 @@
+//! Moves shards and unstarted records between consumers.
+//!
+//! A consumer with a lease returns the records that the server revokes, so two consumers never start the same
+//! delivery. From other consumers the server takes them at once.
+
+use super::State;
+use crate::subscription::ConsumerId;
+use crate::subscription::ack_window::Change;
+use crate::subscription::record_state::Stage;
+use hstream_store::ShardId;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a reassigned shard waits while its previous owner has unacknowledged records.
+///
+/// This lets a healthy consumer finish, without a stalled one causing much delay.
+pub(super) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Minimum interval between two recalls for the idle consumers of a shared subscription.
+pub(super) const RECALL_INTERVAL: Duration = Duration::from_millis(250);
+
+impl State {
+    /// Call this after every change of the assignment.
+    pub(super) fn reassigned(&mut self, moved: Vec<ShardId>, now: Instant) {
+        self.share_window();
+        self.hand_over(moved, now);
+    }
+
+    pub(super) fn share_window(&mut self) {
+        self.shares.share_among(|consumer| self.queue.shared || self.assignment.owns(consumer));
+    }
+
+    /// Holds shards back while consumers other than their owners have records of them, and recalls the unstarted ones.
+    pub(super) fn hand_over(&mut self, shards: Vec<ShardId>, now: Instant) {
+        for id in shards.into_iter().filter(|_| !self.queue.shared).collect::<Vec<_>>() {
+            let (foreign, owner) = (self.is_held_by_others(id), self.owner(id));
+            self.recall(id, |holder| Some(holder) != owner);
+            if let Some(shard) = self.shards.get_mut(&id) {
+                shard.yields_until = foreign.then(|| now + HANDOVER_TIMEOUT);
+                self.note(id);
+            }
+        }
+    }
+
+    /// Whether an attached consumer that does not own the shard has unacknowledged records of it.
+    pub(super) fn is_held_by_others(&self, id: ShardId) -> bool {
+        let owner = self.owner(id);
+        let is_other = |holder| Some(holder) != owner && self.consumers.contains_key(&holder);
+        self.shards.get(&id).is_some_and(|shard| shard.window.loads().any(|(holder, _)| is_other(holder)))
+    }
+
+    /// Asks the selected consumers with a lease to return their unstarted records of a shard.
+    fn recall(&self, id: ShardId, selects: impl Fn(ConsumerId) -> bool) {
+        let loads = self.shards.get(&id).into_iter().flat_map(|shard| shard.window.loads());
+        for (holder, _) in loads.filter(|(holder, load)| load.sent > 0 && selects(*holder)) {
+            if let Some(consumer) =
+                self.consumers.get(&holder).filter(|consumer| consumer.settings.lease.is_some())
+            {
+                consumer.outbox.revoke(id);
+            }
+        }
+    }
+
+    /// Recalls the unstarted records of a shared subscription while a consumer is idle. Call this when there is nothing
+    /// to send. Returns when to call it again.
+    pub(super) fn recall_for_idle(&mut self, now: Instant) -> Option<Instant> {
+        if !self.queue.shared || self.idle.is_empty() || self.shares.unacked() == 0 {
+            return None;
+        }
+        if self.recall_at <= now {
+            self.recall_at = now + RECALL_INTERVAL;
+            self.shards.keys().for_each(|id| self.recall(*id, |holder| !self.idle.contains(&holder)));
+        }
+        Some(self.recall_at)
+    }
+
+    /// Handles records that have stayed in the buffer of `holder` for the ack timeout. Returns their next deadline.
+    ///
+    /// They are revoked if their shard has a new owner, or if the holder has stalled and another consumer is
+    /// available.
+    pub(super) fn prefetch_expired(&mut self, id: ShardId, holder: ConsumerId, now: Instant) -> Instant {
+        let stalls_at =
+            self.consumers.get(&holder).map_or(now, |held| held.active_at + self.rules.ack_timeout);
+        if !self.queue.shared && self.owner(id) != Some(holder) {
+            self.revoke(holder, id);
+        } else if stalls_at > now {
+            return stalls_at;
+        } else if self.has_substitute(holder) {
+            self.suspend(holder, now);
+        }
+        now + self.rules.ack_timeout
+    }
+
+    /// Returns whether another consumer could take over. Those with a record limit are too short-lived.
+    fn has_substitute(&self, stalled: ConsumerId) -> bool {
+        self.consumers.iter().any(|(id, other)| {
+            *id != stalled && !other.suspended && !other.departing && other.settings.record_limit.is_none()
+        })
+    }
+
+    fn revoke(&mut self, holder: ConsumerId, id: ShardId) {
+        if self.leases.get(holder).is_some() {
+            return self.recall(id, |other| other == holder);
+        }
+        let revoked = self.change_window(id, |window| {
+            window.change_held(holder, |state| {
+                if state.stage == Stage::Sent { Change::To(state.waiting()) } else { Change::Keep }
+            })
+        });
+        if revoked > 0
+            && let Some(consumer) = self.consumers.get(&holder)
+        {
+            consumer.outbox.revoke(id);
+            // Shards other than the current one may be due now.
+            self.sent = true;
+        }
+    }
+
+    /// Gives the shards and the prefetched records of a stalled consumer to the others, until it reports that it is ready.
+    fn suspend(&mut self, id: ConsumerId, now: Instant) {
+        let Some(consumer) = self.consumers.get_mut(&id) else { return };
+        if !std::mem::replace(&mut consumer.suspended, true) {
+            tracing::info!(
+                subscription = self.rules.subscription,
+                consumer = consumer.settings.name,
+                "the consumer took no record within the ack timeout; its shards go to other consumers"
+            );
+        }
+        self.shards_held_by(id).into_iter().for_each(|shard| self.revoke(id, shard));
+        self.idle.remove(&id);
+        let moved = self.assignment.detach(id);
+        self.reassigned(moved, now);
+    }
+
+    /// Lets a suspended consumer receive records again.
+    pub(super) fn reinstate(&mut self, id: ConsumerId, now: Instant) {
+        if self.consumers.get_mut(&id).is_some_and(|consumer| std::mem::take(&mut consumer.suspended)) {
+            let moved = self.assignment.attach(id);
+            self.reassigned(moved, now);
+        }
+    }
+}

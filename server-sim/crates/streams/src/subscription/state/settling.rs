@@ -1,0 +1,127 @@
+//! Settles records: by acknowledgement, as dead letters, or because they are no longer stored.
+
+use super::State;
+use crate::subscription::ConsumerId;
+use crate::subscription::ack_window::Change;
+use crate::subscription::part::Part;
+use crate::subscription::record_state::{RecordState, Stage};
+use hstream_store::{Lsn, ShardId};
+use hstreamdb_proto::api::RecordId;
+use hstreamdb_proto::id_runs::{self, Run};
+use std::ops::Range;
+
+/// The origin of acknowledgements.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::subscription) struct Sender {
+    /// Whether it knows the subscription's incarnation.
+    pub(in crate::subscription) is_informed: bool,
+    /// Its call, if it has a lease.
+    pub(in crate::subscription) with_lease: Option<ConsumerId>,
+}
+
+impl State {
+    /// Acknowledges records, and returns true if any were in the window. Unknown and duplicate ids are ignored.
+    ///
+    /// If the sender is informed, acknowledgements of undelivered records are kept, and applied when delivery reaches
+    /// them.
+    pub(in crate::subscription) fn ack(&mut self, ids: &[RecordId], sender: Sender) -> bool {
+        let fenced = sender.with_lease.filter(|_| self.queue.strict_order);
+        if fenced.is_some_and(|id| !self.is_continued(id) || !self.consumers.contains_key(&id)) {
+            return false;
+        }
+        let mut changed = 0;
+        for runs in id_runs::runs(ids).chunk_by(|one, next| one.shard_id == next.shard_id) {
+            let Some(id) = runs.first().map(|run| run.shard_id) else { continue };
+            for &run in runs {
+                changed += self.change_run(run, |state, current| match fenced {
+                    Some(sender) if !state.may_settle(sender, run, current) => Change::Keep,
+                    _ => Change::Settle,
+                });
+                let first_new = self.shards.get(&id).map(|shard| shard.first_new());
+                if let Some(Part { lsn, first }) =
+                    first_new.filter(|_| sender.is_informed && fenced.is_none())
+                    && run.batch_id >= lsn
+                {
+                    let from = if run.batch_id == lsn { first.max(run.first) } else { run.first };
+                    (from..=run.last).for_each(|index| self.early.note(id, run.batch_id, index));
+                }
+            }
+            self.note(id);
+        }
+        changed > 0
+    }
+
+    /// Returns whether a consumer with a lease may settle records under strict order.
+    ///
+    /// A late outcome must not release the next record of a key while another consumer has this one, or while an
+    /// earlier one is going to run again.
+    pub(super) fn may_settle(&self, sender: ConsumerId, run: Run, state: RecordState) -> bool {
+        match state.stage {
+            Stage::Blocked => self.is_unkeyed(run),
+            Stage::Sent | Stage::Started => {
+                state.holder == sender || state.deliveries <= 1 || !self.leases.is_running(state.holder)
+            }
+            Stage::Waiting | Stage::Delayed | Stage::Rejected => true,
+        }
+    }
+
+    /// Returns whether restored records are blocked only because their keys have not been read yet.
+    pub(super) fn is_unkeyed(&self, run: Run) -> bool {
+        self.shards
+            .get(&run.shard_id)
+            .and_then(|shard| shard.unkeyed)
+            .is_some_and(|first| run.batch_id >= first)
+    }
+
+    /// Applies a consumer's statement about records, and returns the number that changed. Call [`State::note`] afterwards.
+    pub(super) fn change_run(&mut self, run: Run, change: impl Fn(&State, RecordState) -> Change) -> u64 {
+        let (id, lsn) = (run.shard_id, run.batch_id);
+        let (mut rest, mut changed) = (run.first..run.last.saturating_add(1), 0);
+        while let Some(window) = self.shards.get(&id).map(|shard| &shard.window)
+            && let Some((indexes, state)) = { window.among(lsn, rest.clone()).next() }
+        {
+            rest.start = indexes.end;
+            // Without memory for more parts, the ack timeout applies instead.
+            if !self.memory.has_room_to_split() && window.continues_before(lsn, indexes.start) {
+                continue;
+            }
+            let change = change(self, state);
+            changed +=
+                self.shards.get_mut(&id).map_or(0, |shard| shard.window.change(lsn, indexes, |_, _| change));
+        }
+        self.account(id);
+        changed
+    }
+
+    /// Settles records that were dead-lettered or can no longer be read, except those that a consumer holds. Returns
+    /// their number.
+    pub(in crate::subscription) fn gone(&mut self, id: ShardId, lsn: Lsn, indexes: Range<u32>) -> u64 {
+        self.must_save = true;
+        self.change_window(id, |window| {
+            window.change(
+                lsn,
+                indexes,
+                |_, state| if state.stage.is_held() { Change::Keep } else { Change::Settle },
+            )
+        })
+    }
+
+    /// Settles the records before the batch `first`, which are no longer stored. If there were any, returns how many
+    /// of them no application had.
+    ///
+    /// Records that a consumer may yet start stay. So do running ones under strict order, which still block their keys.
+    pub(in crate::subscription) fn trim(&mut self, id: ShardId, first: Lsn) -> Option<u64> {
+        let next = self.shards.get(&id).filter(|shard| shard.window.committed() < first)?.first_new();
+        let skipped = if next.lsn < first && self.is_in_parts(id) { self.pass_over(id, next.lsn) } else { 0 };
+        let is_strict = self.queue.strict_order;
+        let [unread, started] = [false, true].map(|started| {
+            let selects = |state: RecordState| match started {
+                false => !state.stage.is_held(),
+                true => state.stage == Stage::Started && !is_strict,
+            };
+            self.change_window(id, |window| window.change_all(first, selects, |_| Change::Settle))
+        });
+        let unread = unread + u64::from(skipped);
+        (unread + started > 0).then_some(unread)
+    }
+}

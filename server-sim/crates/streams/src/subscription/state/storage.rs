@@ -1,0 +1,187 @@
+//! Restores the state from the store, and selects what has to be stored.
+
+use super::State;
+use crate::subscription::leases::StoredLeases;
+use crate::subscription::part::{AckedAhead, Part};
+use crate::subscription::record_state::{RecordState, Stage};
+use crate::subscription::shard::Shard;
+use crate::subscription::snapshot::{OpenRecords, Snapshot};
+use hstream_store::{Lsn, ShardId};
+use hstreamdb_proto::directives::MAX_DELAY_MS;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A snapshot with more entries than this is not left in the store when it is obsolete.
+const MAX_OBSOLETE_PARTS: usize = 100;
+
+/// Converts between instants and milliseconds since the Unix epoch.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::subscription) struct WallClock {
+    pub(in crate::subscription) instant: Instant,
+    pub(in crate::subscription) ms: u64,
+}
+
+impl WallClock {
+    pub(super) fn ms_at(self, at: Instant) -> u64 {
+        let elapsed = at.saturating_duration_since(self.instant).as_millis();
+        self.ms.saturating_add(u64::try_from(elapsed).unwrap_or(u64::MAX))
+    }
+
+    /// Returns `None` for a past time. The limit guards against a previous owner whose clock was far ahead.
+    fn instant_at(self, ms: u64) -> Option<Instant> {
+        (ms > self.ms).then(|| self.instant + Duration::from_millis((ms - self.ms).min(MAX_DELAY_MS)))
+    }
+}
+
+/// The position at which a shard resumes.
+#[derive(Debug, Clone, Default)]
+pub(in crate::subscription) struct Start {
+    pub(in crate::subscription) shard: ShardId,
+    /// Everything up to this LSN is acknowledged or skipped.
+    pub(in crate::subscription) done: Lsn,
+    /// The durable checkpoint, if there is one.
+    pub(in crate::subscription) checkpoint: Option<Lsn>,
+    /// Acknowledged records after the checkpoint.
+    pub(in crate::subscription) acked: AckedAhead,
+    pub(in crate::subscription) snapshot: Option<Snapshot>,
+}
+
+/// The stored progress of a subscription, and the time at which it was read.
+#[derive(Debug, Clone)]
+pub(in crate::subscription) struct Restored {
+    pub(in crate::subscription) starts: Vec<Start>,
+    pub(in crate::subscription) leases: StoredLeases,
+    pub(in crate::subscription) incarnation: u64,
+    pub(in crate::subscription) clock: WallClock,
+}
+
+/// A snapshot that has to be stored.
+#[derive(Debug)]
+pub(in crate::subscription) struct UnsavedWindow {
+    pub(in crate::subscription) shard: ShardId,
+    pub(in crate::subscription) snapshot: Snapshot,
+    /// The version of the window.
+    version: u64,
+}
+
+impl State {
+    pub(super) fn restore_shard(&mut self, start: Start) {
+        let Start { shard: id, done, checkpoint, acked, snapshot } = start;
+        let mut shard = Shard::new(done, checkpoint);
+        shard.has_former_holders = self.queue.strict_order;
+        if let Some(Snapshot { end, open }) = snapshot.and_then(|snapshot| snapshot.after(done)) {
+            shard.unkeyed = open.first().map(|open| open.lsn).filter(|_| self.queue.strict_order);
+            shard.saved_parts = open.len();
+            for OpenRecords { lsn, indexes, attempts, due_ms, rejected } in open {
+                let due = self.clock.instant_at(due_ms);
+                let stage = match (&rejected, due) {
+                    (Some(_), _) => Stage::Rejected,
+                    (None, Some(_)) => Stage::Delayed,
+                    (None, None) if self.queue.strict_order => Stage::Blocked,
+                    (None, None) => Stage::Waiting,
+                };
+                if let Some(reason) = rejected {
+                    self.rejections.push(
+                        id,
+                        lsn,
+                        indexes.clone(),
+                        (!reason.is_empty()).then(|| reason.into()),
+                    );
+                }
+                shard.has_former_holders |= stage == Stage::Waiting;
+                shard.window.pass(lsn - 1);
+                shard.window.insert(lsn, indexes, RecordState::new(stage, attempts, due));
+            }
+            shard.resume_at(end);
+            shard.window.note_history(end.lsn - u64::from(end.first == 0));
+            shard.saved_version = shard.window.version();
+        }
+        let first_new = shard.first_new();
+        acked.into_iter().for_each(|(lsn, records)| self.early.restore(id, lsn, records));
+        self.early.forget(id, first_new.lsn, first_new.first);
+        self.shards.insert(id, shard);
+        self.note(id);
+    }
+
+    /// Checkpoints that are ahead of the durable ones.
+    pub(in crate::subscription) fn unsaved(&self) -> Vec<(ShardId, Lsn)> {
+        self.shards.iter().filter_map(|(id, shard)| Some((*id, shard.unsaved()?))).collect()
+    }
+
+    /// Records that a checkpoint is durable, and confirms it to the consumers that asked.
+    pub(in crate::subscription) fn saved(&mut self, id: ShardId, lsn: Lsn) {
+        let Some(shard) = self.shards.get_mut(&id) else { return };
+        shard.persisted = shard.persisted.max(Some(lsn));
+        for consumer in self.consumers.values().filter(|consumer| consumer.settings.confirm) {
+            consumer.outbox.confirm(id, lsn);
+        }
+    }
+
+    /// The durable checkpoint of every shard, 0 where there is none.
+    pub(in crate::subscription) fn checkpoints(&self) -> Vec<(ShardId, Lsn)> {
+        self.shards.iter().map(|(id, shard)| (*id, shard.persisted.unwrap_or(0))).collect()
+    }
+
+    /// Returns the shards whose checkpoint and stored snapshot lack something. Once delivery has ended, that includes
+    /// the records that consumers hold.
+    fn unsaved_shards(&self) -> impl Iterator<Item = (ShardId, &Shard)> {
+        let is_unsaved = |shard: &Shard| {
+            let has_content =
+                shard.window.has_history() || (self.ended.is_some() && shard.window.parts() > 0);
+            // A large snapshot is replaced even if the checkpoint has passed it, to free its space.
+            (has_content || shard.saved_parts > MAX_OBSOLETE_PARTS)
+                && shard.window.version() != shard.saved_version
+        };
+        self.shards.iter().filter(move |(_, shard)| is_unsaved(shard)).map(|(id, shard)| (*id, shard))
+    }
+
+    /// Returns the size of the snapshots that have to be stored, or `None` if there is none.
+    pub(in crate::subscription) fn unsaved_parts(&self) -> Option<u32> {
+        let parts =
+            self.unsaved_shards().map(|(_, shard)| shard.window.parts()).reduce(usize::saturating_add);
+        parts.map(|parts| u32::try_from(parts).unwrap_or(u32::MAX))
+    }
+
+    /// Takes the snapshots that have to be stored.
+    pub(in crate::subscription) fn unsaved_windows(&self) -> Vec<UnsavedWindow> {
+        let reasons = self.rejections.reasons();
+        let snapshot_of = |(id, shard): (ShardId, &Shard)| {
+            let mut snapshot = Snapshot { end: shard.first_new(), open: Vec::new() };
+            for (lsn, indexes, state) in shard.window.parts_from(Part::default()) {
+                let delayed_until = state.deadline.filter(|_| state.stage == Stage::Delayed);
+                let rejected = (state.stage == Stage::Rejected).then(|| {
+                    let reason = reasons.range(..=(id, Part { lsn, first: indexes.start })).next_back();
+                    reason.map_or("", |(_, reason)| reason).to_owned()
+                });
+                // Rounded up, so that no delay ends early.
+                let due_ms = delayed_until.map_or(0, |at| self.clock.ms_at(at) + 1);
+                snapshot.push(OpenRecords { lsn, indexes, attempts: state.attempts, due_ms, rejected });
+            }
+            UnsavedWindow { shard: id, snapshot, version: shard.window.version() }
+        };
+        self.unsaved_shards().map(snapshot_of).collect()
+    }
+
+    /// Records that a snapshot is durable.
+    pub(in crate::subscription) fn saved_window(&mut self, window: &UnsavedWindow) {
+        if let Some(shard) = self.shards.get_mut(&window.shard) {
+            (shard.saved_version, shard.saved_parts) = (window.version, window.snapshot.open.len());
+        }
+    }
+
+    /// Returns whether a consumer may be waiting for its lease to be stored.
+    pub(in crate::subscription) fn awaits_saved_leases(&self) -> bool {
+        self.queue.strict_order
+            && self.consumers.keys().any(|id| self.leases.get(*id).is_some_and(|lease| !lease.is_stored))
+    }
+
+    /// Returns the leases if they have to be stored. Store them after the snapshots.
+    pub(in crate::subscription) fn unsaved_leases(&mut self) -> Option<StoredLeases> {
+        self.leases.unsaved(self.queue.strict_order, self.ended.as_ref().map(|_| self.incarnation))
+    }
+
+    /// Records that the leases are durable.
+    pub(in crate::subscription) fn saved_leases(&mut self, stored: StoredLeases) {
+        self.leases.saved(stored);
+    }
+}

@@ -1,0 +1,84 @@
+//! Bounds the memory of ack windows, per subscription and per node.
+//!
+//! Delayed and held-back records do not count towards `maxUnackedRecords`, so only these limits bound them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// The memory that a subscription may use whatever the others do.
+const GUARANTEED_BYTES: usize = 16 << 20;
+/// A subscription reads no further records beyond this.
+const MAX_SUBSCRIPTION_BYTES: usize = 384 << 20;
+/// Beyond this, subscriptions read no further records unless they are below their guaranteed memory.
+const MAX_NODE_BYTES: usize = 1 << 30;
+
+/// The memory of all ack windows of a node.
+#[derive(Debug, Clone, Default)]
+pub(super) struct NodeWindowMemory(Arc<AtomicUsize>);
+
+/// The memory of one subscription's ack windows.
+#[derive(Debug, Default)]
+pub(super) struct WindowMemory {
+    bytes: usize,
+    node: NodeWindowMemory,
+}
+
+impl WindowMemory {
+    pub(super) fn of(node: NodeWindowMemory) -> Self {
+        WindowMemory { bytes: 0, node }
+    }
+
+    /// Records that one window has changed its size.
+    pub(super) fn change(&mut self, from: usize, to: usize) {
+        if from != to {
+            self.bytes = self.bytes + to - from;
+            self.node.0.fetch_add(to.wrapping_sub(from), Ordering::Relaxed);
+        }
+    }
+
+    fn is_below(&self, percent: usize) -> bool {
+        self.bytes < GUARANTEED_BYTES / 100 * percent
+            || (self.bytes < MAX_SUBSCRIPTION_BYTES / 100 * percent
+                && self.node.0.load(Ordering::Relaxed) < MAX_NODE_BYTES / 100 * percent)
+    }
+
+    /// Whether new records may enter a window.
+    pub(super) fn has_room(&self) -> bool {
+        self.is_below(100)
+    }
+
+    /// Whether a shard may search for unblocked keys. The rest of the memory is for the other shards.
+    pub(super) fn has_room_to_search(&self) -> bool {
+        self.is_below(85)
+    }
+
+    /// Whether consumers may split parts. Acknowledging every second record of huge windows could exhaust the memory.
+    pub(super) fn has_room_to_split(&self) -> bool {
+        self.bytes < MAX_SUBSCRIPTION_BYTES / 2 * 3
+    }
+}
+
+impl Drop for WindowMemory {
+    fn drop(&mut self) {
+        self.change(self.bytes, 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_subscriptions_share_the_limit_of_the_node_and_small_ones_keep_their_room() {
+        let node = NodeWindowMemory::default();
+        let mut all = [1 << 20, 300 << 20, 380 << 20, 400 << 20].map(|bytes| {
+            let mut memory = WindowMemory::of(node.clone());
+            memory.change(0, bytes);
+            memory
+        });
+        assert_eq!(all.each_ref().map(WindowMemory::has_room), [true, false, false, false]);
+        all[3] = WindowMemory::default();
+        assert_eq!(all.each_ref().map(WindowMemory::has_room), [true; 4]);
+        assert_eq!(all.each_ref().map(WindowMemory::has_room_to_search), [true, true, false, true]);
+    }
+}
