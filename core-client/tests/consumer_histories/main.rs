@@ -19,19 +19,16 @@ use plan::Plan;
 use server::Server;
 
 #[test]
-#[ignore = "fails until the consumer has leases"]
 fn simulated_histories_hold() {
     seeds::simulate(seeds::selected().unwrap_or_else(|| sample::every(45, 0..2700).collect()));
 }
 
 #[tokio::test]
-#[ignore = "fails until the consumer has leases"]
 async fn process_histories_hold_on_the_embedded_store() {
     run_with_processes(|_| Store::Embedded).await;
 }
 
 #[tokio::test]
-#[ignore = "fails until the consumer has leases"]
 async fn process_histories_hold_on_nats() {
     let nats = Nats::shared().unwrap();
     run_with_processes(|seed| Store::At(nats.store_url(&format!("consumer-histories-{seed}")))).await;

@@ -156,6 +156,9 @@ fn missed_record<'a>(
     let conflicts = |run: &Run, other: &Run| match plan.ordering {
         Ordering::None => false,
         Ordering::Shard => !shared && other.worker == worker && shard(run) == shard(other),
+        Ordering::Key => {
+            other.worker == worker && timeline.records[run.record].key == timeline.records[other.record].key
+        }
     };
     let free: Vec<&Run> =
         waiting.iter().copied().filter(|run| !running.iter().any(|other| conflicts(run, other))).collect();

@@ -4,7 +4,7 @@ mod focus;
 
 use crate::history::Outcome;
 use focus::Focus;
-use hstreamdb::{FailureAction, RunOptions, StartFrom, SubscriptionOptions};
+use hstreamdb::{FailureAction, OrderBy, RunOptions, StartFrom, SubscriptionOptions};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use std::{fmt, time::Duration};
 
@@ -64,6 +64,7 @@ pub enum Api {
 pub enum Ordering {
     None,
     Shard,
+    Key,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -160,8 +161,7 @@ impl SubscriptionPlan {
     fn new(random: &mut StdRng) -> Self {
         SubscriptionPlan {
             strict_order: random.random(),
-            // Drawn already, so that enabling it leaves the other choices of each seed as they are.
-            shared: pick(random, &[false, false, false]),
+            shared: pick(random, &[false, false, true]),
             window: pick(random, &[3, 12, 10_000, 10_000, 10_000]),
             ack_timeout: ms(pick(random, &[2000, 5000, 30_000, 30_000])),
             backoff: pick(random, &[None, None, Some((ms(100), ms(400))), Some((ms(1000), ms(2000)))]),
@@ -174,6 +174,7 @@ impl SubscriptionPlan {
         let mut options = SubscriptionOptions::new()
             .offset(StartFrom::Earliest)
             .strict_order(self.strict_order)
+            .shared(self.shared)
             .max_unacked_records(self.window)
             .ack_timeout_secs(self.ack_timeout.as_secs() as u32)
             .redeliver_on_disconnect(self.redeliver_on_disconnect);
@@ -192,7 +193,7 @@ impl WorkerPlan {
         let api = pick(random, &[Api::Run, Api::RunRecords, Api::RunRecords, Api::Pull]);
         let orderings: &[Ordering] = match api {
             Api::Run => &[Ordering::Shard, Ordering::None],
-            Api::RunRecords => &[Ordering::Shard, Ordering::None],
+            Api::RunRecords => &[Ordering::Shard, Ordering::None, Ordering::Key],
             Api::Pull => &[Ordering::None],
         };
         WorkerPlan {
@@ -212,6 +213,7 @@ impl WorkerPlan {
         match self.ordering {
             Ordering::None => options.ordered(false),
             Ordering::Shard => options.ordered(true),
+            Ordering::Key => options.order_by(OrderBy::Key),
         }
     }
 }
