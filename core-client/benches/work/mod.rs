@@ -15,6 +15,11 @@ pub fn payloads(count: usize, size: usize) -> Vec<Vec<u8>> {
 /// Digits in a record's number.
 const DIGITS: usize = 10;
 
+/// The position of a payload among those of [`payloads`].
+pub fn number_of(payload: &[u8]) -> usize {
+    std::str::from_utf8(&payload[..DIGITS]).unwrap_or_default().parse().expect("its number")
+}
+
 /// The padding repeats after this many bytes, which is more than a batch holds.
 const PADDING_PERIOD: usize = 1 << 20;
 
@@ -56,8 +61,7 @@ impl Received {
 
     /// Panics if the record was never appended or is a duplicate.
     pub fn add(&mut self, payload: &[u8]) {
-        let (number, padding) = payload.split_at(DIGITS);
-        let number: usize = std::str::from_utf8(number).unwrap_or_default().parse().expect("its number");
+        let (number, padding) = (number_of(payload), &payload[DIGITS..]);
         assert!(padding == self.padding.of(number), "record {number} was changed");
         assert!(!std::mem::replace(&mut self.seen[number], true), "record {number} came twice");
         self.left -= 1;

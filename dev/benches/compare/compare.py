@@ -35,6 +35,7 @@ COMPARISONS = {
     "nexmark": "nexmark.comparison",
     "stored": "stored",
     "structured": "structured",
+    "workers": "workers",
 }
 
 
@@ -276,13 +277,16 @@ def main() -> None:
     parser.add_argument(
         "--records", type=int, help="of each size, or events of Nexmark (default: what takes some seconds)"
     )
-    parser.add_argument("--rounds", type=int, help="(5; SQL, stored, structured and cluster: 3; Nexmark and quick: 1)")
+    parser.add_argument("--rounds", type=int, help="(5; Nexmark and quick: 1; the other comparisons: 3)")
     parser.add_argument("--only", default="", help="contenders whose names have one of these parts: rust,kafka")
     parser.add_argument("--all", action="store_true", help="also the published Python client and Kafka's for Node")
     parser.add_argument("--latency", type=int, metavar="RATE", help="also what records take at this many a second")
     parser.add_argument("--shards", type=int, metavar="NUMBER", help="also a stream of so many shards beside one of 10")
     parser.add_argument("--idle", type=int, metavar="NUMBER", help="also the memory of so many idle consumers")
     parser.add_argument("--structured", action="store_true", help="objects beside JSON text and Kafka's clients")
+    parser.add_argument("--workers", action="store_true", help="handlers beside pull consumers of NATS JetStream")
+    parser.add_argument("--baseline-server", metavar="PATH", help="with --workers: the server of an earlier build")
+    parser.add_argument("--baseline-yardstick", metavar="PATH", help="with --workers: the yardstick of that build")
     parser.add_argument("--sql", action="store_true", help="SQL beside Flink, and nothing else")
     parser.add_argument("--nexmark", action="store_true", help="Nexmark beside Flink (not with --only hstream)")
     parser.add_argument("--queries", help="the queries of Nexmark: q0,q5 (default: all)")
@@ -294,6 +298,7 @@ def main() -> None:
     parser.add_argument("--plot", help="draw the medians to this SVG file")
     programs = (
         "server yardstick pacer idler python peers kafka kafka-node nats published sql-server flink structured-rust"
+        " workers-rust nats-workers nats-node node-package"
     )
     for program in programs.split():
         parser.add_argument("--" + program, default="", help=argparse.SUPPRESS)

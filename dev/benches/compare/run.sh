@@ -31,6 +31,20 @@ if [[ " $* " =~ \ --(sql|nexmark|stored)\  ]]; then
     exec .setup/py/bin/python dev/benches/compare/compare.py --sql-server target/release/hstream-server --flink .setup/bench/flink "${programs[@]}" "$@"
 fi
 
+if [[ " $* " = *" --workers "* ]]; then
+    build_server
+    cargo build -q --release --locked --manifest-path dev/benches/compare/peers/Cargo.toml --target-dir target/peers --no-default-features
+    build_node_package
+    python=$(python_package)
+    "$python" -m pip install -q --disable-pip-version-check -r dev/benches/python/requirements.txt
+    mkdir -p .setup/bench/nats
+    cp dev/benches/node/package.json .setup/bench/nats
+    npm install --silent --omit=optional --prefix .setup/bench/nats >&2
+    [[ " $* " != *" --baseline-"* ]] || programs+=(--yardstick "$(yardstick)")
+    exec python3 dev/benches/compare/compare.py --server target/release/hstream-server --workers-rust "$(program_of_core workers)" \
+        --nats-workers target/peers/release/nats-workers --python "$python" --nats-node .setup/bench/nats "${programs[@]}" "$@"
+fi
+
 # Builds the clients of the other languages, and sets `python` to an interpreter that has ours.
 build_bindings() {
     build_node_package

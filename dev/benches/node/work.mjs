@@ -18,6 +18,12 @@ export function payloads(count, size) {
   return (start, end) => records.slice(start, end)
 }
 
+function numberOf(payload) {
+  let number = 0
+  for (let digit = 0; digit < DIGITS; digit += 1) number = 10 * number + payload[digit] - 0x30
+  return number
+}
+
 /** Every record's length and number are checked, and the padding of every record whose number is a multiple of this. */
 const SAMPLE = 61
 
@@ -38,8 +44,7 @@ export class Received {
   }
 
   add(payload) {
-    let number = 0
-    for (let digit = 0; digit < DIGITS; digit += 1) number = 10 * number + payload[digit] - 0x30
+    const number = numberOf(payload)
     const { length } = this.#model
     if (payload.length !== length || (number % SAMPLE === 0 && this.#model.compare(payload, DIGITS, length, DIGITS))) {
       throw new Error('a record was changed')
@@ -52,6 +57,37 @@ export class Received {
   /** Throws unless all records were received. */
   check() {
     if (!this.isComplete) throw new Error(`${this.#left} records did not arrive`)
+  }
+}
+
+/** The record size and the limit for unacknowledged records in `core-client/benches/jobs/mod.rs`. */
+const WORKERS_RECORD_BYTES = 100
+export const WORKERS_WINDOW = 100_000
+
+/** Checks the length and number of each record that `core-client/benches/workers.rs` has appended. */
+export class Tally {
+  #seen
+  #left
+
+  constructor(count) {
+    this.#seen = new Uint8Array(count)
+    this.#left = count
+  }
+
+  /** Returns whether all records have arrived. */
+  add(payload) {
+    const number = numberOf(payload)
+    if (this.#seen[number] !== 0 || payload.length !== WORKERS_RECORD_BYTES) {
+      throw new Error(`record ${number} came twice or was changed`)
+    }
+    this.#seen[number] = 1
+    this.#left -= 1
+    return this.#left === 0
+  }
+
+  /** Throws unless all records were received. */
+  check() {
+    if (this.#left > 0) throw new Error(`${this.#left} records did not arrive`)
   }
 }
 

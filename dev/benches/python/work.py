@@ -5,6 +5,9 @@ import json
 import time
 import zlib
 
+#: The record size and the limit for unacknowledged records in core-client/benches/jobs/mod.rs.
+WORKERS_RECORD_BYTES, WORKERS_WINDOW = 100, 100_000
+
 
 def payload(number, size):
     """A record of `size` bytes with its number and a checksum."""
@@ -32,6 +35,22 @@ class Received:
         if not self.sent.startswith(content, self.offset) or end * self.total != count * len(self.sent):
             raise SystemExit("records were lost or changed after the first %d" % self.count)
         self.count, self.offset = count, end
+
+
+class Tally:
+    """Checks the length and number of each record that core-client/benches/workers.rs has appended."""
+
+    def __init__(self, count: int) -> None:
+        self.seen, self.left = bytearray(count), count
+
+    def add(self, payload: bytes) -> bool:
+        """Returns whether all records have arrived."""
+        number = int(payload[:10])
+        if self.seen[number] or len(payload) != WORKERS_RECORD_BYTES:
+            raise ValueError("record %d came twice or was changed" % number)
+        self.seen[number] = 1
+        self.left -= 1
+        return not self.left
 
 
 class Clock:
