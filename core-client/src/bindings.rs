@@ -151,6 +151,25 @@ pub fn call_token(context: &HandlerContext) -> &CancelToken {
     context.call_token()
 }
 
+/// Returns whether a handler call has exceeded `max_ack_extension_ms`. Its result is then ignored.
+pub fn is_timed_out(context: &HandlerContext) -> bool {
+    context.is_timed_out()
+}
+
+/// Like [`Consumer::run_records_with`], but passes each record as its batch and its position there, and creates no spans.
+/// A binding can then convert each batch once. Calls with the same [`delivery_number`] have the same batch.
+///
+/// # Errors
+/// Those of [`Consumer::run`].
+pub async fn run_positions<H, F, E>(consumer: &Consumer, options: RunOptions, handler: H) -> Result<()>
+where
+    H: Fn((ReceivedBatch, usize), HandlerContext) -> F + Send + Sync + 'static,
+    F: Future<Output = Result<(), E>> + Send + 'static,
+    E: Into<Box<dyn std::error::Error + Send + Sync>> + Send + 'static,
+{
+    consumer.run_positions(options, handler).await
+}
+
 /// Makes a run pass its workers to `spawn` instead of the Tokio runtime, so that a binding can call the handlers on its own
 /// threads or event loop.
 ///

@@ -8,7 +8,7 @@ use crate::consumer::acker::Acker;
 use crate::consumer::deliveries::{Begin, CallSignal, DeliveryId, Ending, Taken};
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, Result};
-use crate::record::{ReceivedBatch, ReceivedRecord, RecordId};
+use crate::record::{PayloadKind, ReceivedBatch, ReceivedRecord, RecordId};
 use futures::FutureExt as _;
 use std::error::Error as StdError;
 use std::future::poll_fn;
@@ -49,12 +49,22 @@ impl Work for ReceivedRecord {
     fn of(job: &Job<'_>) -> Result<Self, Box<Failure>> {
         let record = job.taken.batch.record(job.taken.positions.start);
         let record = record.map_err(|error| Failure::unreadable(job.shared, job.taken.ids(), error))?;
-        match job.options.expect {
-            Some(kind) if kind != record.kind => {
-                Err(Failure::unexpected(job.shared, record.id, kind, record.kind).into())
-            }
-            _ => Ok(record),
+        job.check_kind(record.id, record.kind).map(|()| record)
+    }
+}
+
+/// A record as its batch and its position there.
+impl Work for (ReceivedBatch, usize) {
+    const IS_SINGLE: bool = true;
+
+    fn of(job: &Job<'_>) -> Result<Self, Box<Failure>> {
+        let (batch, position) = (&job.taken.batch, job.taken.positions.start);
+        let content =
+            batch.content().map_err(|error| Failure::unreadable(job.shared, job.taken.ids(), error))?;
+        if let Some((id, record)) = batch.ids().get(position).zip(content.records().get(position)) {
+            job.check_kind(*id, record.kind())?;
         }
+        Ok((batch.clone(), position))
     }
 }
 
@@ -71,6 +81,13 @@ pub(super) struct Job<'a> {
 impl Job<'_> {
     fn delivery(&self) -> Option<DeliveryId> {
         DeliveryId::of(&self.taken.batch)
+    }
+
+    fn check_kind(&self, id: RecordId, found: PayloadKind) -> Result<(), Box<Failure>> {
+        match self.options.expect {
+            Some(kind) if kind != found => Err(Failure::unexpected(self.shared, id, kind, found).into()),
+            _ => Ok(()),
+        }
     }
 
     /// Passes the records to the handler, and cancels it at `max_ack_extension`.
@@ -211,6 +228,8 @@ impl Job<'_> {
 
     /// Handles a permanent failure. It is retried only if the configured action says so.
     async fn give_up_on(&self, failure: Failure) -> Outcome {
+        // A series of such records must not block the event loop that polls the worker.
+        tokio::task::yield_now().await;
         self.has_failed.store(true, Ordering::Relaxed);
         loop {
             let action = self.decide(&failure, || None);

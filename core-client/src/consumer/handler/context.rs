@@ -94,6 +94,11 @@ impl HandlerContext {
         &self.signal.cancel
     }
 
+    /// See [`is_timed_out`](crate::bindings::is_timed_out).
+    pub(crate) fn is_timed_out(&self) -> bool {
+        self.signal.is_timed_out()
+    }
+
     /// Returns a handle for acknowledging records before the handler returns, for example in a large batch.
     /// Acknowledging a record twice is harmless.
     ///

@@ -161,6 +161,16 @@ impl Consumer {
         self.run_handler(options, handler).await
     }
 
+    /// See [`run_positions`](crate::bindings::run_positions).
+    pub(crate) async fn run_positions<H, F, E>(&self, options: RunOptions, handler: H) -> Result<()>
+    where
+        H: Fn((ReceivedBatch, usize), HandlerContext) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Into<Box<dyn StdError + Send + Sync>> + Send + 'static,
+    {
+        self.run_handler(options, handler).await
+    }
+
     async fn run_handler<W, H, F, E>(&self, options: RunOptions, handler: H) -> Result<()>
     where
         W: Work,
