@@ -1,6 +1,6 @@
 /**
  * Handles the service's events, several customers at a time. You can start any number of workers; they share the
- * subscription.
+ * subscription, and each customer's events stay in order.
  */
 import { AlreadyExistsError, connect } from 'hstreamdb'
 
@@ -9,15 +9,17 @@ interface Event {
 }
 
 const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570')
-await client.createSubscription('invoices', 'events', { offset: 'earliest' }).catch((error: unknown) => {
-  if (!(error instanceof AlreadyExistsError)) throw error
-})
+await client
+  .createSubscription('invoices', 'events', { offset: 'earliest', shared: true, strictOrder: true })
+  .catch((error: unknown) => {
+    if (!(error instanceof AlreadyExistsError)) throw error
+  })
 const consumer = await client.consumer('invoices')
 consumer.on('reconnecting', ({ error }) => console.error(`connection lost: ${error.message}`))
 consumer.stopOnSignal()
 
 // Runs until the consumer is stopped. An event is acknowledged when its handler returns. A failed event is retried five
-// times and then left for redelivery.
+// times and then left for redelivery. The customer's later events wait for it.
 await consumer.runRecords(
   async (record, { tries }) => {
     const { amount } = record.json() as Event

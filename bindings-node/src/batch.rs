@@ -62,20 +62,15 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Decodes a batch. Runs on a runtime thread, so that decompression does not block JavaScript. A batch that cannot
-    /// be decoded keeps its ids, so that it can be acknowledged.
+    /// Decodes a batch. If that fails, the batch keeps its ids, so that it can be acknowledged.
     pub fn decode(batch: &ReceivedBatch) -> Batch {
         let decoded = Parts::of_batch(batch).and_then(|parts| Ok((parts, objects_of(batch)?)));
-        Batch {
-            is_redelivered: batch.is_redelivered(),
-            delivery_count: batch.delivery_count(),
-            delivery: delivery_number(batch) as f64,
-            ..Batch::new(batch.ids(), batch.shard_id(), batch.publish_time_ms(), decoded)
-        }
+        Batch::new(batch, batch.ids(), decoded)
     }
 
-    /// A batch of one record.
-    pub fn of_record(record: &ReceivedRecord) -> Batch {
+    /// Returns a batch of the record at `position`.
+    pub fn of_record(batch: &ReceivedBatch, position: usize) -> Option<Batch> {
+        let record = batch.decoded().ok()?.get(position)?;
         let parts = Parts::packed([(&*record.payload, record.key.as_bytes())].into_iter());
         let attributes = (!record.attributes.is_empty())
             .then(|| serde_json::to_string(&[&record.attributes]).ok())
@@ -85,13 +80,12 @@ impl Batch {
             objects.push(&record.payload, || record.to_json()).map(|()| objects.finish())
         });
         let decoded = objects.transpose().map(|objects| (Parts { attributes, ..parts }, objects));
-        Batch::new(&[record.id], record.id.shard_id, record.publish_time_ms, decoded)
+        Some(Batch::new(batch, &[record.id], decoded))
     }
 
     fn new(
+        batch: &ReceivedBatch,
         ids: &[RecordId],
-        shard_id: u64,
-        publish_time_ms: i64,
         decoded: hstreamdb::Result<(Parts, Option<Objects>)>,
     ) -> Batch {
         let (parts, objects, error) = match decoded {
@@ -100,11 +94,11 @@ impl Batch {
         };
         Batch {
             ids: flatten(ids).into(),
-            shard_id: shard_id.into(),
-            publish_time_ms: publish_time_ms as f64,
-            is_redelivered: false,
-            delivery_count: None,
-            delivery: 0.0,
+            shard_id: batch.shard_id().into(),
+            publish_time_ms: batch.publish_time_ms() as f64,
+            is_redelivered: batch.is_redelivered(),
+            delivery_count: batch.delivery_count(),
+            delivery: delivery_number(batch) as f64,
             content: Content(parts.bytes),
             payloads: parts.payloads.into(),
             keys: parts.keys.map(Numbers::from),

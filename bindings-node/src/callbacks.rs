@@ -1,15 +1,14 @@
-//! Calls from the core to application callbacks: token provider, name resolver, logger and handlers.
+//! Calls from the core to application callbacks: token provider, name resolver and logger.
 
 use std::time::Duration;
 use std::{io, net::IpAddr};
 
-use hstreamdb::{AuthToken, Error, ErrorKind, FailureAction, HandlerContext, bindings::decide_interruption};
-use napi::bindgen_prelude::{Either, Unknown};
+use hstreamdb::{AuthToken, Error, ErrorKind};
+use napi::bindgen_prelude::Unknown;
 use napi_derive::napi;
 use serde_json::Value as Json;
 use tokio::sync::oneshot;
 
-use crate::batch::Batch;
 use crate::errors::Thrown;
 use crate::port::Port;
 
@@ -20,23 +19,12 @@ pub struct Question {
     pub reply: NativeReply,
     /// The host to resolve, or the lines to log.
     pub text: Option<String>,
-    /// The batch to handle. `tries` is the attempt number.
-    pub batch: Option<Batch>,
-    pub tries: Option<u32>,
 }
 
 /// Receives one result. If it is garbage-collected without one, the request fails.
 #[napi]
 pub struct NativeReply {
     sender: Option<oneshot::Sender<Result<String, Thrown>>>,
-    /// Set if the callback is a handler.
-    context: Option<HandlerContext>,
-}
-
-impl NativeReply {
-    pub fn of_handler(self, context: HandlerContext) -> Self {
-        NativeReply { context: Some(context), ..self }
-    }
 }
 
 #[napi]
@@ -47,31 +35,11 @@ impl NativeReply {
         self.send(Ok(answer));
     }
 
-    /// Returns whether a shutdown has interrupted the handler. Call it when the handler throws.
+    /// Reports an exception.
     #[napi]
-    pub fn is_interrupted(&self, is_run_aborted: bool) -> bool {
-        self.context
-            .as_ref()
-            .is_some_and(|context| decide_interruption(context, is_run_aborted || context.is_stopping()))
-    }
-
-    /// Reports an exception. `action` is an action name, or a retry delay in milliseconds.
-    #[napi]
-    pub fn fail(
-        &mut self,
-        message: String,
-        exception: Unknown<'_>,
-        action: Option<Either<f64, String>>,
-        is_invalid: Option<bool>,
-    ) {
+    pub fn fail(&mut self, message: String, exception: Unknown<'_>) {
         let exception = Some(napi::Error::from_unknown_without_coercion(exception));
-        let action = action.and_then(|action| match action {
-            Either::A(ms) => {
-                Duration::try_from_secs_f64((ms / 1000.0).max(0.0)).ok().map(FailureAction::Retry)
-            }
-            Either::B(name) => FailureAction::from_name(&name),
-        });
-        self.send(Err(Thrown { message, exception, action, is_invalid_record: is_invalid.unwrap_or(false) }));
+        self.send(Err(Thrown { message, exception, action: None, is_invalid_record: false }));
     }
 
     fn send(&mut self, answer: Result<String, Thrown>) {
@@ -105,8 +73,8 @@ impl Callback {
     ) -> Result<String, Thrown> {
         let (sender, answer) = oneshot::channel();
         self.port.notify(self.to, move || {
-            let reply = NativeReply { sender: Some(sender), context: None };
-            question(Question { reply, text: None, batch: None, tries: None })
+            let reply = NativeReply { sender: Some(sender) };
+            question(Question { reply, text: None })
         });
         answer.await.unwrap_or_else(|_| Err(Thrown::without_exception("the callback returned no result")))
     }

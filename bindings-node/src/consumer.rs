@@ -1,21 +1,17 @@
 //! The native consumer: receiving batches, running handlers and acknowledging.
 
-use std::error::Error as StdError;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use hstreamdb::bindings::{InvalidRecord, Value, acker_for_delivery, admit_handler, handler_delivery_number};
-use hstreamdb::{Acker, Consumer, ConsumerEvent, FailureAction, HandlerContext, RecordId, RunOptions};
+use hstreamdb::bindings::{Value, acker_for_delivery};
+use hstreamdb::{Acker, Consumer, ConsumerEvent, RecordId, RunOptions};
 use napi::bindgen_prelude::{BigUint64Array, Env, Result};
 use napi_derive::napi;
 
 use crate::batch::{Batch, unflatten};
-use crate::callbacks::{Callback, Question};
-use crate::errors::{Thrown, to_napi};
+use crate::errors::to_napi;
 use crate::port::{Limits, Port, milliseconds};
-use crate::runtime::runtime;
 use crate::value::{event, fields, set_all};
+use crate::workers;
 
 #[napi]
 pub struct NativeConsumer {
@@ -56,6 +52,17 @@ impl NativeAcker {
     }
 
     #[napi]
+    pub fn postpone(&self, ids: BigUint64Array, delivery: f64, delay_ms: f64) -> Result<()> {
+        let delay = milliseconds("delayMs", delay_ms)?;
+        self.settle(&ids, delivery, |acker, ids| acker.postpone(ids, delay))
+    }
+
+    #[napi]
+    pub fn extend(&self, ids: BigUint64Array, delivery: f64) -> Result<()> {
+        self.settle(&ids, delivery, |acker, ids| acker.extend(ids))
+    }
+
+    #[napi]
     pub fn reject(&self, ids: BigUint64Array, delivery: f64, reason: String) -> Result<()> {
         self.settle(&ids, delivery, |acker, ids| acker.reject(ids, &reason))
     }
@@ -71,7 +78,7 @@ pub struct StopResult {
 /// The settings of a handler run.
 #[napi(object, object_to_js = false)]
 pub struct Handling {
-    /// The receiver id of the handler. It gets every batch, and `null` once when the consumer begins to stop.
+    /// The receiver id for the workers.
     pub handler: f64,
     pub options: String,
     /// Single records instead of batches.
@@ -125,20 +132,7 @@ impl NativeConsumer {
     pub fn run(&self, env: &Env, to: f64, limits: Option<&Limits>, by: Handling) -> Result<()> {
         let Handling { handler, options, records } = by;
         let options = set_all(RunOptions::new(), &options, |options, name, value| options.set(name, value))?;
-        let options = with_exceptions(options);
-        let (consumer, handlers) = (self.inner.clone(), Handlers::new(&self.port, handler));
-        let run = async move {
-            if records {
-                let handle = move |record, context| {
-                    handlers.clone().handle(context, move || Batch::of_record(&record))
-                };
-                consumer.run_records_with(options, handle).await
-            } else {
-                let handle =
-                    move |batch, context| handlers.clone().handle(context, move || Batch::decode(&batch));
-                consumer.run_with(options, handle).await
-            }
-        };
+        let run = workers::run(self.inner.clone(), options, records, self.port.clone(), handler);
         self.port.run(env, to, limits, run, |()| ())
     }
 
@@ -181,73 +175,6 @@ impl NativeConsumer {
             unsent_acks: report.unsent_acks as f64,
             clean: report.clean,
         })
-    }
-}
-
-/// Uses the action that came with a handler's exception, which TypeScript has reported already.
-fn with_exceptions(options: RunOptions) -> RunOptions {
-    options
-        .on_failure(|failure| {
-            Thrown::of(failure.error()).and_then(|thrown| thrown.action).unwrap_or(FailureAction::Default)
-        })
-        .report_failures(|failure, action| {
-            if Thrown::of(failure.error()).is_none_or(|thrown| thrown.exception.is_none()) {
-                failure.log(action);
-            }
-        })
-}
-
-/// The handlers of one run.
-#[derive(Clone)]
-struct Handlers {
-    asked: Callback,
-    port: Port,
-    to: f64,
-    /// Whether the task that signals the stop has been spawned.
-    is_watched: Arc<AtomicBool>,
-}
-
-impl Handlers {
-    fn new(port: &Port, to: f64) -> Self {
-        Handlers { asked: Callback::new(port, to), port: port.clone(), to, is_watched: Arc::default() }
-    }
-
-    async fn handle(
-        self,
-        context: HandlerContext,
-        decode: impl FnOnce() -> Batch + Send + 'static,
-    ) -> std::result::Result<(), Box<dyn StdError + Send + Sync>> {
-        if !self.is_watched.swap(true, Ordering::Relaxed) {
-            self.watch(&context);
-        }
-        let delivery = handler_delivery_number(&context) as f64;
-        let batch = Batch { delivery_count: context.delivery_count(), delivery, ..decode() };
-        let tries = context.tries();
-        // Runs on the JavaScript thread just before the handler. Without a batch, TypeScript replies without calling
-        // it.
-        let question = move |question: Question| Question {
-            batch: admit_handler(&context).then_some(batch),
-            tries: Some(tries),
-            reply: question.reply.of_handler(context),
-            ..question
-        };
-        match self.asked.ask(question).await {
-            Ok(_) => Ok(()),
-            Err(thrown) if thrown.is_invalid_record => Err(InvalidRecord::new(thrown).into()),
-            Err(thrown) => Err(thrown.into()),
-        }
-    }
-
-    fn watch(&self, context: &HandlerContext) {
-        let (stopping, port, to) = (context.cancel_token(), self.port.clone(), self.to);
-        let watch = async move {
-            stopping.cancelled().await;
-            port.notify(to, || ());
-        };
-        if let Ok(runtime) = runtime() {
-            // Without the runtime there is no handler either.
-            let _ = runtime.spawn_detached(watch);
-        }
     }
 }
 

@@ -23,6 +23,7 @@ mod row_values;
 mod rows;
 mod runtime;
 mod value;
+mod workers;
 
 use hstreamdb::bindings::{Spelling, spell_options};
 use napi::bindgen_prelude::{Env, Object, Result};

@@ -4,6 +4,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { test } from 'node:test'
 
+import { block } from './observe.mjs'
 import { client, queue, server } from './queue.mjs'
 
 async function deadLetters(name) {
@@ -57,16 +58,17 @@ for (const [method, maxDeliveries] of [
 }
 
 test('a call that waits for the event loop reaches no handler after stop, and does not count', async () => {
-  await queue('declined', ['a'], { maxDeliveries: 1 })
+  await queue('declined', ['a', 'b'], { maxDeliveries: 1 })
   const consumer = await client.consumer('declined')
   const handled = []
-  const run = consumer.runRecords((record) => handled.push(record))
-  const deadline = performance.now() + 20_000
-  // Without a turn of the event loop.
-  while (consumer.stats.runningHandlers === 0) assert.ok(performance.now() < deadline)
-  await Promise.all([consumer.stop(), run])
-  assert.deepEqual(handled, [])
+  await consumer.runRecords(({ payload }) => {
+    handled.push(String(payload))
+    // The next call must wait for the event loop, where the stop overtakes it.
+    queueMicrotask(() => consumer.stop())
+    block(10)
+  })
+  assert.deepEqual(handled, ['a'])
   const next = await client.consumer('declined')
-  assert.equal((await next.nextBatch({ timeoutMs: 20_000 })).records[0].payload.toString(), 'a')
+  assert.equal((await next.nextBatch({ timeoutMs: 20_000 })).records[0].payload.toString(), 'b')
   await next.stop()
 })

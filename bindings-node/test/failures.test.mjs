@@ -5,21 +5,9 @@ import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 import { connect, setLogger } from '../dist/index.js'
+import { block, logged, until } from './observe.mjs'
 import { client, queue, server } from './queue.mjs'
 import { entry, runScript } from './script.mjs'
-
-/** Collects the log of a test as lines of level and message. */
-function logged(t, options) {
-  const lines = []
-  const methods = ['debug', 'info', 'warn', 'error'].map((level) => [level, (text) => lines.push(`${level} ${text}`)])
-  setLogger(Object.fromEntries(methods), options)
-  t.after(() => setLogger(undefined))
-  return lines
-}
-
-async function until(isDone) {
-  for (const deadline = Date.now() + 20_000; !isDone(); await sleep(5)) assert.ok(Date.now() < deadline, `${isDone}`)
-}
 
 test('an exception goes to stderr once, with its stack and its cause', async () => {
   await queue('visible', ['bad', 'last'])
@@ -133,7 +121,7 @@ test("a worker's lines go to the logger of the main thread, and survive its exce
 
 test('pause takes effect before the next record, the next retry, and a call that is already queued', async (t) => {
   logged(t)
-  await queue('pausing', ['a', 'b', 'c'])
+  await queue('pausing', ['a', 'b', 'c', 'd'])
   const consumer = await client.consumer('pausing')
   const calls = []
   const pause = () => {
@@ -146,16 +134,17 @@ test('pause takes effect before the next record, the next retry, and a call that
   const handler = ({ payload }, { tries }) => {
     const call = `${payload}${tries}`
     calls.push(call)
-    if (call === 'c1') return consumer.stop()
+    if (call === 'd1') return consumer.stop()
+    if (call === 'c1') {
+      // The next call must wait for the event loop, where the pause overtakes it.
+      queueMicrotask(pause)
+      return block(10)
+    }
     if (tries === 1) pause()
     if (call === 'b1') throw new Error('on purpose')
   }
-  const run = consumer.runRecords(handler, { retries: 1, retryBaseMs: 1 })
-  // Without a turn of the event loop.
-  for (const deadline = Date.now() + 20_000; consumer.stats.runningHandlers === 0;) assert.ok(Date.now() < deadline)
-  pause()
-  await run
-  assert.deepEqual(calls, ['paused: true', 'a1', 'paused: true', 'b1', 'paused: true', 'b2', 'c1'])
+  await consumer.runRecords(handler, { retries: 1, retryBaseMs: 1 })
+  assert.deepEqual(calls, ['a1', 'paused: true', 'b1', 'paused: true', 'b2', 'c1', 'paused: true', 'd1'])
   assert.equal(consumer.isPaused, false)
 })
 

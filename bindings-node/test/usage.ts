@@ -97,6 +97,18 @@ export async function managing(client: HStreamClient): Promise<void> {
   console.log(state, rates, failed)
 }
 
+export async function queueing(client: HStreamClient): Promise<void> {
+  const consumer = await client.consumer('sub', { leaseMs: 10_000, autoExtendMs: 60_000 })
+  await consumer.runRecords((record) => record.postpone(1000), { concurrency: 8, orderBy: 'key' })
+  for await (const batch of consumer) {
+    batch.extend()
+    consumer.extend(batch.ids)
+    consumer.postpone(batch.records, 1000)
+    // @ts-expect-error the delay has no default
+    batch.postpone()
+  }
+}
+
 export async function running(client: HStreamClient): Promise<void> {
   const consumer = await client.consumer('sub')
   consumer.on('redelivered', ({ records, acked }) => console.log(records - acked))

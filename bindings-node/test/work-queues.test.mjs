@@ -1,4 +1,4 @@
-// Tests nack, reject, delivery counts, the extension of the ack deadline, strict order and graceful shutdown.
+// Tests nack, postpone, reject, delivery counts, the extension of the ack deadline, strict order and graceful shutdown.
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { test } from 'node:test'
@@ -45,6 +45,43 @@ test('batches and ids can be nacked and rejected', async () => {
   const [read] = await firstRecords('pulled', 1)
   assert.equal(read.deliveryCount, undefined)
   assert.throws(() => read.nack(), /records from a reader/)
+})
+
+test('a postponed record returns after its delay, and uses no attempt', async () => {
+  await queue('postponed', ['a'], { maxDeliveries: 1 })
+  const consumer = await client.consumer('postponed', { signal: AbortSignal.timeout(timeoutMs) })
+  const first = await consumer.nextBatch({ timeoutMs })
+  for (const wrong of [-1, undefined]) assert.throws(() => first.postpone(wrong), { name: 'InvalidArgumentError' })
+  first.postpone(0)
+  consumer.postpone((await consumer.nextBatch({ timeoutMs })).ids, 0)
+  const [calls, times] = [[], []]
+  await consumer.runRecords((record) => {
+    times.push(performance.now())
+    return calls.push(callOf(record)) === 1 ? record.postpone(300) : consumer.stop()
+  })
+  assert.deepEqual(calls, ['a:1', 'a:1'])
+  assert.ok(times[1] - times[0] >= 290)
+})
+
+test('pulled records outlast the ack timeout only while they are extended', async () => {
+  const ways = {
+    record: (batch) => batch.records[0].extend(),
+    batch: (batch) => batch.extend(),
+    ids: (batch, consumer) => consumer.extend(batch.ids),
+    auto: () => undefined,
+    none: () => undefined,
+  }
+  const redelivered = Object.entries(ways).map(async ([way, extend]) => {
+    await queue(`extend-${way}`, ['a'], { ackTimeoutSecs: 2 })
+    const consumer = await client.consumer(`extend-${way}`, { autoExtendMs: way === 'auto' ? 60_000 : undefined })
+    const batch = await consumer.nextBatch({ timeoutMs })
+    const extending = setInterval(extend, 100, batch, consumer)
+    const again = await consumer.nextBatch({ timeoutMs: way === 'none' ? timeoutMs : 3500 }).catch(({ kind }) => kind)
+    clearInterval(extending)
+    await consumer.stop()
+    return again.deliveryCount ?? again
+  })
+  assert.deepEqual(await Promise.all(redelivered), ['timeout', 'timeout', 'timeout', 'timeout', 2])
 })
 
 test('the policies nack and reject, and the exception as the reason', async () => {

@@ -10,6 +10,8 @@ export const LATEST_DELIVERY = 0
 export interface Acker {
   ack(ids: BigUint64Array, delivery: number): void
   nack(ids: BigUint64Array, delivery: number, delayMs: number | undefined): void
+  postpone(ids: BigUint64Array, delivery: number, delayMs: number): void
+  extend(ids: BigUint64Array, delivery: number): void
   reject(ids: BigUint64Array, delivery: number, reason: string): void
 }
 
@@ -18,6 +20,8 @@ export function wrapAcker(inner: NativeAcker): Acker {
   return {
     ack: (ids, delivery) => native(() => inner.ack(ids, delivery)),
     nack: (ids, delivery, delayMs) => native(() => inner.nack(ids, delivery, delayMs)),
+    postpone: (ids, delivery, delayMs) => native(() => inner.postpone(ids, delivery, delayMs)),
+    extend: (ids, delivery) => native(() => inner.extend(ids, delivery)),
     reject: (ids, delivery, reason) => native(() => inner.reject(ids, delivery, reason)),
   }
 }

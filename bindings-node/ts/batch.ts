@@ -31,6 +31,20 @@ export class ReceivedBatch<T = unknown> implements Iterable<ReceivedRecord<T>> {
     return new ReceivedBatch<T>(native, source)
   }
 
+  /** Whether the records can be decoded. @internal */
+  static isReadable(batch: ReceivedBatch): boolean {
+    return batch.#native.error === undefined
+  }
+
+  /** Returns a batch of the record at `position`. @internal */
+  static only(batch: ReceivedBatch, position: number): ReceivedBatch {
+    if (batch.length === 1) return batch
+    const ids = batch.#native.ids.subarray(3 * position, 3 * position + 3)
+    const single = new ReceivedBatch({ ...batch.#native, ids }, batch.#source)
+    single.#records = [batch.records[position]!]
+    return single
+  }
+
   /** Number of records. */
   get length(): number {
     return this.#native.ids.length / 3
@@ -109,6 +123,16 @@ export class ReceivedBatch<T = unknown> implements Iterable<ReceivedRecord<T>> {
   /** Like `nack` of a record, for all records of the batch. */
   nack(delayMs?: number): void {
     ackerOf(this.#source).nack(this.#native.ids, this.#native.delivery, delayMs)
+  }
+
+  /** Like `postpone` of a record, for all records of the batch. */
+  postpone(delayMs: number): void {
+    ackerOf(this.#source).postpone(this.#native.ids, this.#native.delivery, delayMs)
+  }
+
+  /** Like `extend` of a record, for all records of the batch. */
+  extend(): void {
+    ackerOf(this.#source).extend(this.#native.ids, this.#native.delivery)
   }
 
   /** Like `reject` of a record, for all records of the batch. */

@@ -5,7 +5,7 @@ import { conversionsOf, type CodecOption } from './codec.js'
 import { Consumer } from './consumer.js'
 import { native } from './errors.js'
 import { eventOf, type ClientEvents } from './events.js'
-import { callingHandler } from './handlers.js'
+import { callingHandler } from './handler-call.js'
 import { startLogging } from './logger.js'
 import {
   binding,

@@ -7,7 +7,8 @@ import type { CallOptions } from './calls.js'
 import { conversionsOf, type CodecOption } from './codec.js'
 import { Emitter, eventOf, type ConsumerEvents, type ConsumerState, type HandlerFailure } from './events.js'
 import { logFailure } from './failures.js'
-import { callingHandler, runHandlers, type HandlerContext, type RunOptions, type Runner } from './handlers.js'
+import { callingHandler, type Runner } from './handler-call.js'
+import { runHandlers, type HandlerContext, type RunOptions } from './handlers.js'
 import type { NativeBatch, NativeClient, NativeConsumer } from './native.js'
 import type { ConsumerOptions } from './options.js'
 import { ask, listen, onAbort, type KeepAlive } from './port.js'
@@ -154,7 +155,8 @@ export class Consumer<T = unknown>
   }
 
   /**
-   * Like `run`, but calls `handler` for each record. The records of a batch are handled one at a time.
+   * Like `run`, but calls `handler` for each record. Concurrent handlers share a batch, as far as `ordered` and
+   * `orderBy` allow.
    *
    * A record that the codec refuses does not reach the handler. It is not retried, and `onError` applies.
    */
@@ -218,6 +220,16 @@ export class Consumer<T = unknown>
   /** Like `record.nack`, for records or their ids. */
   nack(records: Records, delayMs?: number): void {
     for (const [ids, delivery] of columnsOf(records)) ackerOf(this.#source).nack(ids, delivery, delayMs)
+  }
+
+  /** Like `record.postpone`, for records or their ids. */
+  postpone(records: Records, delayMs: number): void {
+    for (const [ids, delivery] of columnsOf(records)) ackerOf(this.#source).postpone(ids, delivery, delayMs)
+  }
+
+  /** Like `record.extend`, for records or their ids. */
+  extend(records: Records): void {
+    for (const [ids, delivery] of columnsOf(records)) ackerOf(this.#source).extend(ids, delivery)
   }
 
   /** Like `record.reject`, for records or their ids. */

@@ -63,12 +63,22 @@ export interface NativeLimits {
 export interface Question {
   reply: {
     give(answer: string): void
-    isInterrupted(isRunAborted: boolean): boolean
-    fail(message: string, exception: unknown, action?: number | string, isInvalid?: boolean): void
+    fail(message: string, exception: unknown): void
   }
   text?: string
-  batch?: NativeBatch
-  tries?: number
+}
+
+/** Why the core has cancelled a handler call. */
+export type Cancellation = 'stop' | 'lost' | 'timeout'
+
+export interface NativeWorker {
+  stepper(): (hasEnded: boolean) => number
+  details(): { delivery: number; position?: number; tries: number }
+  batch(onlyRecord: boolean): NativeBatch
+  cancellation(): Cancellation | null
+  admit(): boolean
+  isInterrupted(isRunAborted: boolean): boolean
+  fail(message: string, exception: unknown, action: number | string | undefined, isInvalid: boolean): void
 }
 
 /**
@@ -94,6 +104,8 @@ export interface NativeProducer {
 export interface NativeAcker {
   ack(ids: BigUint64Array, delivery: number): void
   nack(ids: BigUint64Array, delivery: number, delayMs: number | undefined): void
+  postpone(ids: BigUint64Array, delivery: number, delayMs: number): void
+  extend(ids: BigUint64Array, delivery: number): void
   reject(ids: BigUint64Array, delivery: number, reason: string): void
 }
 

@@ -40,7 +40,7 @@ export interface ReceivedRecord<T = unknown> {
   /**
    * Acknowledges the record. Throws if it did not come from a consumer.
    *
-   * The first `ack`, `nack` or `reject` of a delivery stands, and later ones do nothing.
+   * The first `ack`, `nack`, `postpone` or `reject` of a delivery stands, and later ones do nothing.
    */
   ack(): void
   /**
@@ -48,6 +48,16 @@ export interface ReceivedRecord<T = unknown> {
    * work queues redeliver it after the ack timeout.
    */
   nack(delayMs?: number): void
+  /**
+   * Like `nack`, but the attempt does not count towards `maxDeliveries`. Use it for a rate limit. Throws
+   * `FailedPreconditionError` if the session has no lease.
+   */
+  postpone(delayMs: number): void
+  /**
+   * Starts the ack timeout of a pulled record again. A handler's records need no call. Throws
+   * `FailedPreconditionError` if the server has no work queues.
+   */
+  extend(): void
   /**
    * Moves the record to the dead-letter stream, with `reason` as its attribute `dead-letter-reason`. Throws
    * `FailedPreconditionError` if the subscription has no such stream or the server cannot reject.
@@ -152,6 +162,14 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
 
   nack(delayMs?: number): void {
     ackerOf(this.#origin).nack(idColumn([this.id]), this.#origin.delivery, delayMs)
+  }
+
+  postpone(delayMs: number): void {
+    ackerOf(this.#origin).postpone(idColumn([this.id]), this.#origin.delivery, delayMs)
+  }
+
+  extend(): void {
+    ackerOf(this.#origin).extend(idColumn([this.id]), this.#origin.delivery)
   }
 
   reject(reason: string): void {

@@ -22,13 +22,16 @@ export interface TestRecordOptions<T> extends CodecOption<T> {
   deliveryCount?: number | undefined
 }
 
-/** A call of `ack`, `nack` or `reject`. */
+/** A call of `ack`, `nack`, `postpone` or `reject`. */
 export type Settlement =
-  { action: 'ack' } | { action: 'nack'; delayMs: number | undefined } | { action: 'reject'; reason: string }
+  | { action: 'ack' }
+  | { action: 'nack'; delayMs: number | undefined }
+  | { action: 'postpone'; delayMs: number }
+  | { action: 'reject'; reason: string }
 
 /** A record that comes from no server. */
 export interface TestRecord<T> extends ReceivedRecord<T> {
-  /** The calls of `ack`, `nack` and `reject`, in order. With a consumer, only the first takes effect. */
+  /** The calls of `ack`, `nack`, `postpone` and `reject`, in order. With a consumer, only the first takes effect. */
   readonly settlements: Settlement[]
 }
 
@@ -49,6 +52,8 @@ export function testRecord<T>(value: T, options: TestRecordOptions<T> = {}): Tes
     acker: {
       ack: () => settlements.push({ action: 'ack' }),
       nack: (_ids, _delivery, delayMs) => settlements.push({ action: 'nack', delayMs }),
+      postpone: (_ids, _delivery, delayMs) => settlements.push({ action: 'postpone', delayMs }),
+      extend: () => undefined,
       reject: (_ids, _delivery, reason) => settlements.push({ action: 'reject', reason }),
     },
     decode: () => value,

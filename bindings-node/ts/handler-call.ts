@@ -1,0 +1,180 @@
+/** One call of a handler: its asynchronous context, codec, span and failure. */
+import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks'
+import { setTimeout as sleep } from 'node:timers/promises'
+
+import { ReceivedBatch, type Source } from './batch.js'
+import { TimeoutError } from './errors.js'
+import type { HandlerFailure } from './events.js'
+import { decide, type FailureAction } from './failures.js'
+import type { HandlerContext } from './handlers.js'
+import type { NativeConsumer } from './native.js'
+import type { KeepAlive } from './port.js'
+import { BatchRecord } from './record.js'
+import type { Tracing } from './tracing.js'
+
+/** @internal */
+export const NO_GENERATOR = 'cannot be a generator, because a call would not run its code'
+
+/** How long a call waits for an abandoned call of the same record, and how often it checks. */
+const ABANDONED_WAIT_MS = 1000
+const ABANDONED_CHECK_MS = 20
+
+/** The parts of a consumer that a run uses. @internal */
+export interface Runner {
+  consumer: NativeConsumer
+  subscription: string
+  keepAlive: KeepAlive
+  source: Source
+  tracing: Tracing | undefined
+  report(failure: HandlerFailure): void
+}
+
+/** What the calls of a run share. @internal */
+export interface Run extends Runner {
+  handler: (given: never, context: HandlerContext) => unknown
+  onFailure: ((failure: HandlerFailure<never>) => unknown) | undefined
+  signal: AbortSignal | undefined
+  /** The asynchronous context in which the run was started. */
+  scope: AsyncResource
+  /** The calls that complete only after the handlers that made them. */
+  left: Promise<unknown>[]
+  /** The ids of the records whose handlers still run, although the core has given up on them. */
+  abandoned: Set<string>
+}
+
+const calls = new AsyncLocalStorage<HandlerCall>()
+
+/** Returns the calling handler if it belongs to this consumer, or to the client with this `KeepAlive`. @internal */
+export function callingHandler(of: NativeConsumer | KeepAlive): HandlerCall | undefined {
+  const call = calls.getStore()
+  return call?.isRunningFor(of) ? call : undefined
+}
+
+/** Each call is a resource of its own, so that `enterWith` in a handler does not affect later calls. @internal */
+export class HandlerCall extends AsyncResource {
+  readonly #run: Run
+  readonly #batch: ReceivedBatch
+  /** `undefined` for the whole batch. */
+  readonly #position: number | undefined
+  readonly #tries: number
+  readonly #signal: AbortSignal
+  #isRunning = false
+  #abandoned: string[] | undefined
+
+  constructor(run: Run, batch: ReceivedBatch, position: number | undefined, tries: number, signal: AbortSignal) {
+    super('hstreamdb.handler')
+    this.#run = run
+    this.#batch = batch
+    this.#position = position
+    this.#tries = tries
+    this.#signal = signal
+  }
+
+  isRunningFor(owner: NativeConsumer | KeepAlive): boolean {
+    return this.#isRunning && (this.#run.consumer === owner || this.#run.keepAlive === owner)
+  }
+
+  /** Registers a call that completes only after the handler. The run waits for it instead of the handler. */
+  leave(call: Promise<unknown>): void {
+    this.#run.left.push(call.catch(() => undefined))
+  }
+
+  /** Calls the handler. A thenable result is returned as a `Promise`. */
+  start(): unknown {
+    return this.#enter(HandlerCall.#start)
+  }
+
+  /** Notes that the core no longer waits for the call. Its records must not start again until it ends. */
+  abandon(): void {
+    if (this.#isRunning) this.#abandoned = this.#ids()
+    this.#abandoned?.forEach((id) => this.#run.abandoned.add(id))
+  }
+
+  end(): void {
+    this.#isRunning = false
+    this.#abandoned?.forEach((id) => this.#run.abandoned.delete(id))
+  }
+
+  /** Reports an exception, unless the handler has only followed a signal. */
+  report(error: unknown): void {
+    if ([this.#signal, this.#run.signal].some((signal) => signal && isAbortBy(signal, error))) return
+    this.#enter(() => this.#run.report(this.#failure(error)))
+  }
+
+  /** Asks `onFailure` for the action. That counts as part of the handler. */
+  decide(error: unknown): Promise<FailureAction | undefined> {
+    const { subscription, onFailure } = this.#run
+    this.#isRunning = true
+    return this.#enter(() => decide(subscription, this.#failure(error), onFailure))
+  }
+
+  #enter<T>(action: (call: HandlerCall) => T): T {
+    return this.runInAsyncScope(HandlerCall.#asHandler<T>, undefined, this, action)
+  }
+
+  static #asHandler<T>(call: HandlerCall, action: (call: HandlerCall) => T): T {
+    return calls.run(call, action, call)
+  }
+
+  static #start(call: HandlerCall): unknown {
+    const result = call.#run.abandoned.size > 0 && call.#busyRecord() ? call.#beginLater() : call.#begin()
+    return typeof (result as PromiseLike<unknown> | undefined)?.then === 'function' ? Promise.resolve(result) : result
+  }
+
+  /** Returns the id of a record that an abandoned call still has. */
+  #busyRecord(): string | undefined {
+    return this.#ids().find((id) => this.#run.abandoned.has(id))
+  }
+
+  /** Waits only briefly, because the call holds back its shard or key. */
+  async #beginLater(): Promise<unknown> {
+    for (let waited = 0, busy; (busy = this.#busyRecord()); waited += ABANDONED_CHECK_MS) {
+      if (waited >= ABANDONED_WAIT_MS) {
+        const message = `an earlier call for record ${busy} has exceeded maxAckExtensionMs and is still running`
+        throw new TimeoutError(message, { kind: 'timeout' })
+      }
+      await sleep(ABANDONED_CHECK_MS, undefined, { signal: this.#signal })
+    }
+    return this.#begin()
+  }
+
+  #begin(): unknown {
+    this.#isRunning = true
+    const { tracing } = this.#run
+    return tracing === undefined ? this.#invoke() : this.#trace(tracing)
+  }
+
+  #invoke(): unknown {
+    const { handler, source } = this.#run
+    const context = { tries: this.#tries, signal: this.#signal }
+    if (this.#position === undefined) return handler(this.#batch as never, context)
+    const record = this.#batch.records[this.#position] as BatchRecord<unknown>
+    const decoding = source.decode && BatchRecord.decode(record)
+    return decoding ? decoding.then(() => handler(record as never, context)) : handler(record as never, context)
+  }
+
+  async #trace(tracing: Tracing): Promise<unknown> {
+    let result: unknown
+    const handle = async () => (result = await this.#invoke())
+    await tracing.process(this.#run.subscription, this.#records(), this.#position === undefined, handle)
+    return result
+  }
+
+  /** Returns a batch of exactly the call's records. */
+  #records(): ReceivedBatch {
+    return this.#position === undefined ? this.#batch : ReceivedBatch.only(this.#batch, this.#position)
+  }
+
+  #ids(): string[] {
+    return this.#records().ids.map(String)
+  }
+
+  #failure(error: unknown): HandlerFailure<never> {
+    return { error, batch: this.#records() as ReceivedBatch<never>, tries: this.#tries }
+  }
+}
+
+/** Whether a handler has only followed its signal. Node's functions give the signal's reason as the cause. */
+function isAbortBy({ aborted, reason }: AbortSignal, error: unknown): boolean {
+  return aborted && (error === reason || (error as Error | null | undefined)?.cause === reason)
+}
