@@ -24,6 +24,8 @@ import type {
   SubscriptionDetails,
   SubscriptionInfo,
   SubscriptionLag,
+  SubscriptionSettings,
+  SubscriptionStatus,
   ViewInfo,
 } from './resources.js'
 
@@ -232,6 +234,32 @@ export abstract class Calls extends Emitter<ClientEvents> {
    */
   getSubscription(subscription: string, options?: CallOptions): Promise<SubscriptionDetails> {
     return this.call('get_subscription', { subscription }, options)
+  }
+
+  /**
+   * Changes the settings of a subscription, also while consumers run. The arguments are the options of
+   * `createSubscription`, and an omitted one stays unchanged. A `maxDeliveries` of 0 removes the limit and the
+   * dead-letter stream, and a `backoffBaseMs` of 0 removes the back-off. If one argument is invalid, nothing
+   * changes.
+   *
+   * Rejects with `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no setting is
+   * given or one is invalid; `UnimplementedError` on an upstream server or before 0.7; `OutcomeUnknownError`.
+   */
+  alterSubscription(
+    subscription: string,
+    options?: { ackTimeoutSecs?: number | undefined; maxUnackedRecords?: number | undefined; redeliverOnDisconnect?: boolean | undefined; maxDeliveries?: number | undefined; deadLetterStream?: string | undefined; backoffBaseMs?: number | undefined; backoffMaxMs?: number | undefined } & CallOptions,
+  ): Promise<SubscriptionSettings> {
+    return this.call('alter_subscription', { subscription }, options)
+  }
+
+  /**
+   * Says why a subscription is stuck: the blocking record and its key, delayed records, a full window, dead
+   * letters.
+   *
+   * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before 0.7.
+   */
+  subscriptionStatus(subscription: string, options?: CallOptions): Promise<SubscriptionStatus> {
+    return this.call('subscription_status', { subscription }, options)
   }
 
   /**

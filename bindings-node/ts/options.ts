@@ -101,6 +101,8 @@ export interface SubscriptionOptions {
   backoffMaxMs?: number | undefined
   /** Deliver a record only when all earlier records of its key are acknowledged or dead-lettered, so that no record overtakes a failed one. Records without a key share one key. Requires server support. Default: false. */
   strictOrder?: boolean | undefined
+  /** Let all consumers share every shard, instead of assigning each shard to one consumer. Records then run in no order, or with `strictOrder` in order per key. Requires server support. Default: false. */
+  shared?: boolean | undefined
 }
 
 /** Options of `client.producer`. */
@@ -161,14 +163,20 @@ export interface ConsumerOptions {
   reconnectTimeoutMs?: number | undefined
   /** If the server sends nothing for this long, the consumer checks that its session still exists. 0: never. Unit: milliseconds. Default: 15000. */
   probeIntervalMs?: number | undefined
+  /** Time after which the server gives the unstarted records of a silent consumer to others. The server raises values below 1000. 0: no lease, so these records wait for the ack timeout and strict order does not survive a lost session. Requires server support. Unit: milliseconds. Default: 5000. */
+  leaseMs?: number | undefined
+  /** How long the consumer keeps extending the ack deadline of records that the application has pulled and not yet acknowledged. 0: no extension. Requires server support. Unit: milliseconds. Default: 0. */
+  autoExtendMs?: number | undefined
 }
 
 /** Options of `consumer.run` and `consumer.runRecords`. */
 export interface HandlerOptions {
   /** Maximum number of handlers that run concurrently. Unit: handlers. Default: 1. */
   concurrency?: number | undefined
-  /** Handle the batches of each shard in order, one at a time, even with concurrent handlers. Default: true. */
+  /** Handle the records of each shard, or of each key, in order and one at a time, even with concurrent handlers. Default: true. */
   ordered?: boolean | undefined
+  /** The records that ordered handlers process one at a time. key needs a per-record handler. A shared subscription has no order by shard. Default: shard. */
+  orderBy?: 'shard' | 'key' | undefined
   /** Number of retries after the handler fails for a batch or record. Default: 0. */
   retries?: number | undefined
   /** Initial back-off before a retry. It doubles with each further retry. The actual delay is random, between half and all of the back-off. Unit: milliseconds. Default: 100. */
@@ -181,7 +189,7 @@ export interface HandlerOptions {
   onUnreadable?: 'acknowledge' | 'skip' | 'stop' | 'nack' | 'reject' | undefined
   /** Payload kind that a per-record handler accepts. A record of another kind counts as a failure. Default: any. */
   expect?: 'any' | 'raw' | 'hrecord' | undefined
-  /** How long the consumer keeps extending the ack deadline of a batch or record while its handler runs or waits for a retry. 0: no extension. Requires server support. Unit: milliseconds. Default: 3600000. */
+  /** How long the consumer keeps extending the ack deadline of a batch or record while its handler runs or waits for a retry. The handler is then cancelled, and its attempt fails. 0: no extension and no limit. Requires server support. Unit: milliseconds. Default: 3600000. */
   maxAckExtensionMs?: number | undefined
   /** Timeout for stopping the consumer after a failure, and for handlers that are still running when the consumer has ended. Unit: milliseconds. Default: 30000. */
   stopTimeoutMs?: number | undefined

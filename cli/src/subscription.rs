@@ -3,10 +3,11 @@
 use crate::read;
 use crate::show::{Show, options};
 use crate::table::table;
+use crate::text::plain;
 use anyhow::Result;
 use chrono::{DateTime, SecondsFormat};
 use clap::{Args, Subcommand};
-use hstreamdb::{Client, Offset, RecordId, SubscriptionLag, bindings::Value};
+use hstreamdb::{Client, Offset, RecordId, SubscriptionLag, SubscriptionStatus, bindings::Value};
 use hstreamdb_proto::parse::duration;
 use serde_json::{Value as Json, json};
 use std::process::ExitCode;
@@ -23,6 +24,8 @@ pub(crate) enum Subscription {
     Describe(Id),
     /// Create a subscription
     Create(Create),
+    /// Change the ack timeout, the window, the back-off or the delivery limit, also while consumers run
+    Alter(Alter),
     /// Delete a subscription
     Delete {
         #[command(flatten)]
@@ -35,6 +38,8 @@ pub(crate) enum Subscription {
     Consumers(Id),
     /// Show how many records are not acknowledged yet, and the oldest of them
     Lag(Id),
+    /// Say why a subscription is stuck
+    Status(Id),
     /// Return the dead letters of a subscription to it
     Redrive(Id),
     /// Move a subscription to another position, discarding its acknowledgements
@@ -90,6 +95,43 @@ pub(crate) struct Create {
     /// Hold a record back until all earlier records of its key are acknowledged or dead-lettered
     #[arg(long)]
     strict_order: bool,
+    /// Let all consumers share every shard, instead of assigning each shard to one consumer
+    #[arg(long)]
+    shared: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Alter {
+    #[command(flatten)]
+    subscription: Id,
+    #[command(flatten)]
+    settings: Settings,
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = true)]
+struct Settings {
+    /// Time until an unacknowledged record is redelivered, such as 10m or a number of seconds
+    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
+    ack_timeout: Option<u32>,
+    /// Maximum number of unacknowledged records; 0 suspends delivery
+    #[arg(long, value_name = "NUMBER")]
+    max_unacked_records: Option<u32>,
+    /// Whether a disconnected consumer's records are redelivered immediately instead of after the ack timeout
+    #[arg(long, value_name = "BOOL")]
+    redeliver_on_disconnect: Option<bool>,
+    /// Existing stream for records that reach --max-deliveries
+    #[arg(long, value_name = "STREAM")]
+    dead_letter_stream: Option<String>,
+    /// Number of deliveries before a record moves to the dead-letter stream; 0 removes the limit
+    #[arg(long, value_name = "NUMBER")]
+    max_deliveries: Option<u32>,
+    /// Delay before a failed record is redelivered, such as 500ms or 10s; 0s removes the back-off
+    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
+    backoff_base: Option<u32>,
+    /// Maximum delay before a redelivery; 0s selects 10m
+    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
+    backoff_max: Option<u32>,
 }
 
 fn milliseconds(text: &str) -> Result<u32, String> {
@@ -117,6 +159,7 @@ impl Subscription {
                     ("backoff_base_ms", create.backoff_base.into()),
                     ("backoff_max_ms", create.backoff_max.into()),
                     ("strict_order", create.strict_order.then_some(true).into()),
+                    ("shared", create.shared.then_some(true).into()),
                 ]);
                 let stream = ("stream", create.stream.as_str().into());
                 show.call(
@@ -125,6 +168,23 @@ impl Subscription {
                     [one(&create.subscription), stream, ("options", options)],
                 )
                 .await
+            }
+            Subscription::Alter(Alter { subscription, settings }) => {
+                let arguments = [
+                    one(subscription),
+                    ("ack_timeout_secs", settings.ack_timeout.into()),
+                    ("max_unacked_records", settings.max_unacked_records.into()),
+                    ("redeliver_on_disconnect", settings.redeliver_on_disconnect.into()),
+                    ("dead_letter_stream", settings.dead_letter_stream.clone().into()),
+                    ("max_deliveries", settings.max_deliveries.into()),
+                    ("backoff_base_ms", settings.backoff_base.into()),
+                    ("backoff_max_ms", settings.backoff_max.into()),
+                ];
+                show.call(client, "alter_subscription", arguments).await
+            }
+            Subscription::Status(Id { id }) => {
+                let status = client.subscription_status(id).await?;
+                show.either(Value::from(status.clone()), || status_text(&status))
             }
             Subscription::Delete { subscription, force } => {
                 let arguments = [one(subscription), ("force", (*force).into())];
@@ -177,4 +237,34 @@ fn lag_table(lag: &SubscriptionLag) -> String {
     });
     let total = row("total".to_owned(), lag.records, lag.unacked_records, lag.oldest_ms, lag.is_estimate);
     table(["Shard ID", "Records", "Unacked Records", "Oldest"], shards.chain([total]))
+}
+
+/// Writes the summary, and a table of the numbers and the blocking record. A tilde marks estimates.
+fn status_text(status: &SubscriptionStatus) -> String {
+    let number = |records: u64| Some(format!("{}{records}", if status.is_estimate { "~" } else { "" }));
+    let time = |ms: Option<i64>| {
+        Some(DateTime::from_timestamp_millis(ms?)?.to_rfc3339_opts(SecondsFormat::Secs, true))
+    };
+    let mut rows = vec![
+        ("Consumers", Some(status.consumers.to_string())),
+        ("In Flight", number(status.in_flight_records)),
+        ("Waiting", number(status.waiting_records)),
+        ("Delayed", number(status.delayed_records)),
+        ("Next Due", time(status.next_due_ms)),
+        ("Held Back", number(status.held_back_records)),
+        ("Rejected", number(status.rejected_records)),
+        ("Dead Letters", number(status.dead_letters)),
+    ];
+    if let Some(record) = &status.blocking_record {
+        rows.extend([
+            ("Blocking Record", Some(record.id.to_string())),
+            ("  Key", record.key.as_ref().map(|key| format!("{key:?}"))),
+            ("  State", Some(record.state.clone())),
+            ("  Attempts", Some(record.attempts.to_string())),
+            ("  Consumer", record.consumer.as_ref().map(|name| name.escape_debug().to_string())),
+            ("  Due", time(record.due_ms)),
+        ]);
+    }
+    let rows = rows.into_iter().filter_map(|(name, value)| Some([name.to_owned(), value?]));
+    format!("{}\n{}", plain(&status.summary), table(["Name", "Value"], rows))
 }

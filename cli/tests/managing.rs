@@ -75,6 +75,17 @@ fn a_work_queue_is_created_measured_moved_and_redriven() {
     assert_eq!(cluster.printed(&["read", "dead", "--from", "earliest", "--follow", "-n", "1"]), "poison\n");
     cluster::interrupt(&consumer);
     consumer.wait().unwrap();
+    assert_eq!(json(&cluster, &["sub", "status", "x"])["dead_letters"], 1);
+    let status = cluster.printed(&["sub", "status", "x"]);
+    assert!(
+        status.contains("A redrive would return 1 dead letter.") && status.contains("| In Flight"),
+        "{status}"
+    );
+    let altered = json(&cluster, &["sub", "alter", "x", "--ack-timeout", "2m", "--backoff-base", "0s"]);
+    assert_eq!(
+        (&altered["ack_timeout_secs"], &altered["policy"]["backoff_max_ms"]),
+        (&json!(120), &json!(0))
+    );
     assert_eq!(cluster.printed(&["sub", "redrive", "x"]), "1 record returned to x\n");
     assert_eq!(json(&cluster, &["sub", "redrive", "x"]), json!({"records": 0}));
     assert_eq!(cluster.printed(&["subscribe", "x", "-n", "1"]), "poison\n");

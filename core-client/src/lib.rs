@@ -33,12 +33,13 @@ mod typed;
 mod value;
 
 pub use admin::{
-    AdminAnswer, AlterStreamOptions, ClusterDescription, ClusterRates, ClusterStats, Column, ConnectorInfo,
-    ConnectorKind, ConnectorState, ConnectorTest, ConsumerInfo, DeleteStreamOptions, NodeFailure, NodeStats,
-    ParsedSql, QueryInfo, QueryKind, ResourceKind, Row, Schema, ShardInfo, ShardLag, SourceColumn,
-    SourceStream, StartFrom, Stat, StatRefusal, StatSubject, StatUnit, StatValues, StreamInfo, StreamOptions,
-    StreamRate, StreamReplicas, StreamRetention, StreamStorage, SubscriptionInfo, SubscriptionLag,
-    SubscriptionOptions, SubscriptionPolicy, TaskState, ViewInfo,
+    AdminAnswer, AlterStreamOptions, AlterSubscriptionOptions, BlockingRecord, ClusterDescription,
+    ClusterRates, ClusterStats, Column, ConnectorInfo, ConnectorKind, ConnectorState, ConnectorTest,
+    ConsumerInfo, DeleteStreamOptions, NodeFailure, NodeStats, ParsedSql, QueryInfo, QueryKind, ResourceKind,
+    Row, Schema, ShardInfo, ShardLag, SourceColumn, SourceStream, StartFrom, Stat, StatRefusal, StatSubject,
+    StatUnit, StatValues, StreamInfo, StreamOptions, StreamRate, StreamReplicas, StreamRetention,
+    StreamStorage, SubscriptionInfo, SubscriptionLag, SubscriptionOptions, SubscriptionPolicy,
+    SubscriptionSettings, SubscriptionStatus, TaskState, ViewInfo,
 };
 pub use client::{Client, ClientBuilder};
 pub use cluster::{AuthToken, ClientEvent, Events, Node, NodeAddress, NodeState};

@@ -373,3 +373,27 @@ tests:
       - alertname: HStreamRecordsRemovedUnread
         eval_time: 90m
         exp_alerts: []
+
+  - name: a subscription is stuck at its memory limit, or if its rejected records are not written
+    interval: 1m
+    input_series:
+      - series: hstream_subscription_memory_full{subscription="full"}
+        values: "1x30"
+      - series: hstream_subscription_rejected_records{subscription="refused"}
+        values: "3x30"
+      - series: hstream_subscription_rejected_records{subscription="busy"}
+        values: "3x30"
+      - series: hstream_subscription_dead_letters_total{subscription="busy"}
+        values: "0+5x30"
+    alert_rule_test:
+      - alertname: HStreamSubscriptionStuck
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, subscription: full }
+            exp_annotations:
+              summary: "Subscription full has reached its memory limit, or cannot write its dead letters"
+              description: "`hstream subscription status` gives the reason and the blocking record."
+          - exp_labels: { severity: warning, subscription: refused }
+            exp_annotations:
+              summary: "Subscription refused has reached its memory limit, or cannot write its dead letters"
+              description: "`hstream subscription status` gives the reason and the blocking record."

@@ -169,7 +169,10 @@ async fn the_back_off_is_validated_and_changes_while_consumers_are_attached() {
     create_with(&mut client, subscription("sub", "s", 600), &keys, None).await.unwrap();
     let again = create_with(&mut client, subscription("sub", "s", 600), &keys[..1], None).await;
     assert_eq!(again.unwrap_err().code(), Code::AlreadyExists);
-    assert_eq!(table(&mut client, "server sub queue sub").await, [["sub", "3600000", "7200000", "true"]]);
+    assert_eq!(
+        table(&mut client, "server sub queue sub").await,
+        [["sub", "3600000", "7200000", "true", "false"]]
+    );
 
     let id = append(&mut client, shard, "x").await;
     let mut worker = Worker::attach(&client, "sub").await.unwrap();
@@ -177,7 +180,7 @@ async fn the_back_off_is_validated_and_changes_while_consumers_are_attached() {
     worker.expect(&["x"], 1).await;
     assert_eq!(
         table(&mut client, "server sub queue sub --backoff-base-ms 0").await,
-        [["sub", "0", "0", "true"]]
+        [["sub", "0", "0", "true", "false"]]
     );
     worker.report(Directive::Nack(None), id, "").await;
     worker.expect(&["x"], 2).await;

@@ -156,14 +156,16 @@ class Stubs(unittest.TestCase):
             self.assert_refused(stub.SeekSubscription, request, grpc.StatusCode.INVALID_ARGUMENT, text)
 
         limit = {"max_deliveries": 3, "dead_letter_stream": "dead"}
-        redelivery = stub.AlterSubscriptionPolicy(subscriptions.AlterSubscriptionPolicyRequest(**sub, **limit))
-        self.assertEqual(redelivery, subscriptions.RedeliveryPolicy(**limit))
-        request = subscriptions.AlterSubscriptionPolicyRequest(**sub, dead_letter_stream="")
-        self.assert_refused(stub.AlterSubscriptionPolicy, request, grpc.StatusCode.INVALID_ARGUMENT, "max_deliveries")
         backoff = {"backoff_base_ms": 5, "backoff_max_ms": 50}
-        settings = stub.AlterSubscriptionBackoff(subscriptions.AlterSubscriptionBackoffRequest(**sub, **backoff))
-        self.assertEqual(settings, subscriptions.QueueSettings(**backoff))
-        policy = subscriptions.SubscriptionPolicy(**sub, redelivery=redelivery, queue=settings)
+        redelivery, queue = subscriptions.RedeliveryPolicy(**limit), subscriptions.QueueSettings(**backoff)
+        policy = subscriptions.SubscriptionPolicy(**sub, redelivery=redelivery, queue=queue)
+        request = subscriptions.AlterSubscriptionRequest(**sub, **limit, **backoff, ack_timeout_secs=5)
+        settings = subscriptions.SubscriptionSettings(ack_timeout_secs=5, max_unacked_records=100, policy=policy)
+        self.assertEqual(stub.AlterSubscription(request), settings)
+        request = subscriptions.AlterSubscriptionRequest(**sub, dead_letter_stream="")
+        self.assert_refused(stub.AlterSubscription, request, grpc.StatusCode.INVALID_ARGUMENT, "max_deliveries")
+        status = stub.GetSubscriptionStatus(subscriptions.GetSubscriptionStatusRequest(**sub))
+        self.assertEqual((list(status.reasons), status.waiting_records), (["no_consumers"], 2))
         self.assertEqual(stub.GetSubscriptionPolicy(subscriptions.GetSubscriptionPolicyRequest(**sub)), policy)
         for prefix, expected in [("", [policy]), ("su", [policy]), ("x", [])]:
             listed = stub.ListSubscriptionPolicies(subscriptions.ListSubscriptionPoliciesRequest(prefix=prefix))

@@ -38,6 +38,10 @@
     delete_subscription/3,
     get_subscription/2,
     get_subscription/3,
+    alter_subscription/2,
+    alter_subscription/3,
+    subscription_status/2,
+    subscription_status/3,
     subscription_offsets/2,
     subscription_offsets/3,
     subscription_lag/2,
@@ -152,6 +156,7 @@
     stream_time_series_all_nodes/4
 ]).
 -export_type([
+    blocking_record/0,
     cluster_description/0,
     cluster_rates/0,
     cluster_stats/0,
@@ -177,8 +182,30 @@
     subscription_info/0,
     subscription_lag/0,
     subscription_policy/0,
+    subscription_settings/0,
+    subscription_status/0,
     view_info/0
 ]).
+
+-type blocking_record() :: #{
+    id := #record_id{},
+    key := binary() | undefined,
+    state := binary(),
+    attempts := integer(),
+    consumer := binary() | undefined,
+    due_ms := integer() | undefined,
+    held_back_records := integer()
+}.
+%% The record that holds a subscription up.
+%% <ul>
+%% <li>`id': Id of the record.</li>
+%% <li>`key': The first 256 bytes of its key, if the token may read the stream.</li>
+%% <li>`state': One of "waiting", "sent", "started", "delayed" and "rejected".</li>
+%% <li>`attempts': Number of attempts that have begun.</li>
+%% <li>`consumer': Name of the attached consumer that holds the record.</li>
+%% <li>`due_ms': The end of its delay or of its ack timeout, in milliseconds since the Unix epoch.</li>
+%% <li>`held_back_records': Number of records of its key that wait for it.</li>
+%% </ul>
 
 -type cluster_description() :: #{
     protocol_version := binary(),
@@ -549,7 +576,8 @@
     dead_letter_stream := binary() | undefined,
     backoff_base_ms := integer(),
     backoff_max_ms := integer(),
-    strict_order := boolean()
+    strict_order := boolean(),
+    shared := boolean()
 }.
 %% The settings of a subscription that control redelivery. Each field is the option of the same name.
 %% <ul>
@@ -563,6 +591,59 @@
 %% <li>`backoff_max_ms': Maximum milliseconds before a redelivery, or 0 for the default.</li>
 %% <li>`strict_order': Whether a record waits until all earlier records of its key are acknowledged or
 %% dead-lettered.</li>
+%% <li>`shared': Whether all consumers share every shard.</li>
+%% </ul>
+
+-type subscription_settings() :: #{
+    ack_timeout_secs := integer(),
+    max_unacked_records := integer(),
+    policy := subscription_policy()
+}.
+%% The settings of a subscription after a change.
+%% <ul>
+%% <li>`ack_timeout_secs': Seconds after which the server redelivers an unacknowledged record.</li>
+%% <li>`max_unacked_records': Number of unacknowledged records at which the server suspends delivery.</li>
+%% <li>`policy': The settings that control redelivery.</li>
+%% </ul>
+
+-type subscription_status() :: #{
+    reasons := [binary()],
+    summary := binary(),
+    blocking_record := blocking_record() | undefined,
+    consumers := integer(),
+    in_flight_records := integer(),
+    waiting_records := integer(),
+    delayed_records := integer(),
+    held_back_records := integer(),
+    rejected_records := integer(),
+    next_due_ms := integer() | undefined,
+    is_window_full := boolean(),
+    is_memory_full := boolean(),
+    awaits_former_consumers := boolean(),
+    dead_letters := integer(),
+    dead_letter_problem := binary() | undefined,
+    is_estimate := boolean()
+}.
+%% The states of the unacknowledged records of a subscription, and what holds them up.
+%% <ul>
+%% <li>`reasons': The reasons, the most urgent first: "no_consumers", "former_consumers", "dead_letters_unwritable",
+%% "memory_full", "window_full", "key_blocked", "delayed", "dead_letters". Later servers may add others.</li>
+%% <li>`summary': The reasons as text for people.</li>
+%% <li>`blocking_record': Under strict order, the record that holds back the most others. Otherwise the oldest
+%% unacknowledged record that the server has read for delivery, if there is one.</li>
+%% <li>`consumers': Number of attached consumers.</li>
+%% <li>`in_flight_records': Number of records that consumers hold.</li>
+%% <li>`waiting_records': Number of records that are due for delivery, or have not been read yet.</li>
+%% <li>`delayed_records': Number of records that wait for the end of a back-off or a delay.</li>
+%% <li>`held_back_records': Number of records that wait for an earlier record of their key.</li>
+%% <li>`rejected_records': Number of records that wait for their append to the dead-letter stream.</li>
+%% <li>`next_due_ms': When the next delayed record is due, in milliseconds since the Unix epoch.</li>
+%% <li>`is_window_full': Whether the maximum of unacknowledged records stops delivery.</li>
+%% <li>`is_memory_full': Whether the subscription has reached its memory limit, and reads no further records.</li>
+%% <li>`awaits_former_consumers': Whether a new owner waits for the consumers of the previous one.</li>
+%% <li>`dead_letters': Number of dead letters that a redrive would return.</li>
+%% <li>`dead_letter_problem': Why the dead-letter stream cannot be written, with the remedy.</li>
+%% <li>`is_estimate': Whether one of the numbers is an estimate.</li>
 %% </ul>
 
 -type view_info() :: #{
@@ -820,7 +901,7 @@ create_subscription(Client, Subscription, Stream) -> create_subscription(Client,
 %%
 %% Options: `ack_timeout_secs' (600), `max_unacked_records' (10000), `offset' (latest), `redeliver_on_disconnect'
 %% (false), `max_deliveries' (0), `dead_letter_stream', `backoff_base_ms' (0), `backoff_max_ms' (0), `strict_order'
-%% (false).
+%% (false), `shared' (false).
 %%
 %% Errors: `already_exists'; `failed_precondition' if the stream does not exist; `invalid_argument'; `not_found' if
 %% the dead-letter stream does not exist; `unimplemented' if the server does not support one of the options;
@@ -861,6 +942,35 @@ get_subscription(Client, Subscription) -> get_subscription(Client, Subscription,
 -spec get_subscription(client(), text(), options()) -> {ok, subscription_details()} | {error, error()}.
 get_subscription(Client, Subscription, Options) ->
     manage(Client, get_subscription, [{subscription, hstreamdb_term:text(Subscription)}], named, Options).
+
+%% @equiv alter_subscription(Client, Subscription, #{})
+-spec alter_subscription(client(), text()) -> {ok, subscription_settings()} | {error, error()}.
+alter_subscription(Client, Subscription) -> alter_subscription(Client, Subscription, #{}).
+
+%% @doc Changes the settings of a subscription, also while consumers run. The arguments are the options of
+%% `create_subscription', and an omitted one stays unchanged. A `max_deliveries' of 0 removes the limit and the
+%% dead-letter stream, and a `backoff_base_ms' of 0 removes the back-off. If one argument is invalid, nothing changes.
+%%
+%% Options: `ack_timeout_secs', `max_unacked_records', `redeliver_on_disconnect', `max_deliveries',
+%% `dead_letter_stream', `backoff_base_ms', `backoff_max_ms'.
+%%
+%% Errors: `not_found' also if the dead-letter stream does not exist; `invalid_argument' if no setting is given or one
+%% is invalid; `unimplemented' on an upstream server or before 0.7; `outcome_unknown'.
+-spec alter_subscription(client(), text(), options()) -> {ok, subscription_settings()} | {error, error()}.
+alter_subscription(Client, Subscription, Options) ->
+    manage(Client, alter_subscription, [{subscription, hstreamdb_term:text(Subscription)}], named, Options).
+
+%% @equiv subscription_status(Client, Subscription, #{})
+-spec subscription_status(client(), text()) -> {ok, subscription_status()} | {error, error()}.
+subscription_status(Client, Subscription) -> subscription_status(Client, Subscription, #{}).
+
+%% @doc Says why a subscription is stuck: the blocking record and its key, delayed records, a full window, dead
+%% letters.
+%%
+%% Errors: `not_found'; `invalid_argument'; `unimplemented' on an upstream server or before 0.7.
+-spec subscription_status(client(), text(), options()) -> {ok, subscription_status()} | {error, error()}.
+subscription_status(Client, Subscription, Options) ->
+    manage(Client, subscription_status, [{subscription, hstreamdb_term:text(Subscription)}], named, Options).
 
 %% @equiv subscription_offsets(Client, Subscription, #{})
 -spec subscription_offsets(client(), text()) -> {ok, #{non_neg_integer() => non_neg_integer()}} | {error, error()}.

@@ -230,6 +230,7 @@ class ClientCalls:
         backoff_base_ms: Union[int, timedelta] = ...,
         backoff_max_ms: Union[int, timedelta] = ...,
         strict_order: bool = ...,
+        shared: bool = ...,
     ) -> Awaitable[resources.Subscription]:
         """Creates a subscription to a stream and returns it.
 
@@ -261,6 +262,9 @@ class ClientCalls:
         - `strict_order=False`: Deliver a record only when all earlier records of its key are acknowledged
           or dead-lettered, so that no record overtakes a failed one. Records without a key share one key.
           Requires server support.
+        - `shared=False`: Let all consumers share every shard, instead of assigning each shard to one
+          consumer. Records then run in no order, or with strict_order in order per key. Requires server
+          support.
         """
 
     def delete_subscription(
@@ -288,6 +292,46 @@ class ClientCalls:
         up to which all records are acknowledged.
 
         Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def alter_subscription(
+        self,
+        subscription: str,
+        *,
+        ack_timeout_secs: Optional[int] = None,
+        max_unacked_records: Optional[int] = None,
+        redeliver_on_disconnect: Optional[bool] = None,
+        max_deliveries: Optional[int] = None,
+        dead_letter_stream: Optional[str] = None,
+        backoff_base_ms: Optional[int] = None,
+        backoff_max_ms: Optional[int] = None,
+        timeout: Optional[float] = None,
+    ) -> Awaitable[resources.SubscriptionSettings]:
+        """Changes the settings of a subscription, also while consumers run. The arguments are the options of
+        `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the limit
+        and the dead-letter stream, and a `backoff_base_ms` of 0 removes the back-off. If one argument is
+        invalid, nothing changes.
+
+        Result: `SubscriptionSettings`.
+
+        Raises `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no
+        setting is given or one is invalid; `UnimplementedError` on an upstream server or before 0.7;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def subscription_status(
+        self,
+        subscription: str,
+        *,
+        timeout: Optional[float] = None,
+    ) -> Awaitable[resources.SubscriptionStatus]:
+        """Says why a subscription is stuck: the blocking record and its key, delayed records, a full window,
+        dead letters.
+
+        Result: `SubscriptionStatus`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
+        0.7; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def subscription_offsets(self, subscription: str, *, timeout: Optional[float] = None) -> Awaitable[Dict[int, int]]:
@@ -1179,6 +1223,7 @@ class SyncClientCalls:
         backoff_base_ms: Union[int, timedelta] = ...,
         backoff_max_ms: Union[int, timedelta] = ...,
         strict_order: bool = ...,
+        shared: bool = ...,
     ) -> resources.Subscription:
         """Creates a subscription to a stream and returns it.
 
@@ -1210,6 +1255,9 @@ class SyncClientCalls:
         - `strict_order=False`: Deliver a record only when all earlier records of its key are acknowledged
           or dead-lettered, so that no record overtakes a failed one. Records without a key share one key.
           Requires server support.
+        - `shared=False`: Let all consumers share every shard, instead of assigning each shard to one
+          consumer. Records then run in no order, or with strict_order in order per key. Requires server
+          support.
         """
 
     def delete_subscription(self, subscription: str, *, force: bool = False, timeout: Optional[float] = None) -> None:
@@ -1231,6 +1279,46 @@ class SyncClientCalls:
         up to which all records are acknowledged.
 
         Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def alter_subscription(
+        self,
+        subscription: str,
+        *,
+        ack_timeout_secs: Optional[int] = None,
+        max_unacked_records: Optional[int] = None,
+        redeliver_on_disconnect: Optional[bool] = None,
+        max_deliveries: Optional[int] = None,
+        dead_letter_stream: Optional[str] = None,
+        backoff_base_ms: Optional[int] = None,
+        backoff_max_ms: Optional[int] = None,
+        timeout: Optional[float] = None,
+    ) -> resources.SubscriptionSettings:
+        """Changes the settings of a subscription, also while consumers run. The arguments are the options of
+        `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the limit
+        and the dead-letter stream, and a `backoff_base_ms` of 0 removes the back-off. If one argument is
+        invalid, nothing changes.
+
+        Result: `SubscriptionSettings`.
+
+        Raises `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no
+        setting is given or one is invalid; `UnimplementedError` on an upstream server or before 0.7;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def subscription_status(
+        self,
+        subscription: str,
+        *,
+        timeout: Optional[float] = None,
+    ) -> resources.SubscriptionStatus:
+        """Says why a subscription is stuck: the blocking record and its key, delayed records, a full window,
+        dead letters.
+
+        Result: `SubscriptionStatus`.
+
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
+        0.7; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def subscription_offsets(self, subscription: str, *, timeout: Optional[float] = None) -> Dict[int, int]:

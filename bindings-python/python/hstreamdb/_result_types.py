@@ -4,6 +4,7 @@
 from typing import Any, Dict, List, NamedTuple, Optional
 
 from .errors import HStreamError
+from .record_id import RecordId
 
 
 class StreamRetention(NamedTuple):
@@ -56,6 +57,77 @@ class SubscriptionPolicy(NamedTuple):
     backoff_max_ms: int
     #: Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
     strict_order: bool
+    #: Whether all consumers share every shard.
+    shared: bool
+
+
+class SubscriptionSettings(NamedTuple):
+    """The settings of a subscription after a change."""
+
+    #: Seconds after which the server redelivers an unacknowledged record.
+    ack_timeout_secs: int
+    #: Number of unacknowledged records at which the server suspends delivery.
+    max_unacked_records: int
+    #: The settings that control redelivery.
+    policy: SubscriptionPolicy
+
+
+class BlockingRecord(NamedTuple):
+    """The record that holds a subscription up."""
+
+    #: Id of the record.
+    id: RecordId
+    #: The first 256 bytes of its key, if the token may read the stream.
+    key: Optional[str]
+    #: One of "waiting", "sent", "started", "delayed" and "rejected".
+    state: str
+    #: Number of attempts that have begun.
+    attempts: int
+    #: Name of the attached consumer that holds the record.
+    consumer: Optional[str]
+    #: The end of its delay or of its ack timeout, in milliseconds since the Unix epoch.
+    due_ms: Optional[int]
+    #: Number of records of its key that wait for it.
+    held_back_records: int
+
+
+class SubscriptionStatus(NamedTuple):
+    """The states of the unacknowledged records of a subscription, and what holds them up."""
+
+    #: The reasons, the most urgent first: "no_consumers", "former_consumers", "dead_letters_unwritable", "memory_full",
+    #: "window_full", "key_blocked", "delayed", "dead_letters". Later servers may add others.
+    reasons: List[str]
+    #: The reasons as text for people.
+    summary: str
+    #: Under strict order, the record that holds back the most others. Otherwise the oldest unacknowledged record that
+    #: the server has read for delivery, if there is one.
+    blocking_record: Optional[BlockingRecord]
+    #: Number of attached consumers.
+    consumers: int
+    #: Number of records that consumers hold.
+    in_flight_records: int
+    #: Number of records that are due for delivery, or have not been read yet.
+    waiting_records: int
+    #: Number of records that wait for the end of a back-off or a delay.
+    delayed_records: int
+    #: Number of records that wait for an earlier record of their key.
+    held_back_records: int
+    #: Number of records that wait for their append to the dead-letter stream.
+    rejected_records: int
+    #: When the next delayed record is due, in milliseconds since the Unix epoch.
+    next_due_ms: Optional[int]
+    #: Whether the maximum of unacknowledged records stops delivery.
+    is_window_full: bool
+    #: Whether the subscription has reached its memory limit, and reads no further records.
+    is_memory_full: bool
+    #: Whether a new owner waits for the consumers of the previous one.
+    awaits_former_consumers: bool
+    #: Number of dead letters that a redrive would return.
+    dead_letters: int
+    #: Why the dead-letter stream cannot be written, with the remedy.
+    dead_letter_problem: Optional[str]
+    #: Whether one of the numbers is an estimate.
+    is_estimate: bool
 
 
 class ShardLag(NamedTuple):
@@ -318,6 +390,7 @@ class ClusterRates(NamedTuple):
 
 
 __all__ = [
+    "BlockingRecord",
     "Cluster",
     "ClusterRates",
     "ClusterStats",
@@ -339,6 +412,8 @@ __all__ = [
     "StreamStorage",
     "SubscriptionLag",
     "SubscriptionPolicy",
+    "SubscriptionSettings",
+    "SubscriptionStatus",
     "View",
 ]
 

@@ -3,6 +3,7 @@
 from typing import Any, Dict, NamedTuple, Optional
 
 from ._result_types import (
+    BlockingRecord,
     Cluster,
     ClusterRates,
     ClusterStats,
@@ -24,11 +25,14 @@ from ._result_types import (
     StreamStorage,
     SubscriptionLag,
     SubscriptionPolicy,
+    SubscriptionSettings,
+    SubscriptionStatus,
     View,
 )
 from .errors import HStreamError
 
 __all__ = [
+    "BlockingRecord",
     "ClientEvent",
     "Cluster",
     "ClusterRates",
@@ -55,6 +59,8 @@ __all__ = [
     "Subscription",
     "SubscriptionLag",
     "SubscriptionPolicy",
+    "SubscriptionSettings",
+    "SubscriptionStatus",
     "View",
 ]
 

@@ -307,6 +307,9 @@ impl ClientBase {
     /// - `strict_order=False`: Deliver a record only when all earlier records of its key are acknowledged
     ///   or dead-lettered, so that no record overtakes a failed one. Records without a key share one key.
     ///   Requires server support.
+    /// - `shared=False`: Let all consumers share every shard, instead of assigning each shard to one
+    ///   consumer. Records then run in no order, or with strict_order in order per key. Requires server
+    ///   support.
     #[pyo3(signature = (subscription, stream, *, timeout = None, **options))]
     fn create_subscription<'py>(
         &self,
@@ -348,6 +351,50 @@ impl ClientBase {
         timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "get_subscription", timeout, named_values![subscription])
+    }
+
+    /// Changes the settings of a subscription, also while consumers run. The arguments are the options of
+    /// `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the limit
+    /// and the dead-letter stream, and a `backoff_base_ms` of 0 removes the back-off. If one argument is
+    /// invalid, nothing changes.
+    ///
+    /// Result: `SubscriptionSettings`.
+    ///
+    /// Raises `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no
+    /// setting is given or one is invalid; `UnimplementedError` on an upstream server or before 0.7;
+    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (subscription, *, ack_timeout_secs = None, max_unacked_records = None, redeliver_on_disconnect = None, max_deliveries = None, dead_letter_stream = None, backoff_base_ms = None, backoff_max_ms = None, timeout = None))]
+    fn alter_subscription<'py>(
+        &self,
+        py: Python<'py>,
+        subscription: String,
+        ack_timeout_secs: Option<u32>,
+        max_unacked_records: Option<u32>,
+        redeliver_on_disconnect: Option<bool>,
+        max_deliveries: Option<u32>,
+        dead_letter_stream: Option<String>,
+        backoff_base_ms: Option<u32>,
+        backoff_max_ms: Option<u32>,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "alter_subscription", timeout, named_values![subscription, ack_timeout_secs, max_unacked_records, redeliver_on_disconnect, max_deliveries, dead_letter_stream, backoff_base_ms, backoff_max_ms])
+    }
+
+    /// Says why a subscription is stuck: the blocking record and its key, delayed records, a full window,
+    /// dead letters.
+    ///
+    /// Result: `SubscriptionStatus`.
+    ///
+    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
+    /// 0.7; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (subscription, *, timeout = None))]
+    fn subscription_status<'py>(
+        &self,
+        py: Python<'py>,
+        subscription: String,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "subscription_status", timeout, named_values![subscription])
     }
 
     /// Returns the position of a subscription: for each shard, the last batch up to which all records are

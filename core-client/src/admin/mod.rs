@@ -16,7 +16,9 @@ mod schemas;
 mod stats;
 mod stream_changes;
 mod streams;
+mod subscription_changes;
 pub(crate) mod subscription_results;
+mod subscription_status;
 mod subscriptions;
 mod trims;
 mod views;
@@ -37,6 +39,8 @@ pub use stats::{
 };
 pub use stream_changes::{AlterStreamOptions, StreamReplicas, StreamRetention, StreamStorage};
 pub use streams::{DeleteStreamOptions, ShardInfo, StreamInfo, StreamOptions};
+pub use subscription_changes::{AlterSubscriptionOptions, SubscriptionSettings};
+pub use subscription_status::{BlockingRecord, SubscriptionStatus};
 pub use subscriptions::{ConsumerInfo, StartFrom, SubscriptionInfo, SubscriptionOptions};
 pub use views::ViewInfo;
 

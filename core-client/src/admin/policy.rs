@@ -63,6 +63,9 @@ impl SubscriptionPolicy {
 
     /// Explains why a node cannot apply a policy that is not the default. It would silently ignore the settings.
     pub(super) fn unsupported_by(&self, node: Capabilities) -> Option<&'static str> {
+        if self.shared && !node.session_leases {
+            return Some("the server has no shared subscriptions; upgrade it to 0.7, or leave out shared");
+        }
         let needs_work_queues = self.backoff_base_ms > 0 || self.backoff_max_ms > 0 || self.strict_order;
         if needs_work_queues && !node.work_queues {
             return Some(
@@ -77,7 +80,7 @@ impl SubscriptionPolicy {
     }
 
     /// Returns the id of the subscription, and its policy.
-    fn from_wire(policy: wire::SubscriptionPolicy) -> (String, Self) {
+    pub(super) fn from_wire(policy: wire::SubscriptionPolicy) -> (String, Self) {
         let (redelivery, queue) = (policy.redelivery.unwrap_or_default(), policy.queue.unwrap_or_default());
         // The server accepts at most one day.
         let milliseconds = |ms| u32::try_from(ms).unwrap_or(u32::MAX);
@@ -88,7 +91,7 @@ impl SubscriptionPolicy {
             backoff_base_ms: milliseconds(queue.backoff_base_ms),
             backoff_max_ms: milliseconds(queue.backoff_max_ms),
             strict_order: queue.strict_order,
-            shared: false,
+            shared: queue.shared,
         };
         (policy.subscription_id, settings)
     }

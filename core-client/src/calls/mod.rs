@@ -15,10 +15,11 @@ pub use argument::ArgumentKind;
 
 use crate::{
     admin::{
-        AlterStreamOptions, ClusterDescription, ClusterRates, ClusterStats, ConnectorInfo, ConnectorKind,
-        ConnectorTest, ConsumerInfo, DeleteStreamOptions, NodeStats, ParsedSql, QueryInfo, ResourceKind, Row,
-        Schema, ShardInfo, SourceStream, Stat, StreamInfo, StreamOptions, StreamRate, StreamReplicas,
-        StreamRetention, StreamStorage, SubscriptionLag, SubscriptionOptions, ViewInfo,
+        AlterStreamOptions, AlterSubscriptionOptions, ClusterDescription, ClusterRates, ClusterStats,
+        ConnectorInfo, ConnectorKind, ConnectorTest, ConsumerInfo, DeleteStreamOptions, NodeStats, ParsedSql,
+        QueryInfo, ResourceKind, Row, Schema, ShardInfo, SourceStream, Stat, StreamInfo, StreamOptions,
+        StreamRate, StreamReplicas, StreamRetention, StreamStorage, SubscriptionLag, SubscriptionOptions,
+        SubscriptionSettings, SubscriptionStatus, ViewInfo,
         subscription_results::{self, SubscriptionDetails, SubscriptionInfo},
     },
     client::Client,
@@ -356,6 +357,35 @@ calls! {
         get_subscription(subscription: String) -> SubscriptionDetails,
         [NotFound],
         |client| subscription_results::get(client, &subscription);
+
+        /// Changes the settings of a subscription, also while consumers run. The arguments are the options of
+        /// `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the limit and the
+        /// dead-letter stream, and a `backoff_base_ms` of 0 removes the back-off. If one argument is invalid, nothing
+        /// changes.
+        alter_subscription(
+            subscription: String;
+            ack_timeout_secs: Option<u32>, max_unacked_records: Option<u32>, redeliver_on_disconnect: Option<bool>,
+            max_deliveries: Option<u32>, dead_letter_stream: Option<String>, backoff_base_ms: Option<u32>,
+            backoff_max_ms: Option<u32>
+        ) -> SubscriptionSettings,
+        [
+            NotFound "also if the dead-letter stream does not exist",
+            InvalidArgument "if no setting is given or one is invalid",
+            Unimplemented "on an upstream server or before 0.7", OutcomeUnknown
+        ],
+        |client| client.alter_subscription(
+            &subscription,
+            AlterSubscriptionOptions {
+                ack_timeout_secs, max_unacked_records, redeliver_on_disconnect, max_deliveries, dead_letter_stream,
+                backoff_base_ms, backoff_max_ms,
+            },
+        );
+
+        /// Says why a subscription is stuck: the blocking record and its key, delayed records, a full window, dead
+        /// letters.
+        subscription_status(subscription: String) -> SubscriptionStatus,
+        [NotFound, InvalidArgument, Unimplemented "on an upstream server or before 0.7"],
+        |client| client.subscription_status(&subscription);
 
         /// Returns the position of a subscription: for each shard, the last batch up to which all records are
         /// acknowledged.

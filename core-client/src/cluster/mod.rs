@@ -70,7 +70,7 @@ use futures::future::{BoxFuture, join_all, pending};
 use hstreamdb_proto::metadata::{
     CAPABILITIES, CAPABILITY_ACK_CONFIRMATION, CAPABILITY_APPEND_BATCHES, CAPABILITY_BATCH_CREDIT,
     CAPABILITY_PRODUCER_SEQUENCE, CAPABILITY_PUSH_QUERY, CAPABILITY_READ_SHARDS, CAPABILITY_SELECT,
-    CAPABILITY_SUBSCRIPTION_POLICY, CAPABILITY_WORK_QUEUES,
+    CAPABILITY_SESSION_LEASES, CAPABILITY_SUBSCRIPTION_POLICY, CAPABILITY_WORK_QUEUES,
 };
 use identity::Identity;
 use members::Members;
@@ -117,6 +117,8 @@ pub(crate) struct Capabilities {
     pub select: bool,
     /// Accepts back-off and strict order for a subscription, and reports policies.
     pub work_queues: bool,
+    /// Grants leases to consumers, and accepts shared subscriptions.
+    pub session_leases: bool,
 }
 
 impl Capabilities {
@@ -134,6 +136,7 @@ impl Capabilities {
             push_query: has(CAPABILITY_PUSH_QUERY),
             select: has(CAPABILITY_SELECT),
             work_queues: has(CAPABILITY_WORK_QUEUES),
+            session_leases: has(CAPABILITY_SESSION_LEASES),
         })
     }
 }

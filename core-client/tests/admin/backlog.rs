@@ -78,6 +78,14 @@ async fn a_server_without_the_commands_is_refused_by_name() {
         (client.seek_subscription("sub", Offset::Latest, false).await.unwrap_err(), "`sub seek`"),
         (client.redrive_subscription("sub").await.unwrap_err(), "`sub redrive`"),
         (client.subscription_policy("sub").await.unwrap_err(), "does not report policies"),
+        (client.subscription_status("sub").await.unwrap_err(), "0.7"),
+        (
+            client
+                .create_subscription("new", "s", SubscriptionOptions::new().shared(true))
+                .await
+                .unwrap_err(),
+            "shared",
+        ),
         (client.create_subscription("new", "s", strict).await.unwrap_err(), "strict_order"),
     ] {
         assert_eq!(
@@ -126,7 +134,7 @@ async fn create_get_and_list_report_the_policy() {
         Value::from(client.call(name, arguments.map(|(name, value)| (name, value.into()))).await.unwrap())
     };
     let policy = json!({"redeliver_on_disconnect": true, "max_deliveries": 3, "dead_letter_stream": "dead",
-        "backoff_base_ms": 100, "backoff_max_ms": 0, "strict_order": true});
+        "backoff_base_ms": 100, "backoff_max_ms": 0, "strict_order": true, "shared": false});
     let created =
         call("create_subscription", json!({"subscription": "a", "stream": "s", "options": policy})).await;
     assert_eq!(created["policy"], policy);

@@ -10,5 +10,6 @@ mod push_query;
 mod queries;
 mod schemas;
 mod stats;
+mod subscription_status;
 mod unimplemented;
 mod views;

@@ -94,7 +94,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Subscription {{ $labels.subscription }} is lagging: its oldest unacknowledged record is {{ $value | humanizeDuration }} old"
-          description: "Its consumers are disconnected, too slow or not acknowledging. `hstream subscription consumers` lists the attached consumers."
+          description: "Its consumers are disconnected, too slow or not acknowledging. `hstream subscription status` gives the reason."
+
+      - alert: HStreamSubscriptionStuck
+        expr: hstream_subscription_memory_full == 1 or min_over_time(hstream_subscription_rejected_records[5m]) > 0 unless increase(hstream_subscription_dead_letters_total[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Subscription {{ $labels.subscription }} has reached its memory limit, or cannot write its dead letters"
+          description: "`hstream subscription status` gives the reason and the blocking record."
 
       - alert: HStreamRecordsRemovedUnread
         # The second part covers records that were removed before the first scrape of the series.

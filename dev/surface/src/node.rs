@@ -39,6 +39,7 @@ pub fn files() -> Vec<GeneratedFile> {
 const RESOURCES_HEAD: &str = "\
 /** Results of the management calls. */
 import type { HStreamError } from './errors.js'
+import type { RecordId } from './record.js'
 
 /** A result row of a query: JSON values by column name. */
 export interface Row {

@@ -78,6 +78,7 @@ const CLASSES_HEAD: &str = r#""""Results of the management calls. `hstreamdb.res
 from typing import Any, Dict, List, NamedTuple, Optional
 
 from .errors import HStreamError
+from .record_id import RecordId
 
 
 "#;

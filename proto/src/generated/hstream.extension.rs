@@ -747,14 +747,12 @@ pub mod extensions_client {
                 );
             crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
-        /// Changes the redelivery policy of a subscription.
-        pub async fn alter_subscription_policy(
+        /// Changes the ack timeout, the window and the redelivery settings of a subscription, also while consumers run.
+        pub async fn alter_subscription(
             &mut self,
-            request: impl tonic::IntoRequest<
-                crate::management::AlterSubscriptionPolicyRequest,
-            >,
+            request: impl tonic::IntoRequest<crate::management::AlterSubscriptionRequest>,
         ) -> std::result::Result<
-            tonic::Response<crate::management::RedeliveryPolicy>,
+            tonic::Response<crate::management::SubscriptionSettings>,
             tonic::Status,
         > {
             self.inner
@@ -767,26 +765,23 @@ pub mod extensions_client {
                 })?;
             let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
-                "/hstream.extension.Extensions/AlterSubscriptionPolicy",
+                "/hstream.extension.Extensions/AlterSubscription",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
-                    GrpcMethod::new(
-                        "hstream.extension.Extensions",
-                        "AlterSubscriptionPolicy",
-                    ),
+                    GrpcMethod::new("hstream.extension.Extensions", "AlterSubscription"),
                 );
             crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
-        /// Changes the back-off of a subscription.
-        pub async fn alter_subscription_backoff(
+        /// Says why the records of a subscription are not acknowledged yet.
+        pub async fn get_subscription_status(
             &mut self,
             request: impl tonic::IntoRequest<
-                crate::management::AlterSubscriptionBackoffRequest,
+                crate::management::GetSubscriptionStatusRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<crate::management::QueueSettings>,
+            tonic::Response<crate::management::SubscriptionStatus>,
             tonic::Status,
         > {
             self.inner
@@ -799,14 +794,14 @@ pub mod extensions_client {
                 })?;
             let codec = crate::unary::Untyped;
             let path = http::uri::PathAndQuery::from_static(
-                "/hstream.extension.Extensions/AlterSubscriptionBackoff",
+                "/hstream.extension.Extensions/GetSubscriptionStatus",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new(
                         "hstream.extension.Extensions",
-                        "AlterSubscriptionBackoff",
+                        "GetSubscriptionStatus",
                     ),
                 );
             crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
@@ -1082,20 +1077,20 @@ pub mod extensions_server {
             tonic::Response<crate::management::ListSubscriptionPoliciesResponse>,
             tonic::Status,
         >;
-        /// Changes the redelivery policy of a subscription.
-        async fn alter_subscription_policy(
+        /// Changes the ack timeout, the window and the redelivery settings of a subscription, also while consumers run.
+        async fn alter_subscription(
             &self,
-            request: tonic::Request<crate::management::AlterSubscriptionPolicyRequest>,
+            request: tonic::Request<crate::management::AlterSubscriptionRequest>,
         ) -> std::result::Result<
-            tonic::Response<crate::management::RedeliveryPolicy>,
+            tonic::Response<crate::management::SubscriptionSettings>,
             tonic::Status,
         >;
-        /// Changes the back-off of a subscription.
-        async fn alter_subscription_backoff(
+        /// Says why the records of a subscription are not acknowledged yet.
+        async fn get_subscription_status(
             &self,
-            request: tonic::Request<crate::management::AlterSubscriptionBackoffRequest>,
+            request: tonic::Request<crate::management::GetSubscriptionStatusRequest>,
         ) -> std::result::Result<
-            tonic::Response<crate::management::QueueSettings>,
+            tonic::Response<crate::management::SubscriptionStatus>,
             tonic::Status,
         >;
         /// Changes the retention of a stream. A shorter time or a lower size limit deletes stored records immediately.
@@ -1878,15 +1873,15 @@ pub mod extensions_server {
                     };
                     Box::pin(fut)
                 }
-                "/hstream.extension.Extensions/AlterSubscriptionPolicy" => {
+                "/hstream.extension.Extensions/AlterSubscription" => {
                     #[allow(non_camel_case_types)]
-                    struct AlterSubscriptionPolicySvc<T: Extensions>(pub Arc<T>);
+                    struct AlterSubscriptionSvc<T: Extensions>(pub Arc<T>);
                     impl<
                         T: Extensions,
                     > tonic::server::UnaryService<
-                        crate::management::AlterSubscriptionPolicyRequest,
-                    > for AlterSubscriptionPolicySvc<T> {
-                        type Response = crate::management::RedeliveryPolicy;
+                        crate::management::AlterSubscriptionRequest,
+                    > for AlterSubscriptionSvc<T> {
+                        type Response = crate::management::SubscriptionSettings;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -1894,16 +1889,12 @@ pub mod extensions_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                crate::management::AlterSubscriptionPolicyRequest,
+                                crate::management::AlterSubscriptionRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Extensions>::alter_subscription_policy(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
+                                <T as Extensions>::alter_subscription(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -1914,7 +1905,7 @@ pub mod extensions_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = AlterSubscriptionPolicySvc(inner);
+                        let method = AlterSubscriptionSvc(inner);
                         let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -1930,15 +1921,15 @@ pub mod extensions_server {
                     };
                     Box::pin(fut)
                 }
-                "/hstream.extension.Extensions/AlterSubscriptionBackoff" => {
+                "/hstream.extension.Extensions/GetSubscriptionStatus" => {
                     #[allow(non_camel_case_types)]
-                    struct AlterSubscriptionBackoffSvc<T: Extensions>(pub Arc<T>);
+                    struct GetSubscriptionStatusSvc<T: Extensions>(pub Arc<T>);
                     impl<
                         T: Extensions,
                     > tonic::server::UnaryService<
-                        crate::management::AlterSubscriptionBackoffRequest,
-                    > for AlterSubscriptionBackoffSvc<T> {
-                        type Response = crate::management::QueueSettings;
+                        crate::management::GetSubscriptionStatusRequest,
+                    > for GetSubscriptionStatusSvc<T> {
+                        type Response = crate::management::SubscriptionStatus;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -1946,15 +1937,12 @@ pub mod extensions_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                crate::management::AlterSubscriptionBackoffRequest,
+                                crate::management::GetSubscriptionStatusRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Extensions>::alter_subscription_backoff(
-                                        &inner,
-                                        request,
-                                    )
+                                <T as Extensions>::get_subscription_status(&inner, request)
                                     .await
                             };
                             Box::pin(fut)
@@ -1966,7 +1954,7 @@ pub mod extensions_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = AlterSubscriptionBackoffSvc(inner);
+                        let method = GetSubscriptionStatusSvc(inner);
                         let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

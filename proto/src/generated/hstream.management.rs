@@ -242,29 +242,123 @@ pub struct QueueSettings {
     /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
     #[prost(bool, tag = "3")]
     pub strict_order: bool,
+    /// Whether all consumers share every shard.
+    #[prost(bool, tag = "4")]
+    pub shared: bool,
 }
-/// A field that is not set stays unchanged.
+/// A field that is not set stays unchanged. At least one must be set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AlterSubscriptionPolicyRequest {
+pub struct AlterSubscriptionRequest {
     #[prost(string, tag = "1")]
     pub subscription_id: ::prost::alloc::string::String,
-    #[prost(bool, optional, tag = "2")]
+    /// At least 1.
+    #[prost(uint32, optional, tag = "2")]
+    pub ack_timeout_secs: ::core::option::Option<u32>,
+    /// 0 suspends delivery.
+    #[prost(uint32, optional, tag = "3")]
+    pub max_unacked_records: ::core::option::Option<u32>,
+    #[prost(bool, optional, tag = "4")]
     pub redeliver_on_disconnect: ::core::option::Option<bool>,
     /// 0 removes the limit and the dead-letter stream.
-    #[prost(uint32, optional, tag = "3")]
+    #[prost(uint32, optional, tag = "5")]
     pub max_deliveries: ::core::option::Option<u32>,
-    #[prost(string, optional, tag = "4")]
+    #[prost(string, optional, tag = "6")]
     pub dead_letter_stream: ::core::option::Option<::prost::alloc::string::String>,
-}
-/// A field that is not set stays unchanged.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AlterSubscriptionBackoffRequest {
-    #[prost(string, tag = "1")]
-    pub subscription_id: ::prost::alloc::string::String,
     /// 0 removes the back-off.
-    #[prost(uint64, optional, tag = "2")]
+    #[prost(uint64, optional, tag = "7")]
     pub backoff_base_ms: ::core::option::Option<u64>,
     /// 0 selects the default.
-    #[prost(uint64, optional, tag = "3")]
+    #[prost(uint64, optional, tag = "8")]
     pub backoff_max_ms: ::core::option::Option<u64>,
+}
+/// The settings of a subscription after a change.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SubscriptionSettings {
+    #[prost(uint32, tag = "1")]
+    pub ack_timeout_secs: u32,
+    #[prost(uint32, tag = "2")]
+    pub max_unacked_records: u32,
+    #[prost(message, optional, tag = "3")]
+    pub policy: ::core::option::Option<SubscriptionPolicy>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSubscriptionStatusRequest {
+    #[prost(string, tag = "1")]
+    pub subscription_id: ::prost::alloc::string::String,
+}
+/// The states of the unacknowledged records of a subscription, and what keeps them from being acknowledged.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SubscriptionStatus {
+    /// The most urgent first: no_consumers, former_consumers, dead_letters_unwritable, memory_full, window_full,
+    /// key_blocked, delayed, dead_letters. Later releases may add others.
+    #[prost(string, repeated, tag = "1")]
+    pub reasons: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The reasons as text for people, without control characters.
+    #[prost(string, tag = "2")]
+    pub summary: ::prost::alloc::string::String,
+    /// Under strict order, the record that holds back the most others. Otherwise the oldest record read for delivery.
+    #[prost(message, optional, tag = "3")]
+    pub blocking_record: ::core::option::Option<BlockingRecord>,
+    /// The number of attached consumers.
+    #[prost(uint32, tag = "4")]
+    pub consumers: u32,
+    /// Records that consumers hold. The five numbers of records add up to the lag.
+    #[prost(uint64, tag = "5")]
+    pub in_flight_records: u64,
+    /// Records that are due for delivery, or have not been read yet.
+    #[prost(uint64, tag = "6")]
+    pub waiting_records: u64,
+    /// Records that wait for the end of a back-off or a delay.
+    #[prost(uint64, tag = "7")]
+    pub delayed_records: u64,
+    /// Records that wait for an earlier record of their key.
+    #[prost(uint64, tag = "8")]
+    pub held_back_records: u64,
+    /// Records that wait for their append to the dead-letter stream.
+    #[prost(uint64, tag = "9")]
+    pub rejected_records: u64,
+    /// When the next delayed record is due, in milliseconds since 1970.
+    #[prost(int64, optional, tag = "10")]
+    pub next_due_ms: ::core::option::Option<i64>,
+    /// Whether the maximum of unacknowledged records stops delivery.
+    #[prost(bool, tag = "11")]
+    pub is_window_full: bool,
+    /// Whether the subscription has reached its memory limit, and reads no further records.
+    #[prost(bool, tag = "12")]
+    pub is_memory_full: bool,
+    /// Whether a new owner waits for the consumers of the previous one.
+    #[prost(bool, tag = "13")]
+    pub awaits_former_consumers: bool,
+    /// The number of dead letters that a redrive would return.
+    #[prost(uint64, tag = "14")]
+    pub dead_letters: u64,
+    /// Why the dead-letter stream cannot be written, with the remedy.
+    #[prost(string, optional, tag = "15")]
+    pub dead_letter_problem: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether one of the numbers is an estimate.
+    #[prost(bool, tag = "16")]
+    pub is_estimate: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BlockingRecord {
+    #[prost(message, optional, tag = "1")]
+    pub record_id: ::core::option::Option<crate::api::RecordId>,
+    /// The first 256 bytes of the key. Not set if the caller may not read the stream, or the record cannot be read.
+    #[prost(string, optional, tag = "2")]
+    pub key: ::core::option::Option<::prost::alloc::string::String>,
+    /// waiting, sent, started, delayed or rejected.
+    #[prost(string, tag = "3")]
+    pub state: ::prost::alloc::string::String,
+    /// The number of attempts that have begun.
+    #[prost(uint32, tag = "4")]
+    pub attempts: u32,
+    /// The first 256 bytes of the name of the attached consumer that holds the record.
+    #[prost(string, optional, tag = "5")]
+    pub consumer: ::core::option::Option<::prost::alloc::string::String>,
+    /// The end of its delay or of its ack timeout, in milliseconds since 1970.
+    #[prost(int64, optional, tag = "6")]
+    pub due_ms: ::core::option::Option<i64>,
+    /// The number of records of its key that wait for it.
+    #[prost(uint64, tag = "7")]
+    pub held_back_records: u64,
 }

@@ -23,7 +23,7 @@ pub trait ManagementCall: Message + Clone + 'static {
     /// Returns the equivalent admin command.
     ///
     /// # Errors
-    /// INVALID_ARGUMENT if the request cannot be written as one.
+    /// INVALID_ARGUMENT if the request cannot be written as one, UNIMPLEMENTED if there is none.
     fn command(&self) -> Result<Command>;
 
     /// Converts the table of that command.
@@ -112,17 +112,6 @@ calls! {
         |call| Command::new("sub policies").name(Some(&*call.prefix).filter(|prefix| !prefix.is_empty()))?,
         |rows| ListSubscriptionPoliciesResponse { policies: each(rows, policy)? },
     }
-    AlterSubscriptionPolicy(AlterSubscriptionPolicyRequest) -> RedeliveryPolicy {
-        |call| alter_policy(call)?,
-        |rows| redelivery(Row::only(rows)?)?,
-    }
-    AlterSubscriptionBackoff(AlterSubscriptionBackoffRequest) -> QueueSettings {
-        |call| Command::new("sub queue")
-            .name(&*call.subscription_id)?
-            .flag("--backoff-base-ms", call.backoff_base_ms)
-            .flag("--backoff-max-ms", call.backoff_max_ms),
-        |rows| queue(Row::only(rows)?)?,
-    }
     AlterStream(AlterStreamRequest) -> StreamRetention {
         |call| Command::new("stream alter")
             .name(&*call.stream_name)?
@@ -152,6 +141,34 @@ calls! {
     }
 }
 
+macro_rules! calls_without_command {
+    ($($rpc:ident($request:ty) -> $response:ty;)*) => {
+        $(impl ManagementCall for $request {
+            type Response = $response;
+            const PATH: &'static str = concat!("/hstream.extension.Extensions/", stringify!($rpc));
+
+            fn command(&self) -> Result<Command> {
+                Err(missing(stringify!($rpc)))
+            }
+
+            fn read(_: &[Row]) -> Result<$response> {
+                Err(missing(stringify!($rpc)))
+            }
+        })*
+    };
+}
+
+calls_without_command! {
+    AlterSubscription(AlterSubscriptionRequest) -> SubscriptionSettings;
+    GetSubscriptionStatus(GetSubscriptionStatusRequest) -> SubscriptionStatus;
+}
+
+fn missing(rpc: &str) -> Status {
+    Status::unimplemented(format!(
+        "the call {rpc} needs a server of release 0.7 or later, and any proxy must allow it"
+    ))
+}
+
 fn seek(call: &SeekSubscriptionRequest) -> Result<Command> {
     let to = match call.to {
         Some(To::SpecialOffset(offset)) if offset == SpecialOffset::Latest as i32 => "latest".to_owned(),
@@ -163,17 +180,6 @@ fn seek(call: &SeekSubscriptionRequest) -> Result<Command> {
     };
     let command = Command::new("sub seek").name(&*call.subscription_id)?.flag("--to", Some(to));
     Ok(if call.force { command.word("--force") } else { command })
-}
-
-fn alter_policy(call: &AlterSubscriptionPolicyRequest) -> Result<Command> {
-    let command = Command::new("sub policy")
-        .name(&*call.subscription_id)?
-        .flag("--redeliver-on-disconnect", call.redeliver_on_disconnect)
-        .flag("--max-deliveries", call.max_deliveries);
-    match call.dead_letter_stream.as_deref() {
-        Some(stream) => command.word("--dead-letter-stream").name(stream),
-        None => Ok(command),
-    }
 }
 
 fn each<T>(rows: &[Row], read: fn(&Row) -> Result<T>) -> Result<Vec<T>> {
@@ -230,6 +236,7 @@ fn queue(row: &Row) -> Result<QueueSettings> {
         backoff_base_ms: row.get("Backoff Base Ms")?,
         backoff_max_ms: row.get("Backoff Max Ms")?,
         strict_order: row.get("Strict Order")?,
+        shared: row.optional("Shared")?.unwrap_or(false),
     })
 }
 

@@ -99,16 +99,13 @@ service! {
         list_subscription_policies(management::ListSubscriptionPoliciesRequest)
             -> management::ListSubscriptionPoliciesResponse
             = |node, request| response(subscriptions::policies(node, request.into_inner()).await);
-        alter_subscription_policy(management::AlterSubscriptionPolicyRequest) -> management::RedeliveryPolicy
+        alter_subscription(management::AlterSubscriptionRequest) -> management::SubscriptionSettings
             = |node, request| {
             let call = OwnedCall::new(Kind::Subscription, &request.get_ref().subscription_id, &request);
-            management_call(node, call, subscriptions::alter_policy(node, request.into_inner()).await).await
+            management_call(node, call, subscriptions::alter(node, request.into_inner()).await).await
         };
-        alter_subscription_backoff(management::AlterSubscriptionBackoffRequest) -> management::QueueSettings
-            = |node, request| {
-            let call = OwnedCall::new(Kind::Subscription, &request.get_ref().subscription_id, &request);
-            management_call(node, call, subscriptions::alter_backoff(node, request.into_inner()).await).await
-        };
+        get_subscription_status(management::GetSubscriptionStatusRequest) -> management::SubscriptionStatus
+            = |node, request| response(subscriptions::status(node, request).await);
 
         alter_stream(management::AlterStreamRequest) -> management::StreamRetention
             = |node, request| response(streams::alter(node, request.into_inner()).await);

@@ -70,12 +70,16 @@ pub(super) async fn create_at(
 ) -> Result<Response<Subscription>> {
     let (keys, _, request) = request.into_parts();
     let subscriptions = subscriptions_of(node, &keys, &request)?;
-    if queue_settings(&keys)?.strict_order
-        && let Some(earlier) = node.as_server().queries.earlier_node()
-    {
-        let text = format!(
-            "node {earlier} runs an earlier release, which would ignore strict_order; upgrade it first"
-        );
+    let QueueSettings { strict_order, shared, .. } = queue_settings(&keys)?;
+    let queries = &node.as_server().queries;
+    let ignored = match (shared, strict_order) {
+        (true, _) => queries.node_without_shared_subscriptions().zip(Some("shared")),
+        (false, true) => queries.earlier_node().zip(Some("strict_order")),
+        (false, false) => None,
+    };
+    if let Some((earlier, setting)) = ignored {
+        let text =
+            format!("node {earlier} runs an earlier release, which would ignore {setting}; upgrade it first");
         return Err(ServerError::new(Class::Unimplemented, text));
     }
     create_as(node.caller(), subscriptions, &keys, request).await.map(Response::new).map(with_capabilities)

@@ -62,6 +62,9 @@ pub(super) struct SqlCapability {
     /// The release whose functions the node has. Release 0.6 publishes none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<StoredRelease>,
+    /// Whether the node's release has shared subscriptions.
+    #[serde(default)]
+    pub shared_subscriptions: bool,
 }
 
 fn first_version() -> u32 {

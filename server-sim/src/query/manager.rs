@@ -159,6 +159,7 @@ impl Queries {
             session: term.generation(),
             sql: engine.is_some(),
             push: true,
+            shared_subscriptions: true,
             dialect: self.context.dialect().0,
             format: NEWEST_FORMAT,
             release: StoredRelease::of(engine.as_ref().map_or(Release::CURRENT, |engine| engine.release())),

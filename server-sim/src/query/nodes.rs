@@ -1,5 +1,6 @@
 //! The dialects and releases of the present nodes. A query is created only if every node can take it over.
 
+use super::catalog::SqlCapability;
 use super::definition::Definition;
 use super::manager::Queries;
 use super::release::StoredRelease;
@@ -18,6 +19,15 @@ impl Queries {
 
     /// Returns a present node of an earlier release. Push queries and work queues came with the same release.
     pub(crate) fn earlier_node(&self) -> Option<NodeId> {
+        self.node_without(|known| known.push)
+    }
+
+    /// Returns a present node of a release before 0.7.
+    pub(crate) fn node_without_shared_subscriptions(&self) -> Option<NodeId> {
+        self.node_without(|known| known.shared_subscriptions)
+    }
+
+    fn node_without(&self, has: fn(SqlCapability) -> bool) -> Option<NodeId> {
         let ownership = &self.context.ownership;
         if ownership.session().is_exclusive() {
             return None;
@@ -25,7 +35,7 @@ impl Queries {
         let present = ownership.present();
         let catalog = self.context.catalog.read();
         let earlier =
-            present.into_iter().find(|node| catalog.capability(*node).is_some_and(|known| !known.push));
+            present.into_iter().find(|node| catalog.capability(*node).is_some_and(|known| !has(known)));
         earlier.map(|node| node.node)
     }
 

@@ -1,4 +1,4 @@
-//! Tests of the lag, seek, redrive and policy of a subscription over REST, with restricted tokens.
+//! Tests of the lag, status, seek, redrive and policy of a subscription over REST, with restricted tokens.
 
 use super::{ask, with_http};
 use crate::support::*;
@@ -35,7 +35,7 @@ async fn each_call_needs_its_rights() {
         ok("admin", "streams", Some(json!({"stream_name": stream}))).await;
     }
     let new = json!({"subscription_id": "b", "stream_name": "s", "ack_timeout_seconds": 1, "max_deliveries": 1,
-        "dead_letter_stream": "dead", "backoff_base_ms": 100, "backoff_max_ms": 200, "strict_order": true});
+        "dead_letter_stream": "dead", "backoff_base_ms": 100, "backoff_max_ms": 200, "strict_order": true, "shared": true});
     ok("admin", "subscriptions", Some(new.clone())).await;
     let described = ok("viewer", "subscriptions/b", None).await;
     for (name, value) in new.as_object().unwrap() {
@@ -43,7 +43,8 @@ async fn each_call_needs_its_rights() {
     }
     assert_eq!(ok("viewer", "subscriptions", None).await, json!([described]));
 
-    ok("admin", "streams/s/records", Some(json!([{"data": "skipped"}, {"data": "poison"}]))).await;
+    ok("admin", "streams/s/records", Some(json!([{"data": "skipped"}, {"key": "k", "data": "poison"}])))
+        .await;
     let lag = ok("viewer", "subscriptions/b/lag", None).await;
     assert_eq!((&lag["records"], &lag["shards"][0]["records"]), (&json!(2), &json!(2)), "{lag}");
     assert!(lag["oldest_time"].as_str().unwrap().ends_with('Z'), "{lag}");
@@ -69,11 +70,37 @@ async fn each_call_needs_its_rights() {
     let fetch =
         async |wait_ms: u32| ok("reader", "subscriptions/b/fetch", Some(json!({"wait_ms": wait_ms}))).await;
     assert_eq!(fetch(10_000).await["records"][0]["data"], "poison");
+    for (token, key) in [("viewer", Value::Null), ("reader", json!("k"))] {
+        let blocking = &ok(token, "subscriptions/b/status", None).await["blocking_record"];
+        assert_eq!((&blocking["id"], &blocking["key"]), (&id, &key), "{token}");
+    }
     poll("the record is a dead letter", async || {
         fetch(100).await;
         ok("viewer", "subscriptions/b/lag", None).await["records"] == 0
     })
     .await;
+    assert_eq!(ok("viewer", "subscriptions/b/status", None).await["dead_letters"], 1);
+    let metrics = ask(address, Method::GET, "/metrics", &[("authorization", "Bearer admin")], "").await.body;
+    for line in [
+        "dead_letters_total{subscription=\"b\",stream=\"s\"} 1",
+        "in_flight_records{subscription=\"b\",stream=\"s\"} 0",
+    ] {
+        assert!(metrics.contains(line), "{line}");
+    }
+    for (token, name, value, status) in [
+        ("viewer", "max_unacked_records", 5, 403),
+        ("reader", "max_unacked_records", 5, 200),
+        ("reader", "ack_timeout_seconds", 60, 403),
+        ("reader", "backoff_base_ms", 1, 403),
+        ("worker", "ack_timeout_seconds", 0, 400),
+        ("worker", "ack_timeout_seconds", 60, 200),
+    ] {
+        let (bearer, body) = (format!("Bearer {token}"), json!({name: value}).to_string());
+        let answer =
+            ask(address, Method::PATCH, "/v1/subscriptions/b", &[("authorization", &bearer)], &body).await;
+        assert_eq!(answer.status.as_u16(), status, "{token} {name}: {}", answer.body);
+        assert!(status != 200 || answer.body.contains(&format!("\"{name}\":{value},")), "{}", answer.body);
+    }
     assert_eq!(ok("operator", "subscriptions/b/redrive", Some(Value::Null)).await, json!({"records": 1}));
     let fetched = fetch(10_000).await;
     let record = &fetched["records"][0];

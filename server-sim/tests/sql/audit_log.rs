@@ -14,7 +14,7 @@ use tonic::{Request, Status};
 const AUDIT: &str = "]audit ";
 
 /// The operation that each RPC is logged as. Those that begin with one of [`READS`] leave no line.
-const CHANGES: [(&str, &str); 31] = [
+const CHANGES: [(&str, &str); 30] = [
     ("CreateStream", "create_stream"),
     ("DeleteStream", "delete_stream"),
     ("TrimStream", "trim_stream"),
@@ -27,8 +27,7 @@ const CHANGES: [(&str, &str); 31] = [
     ("DeleteSubscription", "delete_subscription"),
     ("SeekSubscription", "seek_subscription"),
     ("RedriveSubscription", "redrive_subscription"),
-    ("AlterSubscriptionPolicy", "alter_subscription"),
-    ("AlterSubscriptionBackoff", "alter_subscription"),
+    ("AlterSubscription", "alter_subscription"),
     ("AlterStream", "alter_stream"),
     ("RaiseReplicas", "raise_replicas"),
     ("LowerReplicas", "lower_replicas"),

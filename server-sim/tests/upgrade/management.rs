@@ -3,13 +3,18 @@
 use crate::release::{Feature, old_server_with};
 use crate::seats;
 use crate::support::fetch::subscription;
+use crate::support::worker::create_with;
 use crate::support::{append, connect, create, poll};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::server_binary;
 use hstreamdb::{AlterStreamOptions, Client, Offset};
-use hstreamdb_proto::api::{DeleteSubscriptionRequest, LookupSubscriptionRequest, RecordId, SpecialOffset};
+use hstreamdb_proto::api::{
+    AdminCommandRequest, DeleteSubscriptionRequest, LookupSubscriptionRequest, RecordId, SpecialOffset,
+};
 use hstreamdb_proto::extension::extensions_client::ExtensionsClient;
 use hstreamdb_proto::management::{self as wire, seek_subscription_request::To};
+use hstreamdb_proto::metadata::SHARED;
+use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_and_client_fall_back_to_admin_commands_for_an_earlier_owner() {
@@ -58,24 +63,29 @@ async fn node_and_client_fall_back_to_admin_commands_for_an_earlier_owner() {
             (records, false, second.batch_id)
         );
     }
-    let policy = wire::AlterSubscriptionPolicyRequest {
+    let change = wire::AlterSubscriptionRequest {
         subscription_id: id.clone(),
-        redeliver_on_disconnect: Some(true),
-        max_deliveries: Some(3),
-        dead_letter_stream: Some("dead".into()),
+        ack_timeout_secs: Some(5),
+        ..Default::default()
     };
-    let policy = stubs.alter_subscription_policy(policy).await.unwrap().into_inner();
-    assert_eq!(
-        (policy.redeliver_on_disconnect, policy.max_deliveries, policy.dead_letter_stream()),
-        (true, 3, "dead")
-    );
-    let backoff = wire::AlterSubscriptionBackoffRequest {
-        subscription_id: id.clone(),
-        backoff_base_ms: Some(5),
-        backoff_max_ms: Some(50),
-    };
-    let queue = stubs.alter_subscription_backoff(backoff).await.unwrap().into_inner();
-    assert_eq!(queue, wire::QueueSettings { backoff_base_ms: 5, backoff_max_ms: 50, strict_order: false });
+    let refused = stubs.alter_subscription(change).await.unwrap_err();
+    assert!(refused.code() == Code::Unimplemented && refused.message().contains("0.7"), "{refused}");
+    let status =
+        stubs.get_subscription_status(wire::GetSubscriptionStatusRequest { subscription_id: id.clone() });
+    let status = status.await.unwrap().into_inner();
+    assert_eq!((status.waiting_records, status.is_estimate), (1, true));
+    for change in [
+        format!("policy {id} --max-deliveries 3 --dead-letter-stream dead"),
+        format!("queue {id} --backoff-base-ms 5 --backoff-max-ms 50"),
+    ] {
+        entrance
+            .send_admin_command(AdminCommandRequest { command: format!("server sub {change}") })
+            .await
+            .unwrap();
+    }
+    let shared =
+        create_with(&mut entrance, subscription("shared", "s", 600), &[(SHARED, "true")], None).await;
+    assert_eq!(shared.unwrap_err().code(), Code::Unimplemented);
 
     // A client that reaches only the earlier node.
     let to = format!("127.0.0.1:{}", ports[0]);

@@ -89,7 +89,7 @@ impl Fault {
             Fault::DropStamps => {
                 &[metadata::PRODUCER_ID, metadata::PRODUCER_EPOCH, metadata::PRODUCER_SEQUENCE]
             }
-            Fault::DropReports => &[metadata::DELIVERY_REPORTS],
+            Fault::DropReports => &[metadata::DELIVERY_REPORTS, metadata::LEASE_MS],
             Fault::DropPolicies => &[
                 metadata::REDELIVER_ON_DISCONNECT,
                 metadata::MAX_DELIVERIES,
@@ -97,6 +97,7 @@ impl Fault {
                 metadata::BACKOFF_BASE_MS,
                 metadata::BACKOFF_MAX_MS,
                 metadata::STRICT_ORDER,
+                metadata::SHARED,
             ],
             Fault::Published => &[
                 metadata::CLUSTER_ID,
@@ -109,11 +110,13 @@ impl Fault {
                 metadata::BACKOFF_BASE_MS,
                 metadata::BACKOFF_MAX_MS,
                 metadata::STRICT_ORDER,
+                metadata::SHARED,
                 metadata::ACK_CONFIRMATION,
                 metadata::SUBSCRIPTION_INCARNATION,
                 metadata::READ_GAPS,
                 metadata::BATCH_CREDIT,
                 metadata::DELIVERY_REPORTS,
+                metadata::LEASE_MS,
                 metadata::ID_RUNS,
                 metadata::TRIM_BEFORE,
                 metadata::EXACT_START,

@@ -7,8 +7,9 @@ use crate::{
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use hstream_testkit::{Ending, Flow, Link, Way, eventually};
 use hstreamdb::{
-    Client, ClientBuilder, ConnectorKind, DeleteStreamOptions, Error, ErrorKind, NodeAddress, Offset,
-    RecordId, ResourceKind, Schema, Stat, StreamOptions, StreamRate, SubscriptionOptions,
+    AlterSubscriptionOptions, Client, ClientBuilder, ConnectorKind, DeleteStreamOptions, Error, ErrorKind,
+    NodeAddress, Offset, RecordId, ResourceKind, Schema, Stat, StreamOptions, StreamRate,
+    SubscriptionOptions,
 };
 use hstreamdb_proto::api::{LookupShardReaderResponse, ServerNode};
 use prost::Message as _;
@@ -115,6 +116,8 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "list_subscriptions_with_prefix" => |client| client.list_subscriptions_with_prefix("c");
         "subscription_offsets" => |client| client.subscription_offsets("c");
         "subscription_lag" => |client| client.subscription_lag("c");
+        "subscription_status" => |client| client.subscription_status("c");
+        "alter_subscription" => |client| client.alter_subscription("c", AlterSubscriptionOptions::new().ack_timeout_secs(1));
         "seek_subscription" => |client| client.seek_subscription("c", Offset::Latest, false);
         "redrive_subscription" => |client| client.redrive_subscription("c");
         "subscription_policy" => |client| client.subscription_policy("c");

@@ -2,6 +2,7 @@
 
 use super::output::CommandOutput;
 use crate::api::management::subscriptions;
+use crate::auth::Right;
 use crate::error::Result;
 use crate::node::access::Access;
 use clap::Subcommand;
@@ -12,7 +13,7 @@ use tonic::Request;
 
 const ID: &str = "Subscription ID";
 const REDELIVERY: [&str; 3] = ["Redeliver On Disconnect", "Max Deliveries", "Dead Letter Stream"];
-const QUEUE: [&str; 3] = ["Backoff Base Ms", "Backoff Max Ms", "Strict Order"];
+const QUEUE: [&str; 4] = ["Backoff Base Ms", "Backoff Max Ms", "Strict Order", "Shared"];
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SubExtension {
@@ -137,24 +138,29 @@ impl SubExtension {
                 Ok(CommandOutput::table(["Shard ID", "First Batch", "First Record"], rows))
             }
             SubExtension::Policy { id, redeliver_on_disconnect, max_deliveries, dead_letter_stream } => {
-                let request = wire::AlterSubscriptionPolicyRequest {
+                let request = wire::AlterSubscriptionRequest {
                     subscription_id: id.clone(),
                     redeliver_on_disconnect,
                     max_deliveries,
                     dead_letter_stream,
+                    ..Default::default()
                 };
-                let policy = subscriptions::alter_policy(node, request).await?;
-                Ok(settings_table(REDELIVERY, [(id, redelivery_cells(policy))]))
+                let policy = subscriptions::alter_or_show(node, request, Right::Read).await?;
+                Ok(settings_table(
+                    REDELIVERY,
+                    [(id, redelivery_cells(policy.redelivery.unwrap_or_default()))],
+                ))
             }
             SubExtension::Queue { id, backoff_base_ms, backoff_max_ms } => {
                 let subscription_id = id.clone();
-                let request = wire::AlterSubscriptionBackoffRequest {
+                let request = wire::AlterSubscriptionRequest {
                     subscription_id,
                     backoff_base_ms,
                     backoff_max_ms,
+                    ..Default::default()
                 };
-                let settings = subscriptions::alter_backoff(node, request).await?;
-                Ok(settings_table(QUEUE, [(id, queue_cells(settings))]))
+                let policy = subscriptions::alter_or_show(node, request, Right::Describe).await?;
+                Ok(settings_table(QUEUE, [(id, queue_cells(policy.queue.unwrap_or_default()))]))
             }
         }
     }
@@ -194,11 +200,10 @@ fn settings_table(
 
 fn policies_table(policies: Vec<wire::SubscriptionPolicy>) -> CommandOutput {
     let row = |wire::SubscriptionPolicy { subscription_id, redelivery, queue }| {
-        let cells =
-            [redelivery_cells(redelivery.unwrap_or_default()), queue_cells(queue.unwrap_or_default())];
-        (subscription_id, cells.concat())
+        let redelivery = redelivery_cells(redelivery.unwrap_or_default());
+        (subscription_id, redelivery.into_iter().chain(queue_cells(queue.unwrap_or_default())))
     };
-    settings_table([REDELIVERY, QUEUE].concat(), policies.into_iter().map(row))
+    settings_table(REDELIVERY.into_iter().chain(QUEUE), policies.into_iter().map(row))
 }
 
 fn redelivery_cells(policy: wire::RedeliveryPolicy) -> [String; 3] {
@@ -209,11 +214,12 @@ fn redelivery_cells(policy: wire::RedeliveryPolicy) -> [String; 3] {
     ]
 }
 
-fn queue_cells(settings: wire::QueueSettings) -> [String; 3] {
+fn queue_cells(settings: wire::QueueSettings) -> [String; 4] {
     [
         settings.backoff_base_ms.to_string(),
         settings.backoff_max_ms.to_string(),
         settings.strict_order.to_string(),
+        settings.shared.to_string(),
     ]
 }
 

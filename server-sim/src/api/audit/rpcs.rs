@@ -66,7 +66,7 @@ unlogged! {
     wire::PerStreamTimeSeriesStatsRequest, wire::PerStreamTimeSeriesStatsAllRequest, wire::ListQueriesRequest,
     wire::GetQueryRequest, wire::ParseSqlRequest, wire::ListViewsRequest, wire::GetViewRequest,
     wire::ListConnectorsRequest, wire::GetConnectorRequest, wire::GetConnectorSpecRequest, wire::GetConnectorLogsRequest,
-    extension::InspectConnectorRequest, management::GetSubscriptionLagRequest, management::GetSubscriptionPolicyRequest,
+    extension::InspectConnectorRequest, management::GetSubscriptionLagRequest, management::GetSubscriptionStatusRequest, management::GetSubscriptionPolicyRequest,
     management::ListSubscriptionPoliciesRequest, management::GetStreamStorageRequest, management::CheckStreamsRequest,
 }
 
@@ -105,11 +105,12 @@ logged! {
         .with_some("to", call.to.and_then(seek_position))
         .with("force", call.force);
     management::RedriveSubscriptionRequest => |call, _, _| Change::new("redrive_subscription", &call.subscription_id);
-    management::AlterSubscriptionPolicyRequest => |call, _, _| Change::new("alter_subscription", &call.subscription_id)
+    management::AlterSubscriptionRequest => |call, _, _| Change::new("alter_subscription", &call.subscription_id)
+        .with_some("ack_timeout", call.ack_timeout_secs)
+        .with_some("max_unacked_records", call.max_unacked_records)
         .with_some("redeliver_on_disconnect", call.redeliver_on_disconnect)
         .with_some("max_deliveries", call.max_deliveries)
-        .with_some("dead_letter_stream", call.dead_letter_stream.as_ref());
-    management::AlterSubscriptionBackoffRequest => |call, _, _| Change::new("alter_subscription", &call.subscription_id)
+        .with_some("dead_letter_stream", call.dead_letter_stream.as_ref())
         .with_some("backoff_base_ms", call.backoff_base_ms)
         .with_some("backoff_max_ms", call.backoff_max_ms);
 
@@ -188,4 +189,5 @@ fn create_subscription(call: &wire::Subscription, keys: &MetadataMap) -> Change 
         .with_some("backoff_base_ms", text(keys, metadata::BACKOFF_BASE_MS))
         .with_some("backoff_max_ms", text(keys, metadata::BACKOFF_MAX_MS))
         .with_some("strict_order", text(keys, metadata::STRICT_ORDER))
+        .with_some("shared", text(keys, metadata::SHARED))
 }

@@ -1,4 +1,4 @@
-//! The lag, position, dead letters and redelivery settings of subscriptions.
+//! The lag, status, position, dead letters and settings of subscriptions.
 //!
 //! A change fails with `WrongServer` on any node but the owner. The caller then forwards it.
 
@@ -10,7 +10,8 @@ use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
 use crate::stream::check_name;
 use crate::subscription::{
-    Definition, MeasuredLag, Policy, PolicyChange, Position, QueueSettings, ShardLag, Subscriptions,
+    Definition, MeasuredLag, Policy, PolicyChange, Position, QueueSettings, SettingsChange, ShardLag,
+    StatusRequest, Subscriptions,
 };
 use hstreamdb_proto::api::SpecialOffset;
 use hstreamdb_proto::management::{self as wire, seek_subscription_request::To};
@@ -52,6 +53,25 @@ pub(in crate::api) async fn lag(
         batches: value.batches,
     };
     Ok(wire::SubscriptionLag::of(subscriptions.measured_lag(id).await?.into_iter().map(shard).collect()))
+}
+
+/// Asks the owner, like [`lag`].
+pub(in crate::api) async fn status(
+    node: &Access,
+    request: Request<wire::GetSubscriptionStatusRequest>,
+) -> Result<wire::SubscriptionStatus> {
+    let id = &request.get_ref().subscription_id;
+    let subscriptions = checked(node, Right::Describe, id)?;
+    let mut is_owner_missing = false;
+    if subscriptions.exists(id) {
+        let send = |channel, request| wire::call(untyped_client(channel), request);
+        match OwnedCall::new(Kind::Subscription, id, &request).forward(node, send).await {
+            Some(Ok(status)) => return Ok(status.into_inner()),
+            failed => is_owner_missing = failed.is_some(),
+        }
+    }
+    let may_read = subscriptions.exists(id) && node.subscription(Right::Read, id).is_ok();
+    subscriptions.status(id, StatusRequest { may_read, is_owner_missing }).await
 }
 
 pub(in crate::api) async fn seek(
@@ -114,47 +134,50 @@ pub(in crate::api) async fn policies(
     Ok(wire::ListSubscriptionPoliciesResponse { policies })
 }
 
-/// Without a change, returns the current policy on any node.
-pub(in crate::api) async fn alter_policy(
+pub(in crate::api) async fn alter(
     node: &Access,
-    request: wire::AlterSubscriptionPolicyRequest,
-) -> Result<wire::RedeliveryPolicy> {
-    let wire::AlterSubscriptionPolicyRequest {
-        subscription_id: id,
-        redeliver_on_disconnect,
-        max_deliveries,
-        dead_letter_stream,
-    } = request;
-    let subscriptions = checked(node, Right::Read, &id)?;
-    if dead_letter_stream.as_deref() == Some("") {
+    request: wire::AlterSubscriptionRequest,
+) -> Result<wire::SubscriptionSettings> {
+    let id = &request.subscription_id;
+    let subscriptions = checked(node, Right::Read, id)?;
+    if request.dead_letter_stream.as_deref() == Some("") {
         let text = "dead_letter_stream is empty; to remove the dead-letter stream, set max_deliveries to 0";
         return Err(ServerError::new(Class::InvalidStreamName, text));
     }
-    let change = PolicyChange { redeliver_on_disconnect, max_deliveries, dead_letter_stream };
-    if change == PolicyChange::default() {
-        return Ok(redelivery(&subscriptions.get(&id)?.policy));
+    let change = SettingsChange {
+        ack_timeout_secs: request.ack_timeout_secs,
+        max_unacked: request.max_unacked_records,
+        policy: PolicyChange {
+            redeliver_on_disconnect: request.redeliver_on_disconnect,
+            max_deliveries: request.max_deliveries,
+            dead_letter_stream: request.dead_letter_stream,
+        },
+        backoff_base_ms: request.backoff_base_ms,
+        backoff_max_ms: request.backoff_max_ms,
+    };
+    if change == SettingsChange::default() {
+        return Err(ServerError::new(Class::InvalidRequest, "no setting to change is given"));
     }
-    Ok(redelivery(&subscriptions.set_policy_as(node.caller(), &id, change).await?))
+    let (definition, queue) = subscriptions.alter_as(node.caller(), id, change).await?;
+    Ok(wire::SubscriptionSettings {
+        ack_timeout_secs: u32::try_from(definition.ack_timeout_secs).unwrap_or(0),
+        max_unacked_records: u32::try_from(definition.max_unacked).unwrap_or(0),
+        policy: Some(settings(&definition, queue)),
+    })
 }
 
-/// Without a change, returns the current settings on any node.
-pub(in crate::api) async fn alter_backoff(
+/// Applies a change. Without one, returns the current settings on any node, to a caller with the right `to_show`.
+pub(in crate::api) async fn alter_or_show(
     node: &Access,
-    request: wire::AlterSubscriptionBackoffRequest,
-) -> Result<wire::QueueSettings> {
-    let wire::AlterSubscriptionBackoffRequest { subscription_id: id, backoff_base_ms, backoff_max_ms } =
-        request;
-    if backoff_base_ms.or(backoff_max_ms).is_none() {
-        let subscriptions = checked(node, Right::Describe, &id)?;
-        return Ok(queue(subscriptions.queue_settings(&*subscriptions.get(&id)?).await?));
+    request: wire::AlterSubscriptionRequest,
+    to_show: Right,
+) -> Result<wire::SubscriptionPolicy> {
+    let subscription_id = request.subscription_id.clone();
+    if request != (wire::AlterSubscriptionRequest { subscription_id, ..Default::default() }) {
+        return Ok(alter(node, request).await?.policy.unwrap_or_default());
     }
-    let subscriptions = checked(node, Right::Read, &id)?;
-    // The back-off decides how soon a record becomes a dead letter.
-    subscriptions.catch_up().await?;
-    if let Some(dead_letters) = &subscriptions.get(&id)?.policy.dead_letter {
-        node.stream(Right::Write, &dead_letters.name)?;
-    }
-    Ok(queue(subscriptions.set_backoff(&id, backoff_base_ms, backoff_max_ms).await?))
+    checked(node, to_show, &request.subscription_id)?;
+    policy(node, wire::GetSubscriptionPolicyRequest { subscription_id: request.subscription_id }).await
 }
 
 fn settings(definition: &Definition, settings: QueueSettings) -> wire::SubscriptionPolicy {
@@ -174,6 +197,6 @@ fn redelivery(policy: &Policy) -> wire::RedeliveryPolicy {
 }
 
 fn queue(settings: QueueSettings) -> wire::QueueSettings {
-    let QueueSettings { backoff_base_ms, backoff_max_ms, strict_order, .. } = settings;
-    wire::QueueSettings { backoff_base_ms, backoff_max_ms, strict_order }
+    let QueueSettings { backoff_base_ms, backoff_max_ms, strict_order, shared, .. } = settings;
+    wire::QueueSettings { backoff_base_ms, backoff_max_ms, strict_order, shared }
 }

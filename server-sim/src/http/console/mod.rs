@@ -37,6 +37,7 @@ mod search;
 mod state;
 mod store;
 mod streams;
+mod subscription_status;
 mod subscriptions;
 mod view;
 

@@ -1,14 +1,16 @@
-//! Console endpoints for subscriptions: lag and consumers.
+//! Console endpoints for subscriptions: lag, status and consumers.
 
 use super::cluster::fetch_report;
 use super::error::with_store_timeout;
 use super::listing::{Listing, Page, cut};
+use super::subscription_status::{SubscriptionStatus, status_of};
 use super::view::{View, Viewer};
 use crate::auth::Right;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::http::caller::Caller;
 use crate::http::problem::Problem;
+use crate::http::rest::calls::Calls;
 use crate::node::access::Access;
 use crate::subscription::Definition;
 use axum::Json;
@@ -119,6 +121,10 @@ pub(super) struct Detail {
     missing: Option<String>,
     /// Whether the caller may seek and delete the subscription.
     can_change: bool,
+    can_redrive: bool,
+    strict_order: bool,
+    shared: bool,
+    status: Option<SubscriptionStatus>,
     attached: Vec<Consumer>,
     shards: Page<ShardRow>,
 }
@@ -173,14 +179,25 @@ pub(super) async fn owner_report(
 
 pub(super) async fn show(
     viewer: Viewer,
+    calls: Calls,
     Path(id): Path<String>,
     Query(asked): Query<ShardParams>,
 ) -> Result<Json<Detail>, Problem> {
     let definition = viewer.subscription(Right::Describe, &id)?;
     let can_change = viewer.subscription(Right::Read, &id).is_ok();
+    let can_redrive = can_change
+        && viewer.subscription(Right::Write, &id).is_ok()
+        && definition
+            .policy
+            .dead_letter
+            .as_ref()
+            .is_some_and(|to| viewer.node.stream(Right::Read, &to.name).is_ok());
     let Viewer { node, caller, .. } = viewer;
+    let queue = with_store_timeout(node.as_server().subscriptions.queue_settings(&definition));
     let problem = with_store_timeout(node.as_server().subscriptions.dead_letter_problem(&definition));
-    let (problem, report) = tokio::join!(problem, owner_report(&node, &caller, &id));
+    let (problem, queue, status, report) =
+        tokio::join!(problem, queue, status_of(&calls, &id), owner_report(&node, &caller, &id));
+    let queue = queue.unwrap_or_default();
     let (report, is_estimate, missing) = match report {
         Ok((owner, statistics, is_estimate)) => (Some((owner, statistics)), is_estimate, None),
         Err(why) => (None, false, Some(why)),
@@ -203,6 +220,10 @@ pub(super) async fn show(
         dead_letter_problem: problem.unwrap_or_else(|unreadable| Some(unreadable.message)),
         missing,
         can_change,
+        can_redrive,
+        strict_order: queue.strict_order,
+        shared: queue.shared,
+        status,
         attached: consumers.collect(),
         shards: cut(shards, asked.page).map(|shard| ShardRow {
             id: shard.id.to_string(),

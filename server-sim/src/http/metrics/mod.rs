@@ -11,6 +11,7 @@
 //! | `cluster` | membership, gossip, the lease |
 //! | `log` | the log and the disk |
 //! | `streams` | resource counts, subscription lag, connectors |
+//! | `subscription_states` | the states of the records of subscriptions, and dead letters |
 //! | `storage` | size and replicas of streams |
 //! | `queries` | state, lag and dropped records of queries |
 //!
@@ -31,6 +32,7 @@ mod scrapes;
 mod snapshot;
 mod storage;
 mod streams;
+mod subscription_states;
 
 use super::caller::Caller;
 use super::context::HttpContext;

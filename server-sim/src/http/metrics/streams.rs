@@ -49,6 +49,7 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     )?;
     lags(snapshot, page)?;
     removed_unread(node, page)?;
+    super::subscription_states::write(node, page)?;
     connectors(node, &snapshot.connectors, page)?;
     sink_lags(snapshot, page)
 }

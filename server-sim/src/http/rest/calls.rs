@@ -33,7 +33,7 @@ const CONNECTOR_CALL_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Makes calls with the token of an HTTP request.
 #[derive(Debug, Clone)]
-pub(super) struct Calls {
+pub(in crate::http) struct Calls {
     pub(super) context: HttpContext,
     caller: Caller,
 }
@@ -116,7 +116,10 @@ impl Calls {
     ///
     /// # Errors
     /// As [`Calls::here`].
-    pub(super) async fn manage<C: ManagementCall>(&self, message: C) -> Result<C::Response, Problem> {
+    pub(in crate::http) async fn manage<C: ManagementCall>(
+        &self,
+        message: C,
+    ) -> Result<C::Response, Problem> {
         let call =
             |channel, request| async move { call_unary(&mut untyped(channel), C::PATH, request).await };
         self.within(CALL_TIMEOUT, message, call).await

@@ -12,6 +12,7 @@
 //! | `streams`, `subscriptions`, `connectors`, `queries`, `cluster` | management endpoints |
 //! | `stream_changes` | retention, replicas and size of streams |
 //! | `backlog` | lag, seek and redrive of subscriptions |
+//! | `subscription_status` | the reasons why a subscription is stuck |
 //! | `sql`, `row` | SQL statements, and their rows as JSON |
 //! | `table` | tables of admin commands |
 //! | `record`, `hrecord`, `unpacked` | records as JSON |
@@ -23,7 +24,7 @@
 
 mod append;
 mod backlog;
-mod calls;
+pub(super) mod calls;
 mod cluster;
 mod connector_inspection;
 mod connectors;
@@ -41,6 +42,7 @@ mod sql;
 mod stream_changes;
 mod streaming_body;
 mod streams;
+mod subscription_status;
 mod subscriptions;
 mod table;
 mod text;
@@ -69,6 +71,7 @@ pub(super) fn routes() -> Router<HttpContext> {
             .merge(read::routes())
             .merge(subscriptions::routes())
             .merge(backlog::routes())
+            .merge(subscription_status::routes())
             .merge(consume::routes())
             .merge(connectors::routes())
             .merge(connector_inspection::routes())

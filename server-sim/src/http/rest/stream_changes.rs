@@ -21,7 +21,9 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
         .routes(routes!(lower_all_replicas))
 }
 
-fn given<'de, D: Deserializer<'de>, T: TryFrom<i64>>(deserializer: D) -> Result<Option<T>, D::Error> {
+pub(super) fn given<'de, D: Deserializer<'de>, T: TryFrom<i64>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
     whole(deserializer).map(Some)
 }
 

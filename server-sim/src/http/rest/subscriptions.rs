@@ -3,6 +3,7 @@
 use super::calls::{Calls, Client};
 use super::grpc_status::status_to_problem;
 use super::input::{JsonBody, PathParams, QueryParams, whole};
+use super::stream_changes::given;
 use super::streams::{Done, done, format_time};
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
@@ -15,6 +16,7 @@ use hstreamdb_proto::api::{
     Consumer, DeleteSubscriptionRequest, GetSubscriptionRequest, ListConsumersRequest,
     ListSubscriptionsRequest, ListSubscriptionsWithPrefixRequest, SpecialOffset, Subscription,
 };
+use hstreamdb_proto::management::AlterSubscriptionRequest;
 use hstreamdb_proto::metadata;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -26,7 +28,7 @@ use utoipa_axum::routes;
 pub(super) fn routes() -> OpenApiRouter<HttpContext> {
     OpenApiRouter::new()
         .routes(routes!(list_subscriptions, create_subscription))
-        .routes(routes!(get_subscription, delete_subscription))
+        .routes(routes!(get_subscription, alter_subscription, delete_subscription))
         .routes(routes!(subscription_offsets))
         .routes(routes!(list_consumers))
 }
@@ -83,6 +85,9 @@ struct NewSubscription {
     /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
     #[serde(default)]
     strict_order: bool,
+    /// Whether all consumers share every shard.
+    #[serde(default)]
+    shared: bool,
     /// Ignored.
     #[serde(rename = "creation_time")]
     _creation_time: Option<String>,
@@ -105,6 +110,7 @@ struct SubscriptionInfo {
     backoff_base_ms: u64,
     backoff_max_ms: u64,
     strict_order: bool,
+    shared: bool,
 }
 
 impl SubscriptionInfo {
@@ -126,6 +132,7 @@ impl SubscriptionInfo {
             backoff_base_ms: queue.backoff_base_ms,
             backoff_max_ms: queue.backoff_max_ms,
             strict_order: queue.strict_order,
+            shared: queue.shared,
         }
     }
 }
@@ -178,6 +185,7 @@ async fn create_subscription(
     let flags = [
         (metadata::REDELIVER_ON_DISCONNECT, new.redeliver_on_disconnect),
         (metadata::STRICT_ORDER, new.strict_order),
+        (metadata::SHARED, new.shared),
     ];
     let numbers = [
         (metadata::MAX_DELIVERIES, new.max_deliveries),
@@ -222,6 +230,64 @@ async fn get_subscription(
     let definition = subscriptions.get(&id).map_err(problem)?;
     let queue = subscriptions.queue_settings(&definition).await.map_err(problem)?;
     Ok(Json(SubscriptionInfo::new(found, &definition.policy, queue)))
+}
+
+/// New settings of a subscription. An omitted setting is unchanged.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(min_properties = 1)]
+struct SubscriptionChange {
+    /// Seconds before an unacknowledged record is redelivered.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(minimum = 1, maximum = 2147483647, value_type = u32, required = false)]
+    ack_timeout_seconds: Option<u32>,
+    /// Maximum number of unacknowledged records. 0 suspends delivery.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(maximum = 2147483647, value_type = u32, required = false)]
+    max_unacked_records: Option<u32>,
+    /// Whether the records of a disconnected consumer are redelivered without waiting for the ack timeout.
+    redeliver_on_disconnect: Option<bool>,
+    /// Maximum deliveries of a record. 0 removes the limit and the dead-letter stream.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(maximum = 2147483647, value_type = u32, required = false)]
+    max_deliveries: Option<u32>,
+    /// An existing stream.
+    dead_letter_stream: Option<String>,
+    /// Milliseconds before the first redelivery of a failed record. 0 removes the back-off.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(maximum = 86400000, value_type = u32, required = false)]
+    backoff_base_ms: Option<u32>,
+    /// Maximum milliseconds before a redelivery. 0 means ten minutes, or `backoff_base_ms` if that is longer.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(maximum = 86400000, value_type = u32, required = false)]
+    backoff_max_ms: Option<u32>,
+}
+
+/// Changes the settings of a subscription, also while consumers run.
+///
+/// If one setting is invalid, none changes.
+#[utoipa::path(patch, path = "/v1/subscriptions/{subscription}", tag = "Subscriptions",
+    params(("subscription" = String, Path)), request_body = SubscriptionChange,
+    responses((status = OK, body = SubscriptionInfo)))]
+async fn alter_subscription(
+    calls: Calls,
+    PathParams(id): PathParams<String>,
+    JsonBody(change): JsonBody<SubscriptionChange>,
+) -> Result<Json<SubscriptionInfo>, Problem> {
+    let request = AlterSubscriptionRequest {
+        subscription_id: id.clone(),
+        ack_timeout_secs: change.ack_timeout_seconds,
+        max_unacked_records: change.max_unacked_records,
+        redeliver_on_disconnect: change.redeliver_on_disconnect,
+        max_deliveries: change.max_deliveries,
+        dead_letter_stream: change.dead_letter_stream,
+        backoff_base_ms: change.backoff_base_ms.map(u64::from),
+        backoff_max_ms: change.backoff_max_ms.map(u64::from),
+    };
+    calls.manage(request).await?;
+    // The owner may be another node.
+    calls.access()?.as_server().subscriptions.catch_up().await.map_err(problem)?;
+    get_subscription(calls, PathParams(id)).await
 }
 
 #[derive(Debug, Deserialize, IntoParams)]

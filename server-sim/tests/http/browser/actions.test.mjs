@@ -348,6 +348,36 @@ test('another site cannot act with the credentials of a signed-in browser', asyn
   assert.equal((await call('GET', 'subscriptions/billing/lag')).records, 121)
 })
 
+test('the subscription page says why it is stuck, and redrives its dead letters', async () => {
+  for (const name of ['jobs', 'failed']) await call('POST', 'streams', { stream_name: name })
+  const settings = { ack_timeout_seconds: 1, max_deliveries: 1, dead_letter_stream: 'failed', strict_order: true }
+  await call('POST', 'subscriptions', { subscription_id: 'workers', stream_name: 'jobs', ...settings })
+  await call('POST', 'streams/jobs/records', [{ key: 'poison', data: 'a' }])
+  await until('the record is a dead letter', async () => {
+    await call('POST', 'subscriptions/workers/fetch', { wait_ms: 200 })
+    return (await call('GET', 'subscriptions/workers/status')).dead_letters === 1
+  })
+  await call('PATCH', 'subscriptions/workers', { ack_timeout_seconds: 600 })
+  await call('POST', 'streams/jobs/records', Array(3).fill({ key: MARKUP, data: 'b' }))
+  await call('POST', 'subscriptions/workers/fetch', { wait_ms: 10_000 })
+
+  await page.goto(url('#/subscriptions/workers'))
+  await page.locator('.lead').getByText(`holds back 2 records of key "${MARKUP}"`).waitFor()
+  assert.equal(await page.locator('main img').count(), 0)
+  await click('Redrive')
+  await page.getByRole('dialog').getByText('1 dead letter').waitFor()
+  await confirm('Redrive')
+  await page.getByText('Returned 1 record to').waitFor()
+
+  const viewer = await open('viewer')
+  await viewer.goto(url('#/subscriptions/workers'))
+  await viewer.getByText('holds back 2 records of its key').waitFor()
+  assert.equal(await viewer.getByRole('button', { name: 'Redrive' }).count(), 0)
+  await viewer.context().close()
+  await call('DELETE', 'subscriptions/workers')
+  for (const name of ['jobs', 'failed']) await call('DELETE', `streams/${name}`)
+})
+
 test('every view fits a phone, and charts follow the colour scheme', async () => {
   const phone = await open('admin', { viewport: { width: 360, height: 740 } })
   const views = [

@@ -20,6 +20,7 @@ pub struct SubscriptionStats {
     resent_records: AtomicU64,
     resend_failed_records: AtomicU64,
     removed_unread_records: AtomicU64,
+    dead_letters: AtomicU64,
     /// Batches in flight, which wait for their acknowledgements.
     in_flight: AtomicU64,
 }
@@ -83,6 +84,17 @@ impl SubscriptionStats {
         self.removed_unread_records.load(Relaxed)
     }
 
+    /// Counts records that were appended to the dead-letter stream.
+    pub(crate) fn count_dead_letters(&self, records: u64) {
+        self.dead_letters.fetch_add(records, Relaxed);
+    }
+
+    /// Returns the number of records that this node has appended to the dead-letter stream.
+    #[doc(hidden)]
+    pub fn dead_letters(&self) -> u64 {
+        self.dead_letters.load(Relaxed)
+    }
+
     /// Sets the number of batches in flight.
     pub fn in_flight(&self, batches: usize) {
         self.in_flight.store(batches as u64, Relaxed);
@@ -93,7 +105,7 @@ impl SubscriptionStats {
         self.traffic.rates(series, intervals)
     }
 
-    /// Resets all counters except the number of batches in flight and of records that were removed unread.
+    /// Resets all counters except the number of batches in flight, of dead letters and of records that were removed unread.
     pub fn reset(&self) {
         self.traffic.reset();
         for counter in [&self.failed_records, &self.resent_records, &self.resend_failed_records] {

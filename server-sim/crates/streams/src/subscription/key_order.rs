@@ -63,6 +63,14 @@ impl KeyOrder {
         self.heads.len() * KEY_BYTES + self.records * RECORD_BYTES
     }
 
+    /// Returns the oldest of the records that hold back the most others, and the number of those. Only the first
+    /// records of the `keys` oldest keys are compared.
+    pub(super) fn most_blocking(&self, keys: usize) -> Option<(Part, u64)> {
+        let behind = |key| self.blocked.get(key).map_or(0, VecDeque::len) as u64;
+        let heads = self.heads.iter().take(keys).map(|(head, key)| (*head, behind(key)));
+        heads.min_by_key(|(_, behind)| std::cmp::Reverse(*behind))
+    }
+
     /// Adds the next record of the shard. Returns whether it is the first of its key.
     pub(super) fn push(&mut self, record: Part, key: KeyHash) -> bool {
         self.records += 1;

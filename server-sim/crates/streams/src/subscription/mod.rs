@@ -11,6 +11,7 @@
 //! | `live` | a running subscription |
 //! | `saving` | the task that stores its checkpoints, snapshots and leases |
 //! | `lag`, `seek` | measuring and changing the position |
+//! | `status` | the reasons why a subscription is stuck |
 //! | `removals`, `removal_watch` | counting the records that are removed unread |
 //! | `policy` | redelivery and dead-letter settings |
 //! | `queue_settings` | back-off and ordering settings |
@@ -73,6 +74,7 @@ mod settings_keys;
 mod shard;
 mod snapshot;
 mod state;
+mod status;
 mod window_memory;
 
 pub use create::NewSubscription;
@@ -81,10 +83,14 @@ pub use fetch::{Caller, Fetch};
 pub use lag::{MeasuredLag, ShardLag, SubscriptionLag};
 pub use policy::{DeadLetter, Policy, PolicyChange};
 pub use queue_settings::{AllQueueSettings, QueueSettings};
+#[doc(hidden)]
+pub use reconfigure::SettingsChange;
 pub use redrive::Redriven;
 pub use registry::Subscriptions;
 pub use seek::Position;
 pub use serving::{Claiming, NotServed, Serving};
+#[doc(hidden)]
+pub use status::{StatusRequest, WindowCounts};
 
 /// Identifies one attachment of a consumer. Ids increase in arrival order and are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]

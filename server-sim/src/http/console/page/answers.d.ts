@@ -521,6 +521,15 @@ export type Subscription = {
   consumers: number
 }
 
+export type SubscriptionBlocker = {
+  id: string
+  key: string | null
+  state: string
+  attempts: number
+  consumer: string | null
+  due_ms: number | null
+}
+
 export type SubscriptionDetail = {
   created_ms: number
   ack_timeout_secs: number
@@ -539,6 +548,10 @@ export type SubscriptionDetail = {
    * Whether the caller may seek and delete the subscription.
    */
   can_change: boolean
+  can_redrive: boolean
+  strict_order: boolean
+  shared: boolean
+  status: SubscriptionStatus | null
   attached: Array<Consumer>
   shards: Page<SubscriptionShard>
   id: string
@@ -573,6 +586,18 @@ export type SubscriptionShard = {
    */
   is_estimate: boolean
   unacked: number
+}
+
+export type SubscriptionStatus = {
+  reasons: Array<string>
+  summary: string
+  blocking: SubscriptionBlocker | null
+  in_flight: number
+  waiting: number
+  delayed: number
+  held_back: number
+  dead_letters: number
+  is_estimate: boolean
 }
 
 /**

@@ -1,4 +1,4 @@
-// Dialogs that seek and delete subscriptions.
+// Dialogs that seek, redrive and delete subscriptions.
 
 import { link } from './address.js'
 import { dialog } from './dialog.js'
@@ -45,6 +45,31 @@ export function seekSubscription({ id }) {
     async submit(values) {
       await call('POST', `${path}/seek`, { to: positionOf(values), force: values('force') === 'true' })
       return ['Moved the subscription ', stored(id), '.']
+    },
+  })
+}
+
+/** @param {SubscriptionDetail} subscription */
+export function redriveSubscription({ id, status, dead_letter_stream: stream }) {
+  const letters = status === null ? 'the dead letters' : about(status, counted(status.dead_letters, 'dead letter'))
+  dialog({
+    title: ['Redrive ', stored(id)],
+    content: [
+      element(
+        'p',
+        {},
+        'Returns ',
+        element('strong', {}, letters),
+        ' from ',
+        stored(stream ?? ''),
+        ' to this subscription.',
+      ),
+      element('p', { class: 'note' }, 'Fix the cause first. Records that fail again become new dead letters.'),
+    ],
+    verb: 'Redrive',
+    async submit() {
+      const { records } = await call('POST', `subscriptions/${encodeURIComponent(id)}/redrive`)
+      return [`Returned ${counted(records, 'record')} to `, stored(id), '.']
     },
   })
 }

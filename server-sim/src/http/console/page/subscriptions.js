@@ -1,13 +1,13 @@
-// Subscription views: lag and consumers.
+// Subscription views: lag, status and consumers.
 
 import { address, link } from './address.js'
 import { charts } from './charts.js'
 import { button, element, facts, fill, heading, slot, tag } from './elements.js'
-import { deleteSubscription, seekSubscription } from './subscription_actions.js'
+import { deleteSubscription, redriveSubscription, seekSubscription } from './subscription_actions.js'
 import { filter, pager, table } from './table.js'
 import { about, age, compact, count, counted, duration, moment, rate, stored } from './text.js'
 
-/** @import { Page, Subscription, SubscriptionDetail } from './answers.js' */
+/** @import { Page, Subscription, SubscriptionBlocker, SubscriptionDetail, SubscriptionStatus } from './answers.js' */
 
 /** @type {import('./charts.js').Chart[]} */
 const CHARTS = [
@@ -22,6 +22,12 @@ const CHARTS = [
     ],
   },
 ]
+
+/** @type {Record<string, string>} */
+const REASONS = {
+  former_consumers: 'waits for former consumers',
+  dead_letters_unwritable: 'dead letters wait',
+}
 
 /** @returns {import('./main.js').View} */
 export function subscriptions() {
@@ -114,13 +120,51 @@ export function subscription(id) {
   }
 }
 
+/** @param {SubscriptionStatus} status */
+function reasons(status) {
+  if (status.reasons.length === 0) return null
+  const tags = status.reasons.map((reason) => [tag('warn', REASONS[reason] ?? reason.replaceAll('_', ' ')), ' '])
+  return element('p', { class: 'lead' }, tags, stored(status.summary))
+}
+
+/**
+ * @param {SubscriptionStatus} status
+ * @param {boolean} hasDeadLetters
+ * @returns {[string, string][]}
+ */
+function states(status, hasDeadLetters) {
+  /** @type {[string, number][]} */
+  const numbers = [
+    ['In flight', status.in_flight],
+    ['Waiting', status.waiting],
+    ['Delayed', status.delayed],
+    ['Held back', status.held_back],
+  ]
+  if (hasDeadLetters) numbers.push(['Dead letters', status.dead_letters])
+  return numbers.map(([name, records]) => [name, about(status, count(records))])
+}
+
+/**
+ * @param {SubscriptionBlocker} record
+ * @param {boolean} isStrict
+ */
+function blocking({ id, key, state, attempts, consumer, due_ms: due }, isStrict) {
+  /** @type {[string, import('./content.js').Content][]} */
+  const known = [['Record', element('code', {}, id)]]
+  if (key !== null) known.push(['Key', key === '' ? 'none' : stored(key)])
+  known.push(['State', state], ['Attempts', count(attempts)])
+  if (consumer !== null) known.push(['Consumer', stored(consumer)])
+  if (due !== null) known.push([state === 'delayed' ? 'Due' : 'Times out', moment(due)])
+  return element('section', {}, element('h2', {}, isStrict ? 'Blocking record' : 'Oldest open record'), facts(known))
+}
+
 /**
  * @param {Element} container
  * @param {SubscriptionDetail} seen
  * @param {Element} history
  */
 function detail(container, seen, history) {
-  const { attached, shards } = seen
+  const { attached, shards, status } = seen
   const behind = about(seen, counted(seen.records_behind ?? 0, 'record'))
   const limit = seen.max_deliveries === 0 ? 'no limit' : counted(seen.max_deliveries, 'time')
   fill(
@@ -129,19 +173,25 @@ function detail(container, seen, history) {
       element('a', { href: link(['subscriptions']) }, 'Subscriptions'),
       stored(seen.id),
       seen.can_change
-        ? [button('Seek', () => seekSubscription(seen)), button('Delete', () => deleteSubscription(seen), 'risky')]
+        ? [
+            seen.can_redrive ? button('Redrive', () => redriveSubscription(seen)) : null,
+            button('Seek', () => seekSubscription(seen)),
+            button('Delete', () => deleteSubscription(seen), 'risky'),
+          ]
         : null,
     ),
     seen.missing === null
       ? null
       : element('p', { class: 'note' }, 'Statistics are unavailable: ', stored(seen.missing), '.'),
-    seen.dead_letter_problem === null
+    status === null ? null : reasons(status),
+    status !== null || seen.dead_letter_problem === null
       ? null
       : element('p', { class: 'lead' }, tag('warn', 'dead letters wait'), ' ', stored(seen.dead_letter_problem), '.'),
     facts([
       ['Stream', streamLink(seen.stream)],
       ['Lag', seen.missing === null ? behind : '?'],
       ['Oldest pending', seen.missing === null ? about(seen, age(seen.oldest_ms)) : '?'],
+      ...(status === null ? [] : states(status, seen.dead_letter_stream !== null)),
       ['Delivered', `${rate(seen.records_out)} records/s`],
       ['Acknowledged', `${rate(seen.acks)} records/s`],
       ['Node', seen.node ?? '?'],
@@ -154,8 +204,10 @@ function detail(container, seen, history) {
           seen.dead_letter_stream === null ? null : [', then dead-lettered to ', streamLink(seen.dead_letter_stream)],
         ],
       ],
+      ['Delivery', `${seen.shared ? 'shared' : 'one consumer per shard'}${seen.strict_order ? ', strict order' : ''}`],
       ['Created', moment(seen.created_ms)],
     ]),
+    status?.blocking ? blocking(status.blocking, seen.strict_order) : null,
     slot(history),
     element('h2', {}, 'Consumers'),
     attached.length === 0

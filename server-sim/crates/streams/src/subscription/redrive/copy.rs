@@ -80,13 +80,23 @@ impl<'a> Copier<'a> {
 
 /// Recognises the dead letters of a subscription.
 #[derive(Clone)]
-struct Selector {
-    subscription: String,
+pub(super) struct Selector {
+    pub(super) subscription: String,
     /// The subscription's stream.
-    source: Arc<Stream>,
+    pub(super) source: Arc<Stream>,
 }
 
 impl Selector {
+    /// Returns the number of the subscription's dead letters in some batches.
+    pub(super) fn count(&self, batches: &[StoredBatch]) -> u64 {
+        let count = |batch: Unpacked| {
+            let records =
+                batch.records().iter().filter_map(|bytes| HStreamRecord::decode(bytes.clone()).ok());
+            records.filter_map(|record| self.copy_of(record)).count() as u64
+        };
+        batches.iter().filter_map(|stored| Unpacked::open(stored).ok()).map(count).sum()
+    }
+
     /// Builds the batches of copies, in the order and with the compression of the dead letters.
     fn copies(&self, shard: ShardId, batches: &[StoredBatch]) -> Result<Vec<NewBatch>, String> {
         let mut full = Vec::new();

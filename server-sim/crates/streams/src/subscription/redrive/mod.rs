@@ -7,10 +7,12 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `copy` | selects the dead letters and writes their copies |
+//! | `count` | counts the dead letters that a redrive would return |
 //! | `cursor` | the stored position in the dead-letter stream |
 //! | `retire` | removes the hidden streams |
 
 mod copy;
+mod count;
 mod cursor;
 mod retire;
 
@@ -156,7 +158,11 @@ impl Subscriptions {
     }
 
     /// Returns the definition once all earlier writes are final. The caller must hold the entry's `operation_lock`.
-    async fn settled_definition(&self, entry: &Arc<Entry>, claim: &Claim) -> Result<Arc<Definition>> {
+    pub(super) async fn settled_definition(
+        &self,
+        entry: &Arc<Entry>,
+        claim: &Claim,
+    ) -> Result<Arc<Definition>> {
         self.ownership.settle(claim).await?;
         self.entries.catch_up().await?;
         let definition = entry.definition();

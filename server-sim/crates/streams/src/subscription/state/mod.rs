@@ -10,6 +10,7 @@ mod new_records;
 mod redelivery;
 mod reports;
 mod settling;
+mod status;
 mod storage;
 mod temporary_shards;
 

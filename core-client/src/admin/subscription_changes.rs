@@ -1,0 +1,130 @@
+//! Changes the settings of existing subscriptions.
+
+use super::policy::SubscriptionPolicy;
+use crate::{client::Client, cluster::Target, error::Result, retry::Operation, value::described};
+use hstreamdb_proto::management as wire;
+
+/// New settings for [`Client::alter_subscription`]. A setting that is not set stays unchanged.
+///
+/// ```no_run
+/// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
+/// use hstreamdb::AlterSubscriptionOptions;
+///
+/// let options = AlterSubscriptionOptions::new().ack_timeout_secs(30).backoff_base_ms(500);
+/// let settings = client.alter_subscription("billing", options).await?;
+/// assert_eq!(settings.ack_timeout_secs, 30);
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[must_use]
+pub struct AlterSubscriptionOptions {
+    pub(crate) ack_timeout_secs: Option<u32>,
+    pub(crate) max_unacked_records: Option<u32>,
+    pub(crate) redeliver_on_disconnect: Option<bool>,
+    pub(crate) max_deliveries: Option<u32>,
+    pub(crate) dead_letter_stream: Option<String>,
+    pub(crate) backoff_base_ms: Option<u32>,
+    pub(crate) backoff_max_ms: Option<u32>,
+}
+
+impl AlterSubscriptionOptions {
+    /// Returns options that change nothing.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets the ack timeout in seconds, from 1 to 2^31 - 1. A shorter one also applies to the records in flight.
+    pub fn ack_timeout_secs(mut self, seconds: u32) -> Self {
+        self.ack_timeout_secs = Some(seconds);
+        self
+    }
+
+    /// Sets the number of unacknowledged records at which the server suspends delivery, up to 2^31 - 1. With 0,
+    /// nothing is delivered.
+    pub fn max_unacked_records(mut self, records: u32) -> Self {
+        self.max_unacked_records = Some(records);
+        self
+    }
+
+    /// Sets whether the records of a disconnected consumer are redelivered without waiting for the ack timeout.
+    pub fn redeliver_on_disconnect(mut self, at_once: bool) -> Self {
+        self.redeliver_on_disconnect = Some(at_once);
+        self
+    }
+
+    /// Sets the number of deliveries after which a record moves to the dead-letter stream. 0 removes the limit and
+    /// the dead-letter stream.
+    pub fn max_deliveries(mut self, deliveries: u32) -> Self {
+        self.max_deliveries = Some(deliveries);
+        self
+    }
+
+    /// Sets the dead-letter stream, which must already exist. It needs a delivery limit.
+    pub fn dead_letter_stream(mut self, stream: impl Into<String>) -> Self {
+        self.dead_letter_stream = Some(stream.into());
+        self
+    }
+
+    /// Sets the delay in milliseconds before the first redelivery of a failed record, up to 24 hours. 0 removes the
+    /// back-off. Running delays keep their end.
+    pub fn backoff_base_ms(mut self, ms: u32) -> Self {
+        self.backoff_base_ms = Some(ms);
+        self
+    }
+
+    /// Sets the maximum delay in milliseconds before a redelivery, from the base to 24 hours. 0 means 10 minutes, or
+    /// the base if that is longer.
+    pub fn backoff_max_ms(mut self, ms: u32) -> Self {
+        self.backoff_max_ms = Some(ms);
+        self
+    }
+}
+
+described! {
+    /// The settings of a subscription after a change.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct SubscriptionSettings {
+        /// Seconds after which the server redelivers an unacknowledged record.
+        pub ack_timeout_secs: u32,
+        /// Number of unacknowledged records at which the server suspends delivery.
+        pub max_unacked_records: u32,
+        /// The settings that control redelivery.
+        pub policy: SubscriptionPolicy,
+    }
+}
+
+impl Client {
+    /// Changes the ack timeout, the window, the back-off or the delivery limit of a subscription. Attached consumers
+    /// keep running. If one setting is invalid, none changes.
+    ///
+    /// # Errors
+    /// - `NotFound` if the subscription or the dead-letter stream does not exist.
+    /// - `InvalidArgument` for a malformed id, or if no setting is given or one is invalid.
+    /// - `PermissionDenied` unless the token may read the stream. With a dead-letter stream, a change of the ack
+    ///   timeout, the back-off or the delivery limit also needs the right to write to that stream.
+    /// - `Unimplemented` if the subscription's node is an upstream server or runs a release before 0.7.
+    /// - `OutcomeUnknown` if the connection broke after the request was sent. The call can be repeated.
+    pub async fn alter_subscription(
+        &self,
+        id: &str,
+        options: AlterSubscriptionOptions,
+    ) -> Result<SubscriptionSettings> {
+        let request = wire::AlterSubscriptionRequest {
+            subscription_id: id.to_owned(),
+            ack_timeout_secs: options.ack_timeout_secs,
+            max_unacked_records: options.max_unacked_records,
+            redeliver_on_disconnect: options.redeliver_on_disconnect,
+            max_deliveries: options.max_deliveries,
+            dead_letter_stream: options.dead_letter_stream,
+            backoff_base_ms: options.backoff_base_ms.map(u64::from),
+            backoff_max_ms: options.backoff_max_ms.map(u64::from),
+        };
+        let operation = Operation::once("alter subscription");
+        let wire::SubscriptionSettings { ack_timeout_secs, max_unacked_records, policy } =
+            self.manage(operation, Some(id), Target::Subscription(id), request).await?;
+        let (_, policy) = SubscriptionPolicy::from_wire(policy.unwrap_or_default());
+        Ok(SubscriptionSettings { ack_timeout_secs, max_unacked_records, policy })
+    }
+}

@@ -1,0 +1,80 @@
+//! Describes the unsettled records of a running subscription.
+
+use super::State;
+use crate::subscription::part::Part;
+use crate::subscription::record_state::Stage;
+use crate::subscription::shard::Shard;
+use crate::subscription::status::{Blocker, WindowCounts, WindowStatus};
+use hstream_store::ShardId;
+use tokio::time::Instant;
+
+/// The keys and delays that a status examines in all shards together. It holds the lock meanwhile.
+const MAX_EXAMINED: usize = 50_000;
+
+impl State {
+    /// Returns the counters. The time does not depend on the number of records.
+    pub(in crate::subscription) fn counts(&self) -> WindowCounts {
+        let records_in =
+            |stage| self.shards.values().map(|shard| shard.window.records_in(stage)).sum::<u64>();
+        let awaits_room = self.consumers.values().any(|consumer| consumer.waiting.is_some());
+        WindowCounts {
+            in_flight: records_in(Stage::Sent) + records_in(Stage::Started),
+            delayed: records_in(Stage::Delayed),
+            held_back: records_in(Stage::Blocked),
+            rejected: records_in(Stage::Rejected),
+            is_window_full: self.shares.free() == 0 || awaits_room,
+            is_memory_full: !self.memory.has_room(),
+        }
+    }
+
+    pub(in crate::subscription) fn status(&self, now: Instant) -> WindowStatus {
+        let mut status = WindowStatus {
+            counts: self.counts(),
+            consumers: self.consumer_count(),
+            awaits_former: self.leases.awaits_former()
+                && self.shards.values().any(|shard| shard.has_former_holders),
+            ..WindowStatus::default()
+        };
+        let open = self.shards.iter().filter(|(_, shard)| shard.window.parts() > 0);
+        let limit = (MAX_EXAMINED / open.clone().count().max(1)).max(1);
+        for (id, shard) in open {
+            status.blockers.extend(self.blocker(*id, shard, limit, now));
+            self.examine_delays(shard, limit, now, &mut status);
+        }
+        status
+    }
+
+    /// Finds the next due time. Records whose delay has ended count as waiting, although only delivery moves them.
+    fn examine_delays(&self, shard: &Shard, limit: usize, now: Instant, status: &mut WindowStatus) {
+        for (examined, (_, indexes, state)) in shard.window.delayed().enumerate() {
+            if examined == limit {
+                status.is_estimate = true;
+                return;
+            }
+            match state.deadline.filter(|due| *due > now) {
+                Some(due) => return status.note_due(self.clock.ms_at(due)),
+                None => status.counts.delayed -= indexes.len() as u64,
+            }
+        }
+    }
+
+    fn blocker(&self, id: ShardId, shard: &Shard, limit: usize, now: Instant) -> Option<Blocker> {
+        let oldest = || {
+            let (lsn, indexes, _) = shard.window.parts_from(Part::default()).next()?;
+            Some((Part { lsn, first: indexes.start }, 0))
+        };
+        let (record, held_back) = shard.window.key_order().most_blocking(limit).or_else(oldest)?;
+        let (_, state) = shard.window.among(record.lsn, record.first..record.first + 1).next()?;
+        let is_due = state.stage == Stage::Delayed && state.deadline.is_some_and(|due| due <= now);
+        let state = if is_due { state.waiting() } else { state };
+        Some(Blocker {
+            shard: id,
+            record,
+            stage: state.stage,
+            attempts: state.attempts,
+            consumer: self.consumers.get(&state.holder).map(|consumer| consumer.settings.name.clone()),
+            due_ms: state.deadline.map(|due| self.clock.ms_at(due)),
+            held_back,
+        })
+    }
+}

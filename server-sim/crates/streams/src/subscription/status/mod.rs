@@ -1,0 +1,201 @@
+//! Says why a subscription is stuck.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `stored` | the status of a subscription that is not running, from its snapshots |
+//! | `reasons` | the reasons and their sentences |
+//! | `read_budget` | the limit on the records that a status reads |
+
+mod read_budget;
+mod reasons;
+mod stored;
+
+pub(super) use read_budget::ReadBudget;
+
+use super::definition::Definition;
+use super::part::Part;
+use super::record_state::Stage;
+use super::registry::Subscriptions;
+use crate::error::Result;
+use hstream_records::decoder::Unpacked;
+use hstream_store::{ReadLimits, ShardId, now_ms};
+use hstreamdb_proto::api::{HStreamRecord, RecordId};
+use hstreamdb_proto::management as wire;
+use prost::Message as _;
+use std::cmp::Reverse;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// Maximum length of a key or a consumer name in a status.
+const MAX_TEXT_BYTES: usize = 256;
+
+/// The circumstances of a request for a status.
+#[derive(Debug, Clone, Copy)]
+pub struct StatusRequest {
+    /// Whether the caller may see record keys.
+    pub may_read: bool,
+    /// Whether another node owns the subscription and has not answered.
+    pub is_owner_missing: bool,
+}
+
+/// The number of records in each state, and the limits that they have reached.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WindowCounts {
+    /// Records that consumers hold.
+    pub in_flight: u64,
+    /// Records in a back-off or a delay.
+    pub delayed: u64,
+    /// Records that wait for an earlier record of their key.
+    pub held_back: u64,
+    /// Records that wait for their append to the dead-letter stream.
+    pub rejected: u64,
+    /// Whether `maxUnackedRecords` stops delivery.
+    pub is_window_full: bool,
+    /// Whether the memory limit stops the reading of further records.
+    pub is_memory_full: bool,
+}
+
+/// The part of a status that comes from the ack windows.
+#[derive(Debug, Default)]
+pub(super) struct WindowStatus {
+    pub(super) counts: WindowCounts,
+    pub(super) consumers: usize,
+    pub(super) awaits_former: bool,
+    pub(super) next_due_ms: Option<u64>,
+    /// At most one for each shard.
+    pub(super) blockers: Vec<Blocker>,
+    pub(super) is_estimate: bool,
+}
+
+impl WindowStatus {
+    pub(super) fn note_due(&mut self, due_ms: u64) {
+        self.next_due_ms = Some(self.next_due_ms.map_or(due_ms, |next| next.min(due_ms)));
+    }
+}
+
+/// The record of a shard that holds back the most others, or else its oldest one.
+#[derive(Debug)]
+pub(super) struct Blocker {
+    pub(super) shard: ShardId,
+    pub(super) record: Part,
+    pub(super) stage: Stage,
+    pub(super) attempts: u32,
+    pub(super) consumer: Option<String>,
+    pub(super) due_ms: Option<u64>,
+    pub(super) held_back: u64,
+}
+
+impl Blocker {
+    fn into_wire(self, key: Option<String>) -> wire::BlockingRecord {
+        let state = match self.stage {
+            // The oldest record is blocked only until its key has been read after a restart.
+            Stage::Blocked | Stage::Waiting => "waiting",
+            Stage::Sent => "sent",
+            Stage::Started => "started",
+            Stage::Delayed => "delayed",
+            Stage::Rejected => "rejected",
+        };
+        let Part { lsn: batch_id, first: batch_index } = self.record;
+        wire::BlockingRecord {
+            record_id: Some(RecordId { shard_id: self.shard, batch_id, batch_index }),
+            key: key.map(shortened),
+            state: state.to_owned(),
+            attempts: self.attempts,
+            consumer: self.consumer.map(shortened),
+            due_ms: self.due_ms.map(signed),
+            held_back_records: self.held_back,
+        }
+    }
+}
+
+impl Subscriptions {
+    /// Returns the status of a subscription. If it is not running on this node, the status shows its stored state.
+    ///
+    /// # Errors
+    /// Returns [`Class::SubscriptionNotFound`](crate::error::Class::SubscriptionNotFound) or any store error.
+    #[doc(hidden)]
+    pub async fn status(&self, id: &str, request: StatusRequest) -> Result<wire::SubscriptionStatus> {
+        let entry = self.find(id).await?;
+        let definition = entry.definition();
+        // This also settles the records that were trimmed.
+        let lags = self.measured_lag(id).await?;
+        let live = entry.live().filter(|live| live.owned() && !live.ended());
+        let running = live.map(|live| live.state().status(Instant::now()));
+        let window = match running {
+            Some(window) => window,
+            None => self.stored_status(&definition).await?,
+        };
+        let WindowStatus { counts, consumers, awaits_former, next_due_ms, blockers, is_estimate } = window;
+        let rank = |blocker: &Blocker| {
+            let lag = lags.iter().find(|lag| lag.value.shard == blocker.shard);
+            (Reverse(blocker.held_back), lag.and_then(|lag| lag.value.lag.oldest_ms).unwrap_or(u64::MAX))
+        };
+        let blocker = blockers.into_iter().min_by_key(rank);
+        let key = match blocker.as_ref().filter(|_| request.may_read) {
+            Some(blocker) => self.key_of(blocker.shard, blocker.record).await,
+            None => None,
+        };
+        let dead_letters = self.count_dead_letters(&definition).await?;
+        let lag: u64 = lags.iter().map(|lag| lag.value.lag.records).sum();
+        let mut status = wire::SubscriptionStatus {
+            reasons: Vec::new(),
+            summary: String::new(),
+            blocking_record: blocker.map(|blocker| blocker.into_wire(key)),
+            consumers: u32::try_from(consumers).unwrap_or(u32::MAX),
+            in_flight_records: counts.in_flight,
+            waiting_records: lag
+                .saturating_sub(counts.in_flight + counts.delayed + counts.held_back + counts.rejected),
+            delayed_records: counts.delayed,
+            held_back_records: counts.held_back,
+            rejected_records: counts.rejected,
+            next_due_ms: next_due_ms.map(signed),
+            is_window_full: counts.is_window_full,
+            is_memory_full: counts.is_memory_full,
+            awaits_former_consumers: awaits_former,
+            dead_letters: dead_letters.records,
+            dead_letter_problem: self.dead_letter_problem(&definition).await?,
+            is_estimate: is_estimate
+                || request.is_owner_missing
+                || dead_letters.is_estimate
+                || lags.iter().any(|lag| lag.is_estimate),
+        };
+        (status.reasons, status.summary) =
+            reasons::explain(&status, definition.max_unacked(), request.is_owner_missing, signed(now_ms()));
+        Ok(status)
+    }
+
+    /// Returns the counters of the subscriptions that run on this node, in name order, without I/O.
+    #[doc(hidden)]
+    pub fn window_counts(&self) -> Vec<(Arc<Definition>, WindowCounts)> {
+        let running = self.entries().into_iter().filter_map(|entry| {
+            let live = entry.live().filter(|live| live.owned() && !live.ended())?;
+            let counts = live.state().counts();
+            Some((entry.definition(), counts))
+        });
+        running.collect()
+    }
+
+    /// Reads the key of a record. Returns `None` if the record is gone or cannot be decoded.
+    async fn key_of(&self, shard: ShardId, record: Part) -> Option<String> {
+        let limits = ReadLimits { max_batches: 1, max_bytes: 1 << 20 };
+        let chunk = self.log.read(shard, record.lsn, limits).await.ok()?;
+        let decode = move || {
+            let batch =
+                Unpacked::open(chunk.batches.first().filter(|batch| batch.lsn == record.lsn)?).ok()?;
+            let decoded = HStreamRecord::decode(batch.records().get(record.first as usize)?.clone()).ok()?;
+            Some(decoded.header.unwrap_or_default().key)
+        };
+        tokio::task::spawn_blocking(decode).await.ok()?
+    }
+}
+
+fn signed(ms: u64) -> i64 {
+    i64::try_from(ms).unwrap_or(i64::MAX)
+}
+
+fn shortened(mut text: String) -> String {
+    let end = (0..=MAX_TEXT_BYTES).rev().find(|end| text.is_char_boundary(*end));
+    text.truncate(end.unwrap_or(0));
+    text
+}

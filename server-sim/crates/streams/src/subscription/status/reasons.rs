@@ -1,0 +1,98 @@
+//! Derives the reasons of a status, and a sentence for each.
+
+use hstreamdb_proto::management::{BlockingRecord, SubscriptionStatus};
+
+/// Returns the reasons, the most urgent first, and the summary. `window` is `maxUnackedRecords`.
+pub(super) fn explain(
+    status: &SubscriptionStatus,
+    window: u64,
+    is_owner_missing: bool,
+    now_ms: i64,
+) -> (Vec<String>, String) {
+    let undelivered =
+        status.waiting_records + status.delayed_records + status.held_back_records + status.rejected_records;
+    let lag = undelivered + status.in_flight_records;
+    let mut reasons: Vec<(&str, String)> = Vec::new();
+    if status.consumers == 0 && lag > 0 && !is_owner_missing {
+        reasons.push((
+            "no_consumers",
+            format!("No consumer is attached, and the lag is {}.", counted(lag, "record")),
+        ));
+    }
+    if status.awaits_former_consumers {
+        let text =
+            "The subscription waits until the consumers of its previous owner reconnect or their leases end.";
+        reasons.push(("former_consumers", text.to_owned()));
+    }
+    if let Some(problem) = &status.dead_letter_problem {
+        reasons.push(("dead_letters_unwritable", format!("Dead letters cannot be written: {problem}.")));
+    }
+    if status.is_memory_full {
+        let text = "The open records have reached the memory limit, so no further records are read.";
+        reasons.push(("memory_full", text.to_owned()));
+    }
+    if status.is_window_full && undelivered > 0 {
+        let held = counted(status.in_flight_records, "record");
+        reasons.push((
+            "window_full",
+            format!("The window is full: consumers hold {held}, and max_unacked_records is {window}."),
+        ));
+    }
+    if let Some(record) = status.blocking_record.as_ref().filter(|record| record.held_back_records > 0) {
+        reasons.push(("key_blocked", blocked_key(record, now_ms)));
+    }
+    if status.delayed_records > 0 {
+        let verb = if status.delayed_records == 1 { "is" } else { "are" };
+        let next = status.next_due_ms.map(|due| format!("; the next is due in {}", time_until(due, now_ms)));
+        let records = counted(status.delayed_records, "record");
+        reasons.push(("delayed", format!("{records} {verb} delayed{}.", next.unwrap_or_default())));
+    }
+    if status.dead_letters > 0 {
+        reasons.push((
+            "dead_letters",
+            format!("A redrive would return {}.", counted(status.dead_letters, "dead letter")),
+        ));
+    }
+    let (names, mut sentences): (Vec<String>, Vec<String>) =
+        reasons.into_iter().map(|(name, sentence)| (name.to_owned(), sentence)).unzip();
+    if is_owner_missing {
+        sentences.insert(0, "The owner did not report a status, so this is the stored state.".to_owned());
+    } else if sentences.is_empty() {
+        let text =
+            if lag == 0 { "All records are acknowledged." } else { "The server holds no records back." };
+        sentences.push(text.to_owned());
+    }
+    (names, sentences.join(" "))
+}
+
+fn blocked_key(record: &BlockingRecord, now_ms: i64) -> String {
+    // The debug format escapes control characters.
+    let key = record.key.as_ref().map_or("its key".to_owned(), |key| format!("key {key:?}"));
+    let consumer =
+        record.consumer.as_ref().map_or("a consumer that has left".to_owned(), |name| format!("{name:?}"));
+    let state = match (record.state.as_str(), record.due_ms) {
+        ("sent", _) => format!("was sent to {consumer}"),
+        ("started", _) => format!("was started by {consumer}"),
+        ("delayed", Some(due)) => format!("is due again in {}", time_until(due, now_ms)),
+        ("rejected", _) => "waits for the dead-letter stream".to_owned(),
+        _ => "waits for delivery".to_owned(),
+    };
+    format!(
+        "Record {} holds back {} of {key}; it has had {} and {state}.",
+        record.record_id.unwrap_or_default(),
+        counted(record.held_back_records, "record"),
+        counted(record.attempts.into(), "attempt"),
+    )
+}
+
+fn counted(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+fn time_until(due_ms: i64, now_ms: i64) -> String {
+    match u64::try_from(due_ms.saturating_sub(now_ms)).unwrap_or(0).div_ceil(1000) {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7200 => format!("{} min", seconds / 60),
+        seconds => format!("{} h", seconds / 3600),
+    }
+}

@@ -1,0 +1,120 @@
+//! Describes the unsettled records of a subscription that is not running, from its snapshots.
+
+use super::{Blocker, ReadBudget, WindowStatus};
+use crate::error::Result;
+use crate::subscription::definition::Definition;
+use crate::subscription::key_order::{self, KeyOrder};
+use crate::subscription::live::read_checkpoints;
+use crate::subscription::part::Part;
+use crate::subscription::record_state::Stage;
+use crate::subscription::registry::Subscriptions;
+use crate::subscription::snapshot::{OpenRecords, Snapshot};
+use hstream_records::decoder::Unpacked;
+use hstream_store::{ShardId, StoredBatch, now_ms};
+
+/// The keys of a shard's open records, as far as they were read.
+#[derive(Debug, Default)]
+struct Keyed {
+    order: KeyOrder,
+    held_back: u64,
+}
+
+impl Keyed {
+    fn add(mut self, open: &[OpenRecords], batches: &[StoredBatch]) -> Self {
+        for stored in batches {
+            let later = open.iter().skip(open.partition_point(|records| records.lsn < stored.lsn));
+            let mut of_batch = later.take_while(|records| records.lsn == stored.lsn).peekable();
+            let Some(batch) = of_batch.peek().and_then(|_| Unpacked::open(stored).ok()) else { continue };
+            for records in of_batch {
+                let keys = key_order::keys(&batch, &records.indexes).unwrap_or_default();
+                for (first, key) in records.indexes.clone().zip(keys) {
+                    let is_first = self.order.push(Part { lsn: stored.lsn, first }, key);
+                    self.held_back += u64::from(!is_first && is_untried(records));
+                }
+            }
+        }
+        self
+    }
+}
+
+fn is_untried(records: &OpenRecords) -> bool {
+    records.attempts == 0 && records.due_ms == 0 && records.rejected.is_none()
+}
+
+fn stage_of(records: &OpenRecords, now_ms: u64) -> Stage {
+    match records.rejected {
+        Some(_) => Stage::Rejected,
+        None if records.due_ms > now_ms => Stage::Delayed,
+        None => Stage::Waiting,
+    }
+}
+
+impl Subscriptions {
+    pub(super) async fn stored_status(&self, definition: &Definition) -> Result<WindowStatus> {
+        let (checkpoints, snapshots, queue) = futures::future::try_join3(
+            read_checkpoints(definition, &*self.meta),
+            Snapshot::read(definition, &*self.meta),
+            self.queue_settings(definition),
+        )
+        .await?;
+        let (mut status, mut budget, now_ms) = (WindowStatus::default(), ReadBudget::default(), now_ms());
+        status.counts.is_window_full = definition.max_unacked() == 0;
+        for (shard, (Snapshot { mut open, .. }, _)) in snapshots {
+            let Ok(first_stored) = self.log.trim_point(shard) else { continue };
+            let committed = checkpoints.get(&shard).copied().unwrap_or(0);
+            open.retain(|records| records.lsn > committed && records.lsn >= first_stored);
+            for records in &open {
+                match stage_of(records, now_ms) {
+                    Stage::Rejected => status.counts.rejected += records.indexes.len() as u64,
+                    Stage::Delayed => {
+                        status.counts.delayed += records.indexes.len() as u64;
+                        status.note_due(records.due_ms);
+                    }
+                    _ => {}
+                }
+            }
+            let most_blocking = match queue.strict_order {
+                true => self.examine_keys(shard, &open, &mut budget, &mut status).await?,
+                false => None,
+            };
+            let oldest = open.first().map(|records| (records.start(), 0));
+            let Some((record, held_back)) = most_blocking.or(oldest) else { continue };
+            let has_record =
+                |records: &&OpenRecords| records.lsn == record.lsn && records.indexes.contains(&record.first);
+            status.blockers.extend(open.iter().find(has_record).map(|records| {
+                let (stage, attempts) = (stage_of(records, now_ms), records.attempts);
+                let due_ms = (stage == Stage::Delayed).then_some(records.due_ms);
+                Blocker { shard, record, stage, attempts, consumer: None, due_ms, held_back }
+            }));
+        }
+        Ok(status)
+    }
+
+    /// Counts the held-back records of a shard, and returns the record that holds back the most. A snapshot has no keys,
+    /// so they are read. Beyond the budget, every record without an attempt counts as held back.
+    async fn examine_keys(
+        &self,
+        shard: ShardId,
+        mut open: &[OpenRecords],
+        budget: &mut ReadBudget,
+        status: &mut WindowStatus,
+    ) -> Result<Option<(Part, u64)>> {
+        let mut keyed = Keyed::default();
+        while let Some(first) = open.first()
+            && let Some(chunk) = budget.read(&*self.log, shard, first.lsn).await?
+        {
+            let (read, rest) = open.split_at(open.partition_point(|records| records.lsn < chunk.next));
+            let read = read.to_vec();
+            // Unpacking can decompress megabytes.
+            keyed = tokio::task::spawn_blocking(move || keyed.add(&read, &chunk.batches))
+                .await
+                .unwrap_or_default();
+            open = rest;
+        }
+        let unread =
+            open.iter().filter(|records| is_untried(records)).map(|records| records.indexes.len() as u64);
+        status.counts.held_back += keyed.held_back + unread.sum::<u64>();
+        status.is_estimate |= !open.is_empty();
+        Ok(keyed.order.most_blocking(usize::MAX))
+    }
+}

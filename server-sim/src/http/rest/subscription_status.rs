@@ -1,0 +1,111 @@
+//! The REST endpoint that says why a subscription is stuck.
+
+use super::backlog::time;
+use super::calls::Calls;
+use super::input::PathParams;
+use crate::http::context::HttpContext;
+use crate::http::problem::Problem;
+use axum::Json;
+use hstreamdb_proto::management as wire;
+use serde::Serialize;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+pub(super) fn routes() -> OpenApiRouter<HttpContext> {
+    OpenApiRouter::new().routes(routes!(subscription_status))
+}
+
+/// The states of the unacknowledged records of a subscription, and what holds them up.
+#[derive(Debug, Serialize, ToSchema)]
+struct SubscriptionStatus {
+    /// The most urgent first: `no_consumers`, `former_consumers`, `dead_letters_unwritable`, `memory_full`,
+    /// `window_full`, `key_blocked`, `delayed`, `dead_letters`. Later releases may add others.
+    reasons: Vec<String>,
+    /// The reasons as text for people.
+    summary: String,
+    blocking_record: Option<BlockingRecord>,
+    /// Number of attached consumers.
+    consumers: u32,
+    /// Records that consumers hold.
+    in_flight_records: u64,
+    /// Records that are due for delivery, or have not been read yet.
+    waiting_records: u64,
+    /// Records that wait for the end of a back-off or a delay.
+    delayed_records: u64,
+    /// Records that wait for an earlier record of their key.
+    held_back_records: u64,
+    /// Records that wait for their append to the dead-letter stream.
+    rejected_records: u64,
+    /// When the next delayed record is due.
+    #[schema(format = DateTime)]
+    next_due_time: Option<String>,
+    /// Whether `max_unacked_records` stops delivery.
+    is_window_full: bool,
+    /// Whether the subscription has reached its memory limit, and reads no further records.
+    is_memory_full: bool,
+    /// Whether a new owner waits for the consumers of the previous one.
+    awaits_former_consumers: bool,
+    /// Number of dead letters that a redrive would return.
+    dead_letters: u64,
+    /// Why the dead-letter stream cannot be written, with the remedy.
+    dead_letter_problem: Option<String>,
+    /// Whether one of the numbers is an estimate.
+    is_estimate: bool,
+}
+
+/// Under strict order, the record that holds back the most others. Otherwise the oldest record read for delivery.
+#[derive(Debug, Serialize, ToSchema)]
+struct BlockingRecord {
+    id: String,
+    /// The first 256 bytes of its key, if the token may read the stream.
+    key: Option<String>,
+    /// `waiting`, `sent`, `started`, `delayed` or `rejected`.
+    state: String,
+    /// Number of attempts that have begun.
+    attempts: u32,
+    /// The attached consumer that holds the record.
+    consumer: Option<String>,
+    /// The end of its delay or of its ack timeout.
+    #[schema(format = DateTime)]
+    due_time: Option<String>,
+    /// Records of its key that wait for it.
+    held_back_records: u64,
+}
+
+/// Says why a subscription is stuck.
+#[utoipa::path(get, path = "/v1/subscriptions/{subscription}/status", tag = "Subscriptions",
+    params(("subscription" = String, Path)), responses((status = OK, body = SubscriptionStatus)))]
+async fn subscription_status(
+    calls: Calls,
+    PathParams(id): PathParams<String>,
+) -> Result<Json<SubscriptionStatus>, Problem> {
+    let status = calls.manage(wire::GetSubscriptionStatusRequest { subscription_id: id }).await?;
+    let blocking_record = status.blocking_record.map(|record| BlockingRecord {
+        id: record.record_id.unwrap_or_default().to_string(),
+        key: record.key,
+        state: record.state,
+        attempts: record.attempts,
+        consumer: record.consumer,
+        due_time: record.due_ms.and_then(time),
+        held_back_records: record.held_back_records,
+    });
+    Ok(Json(SubscriptionStatus {
+        reasons: status.reasons,
+        summary: status.summary,
+        blocking_record,
+        consumers: status.consumers,
+        in_flight_records: status.in_flight_records,
+        waiting_records: status.waiting_records,
+        delayed_records: status.delayed_records,
+        held_back_records: status.held_back_records,
+        rejected_records: status.rejected_records,
+        next_due_time: status.next_due_ms.and_then(time),
+        is_window_full: status.is_window_full,
+        is_memory_full: status.is_memory_full,
+        awaits_former_consumers: status.awaits_former_consumers,
+        dead_letters: status.dead_letters,
+        dead_letter_problem: status.dead_letter_problem,
+        is_estimate: status.is_estimate,
+    }))
+}
