@@ -51,6 +51,11 @@
     nack_batch/2,
     reject/3,
     reject_batch/2,
+    postpone/3,
+    postpone_batch/2,
+    extend/2,
+    extend_batch/1,
+    is_cancelled/0,
     pause/1,
     resume/1,
     is_paused/1,
@@ -393,7 +398,8 @@ subscribe(Client, Subscription) -> subscribe(Client, Subscription, #{}).
 %% @doc Starts a consumer that the calling process owns. The consumer stops when its owner exits.
 %%
 %% The owner receives `{hstreamdb_records, Consumer, Batch}' for every batch that it requests with {@link set_active/2},
-%% and finally `{hstreamdb_closed, Consumer, normal | Error}'.
+%% and finally `{hstreamdb_closed, Consumer, normal | Error}'. A message cannot be recalled: after a seek or a lost
+%% session, the mailbox may still hold batches that were skipped or that another consumer has received.
 %%
 %% Besides the core's options, it takes `active' (see {@link set_active/2}), `codec' (see {@link value/1}) and the
 %% fun `on_event'.
@@ -403,7 +409,7 @@ subscribe(Client, Subscription, Options) -> hstreamdb_consuming:subscribe(handle
 %% @private For {@link hstreamdb_consumer}: batches come as `{hstreamdb_handle, Consumer, Task, Batch, Tries}'.
 -spec run(client(), text(), options(), options()) -> {ok, consumer()} | {error, error()}.
 run(Client, Subscription, Options, Handling) ->
-    hstreamdb_consuming:run(handle(Client), Subscription, Options, Handling, batch).
+    hstreamdb_consuming:run(handle(Client), Subscription, Options, Handling, batch, nil).
 
 %% @doc Requests batches, like the `active' option of a socket. A number requests that many more,
 %% `once' exactly one, `true' all, and `false' none. Only requested batches are delivered.
@@ -451,11 +457,37 @@ reject(Consumer, Ids, Reason) -> hstreamdb_consuming:reject(Consumer, Ids, Reaso
 -spec reject_batch(batch(), term()) -> ok | {error, error()}.
 reject_batch(#{consumer := Consumer, handle := Handle}, Reason) -> hstreamdb_consuming:reject(Consumer, Handle, Reason).
 
+%% @doc Like {@link nack/3}, but the attempt does not count. Use it for a rate limit. Fails with `failed_precondition' if
+%% the server has no session leases.
+-spec postpone(consumer(), [#record_id{}], non_neg_integer()) -> ok | {error, error()}.
+postpone(Consumer, Ids, DelayMs) -> hstreamdb_consuming:postpone(Consumer, Ids, DelayMs).
+
+%% @doc Like {@link postpone/3}, for all records of a received batch.
+-spec postpone_batch(batch(), non_neg_integer()) -> ok | {error, error()}.
+postpone_batch(#{consumer := Consumer, handle := Handle}, DelayMs) ->
+    hstreamdb_consuming:postpone(Consumer, Handle, DelayMs).
+
+%% @doc Starts the ack timeout of records again. The consumer does so by itself for the records of a running handler,
+%% and with the option `auto_extend_ms' for those of messages. Fails with `failed_precondition' if the server has no
+%% work queues.
+-spec extend(consumer(), [#record_id{}]) -> ok | {error, error()}.
+extend(Consumer, Ids) -> hstreamdb_consuming:extend(Consumer, Ids).
+
+%% @doc Like {@link extend/2}, for all records of a received batch.
+-spec extend_batch(batch()) -> ok | {error, error()}.
+extend_batch(#{consumer := Consumer, handle := Handle}) -> hstreamdb_consuming:extend(Consumer, Handle).
+
+%% @doc Returns whether the handler that the calling process runs should give up: its consumer is stopping, the lease
+%% has lapsed, or a seek has moved the subscription. The handler should then return `{error, Reason, State}'. No
+%% handler option applies to that failure, and the attempt does not count. Outside a handler, it returns `false'.
+-spec is_cancelled() -> boolean().
+is_cancelled() -> hstreamdb_handler:is_cancelled().
+
 %% @doc Pauses delivery until {@link resume/1}. No handler starts after this returns, not even for a retry. Batches that
 %% are in a mailbox stay there, and the demand is kept.
 %%
-%% For a process, the call waits for its running handler, unless that handler is the caller. The process stays paused
-%% when it subscribes again.
+%% For a process with a `concurrency' of 1, the call waits for its running handler, unless that handler is the caller.
+%% A process stays paused when it subscribes again.
 -spec pause(consumer_or_process()) -> ok | {error, error()}.
 pause(Consumer) -> hstreamdb_consuming:set_paused(Consumer, true).
 

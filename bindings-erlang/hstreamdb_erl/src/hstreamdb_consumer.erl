@@ -17,8 +17,18 @@
 %% '''
 %%
 %% A module exports `handle_record/2' for single records, or `handle_records/2' for whole batches, which is faster. Both
-%% return a {@type result()}. Delivery is at least once. A process makes one call at a time. Start several processes to
-%% share a subscription.
+%% return a {@type result()}. Delivery is at least once. By default, the process makes one call at a time.
+%%
+%% With `handler => #{concurrency => N}' above 1, the process starts N linked workers, which make the calls. Each
+%% worker calls `init/1', keeps its own state, receives every event and calls `terminate/2'. Any worker may get any
+%% record, so keep shared data elsewhere. Calls for one shard run one at a time, unless you set `order_by => key'
+%% (only with `handle_record/2') or `ordered => false'. If a worker crashes or stops, the others finish their calls and
+%% terminate with `shutdown', and the process exits with that worker's reason.
+%%
+%% A call that exceeds `max_ack_extension_ms' is logged with its stack trace, `on_error' applies to its records, and
+%% the process that runs it is killed without `terminate/2'. A worker is replaced with a new one. Without workers, the
+%% process itself exits with `killed', and its supervisor restarts it. For the other reasons to give up a call, see
+%% {@link hstreamdb:is_cancelled/0}.
 %%
 %% An exception in `handle_record/2' is logged with its stack trace, and then treated like `{error, Reason, State}'. An
 %% exception in `handle_records/2' crashes the process. After a crash or `{stop, Reason, State}', the records of that
@@ -42,6 +52,7 @@
 -export_type([options/0, result/1]).
 
 %% `options' are the consumer's options, including `codec'. `handler' has the handler options, with these defaults:
+%% `concurrency' (1), `ordered' (`true'), `order_by' (`shard'; or `key'),
 %% `retries' (0), `retry_base_ms' (100), `retry_max_ms' (5000), `on_error' (`skip'; or `acknowledge', `nack', `reject'
 %% or `stop'), `on_unreadable' (`acknowledge'), `max_ack_extension_ms' (3600000) and `stop_timeout_ms' (30000).
 %% `name' registers the process with {@link
@@ -59,13 +70,15 @@
     close_ms => non_neg_integer()
 }.
 
-%% `ok' acknowledges the records. `nack' and `reject' act like {@link hstreamdb:nack/3} and {@link hstreamdb:reject/3}.
-%% After `error', the handler is called again up to `retries' times, and then `on_error' applies. Neither
-%% happens while the consumer is stopping: the records return to the server, and the attempt does not count.
+%% `ok' acknowledges the records. `nack', `postpone' and `reject' act like {@link hstreamdb:nack/3}, {@link
+%% hstreamdb:postpone/3} and {@link hstreamdb:reject/3}. After `error', the handler is called again up to `retries'
+%% times, and then `on_error' applies. Neither happens once the call is {@link hstreamdb:is_cancelled/0. cancelled}: the
+%% records return to the server, and the attempt does not count.
 -type result(State) ::
     {ok, State}
     | {nack, State}
     | {nack, DelayMs :: non_neg_integer(), State}
+    | {postpone, DelayMs :: non_neg_integer(), State}
     | {reject, Reason :: term(), State}
     | {error, Reason :: term(), State}
     | {stop, Reason :: term(), State}.
@@ -92,7 +105,10 @@
     paused = false :: boolean(),
     %% The client's handle, and the monitor of its process if it has a name.
     client = {none, none} :: {reference() | none, reference() | none},
-    retry = hstreamdb_retry:new() :: hstreamdb_retry:t()
+    retry = hstreamdb_retry:new() :: hstreamdb_retry:t(),
+    watchdog :: pid(),
+    %% With a pool, the workers have the states of the module, and `user' is unused.
+    pool :: hstreamdb_pool:t() | undefined
 }).
 
 -spec child_spec(options()) -> supervisor:child_spec().
@@ -115,15 +131,27 @@ is_handling(Handle) -> hstreamdb_core:is_handling(Handle).
 init(#{module := Module, subscription := Subscription} = Options) ->
     process_flag(trap_exit, true),
     logger:set_process_metadata(#{domain => [hstreamdb], subscription => Subscription, handler => Module}),
-    case hstreamdb_secret:run(fun() -> Module:init(maps:get(argument, Options, undefined)) end) of
-        {ok, User} ->
-            State = #state{options = maps:remove(argument, Options), module = Module, user = User},
+    State = #state{options = maps:remove(argument, Options), module = Module, watchdog = hstreamdb_watchdog:start()},
+    Concurrency = hstreamdb_pool:concurrency(maps:get(handler, Options, #{})),
+    case init_module(Concurrency, maps:get(argument, Options, undefined), State) of
+        {ok, Started} ->
             case hstreamdb_handler:unit(Module) of
                 none -> {stop, {undef, [{Module, handle_record, 2, []}]}};
-                _ -> {ok, State, {continue, subscribe}}
+                _ -> {ok, Started, {continue, subscribe}}
             end;
         {stop, Reason} ->
             {stop, Reason}
+    end.
+
+init_module(1, Argument, #state{module = Module} = State) ->
+    case hstreamdb_secret:run(fun() -> Module:init(Argument) end) of
+        {ok, User} -> {ok, State#state{user = User}};
+        {stop, Reason} -> {stop, Reason}
+    end;
+init_module(Concurrency, Argument, #state{module = Module, watchdog = Watchdog} = State) ->
+    case hstreamdb_pool:start(Module, Argument, Concurrency, Watchdog) of
+        {ok, Pool} -> {ok, State#state{pool = Pool}};
+        {stop, Reason} -> {stop, Reason}
     end.
 
 %% @private
@@ -138,7 +166,8 @@ subscribe(#state{options = #{client := Client, subscription := Subscription} = O
         {Handle, Process} ->
             {Consuming, Handling} = {maps:get(options, Options, #{}), maps:get(handler, Options, #{})},
             Unit = hstreamdb_handler:unit(Module),
-            Run = fun() -> hstreamdb_consuming:run(Handle, Subscription, Consuming, Handling, Unit) end,
+            Watchdog = {State#state.watchdog, State#state.pool =:= undefined},
+            Run = fun() -> hstreamdb_consuming:run(Handle, Subscription, Consuming, Handling, Unit, Watchdog) end,
             case hstreamdb_retry:attempt(Run) of
                 {ok, Consumer} ->
                     ok = hstreamdb_consuming:set_paused(Consumer, State#state.paused),
@@ -179,41 +208,59 @@ handle_call(_Request, _From, State) ->
 
 %% @private
 -spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
-handle_cast(_Message, State) -> {noreply, State}.
+handle_cast({forwarded, Request, From}, State) ->
+    {reply, Reply, Next} = handle_call(Request, From, State),
+    gen_server:reply(From, Reply),
+    {noreply, Next};
+handle_cast(_Message, State) ->
+    {noreply, State}.
 
 %% @private
 -spec handle_info(term(), #state{}) -> {noreply, #state{}} | {stop, term(), #state{}}.
-handle_info({hstreamdb_handle, Consumer, Task, Input, Tries}, #state{consumer = Consumer} = State) ->
-    case hstreamdb_nif:admit(Task) andalso hstreamdb_handler:handle(State#state.handler, Task, Input, Tries, State#state.user) of
+handle_info(Message, #state{pool = undefined} = State) ->
+    handle_message(Message, State);
+handle_info(Message, #state{pool = Pool} = State) ->
+    case hstreamdb_pool:handle_info(Message, Pool) of
+        unknown -> handle_message(Message, State);
+        Result -> with_pool(Result, State)
+    end.
+
+with_pool({ok, Pool}, State) -> {noreply, State#state{pool = Pool}};
+with_pool({stop, Reason, Pool}, State) -> {stop, Reason, State#state{pool = Pool}}.
+
+handle_message({hstreamdb_handle, Consumer, _, _, _} = Call, #state{consumer = Consumer, pool = undefined} = State) ->
+    case hstreamdb_handler:handle(State#state.handler, Call, State#state.user) of
         {ok, User} -> {noreply, State#state{user = User}};
-        {stop, Reason, User} -> {stop, Reason, State#state{user = User}};
-        false -> {noreply, State}
+        {stop, Reason, User} -> {stop, Reason, State#state{user = User}}
     end;
-handle_info({hstreamdb_handle, _Earlier, Task, _Batch, _Tries}, State) ->
-    ok = decline(Task),
+handle_message({hstreamdb_handle, Consumer, _, _, _} = Call, #state{consumer = Consumer, pool = Pool} = State) ->
+    with_pool(hstreamdb_pool:submit(Pool, State#state.handler, Call), State);
+handle_message({hstreamdb_handle, _Earlier, _, _, _} = Call, State) ->
+    ok = hstreamdb_handler:decline(Call),
     {noreply, State};
-handle_info({hstreamdb_event, _Consumer, Event}, #state{module = Module, user = User} = State) ->
-    case erlang:function_exported(Module, handle_event, 2) of
-        true ->
-            {ok, Next} = hstreamdb_secret:run(fun() -> Module:handle_event(Event, User) end),
-            {noreply, State#state{user = Next}};
-        false ->
-            {noreply, State}
-    end;
-handle_info({hstreamdb_closed, Consumer, Reason}, #state{consumer = Consumer} = State) ->
+handle_message({hstreamdb_event, _Consumer, Event}, #state{module = Module, user = User, pool = undefined} = State) ->
+    {noreply, State#state{user = hstreamdb_handler:notify(Module, Event, User)}};
+handle_message({hstreamdb_event, _Consumer, Event}, #state{pool = Pool} = State) ->
+    ok = hstreamdb_pool:notify(Pool, Event),
+    {noreply, State};
+handle_message({hstreamdb_closed, Consumer, Reason}, #state{consumer = Consumer, pool = undefined} = State) ->
     ended(Reason, State);
-handle_info(open, #state{consumer = undefined} = State) ->
+handle_message({hstreamdb_closed, Consumer, Reason}, #state{consumer = Consumer, pool = Pool} = State) ->
+    case with_pool(hstreamdb_pool:await_idle(hstreamdb_pool:decline_waiting(Pool)), State) of
+        {noreply, Idle} -> ended(Reason, Idle);
+        Stop -> Stop
+    end;
+handle_message(open, #state{consumer = undefined} = State) ->
     subscribe(State);
-handle_info({'DOWN', Monitor, process, _, _}, #state{client = {_, Monitor}, options = Options} = State) ->
+handle_message({'DOWN', Monitor, process, _, _}, #state{client = {_, Monitor}, options = Options} = State) ->
     ?LOG_WARNING("the client of subscription ~ts has ended; waiting for the next one", [maps:get(subscription, Options)]),
-    ok = leave(State#state.consumer, maps:get(close_ms, Options, ?CLOSE_MS)),
-    subscribe(detached(State));
+    subscribe(detached(leave(State)));
 %% A process that a handler linked to may exit normally.
-handle_info({'EXIT', _, normal}, State) ->
+handle_message({'EXIT', _, normal}, State) ->
     {noreply, State};
-handle_info({'EXIT', _, Reason}, State) ->
+handle_message({'EXIT', _, Reason}, State) ->
     {stop, Reason, State};
-handle_info(_Message, State) ->
+handle_message(_Message, State) ->
     {noreply, State}.
 
 ended(Reason, #state{client = {Client, _}, options = Options} = State) ->
@@ -231,8 +278,9 @@ ended(Reason, #state{client = {Client, _}, options = Options} = State) ->
         %% A handler has failed and its options say `stop'.
         #{kind := Kind} when Kind =:= closed; Kind =:= codec ->
             {stop, {shutdown, Reason}, detached(State)};
-        %% The subscription may not allow the handler options. Each attempt would then end here, so keep the back-off.
-        #{kind := failed_precondition} ->
+        %% The handler options may not suit the subscription or the module. Each attempt would then end here, so keep
+        %% the back-off.
+        #{kind := Kind} when Kind =:= failed_precondition; Kind =:= invalid_argument ->
             failed(Reason, (detached(State))#state{retry = State#state.retry});
         Error ->
             failed(Error, detached(State))
@@ -240,30 +288,35 @@ ended(Reason, #state{client = {Client, _}, options = Options} = State) ->
 
 %% @private
 -spec terminate(term(), #state{}) -> ok.
-terminate(Reason, #state{module = Module, user = User, consumer = Consumer, options = Options}) ->
-    _ =
-        erlang:function_exported(Module, terminate, 2) andalso
-            hstreamdb_secret:run(fun() -> Module:terminate(Reason, User) end),
-    leave(Consumer, maps:get(close_ms, Options, ?CLOSE_MS)).
+terminate(Reason, #state{module = Module, user = User, pool = undefined} = State) ->
+    ok = hstreamdb_handler:terminate(Module, Reason, User),
+    _ = leave(State),
+    ok;
+terminate(_Reason, State) ->
+    #state{pool = Pool} = leave(State),
+    hstreamdb_pool:stop(Pool).
 
-leave(undefined, _TimeoutMs) -> ok;
-leave({Consumer, _}, TimeoutMs) -> left(hstreamdb_nif:unsubscribe(Consumer, TimeoutMs)).
+%% Stops the consumer, which waits for the running handlers.
+leave(#state{consumer = undefined} = State) ->
+    State;
+leave(#state{consumer = {Consumer, _}, options = Options, pool = Pool} = State) ->
+    Leaving = hstreamdb_nif:unsubscribe(Consumer, maps:get(close_ms, Options, ?CLOSE_MS)),
+    Next =
+        case Pool of
+            undefined -> State;
+            _ -> State#state{pool = hstreamdb_pool:decline_waiting(Pool)}
+        end,
+    ok = left(Leaving),
+    Next.
 
-%% Declines the batches that arrive in the meantime, because unsubscribing waits for every delivered batch.
+%% Declines the calls that arrive in the meantime, because unsubscribing waits for every call.
 left(Reference) ->
     receive
         {hstreamdb, Reference, _Report} ->
             ok;
-        {hstreamdb_handle, _Consumer, Task, _Batch, _Tries} ->
-            ok = decline(Task),
+        {hstreamdb_handle, _, _, _, _} = Call ->
+            ok = hstreamdb_handler:decline(Call),
             left(Reference)
-    end.
-
-%% Ends a task without calling the handler. The batch of a stopped consumer goes back to the server as unseen.
-decline(Task) ->
-    case hstreamdb_nif:admit(Task) of
-        true -> hstreamdb_nif:failed(Task, exiting, <<"the consumer has left">>);
-        false -> ok
     end.
 
 %% @private Redacts crash reports and `sys:get_status/1'. The handler's state may hold secrets, and records may be
@@ -271,9 +324,6 @@ decline(Task) ->
 -spec format_status(gen_server:format_status()) -> gen_server:format_status().
 format_status(Status) -> maps:map(fun shown/2, Status).
 
-shown(state, #state{} = State) -> State#state{user = '_'};
-shown(message, {hstreamdb_handle, Consumer, _Task, #{records := Records} = Batch, Tries}) when is_list(Records) ->
-    {hstreamdb_handle, Consumer, '_', Batch#{records := [Id || #{id := Id} <- Records]}, Tries};
-shown(message, {hstreamdb_handle, Consumer, _Task, #{id := Id}, Tries}) ->
-    {hstreamdb_handle, Consumer, '_', Id, Tries};
+shown(state, #state{} = State) -> State#state{user = '_', pool = undefined};
+shown(message, Message) -> hstreamdb_handler:redact(Message);
 shown(_Key, Value) -> Value.

@@ -3,8 +3,8 @@
 
 -include("hstreamdb.hrl").
 
--export([subscribe/3, run/5, set_active/2, set_paused/2, is_paused/1, ack/2, ack_batch/1, unsubscribe/2]).
--export([nack/3, reject/3]).
+-export([subscribe/3, run/6, set_active/2, set_paused/2, is_paused/1, ack/2, ack_batch/1, unsubscribe/2]).
+-export([nack/3, reject/3, postpone/3, extend/2]).
 
 %% A native call with more ids than this runs on a dirty scheduler.
 -define(MAX_SHORT_LIST, 100).
@@ -33,8 +33,10 @@ subscribe(Client, Subscription, Options) ->
             Subscribed
     end.
 
--spec run(reference(), hstreamdb:text(), hstreamdb:options(), hstreamdb:options(), batch | record) -> started().
-run(Client, Subscription, Options, Handling, Unit) ->
+%% `Watchdog' has the {@link hstreamdb_watchdog}, and whether the calling process runs the handlers itself.
+-spec run(reference(), hstreamdb:text(), hstreamdb:options(), hstreamdb:options(), batch | record, Watchdog) -> started() when
+    Watchdog :: {pid(), boolean()} | nil.
+run(Client, Subscription, Options, Handling, Unit, Watchdog) ->
     {[Codec], Rest} = hstreamdb_core:split_options([codec], Options),
     start(Codec, fun(Attached) ->
         hstreamdb_nif:run(
@@ -43,7 +45,8 @@ run(Client, Subscription, Options, Handling, Unit) ->
             hstreamdb_term:options(Rest),
             hstreamdb_term:options(Handling),
             Attached,
-            Unit =:= record
+            Unit =:= record,
+            Watchdog
         )
     end).
 
@@ -80,9 +83,9 @@ is_paused(Target) ->
 resolve({Consumer, Tag}) when is_reference(Consumer), is_reference(Tag) ->
     {handle, Consumer};
 resolve(Process) when is_pid(Process) ->
-    case hstreamdb_core:handled_consumer() of
-        %% A handler cannot call its own process.
-        {Consumer, _} when Process =:= self() -> {handle, Consumer};
+    case {hstreamdb_core:handled_consumer(), hstreamdb_core:handled_task()} of
+        %% A handler cannot call its own process, nor an owner that may be waiting for it.
+        {{Consumer, _}, {Owner, _}} when Process =:= self(); Process =:= Owner -> {handle, Consumer};
         _ -> {process, Process}
     end;
 resolve(Name) ->
@@ -113,6 +116,12 @@ nack({Consumer, _}, Records, DelayMs) ->
 
 -spec reject(hstreamdb:consumer(), [#record_id{}] | reference(), term()) -> ok | {error, hstreamdb:error()}.
 reject({Consumer, _}, Records, Reason) -> hstreamdb_nif:reject(Consumer, Records, hstreamdb_term:reason(Reason)).
+
+-spec postpone(hstreamdb:consumer(), [#record_id{}] | reference(), non_neg_integer()) -> ok | {error, hstreamdb:error()}.
+postpone({Consumer, _}, Records, DelayMs) -> hstreamdb_nif:postpone(Consumer, Records, DelayMs).
+
+-spec extend(hstreamdb:consumer(), [#record_id{}] | reference()) -> ok | {error, hstreamdb:error()}.
+extend({Consumer, _}, Records) -> hstreamdb_nif:extend(Consumer, Records).
 
 -spec unsubscribe(hstreamdb:consumer(), non_neg_integer()) -> {ok, map()} | {error, hstreamdb:error()}.
 unsubscribe({Handle, _} = Consumer, TimeoutMs) ->

@@ -6,9 +6,9 @@
 -include("hstreamdb.hrl").
 
 -export([connect/2, close/2, manage/5, append_many/4, close_producer/2, key_reader/4, read/2, close_reader/1]).
--export([handle/1, split_options/2, enter_handler/2, leave_handler/0, is_handling/1, handled_consumer/0]).
+-export([handle/1, split_options/2, enter_handler/3, leave_handler/0, is_handling/1, handled_consumer/0, handled_task/0]).
 
-%% The process dictionary key that holds the client and the consumer while a handler runs.
+%% The process dictionary key that holds the client, the consumer and the task while a handler runs.
 -define(HANDLING, '$hstreamdb_handling').
 
 -spec connect(hstreamdb:text(), hstreamdb:options()) -> {ok, hstreamdb:client()} | {error, hstreamdb:error()}.
@@ -103,9 +103,9 @@ split_options(Names, Options) ->
     {Given, maps:without(Names ++ [atom_to_binary(Name) || Name <- Names], Options)}.
 
 %% Records that the calling process runs a handler of this client and consumer.
--spec enter_handler(term(), hstreamdb:consumer() | undefined) -> ok.
-enter_handler(Client, Consumer) ->
-    _ = put(?HANDLING, {Client, Consumer}),
+-spec enter_handler(term(), hstreamdb:consumer(), {Owner :: pid(), Task :: reference()}) -> ok.
+enter_handler(Client, Consumer, Task) ->
+    _ = put(?HANDLING, {Client, Consumer, Task}),
     ok.
 
 -spec leave_handler() -> ok.
@@ -117,7 +117,7 @@ leave_handler() ->
 -spec is_handling(term()) -> boolean().
 is_handling(Handle) ->
     case get(?HANDLING) of
-        {Client, Consumer} -> Handle =:= Client orelse Handle =:= Consumer;
+        {Client, Consumer, _Task} -> Handle =:= Client orelse Handle =:= Consumer;
         undefined -> false
     end.
 
@@ -125,7 +125,15 @@ is_handling(Handle) ->
 -spec handled_consumer() -> hstreamdb:consumer() | undefined.
 handled_consumer() ->
     case get(?HANDLING) of
-        {_Client, Consumer} -> Consumer;
+        {_Client, Consumer, _Task} -> Consumer;
+        undefined -> undefined
+    end.
+
+%% Returns the task that the calling process is running, and the process that owns its consumer.
+-spec handled_task() -> {Owner :: pid(), reference()} | undefined.
+handled_task() ->
+    case get(?HANDLING) of
+        {_Client, _Consumer, Task} -> Task;
         undefined -> undefined
     end.
 

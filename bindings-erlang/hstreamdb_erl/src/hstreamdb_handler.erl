@@ -1,19 +1,23 @@
-%% @private Calls the handler of an {@link hstreamdb_consumer} process, and reports its result to the core.
+%% @private Calls the callback module of an {@link hstreamdb_consumer}, and reports the handler's result to the core.
 -module(hstreamdb_handler).
 
 -include_lib("kernel/include/logger.hrl").
 
--export([unit/1, new/4, handle/5]).
--export_type([t/0]).
+-export([unit/1, new/4, handle/3, decline/1, notify/3, terminate/3, is_cancelled/0, redact/1]).
+-export_type([t/0, call/0]).
 
 -record(handler, {
     module :: module(),
+    owner :: pid(),
     client :: reference(),
     subscription :: binary(),
     codec :: hstreamdb_codec:t() | undefined,
     tracing :: boolean()
 }).
 -opaque t() :: #handler{}.
+%% The message in which the core asks for a handler call.
+-type call() ::
+    {hstreamdb_handle, hstreamdb:consumer(), Task :: reference(), hstreamdb:batch() | hstreamdb:received(), Tries :: pos_integer()}.
 
 %% Returns the argument of the module's handler. The module must be loaded.
 -spec unit(module()) -> batch | record | none.
@@ -24,27 +28,81 @@ unit(Module) ->
         {false, false} -> none
     end.
 
-%% `Options' are the consumer's options.
+%% Call it in the process that owns the consumer. `Options' are the consumer's options.
 -spec new(module(), reference(), hstreamdb:text(), hstreamdb:options()) -> t().
 new(Module, Client, Subscription, Options) ->
     {[Codec], _} = hstreamdb_core:split_options([codec], Options),
     #handler{
         module = Module,
+        owner = self(),
         client = Client,
         subscription = hstreamdb_term:text(Subscription),
         codec = Codec,
         tracing = hstreamdb_nif:is_tracing(Client)
     }.
 
-%% Runs a task and completes it.
--spec handle(t(), reference(), hstreamdb:batch() | hstreamdb:received(), pos_integer(), State) ->
-    {ok, State} | {stop, term(), State}.
+%% Calls the handler, unless the core has withdrawn the call, and completes its task.
+-spec handle(t(), call(), State) -> {ok, State} | {stop, term(), State}.
+handle(Handler, {hstreamdb_handle, _Consumer, Task, Input, Tries}, State) ->
+    case hstreamdb_nif:admit(Task) of
+        true ->
+            Result = handle(Handler, Task, Input, Tries, State),
+            %% The watchdog is about to kill this process, which must not start another call.
+            _ = hstreamdb_nif:is_overdue(Task) andalso exit(self(), kill),
+            Result;
+        false ->
+            {ok, State}
+    end.
+
+%% Ends a call without the handler. The records of a stopped consumer go back to the server as unseen.
+-spec decline(call()) -> ok.
+decline({hstreamdb_handle, _Consumer, Task, _Input, _Tries}) ->
+    case hstreamdb_nif:admit(Task) of
+        true -> hstreamdb_nif:failed(Task, exiting, <<"the consumer has left">>);
+        false -> ok
+    end.
+
+%% Calls the optional `handle_event/2'.
+-spec notify(module(), hstreamdb:event(), State) -> State.
+notify(Module, Event, State) ->
+    case erlang:function_exported(Module, handle_event, 2) of
+        true ->
+            {ok, Next} = hstreamdb_secret:run(fun() -> Module:handle_event(Event, State) end),
+            Next;
+        false ->
+            State
+    end.
+
+%% Calls the optional `terminate/2'.
+-spec terminate(module(), term(), term()) -> ok.
+terminate(Module, Reason, State) ->
+    _ =
+        erlang:function_exported(Module, terminate, 2) andalso
+            hstreamdb_secret:run(fun() -> Module:terminate(Reason, State) end),
+    ok.
+
+-spec is_cancelled() -> boolean().
+is_cancelled() ->
+    case hstreamdb_core:handled_task() of
+        {_Owner, Task} -> is_cancelled(Task);
+        undefined -> false
+    end.
+
+%% Replaces the records of a call with their ids, for a crash report. Other messages are unchanged.
+-spec redact(term()) -> term().
+redact({hstreamdb_handle, Consumer, _Task, #{records := Records} = Batch, Tries}) when is_list(Records) ->
+    {hstreamdb_handle, Consumer, '_', Batch#{records := [Id || #{id := Id} <- Records]}, Tries};
+redact({hstreamdb_handle, Consumer, _Task, #{id := Id}, Tries}) ->
+    {hstreamdb_handle, Consumer, '_', Id, Tries};
+redact(Message) ->
+    Message.
+
 %% The core applies `on_unreadable' to a batch that cannot be decoded, so only report the failure.
 handle(_Handler, Task, #{records := {error, #{message := Message}}}, _Tries, State) ->
     ok = hstreamdb_nif:failed(Task, returned, Message),
     {ok, State};
-handle(#handler{client = Client} = Handler, Task, #{consumer := Consumer} = Input, Tries, State) ->
-    ok = hstreamdb_core:enter_handler(Client, Consumer),
+handle(#handler{client = Client, owner = Owner} = Handler, Task, #{consumer := Consumer} = Input, Tries, State) ->
+    ok = hstreamdb_core:enter_handler(Client, Consumer, {Owner, Task}),
     try
         complete(Task, Input, traced(Handler, Input, State))
     catch
@@ -89,7 +147,8 @@ call(#handler{module = Module, codec = Codec}, Record, State) ->
     end.
 
 checked({Tag, _State} = Result) when Tag =:= ok; Tag =:= nack -> Result;
-checked({nack, DelayMs, _State} = Result) when is_integer(DelayMs), DelayMs >= 0 -> Result;
+checked({Tag, DelayMs, _State} = Result) when (Tag =:= nack orelse Tag =:= postpone), is_integer(DelayMs), DelayMs >= 0 ->
+    Result;
 checked({Tag, _Reason, _State} = Result) when Tag =:= error; Tag =:= reject; Tag =:= stop -> Result;
 %% The value may contain the state.
 checked(Other) -> error({bad_return_value, hstreamdb_secret:outline(Other)}).
@@ -101,6 +160,8 @@ complete(Task, Input, {nack, State}) ->
     complete(Task, Input, {nack, undefined, State});
 complete(Task, #{consumer := Consumer} = Input, {nack, DelayMs, State}) ->
     settled(Task, Input, hstreamdb_consuming:nack(Consumer, ids(Input), DelayMs), State);
+complete(Task, #{consumer := Consumer} = Input, {postpone, DelayMs, State}) ->
+    settled(Task, Input, hstreamdb_consuming:postpone(Consumer, ids(Input), DelayMs), State);
 complete(Task, #{consumer := Consumer} = Input, {reject, Reason, State}) ->
     settled(Task, Input, hstreamdb_consuming:reject(Consumer, ids(Input), Reason), State);
 complete(Task, _Input, {error, Reason, State}) ->
@@ -113,7 +174,7 @@ complete(Task, #{consumer := Consumer}, {stop, _Reason, _State} = Stop) ->
     ok = abandon(Task, Consumer),
     Stop.
 
-%% A nack or a reject that the consumer refuses is a failure of the handler.
+%% An outcome that the consumer refuses is a failure of the handler.
 settled(Task, Input, ok, State) -> complete(Task, Input, {ok, State});
 settled(Task, Input, {error, Error}, State) -> complete(Task, Input, {error, Error, State}).
 
@@ -122,24 +183,26 @@ ids(#{id := Id}) -> [Id].
 
 %% Otherwise the next task would count as a delivery attempt, and unsubscribing would wait for this one.
 abandon(Task, {Consumer, _}) ->
+    _ = is_cancelled(Task) andalso hstreamdb_nif:interrupt(Task),
     ok = hstreamdb_nif:stop_delivery(Consumer),
-    fail(Task, exiting, <<"the process is ending">>).
+    hstreamdb_nif:failed(Task, exiting, <<"the process is ending">>).
 
-%% Completes a task with a failure. If a shutdown has begun, the core returns the records instead.
+%% Completes a task with a failure. If the call is cancelled, the core returns the records instead.
 fail(Task, Cause, Text) ->
     _ = is_shutdown_pending() andalso hstreamdb_nif:interrupt(Task),
     hstreamdb_nif:failed(Task, Cause, Text).
 
+is_cancelled(Task) -> hstreamdb_nif:is_cancelled(Task) orelse is_shutdown_pending().
+
 %% A request of the supervisor, or of `gen_server:stop/1', waits in the mailbox while the handler runs.
 is_shutdown_pending() ->
-    {messages, Messages} = process_info(self(), messages),
     IsShutdown = fun
         ({'EXIT', _, shutdown}) -> true;
         ({'EXIT', _, {shutdown, _}}) -> true;
         ({system, _, {terminate, _}}) -> true;
         (_) -> false
     end,
-    lists:any(IsShutdown, Messages).
+    lists:any(IsShutdown, hstreamdb_reply:mailbox()).
 
 log(#handler{module = Module, subscription = Subscription}, #{id := Id}, Tries, {Class, Reason, Stack}) ->
     ?LOG_ERROR(

@@ -28,11 +28,13 @@
     pending/1,
     close_producer/2,
     subscribe/5,
-    run/6,
+    run/7,
     handled/1,
     failed/3,
     admit/1,
     interrupt/1,
+    is_cancelled/1,
+    is_overdue/1,
     return_unseen/2,
     grant/2,
     grant_records/2,
@@ -45,6 +47,8 @@
     ack_large_batch/2,
     nack/3,
     reject/3,
+    postpone/3,
+    extend/2,
     flush_acks/1,
     drain/2,
     stop_delivery/1,
@@ -108,11 +112,13 @@
     pending/1,
     close_producer/2,
     subscribe/5,
-    run/6,
+    run/7,
     handled/1,
     failed/3,
     admit/1,
     interrupt/1,
+    is_cancelled/1,
+    is_overdue/1,
     return_unseen/2,
     grant/2,
     grant_records/2,
@@ -125,6 +131,8 @@
     ack_large_batch/2,
     nack/3,
     reject/3,
+    postpone/3,
+    extend/2,
     flush_acks/1,
     drain/2,
     stop_delivery/1,
@@ -256,8 +264,8 @@ close_producer(_Producer, _TimeoutMs) -> erlang:nif_error(not_loaded).
 -spec subscribe(reference(), binary(), map(), pid() | undefined, binary()) -> started().
 subscribe(_Client, _Subscription, _Options, _Events, _Codec) -> erlang:nif_error(not_loaded).
 
--spec run(reference(), binary(), map(), map(), binary(), boolean()) -> started().
-run(_Client, _Subscription, _Options, _Handling, _Codec, _PerRecord) -> erlang:nif_error(not_loaded).
+-spec run(reference(), binary(), map(), map(), binary(), boolean(), {pid(), boolean()} | nil) -> started().
+run(_Client, _Subscription, _Options, _Handling, _Codec, _PerRecord, _Watchdog) -> erlang:nif_error(not_loaded).
 
 -spec handled(reference()) -> ok.
 handled(_Task) -> erlang:nif_error(not_loaded).
@@ -267,6 +275,12 @@ failed(_Task, _Cause, _Text) -> erlang:nif_error(not_loaded).
 
 -spec interrupt(reference()) -> boolean().
 interrupt(_Task) -> erlang:nif_error(not_loaded).
+
+-spec is_cancelled(reference()) -> boolean().
+is_cancelled(_Task) -> erlang:nif_error(not_loaded).
+
+-spec is_overdue(reference()) -> boolean().
+is_overdue(_Task) -> erlang:nif_error(not_loaded).
 
 -spec admit(reference()) -> boolean().
 admit(_Task) -> erlang:nif_error(not_loaded).
@@ -306,6 +320,12 @@ nack(_Consumer, _Records, _DelayMs) -> erlang:nif_error(not_loaded).
 
 -spec reject(reference(), [#record_id{}] | reference(), binary()) -> ok | failed().
 reject(_Consumer, _Records, _Reason) -> erlang:nif_error(not_loaded).
+
+-spec postpone(reference(), [#record_id{}] | reference(), non_neg_integer()) -> ok | failed().
+postpone(_Consumer, _Records, _DelayMs) -> erlang:nif_error(not_loaded).
+
+-spec extend(reference(), [#record_id{}] | reference()) -> ok | failed().
+extend(_Consumer, _Records) -> erlang:nif_error(not_loaded).
 
 -spec drain(reference(), non_neg_integer()) -> ok | failed().
 drain(_Consumer, _TimeoutMs) -> erlang:nif_error(not_loaded).

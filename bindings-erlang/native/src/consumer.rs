@@ -375,6 +375,31 @@ fn reject<'a>(
     Ok(with_consumer(env, &consumer, |consumer| batch.acker(consumer).reject(&batch.ids, reason)))
 }
 
+/// `records` is a list of ids or the handle of a batch.
+#[rustler::nif(schedule = "DirtyCpu")]
+fn postpone<'a>(
+    env: Env<'a>,
+    consumer: ResourceArc<ConsumerResource>,
+    records: Term<'a>,
+    delay_ms: u64,
+) -> NifResult<Term<'a>> {
+    let batch = batch_of(records)?;
+    Ok(with_consumer(env, &consumer, |consumer| {
+        batch.acker(consumer).postpone(&batch.ids, Duration::from_millis(delay_ms))
+    }))
+}
+
+/// `records` is a list of ids or the handle of a batch.
+#[rustler::nif(schedule = "DirtyCpu")]
+fn extend<'a>(
+    env: Env<'a>,
+    consumer: ResourceArc<ConsumerResource>,
+    records: Term<'a>,
+) -> NifResult<Term<'a>> {
+    let batch = batch_of(records)?;
+    Ok(with_consumer(env, &consumer, |consumer| batch.acker(consumer).extend(&batch.ids)))
+}
+
 fn batch_of(records: Term<'_>) -> NifResult<BatchResource> {
     match records.decode::<ResourceArc<BatchResource>>() {
         Ok(batch) => Ok(BatchResource::clone(&batch)),

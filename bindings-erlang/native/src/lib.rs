@@ -32,6 +32,7 @@ mod rows;
 mod run;
 mod typed_encoder;
 mod value;
+mod watchdog;
 
 /// The VM fixes the thresholds of the C allocator, which then returns every batch buffer to the system. The next batch
 /// would pay for new pages.

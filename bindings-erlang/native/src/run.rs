@@ -1,4 +1,4 @@
-//! Runs handlers in an Erlang process. The core schedules them and retries failures.
+//! Runs handlers in Erlang processes. The core schedules them and retries failures.
 
 use crate::{
     client::ClientResource,
@@ -6,13 +6,14 @@ use crate::{
     options::{options_from, set_all},
     received::record_term,
     reply::runtime,
+    watchdog::{Progress, Watchdog, WatchedCall},
 };
 use hstreamdb::{
     Consumer, Failure, FailureAction, HandlerContext, ReceivedBatch, RunOptions,
     bindings::{ConsumerSink as _, InvalidRecord, admit_handler, decide_interruption},
 };
 use parking_lot::Mutex;
-use rustler::{Binary, Encoder, Env, NifUnitEnum, Resource, ResourceArc, Term};
+use rustler::{Binary, Encoder, Env, LocalPid, NifUnitEnum, Resource, ResourceArc, Term};
 use std::{error::Error as StdError, fmt, sync::Arc};
 use tokio::sync::oneshot;
 
@@ -56,11 +57,13 @@ fn cause_of(failure: &Failure) -> Option<Cause> {
 /// A handler call that the process has to make. If the process exits, the task fails when its last reference is dropped.
 pub struct Task {
     waiting: Mutex<Option<oneshot::Sender<Result<(), HandlerError>>>>,
+    progress: Arc<Mutex<Progress>>,
     context: HandlerContext,
 }
 
 impl Task {
     fn end(&self, outcome: Result<(), HandlerError>) {
+        self.progress.lock().end();
         let waiting = self.waiting.lock().take();
         if let Some(waiting) = waiting {
             // The consumer may have stopped waiting.
@@ -86,8 +89,9 @@ impl Resource for Task {}
 
 /// Starts a consumer that sends `{hstreamdb_handle, Consumer, Task, BatchOrRecord, Tries}`. The process completes each
 /// task with `handled/1` or `failed/3`. `options` are the consumer options and `handling` the handler options. See
-/// [`attach`] for `codec`.
+/// [`attach`] for `codec`. `watchdog` is `nil` or `{Pid, IsInline}`; see [`Watchdog`].
 #[rustler::nif(schedule = "DirtyCpu")]
+#[allow(clippy::too_many_arguments)]
 fn run<'a>(
     env: Env<'a>,
     client: ResourceArc<ClientResource>,
@@ -96,6 +100,7 @@ fn run<'a>(
     handling: Term<'a>,
     codec: Binary<'a>,
     per_record: bool,
+    watchdog: Option<(LocalPid, bool)>,
 ) -> Term<'a> {
     let client = client.0.clone();
     let (options, handling) = (options_from(options), options_from(handling));
@@ -109,11 +114,15 @@ fn run<'a>(
             .start()
             .await?;
         let running = consumer.clone();
+        let watchdog = watchdog.map(|(process, is_inline)| {
+            Arc::new(Watchdog { process, inline_consumer: is_inline.then(|| consumer.clone()) })
+        });
+        let caller = Caller { owner, watchdog };
         runtime()?.spawn_detached(async move {
             let ended = if per_record {
-                run_records(&running, handling, owner).await
+                run_records(&running, handling, caller).await
             } else {
-                run_batches(&running, handling, owner).await
+                run_batches(&running, handling, caller).await
             };
             sink.closed(ended.err());
         })?;
@@ -134,43 +143,61 @@ fn run_options() -> RunOptions {
         })
 }
 
-async fn run_batches(consumer: &Consumer, options: RunOptions, owner: Owner) -> hstreamdb::Result<()> {
+async fn run_batches(consumer: &Consumer, options: RunOptions, caller: Caller) -> hstreamdb::Result<()> {
     let handler = move |batch: ReceivedBatch, context| {
         let all = 0..batch.len();
-        outcome(hand_over(&owner, context, |env, consumer| owner.batch_term(env, consumer, &batch, all)))
+        outcome(
+            caller.hand_over(context, |env, consumer| caller.owner.batch_term(env, consumer, &batch, all)),
+        )
     };
     consumer.run_with(options, handler).await
 }
 
-async fn run_records(consumer: &Consumer, options: RunOptions, owner: Owner) -> hstreamdb::Result<()> {
+async fn run_records(consumer: &Consumer, options: RunOptions, caller: Caller) -> hstreamdb::Result<()> {
     let handler = move |record, context: HandlerContext| {
         let count = context.delivery_count();
-        outcome(hand_over(&owner, context, |env, consumer| {
+        outcome(caller.hand_over(context, |env, consumer| {
             record_term(env, &record, &[(atoms::consumer(), consumer), delivery_count(env, count)])
         }))
     };
     consumer.run_records_with(options, handler).await
 }
 
-/// Sends a task with the term that `input` builds from the consumer's term.
-fn hand_over(
-    owner: &Owner,
-    context: HandlerContext,
-    input: impl for<'a> FnOnce(Env<'a>, Term<'a>) -> Term<'a>,
-) -> oneshot::Receiver<Result<(), HandlerError>> {
-    let (send, handled) = oneshot::channel();
-    let tries = context.tries();
-    let task = ResourceArc::new(Task { waiting: Mutex::new(Some(send)), context });
-    owner.notify(|env, consumer| {
-        (atoms::hstreamdb_handle(), consumer, task, input(env, consumer), tries).encode(env)
-    });
-    handled
+/// Sends the handler calls of a run to its owner.
+struct Caller {
+    owner: Owner,
+    watchdog: Option<Arc<Watchdog>>,
 }
 
-async fn outcome(
-    handled: oneshot::Receiver<Result<(), HandlerError>>,
-) -> Result<(), Box<dyn StdError + Send + Sync>> {
-    match handled.await {
+type SentCall = (oneshot::Receiver<Result<(), HandlerError>>, WatchedCall);
+
+impl Caller {
+    /// Sends a task with the term that `input` builds from the consumer's term.
+    fn hand_over(
+        &self,
+        context: HandlerContext,
+        input: impl for<'a> FnOnce(Env<'a>, Term<'a>) -> Term<'a>,
+    ) -> SentCall {
+        let (send, handled) = oneshot::channel();
+        let (tries, progress) = (context.tries(), Arc::new(Mutex::new(Progress::Sent)));
+        let call = WatchedCall {
+            progress: progress.clone(),
+            context: context.clone(),
+            watchdog: self.watchdog.clone(),
+        };
+        let task = ResourceArc::new(Task { waiting: Mutex::new(Some(send)), progress, context });
+        self.owner.notify(|env, consumer| {
+            (atoms::hstreamdb_handle(), consumer, task, input(env, consumer), tries).encode(env)
+        });
+        (handled, call)
+    }
+}
+
+async fn outcome((handled, call): SentCall) -> Result<(), Box<dyn StdError + Send + Sync>> {
+    let outcome = handled.await;
+    // A process that has exited has not ended its task.
+    call.progress.lock().end();
+    match outcome {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) if error.cause == Cause::Invalid => Err(InvalidRecord::new(error).into()),
         Ok(Err(error)) => Err(error.into()),
@@ -189,12 +216,12 @@ fn handled(env: Env<'_>, task: ResourceArc<Task>) -> Term<'_> {
 #[rustler::nif]
 fn failed(env: Env<'_>, task: ResourceArc<Task>, cause: Cause, text: String) -> Term<'_> {
     // A crash stops the consumer next. It must count as an attempt, or its record would never be dead-lettered.
-    decide_interruption(&task.context, cause != Cause::Exiting && task.context.is_stopping());
+    decide_interruption(&task.context, cause != Cause::Exiting && task.context.is_cancelled());
     task.end(Err(HandlerError { cause, text }));
     atoms::ok().encode(env)
 }
 
-/// Attributes the failure that follows to a shutdown of the process.
+/// Attributes the failure that follows to a cancellation or to a shutdown of the process.
 #[rustler::nif]
 fn interrupt(task: ResourceArc<Task>) -> bool {
     decide_interruption(&task.context, true)
@@ -202,10 +229,26 @@ fn interrupt(task: ResourceArc<Task>) -> bool {
 
 /// Returns whether the handler may be called. If the consumer has stopped or paused since, it completes the task instead.
 #[rustler::nif]
-fn admit(task: ResourceArc<Task>) -> bool {
-    let is_admitted = admit_handler(&task.context);
-    if !is_admitted {
-        task.end(Ok(()));
+fn admit(env: Env<'_>, task: ResourceArc<Task>) -> bool {
+    {
+        let mut progress = task.progress.lock();
+        if matches!(*progress, Progress::Sent) && admit_handler(&task.context) {
+            *progress = Progress::Running(env.pid());
+            return true;
+        }
     }
-    is_admitted
+    task.end(Ok(()));
+    false
+}
+
+/// Returns whether the handler should give up its work.
+#[rustler::nif]
+fn is_cancelled(task: ResourceArc<Task>) -> bool {
+    task.context.is_cancelled()
+}
+
+/// Returns whether the watchdog was told to kill the process of the task.
+#[rustler::nif]
+fn is_overdue(task: ResourceArc<Task>) -> bool {
+    matches!(*task.progress.lock(), Progress::Overdue)
 }
