@@ -348,18 +348,23 @@ impl ReceivedBatch {
     /// `Codec` if the content cannot be decompressed, is not a list of records, or exceeds the size limit. The batch
     /// can still be acknowledged through [`ids`](Self::ids).
     pub fn content(&self) -> Result<&BatchContent> {
+        // The watch runs outside the initialisation: it may need a lock, such as Python's, whose holder waits for the content.
+        let source = self.0.source.as_ref().map(|(source, positions)| (source.content(), positions));
+        let mut is_decoded_here = false;
         let content = self.0.content.get_or_init(|| {
-            if let Some((source, positions)) = &self.0.source {
-                return Ok(source.content()?.at(positions));
+            if let Some((source, positions)) = source {
+                return Ok(source?.at(positions));
             }
-            codec::decode_batch(&self.0.encoded, &self.0.ids, self.0.limit).map_err(|error| {
-                let error = error.with_resource(self.describe());
-                if let Some(watch) = self.0.watch.as_ref().and_then(Weak::upgrade) {
-                    watch.unreadable(&self.0.ids, &error);
-                }
-                error
-            })
+            is_decoded_here = true;
+            codec::decode_batch(&self.0.encoded, &self.0.ids, self.0.limit)
+                .map_err(|error| error.with_resource(self.describe()))
         });
+        if is_decoded_here
+            && let Err(error) = content
+            && let Some(watch) = self.0.watch.as_ref().and_then(Weak::upgrade)
+        {
+            watch.unreadable(&self.0.ids, error);
+        }
         content.as_ref().map_err(Error::clone)
     }
 
