@@ -7,7 +7,7 @@
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 # Tests that depend on the interpreter: event loops, threads, signals, forks, exit and value conversion.
-of_the_interpreter="test_edges test_outcomes test_process test_queries test_records test_structured test_sync test_values"
+of_the_interpreter="test_edges test_interruptions test_outcomes test_process test_queries test_records test_scheduling test_structured test_sync test_values"
 
 broken() {
     echo "bindings-python/test.sh: $1" >&2

@@ -187,6 +187,16 @@ impl ReceivedBatch {
         self.settle(py, &Settlement::nack(delay)?)
     }
 
+    /// Like `ReceivedRecord.postpone`, for every record of the batch.
+    fn postpone(&self, py: Python<'_>, delay: &Bound<'_, PyAny>) -> PyResult<()> {
+        self.settle(py, &Settlement::postpone(delay)?)
+    }
+
+    /// Like `ReceivedRecord.extend`, for every record of the batch.
+    fn extend(&self, py: Python<'_>) -> PyResult<()> {
+        self.settle(py, &Settlement::Extend)
+    }
+
     /// Like `ReceivedRecord.reject`, for every record of the batch.
     fn reject(&self, py: Python<'_>, reason: String) -> PyResult<()> {
         self.settle(py, &Settlement::Reject(reason))

@@ -8,11 +8,11 @@ use crate::{
     codec::Codec,
     errors,
     fork_guard::ForkGuard,
-    gate, handle,
+    gate, handle, handler_context,
     lazy_handle::LazyHandle,
     listener::{Callback, Listener},
     record_id, reports,
-    run::{self, Run},
+    run::Run,
     settlement::Settlement,
 };
 use hstreamdb::{
@@ -138,9 +138,9 @@ impl ConsumerBase {
                 let Some(stopping) = stopping else { return Ok(NOTHING_TO_STOP) };
                 stopping.await
             };
-            self.caller.call(py, run::within(handler, stop), convert)
+            self.caller.call(py, handler_context::within(handler, stop), convert)
         };
-        let handler = run::calling_handler(py)?;
+        let handler = handler_context::calling_handler(py)?;
         if handler.is_none() || self.caller.is_blocking() {
             return stop(handler);
         }
@@ -264,6 +264,16 @@ impl ConsumerBase {
     #[pyo3(signature = (ids, delay = None))]
     fn nack(&self, py: Python<'_>, ids: &Bound<'_, PyAny>, delay: Option<&Bound<'_, PyAny>>) -> PyResult<()> {
         self.settle(py, ids, &Settlement::nack(delay)?)
+    }
+
+    /// Like `ReceivedRecord.postpone`, for one record id or an iterable of ids.
+    fn postpone(&self, py: Python<'_>, ids: &Bound<'_, PyAny>, delay: &Bound<'_, PyAny>) -> PyResult<()> {
+        self.settle(py, ids, &Settlement::postpone(delay)?)
+    }
+
+    /// Like `ReceivedRecord.extend`, for one record id or an iterable of ids.
+    fn extend(&self, py: Python<'_>, ids: &Bound<'_, PyAny>) -> PyResult<()> {
+        self.settle(py, ids, &Settlement::Extend)
     }
 
     /// Like `ReceivedRecord.reject`, for one record id or an iterable of ids.

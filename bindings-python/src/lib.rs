@@ -25,6 +25,9 @@ mod fork_guard;
 mod gate;
 mod generic;
 mod handle;
+mod handler_call;
+mod handler_context;
+mod handler_worker;
 mod hrecord;
 mod jobs;
 mod lazy_handle;
@@ -73,6 +76,7 @@ mod _native {
         client::{_connect_sync, Client, SyncClient, connect},
         consumer::{Consumer, SyncConsumer},
         events::{Events, SyncEvents},
+        handler_context::HandlerContext,
         hrecord::{_number_key, HRecord, hrecord_decode, hrecord_encode},
         options::{metric_table, option_table, plain_row, stat_table},
         polled_reader::{PolledReader, SyncPolledReader},
@@ -84,7 +88,6 @@ mod _native {
         record::ReceivedRecord,
         record_id::_parse_record_id,
         rows::{Rows, SyncRows},
-        run::HandlerContext,
     };
 
     #[pymodule_init]

@@ -14,7 +14,7 @@ use pyo3::{
 };
 use std::sync::{Arc, Mutex};
 
-/// The receiver of a record's `ack`, `nack` and `reject`.
+/// The receiver of a record's outcome.
 #[derive(Debug, Clone)]
 pub enum Settler {
     /// The record came from a reader, or was unpickled.
@@ -28,7 +28,7 @@ pub enum Settler {
 /// One received record. It can be appended as it is, and pickled. An unpickled record cannot be acknowledged.
 ///
 /// To test a handler, construct a record from a value: anything that `append` takes, or an instance of a class that
-/// works as a `codec`. `outcome` then shows whether the handler called `ack`, `nack` or `reject`.
+/// works as a `codec`. `outcome` then shows whether the handler called `ack`, `nack`, `postpone` or `reject`.
 ///
 /// >>> record = hstreamdb.ReceivedRecord({"quantity": 0}, key="alice")
 /// >>> record.reject("the quantity must be positive")
@@ -82,6 +82,7 @@ impl ReceivedRecord {
         match &self.settler {
             Settler::None => settlement.send(py, None, &[]),
             Settler::Consumer(acker) => settlement.send(py, Some(acker), &[self.inner.id]),
+            Settler::Test(_) if matches!(settlement, Settlement::Extend) => Ok(()),
             Settler::Test(outcome) => {
                 lock(outcome).get_or_insert(settlement);
                 Ok(())
@@ -185,7 +186,7 @@ impl ReceivedRecord {
 
     /// Acknowledges this record. Never blocks.
     ///
-    /// The first `ack`, `nack` or `reject` of a delivery stands, and later ones do nothing.
+    /// The first `ack`, `nack`, `postpone` or `reject` of a delivery stands, and later ones do nothing.
     ///
     /// Raises `InvalidArgumentError` if the record came from a reader, and `ClosedError` if the consumer has stopped.
     fn ack(&self, py: Python<'_>) -> PyResult<()> {
@@ -201,6 +202,20 @@ impl ReceivedRecord {
         self.settle(py, Settlement::nack(delay)?)
     }
 
+    /// Like `nack`, but the attempt does not count. Use it for a rate limit.
+    ///
+    /// Raises the errors of `ack`, and `FailedPreconditionError` if the session has no lease.
+    fn postpone(&self, py: Python<'_>, delay: &Bound<'_, PyAny>) -> PyResult<()> {
+        self.settle(py, Settlement::postpone(delay)?)
+    }
+
+    /// Starts this record's ack timeout again. Never blocks. A handler's records are extended automatically.
+    ///
+    /// Raises the errors of `ack`, and `FailedPreconditionError` if the server has no work queues.
+    fn extend(&self, py: Python<'_>) -> PyResult<()> {
+        self.settle(py, Settlement::Extend)
+    }
+
     /// Moves this record to the dead-letter stream, with `reason` in the attribute `dead-letter-reason`. Never blocks.
     ///
     /// Raises the errors of `ack`, and `FailedPreconditionError` if the subscription has no dead-letter stream or the
@@ -209,14 +224,15 @@ impl ReceivedRecord {
         self.settle(py, Settlement::Reject(reason))
     }
 
-    /// For a record that a test constructed, the first of `("ack", None)`, `("nack", seconds)` and `("reject", reason)`.
-    /// Otherwise `None`.
+    /// For a record that a test constructed, the first of `("ack", None)`, `("nack", seconds)`, `("postpone", seconds)` and
+    /// `("reject", reason)`. Otherwise `None`.
     #[getter]
     fn outcome(&self, py: Python<'_>) -> PyResult<Option<(&'static str, Py<PyAny>)>> {
         let Settler::Test(outcome) = &self.settler else { return Ok(None) };
         let Some(settlement) = lock(outcome).clone() else { return Ok(None) };
         let detail = match &settlement {
-            Settlement::Ack => py.None(),
+            Settlement::Ack | Settlement::Extend => py.None(),
+            Settlement::Postpone(delay) => delay.as_secs_f64().into_py_any(py)?,
             Settlement::Nack(delay) => delay.map(|delay| delay.as_secs_f64()).into_py_any(py)?,
             Settlement::Reject(reason) => reason.into_py_any(py)?,
         };

@@ -1,4 +1,4 @@
-//! Sends the acknowledgements, nacks and rejections of records and batches to their consumer.
+//! Sends the outcomes and deadline extensions of records and batches to their consumer.
 
 use crate::{errors, gate};
 use hstreamdb::{Acker, Error, ErrorKind, RecordId};
@@ -14,7 +14,10 @@ use std::time::Duration;
 pub enum Settlement {
     Ack,
     Nack(Option<Duration>),
+    Postpone(Duration),
     Reject(String),
+    /// Not an outcome: the records need more time.
+    Extend,
 }
 
 impl Settlement {
@@ -23,12 +26,19 @@ impl Settlement {
         delay.map(delay_of).transpose().map(Settlement::Nack)
     }
 
+    /// Creates a postponement from the argument `delay`.
+    pub fn postpone(delay: &Bound<'_, PyAny>) -> PyResult<Self> {
+        delay_of(delay).map(Settlement::Postpone)
+    }
+
     /// The name of the method.
     pub fn name(&self) -> &'static str {
         match self {
             Settlement::Ack => "ack",
             Settlement::Nack(_) => "nack",
+            Settlement::Postpone(_) => "postpone",
             Settlement::Reject(_) => "reject",
+            Settlement::Extend => "extend",
         }
     }
 
@@ -38,7 +48,9 @@ impl Settlement {
             Some(acker) => gate::detach(py, || match self {
                 Settlement::Ack => acker.ack(ids),
                 Settlement::Nack(delay) => acker.nack(ids, *delay),
+                Settlement::Postpone(delay) => acker.postpone(ids, *delay),
                 Settlement::Reject(reason) => acker.reject(ids, reason),
+                Settlement::Extend => acker.extend(ids),
             }),
             None => Err(Error::new(ErrorKind::InvalidArgument, self.name()).with_message(
                 "it came from a reader or is a copy; only what a consumer delivered can be acknowledged",

@@ -211,7 +211,7 @@ class Processes(Scripts):
             def handler(batch, context):
                 print(context.is_stopping, flush=True)
                 # An executor that is interrupted while it starts a thread does not wait for that one.
-                while sys._current_frames()[threading.main_thread().ident].f_code.co_name != "_run_in_threads":
+                while sys._current_frames()[threading.main_thread().ident].f_code.co_name != "run_in_threads":
                     time.sleep(0.001)
                 os.kill(os.getpid(), signal.SIGINT)
                 context.stopping()

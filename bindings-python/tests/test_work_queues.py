@@ -1,4 +1,4 @@
-"""Tests nack, reject, delivery counts, deadline extension and strict order."""
+"""Tests nack, postpone, reject, delivery counts, deadline extension and strict order."""
 
 import time
 from datetime import timedelta
@@ -26,6 +26,43 @@ class WorkQueues(SubscriptionCase):
         [stored] = self.read(name, 1)
         self.assertIsNone(stored.delivery_count)
         self.assertRaises(hstreamdb.InvalidArgumentError, stored.nack)
+
+    def test_a_postponed_record_returns_after_its_delay_with_the_same_count(self):
+        name = self.subscribe([b"1"], max_deliveries=1)
+        with self.client.consumer(name) as consumer:
+            batch, began = consumer.next_batch(30), time.monotonic()
+            for postpone in (
+                lambda each: each.postpone(timedelta(milliseconds=200)),
+                lambda each: each.records[0].postpone(0),
+                lambda each: consumer.postpone(each.ids, 0),
+            ):
+                postpone(batch)
+                batch = consumer.next_batch(30)
+                self.assertEqual((batch.payloads, batch.delivery_count), ([b"1"], 1))
+            self.assertGreaterEqual(time.monotonic() - began, 0.19)
+            self.assertRaises(ValueError, batch.postpone, -1)
+            self.assertRaises(TypeError, batch.postpone, None)
+        constructed = hstreamdb.ReceivedRecord(b"1")
+        constructed.extend()
+        constructed.postpone(2)
+        self.assertEqual(constructed.outcome, ("postpone", 2.0))
+
+    def test_only_extended_records_outlast_the_ack_timeout(self):
+        name, automatic = self.subscribe(ack_timeout_secs=2), self.subscribe([b"automatic"], ack_timeout_secs=2)
+        with self.client.consumer(name) as consumer, self.client.consumer(automatic, auto_extend_ms=60_000) as other:
+            other.next_batch(30)
+            batches = []
+            for payload in (b"batch", b"record", b"id", b"forgotten"):
+                self.client.append(name, payload)
+                batches.append(consumer.next_batch(30))
+            while not consumer.stats.buffered_batches:
+                batches[0].extend()
+                batches[1].records[0].extend()
+                consumer.extend(batches[2].ids)
+                time.sleep(0.05)
+            self.assertEqual(consumer.next_batch(30).payloads, [b"forgotten"])
+            for each in (consumer, other):
+                self.assertRaises(hstreamdb.errors.TimeoutError, each.next_batch, 0.1)
 
     def test_a_handler_nacks_and_rejects_and_the_policy_rejects_a_failure(self):
         name, calls = self.subscribe([b"later", b"never", b"fails"], max_deliveries=5), []

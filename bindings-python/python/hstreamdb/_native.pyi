@@ -190,8 +190,8 @@ class ReceivedRecord(Generic[_T]):
     acknowledged.
 
     To test a handler, construct a record from a value: anything that `append` takes, or an instance of
-    a class that works as a `codec`. `outcome` then shows whether the handler called `ack`, `nack` or
-    `reject`.
+    a class that works as a `codec`. `outcome` then shows whether the handler called `ack`, `nack`,
+    `postpone` or `reject`.
 
     >>> record = hstreamdb.ReceivedRecord({"quantity": 0}, key="alice")
     >>> record.reject("the quantity must be positive")
@@ -273,7 +273,7 @@ class ReceivedRecord(Generic[_T]):
     def ack(self) -> None:
         """Acknowledges this record. Never blocks.
 
-        The first `ack`, `nack` or `reject` of a delivery stands, and later ones do nothing.
+        The first `ack`, `nack`, `postpone` or `reject` of a delivery stands, and later ones do nothing.
 
         Raises `InvalidArgumentError` if the record came from a reader, and `ClosedError` if the consumer
         has stopped.
@@ -285,6 +285,19 @@ class ReceivedRecord(Generic[_T]):
 
         The default is the subscription's back-off. A server without work queues waits for the ack timeout
         instead. Raises the errors of `ack`.
+        """
+
+    def postpone(self, delay: Union[float, timedelta]) -> None:
+        """Like `nack`, but the attempt does not count. Use it for a rate limit.
+
+        Raises the errors of `ack`, and `FailedPreconditionError` if the session has no lease.
+        """
+
+    def extend(self) -> None:
+        """Starts this record's ack timeout again. Never blocks. A handler's records are extended
+        automatically.
+
+        Raises the errors of `ack`, and `FailedPreconditionError` if the server has no work queues.
         """
 
     def reject(self, reason: str) -> None:
@@ -303,8 +316,8 @@ class ReceivedRecord(Generic[_T]):
 
     @property
     def outcome(self) -> Optional[Tuple[str, Union[None, float, str]]]:
-        """For a record that a test constructed, the first of `("ack", None)`, `("nack", seconds)` and
-        `("reject", reason)`. Otherwise `None`.
+        """For a record that a test constructed, the first of `("ack", None)`, `("nack", seconds)`,
+        `("postpone", seconds)` and `("reject", reason)`. Otherwise `None`.
         """
 
 @final
@@ -375,6 +388,12 @@ class ReceivedBatch(Generic[_T]):
     def nack(self, delay: _Delay = None) -> None:
         """Like `ReceivedRecord.nack`, for every record of the batch."""
 
+    def postpone(self, delay: Union[float, timedelta]) -> None:
+        """Like `ReceivedRecord.postpone`, for every record of the batch."""
+
+    def extend(self) -> None:
+        """Like `ReceivedRecord.extend`, for every record of the batch."""
+
     def reject(self, reason: str) -> None:
         """Like `ReceivedRecord.reject`, for every record of the batch."""
 
@@ -387,7 +406,7 @@ class ReceivedBatch(Generic[_T]):
 
 @final
 class HandlerContext:
-    """The optional second argument of a handler: the attempt number and the stop signal."""
+    """The optional second argument of a handler: the attempt number and the signals to give up."""
 
     @property
     def tries(self) -> int:
@@ -405,6 +424,20 @@ class HandlerContext:
 
     def stopping(self) -> Any:
         """Waits until `is_stopping` is true."""
+
+    @property
+    def is_cancelled(self) -> bool:
+        """Whether the handler should give up: `is_stopping` is true, the consumer has lost its lease, the
+        subscription was moved by a seek or recreated, or the handler has exceeded `max_ack_extension_ms`.
+
+        An exception is then treated as after `is_stopping`. In the last case, the attempt has already
+        failed.
+        """
+
+    def cancelled(self) -> Any:
+        """Waits until `is_cancelled` is true. Do not wait after the handler has returned: later calls share
+        the signal.
+        """
 
 @final
 class Receipt:
@@ -552,9 +585,9 @@ class Client(ClientCalls):
     ) -> "Consumer[_T]":
         """Creates a consumer for a subscription.
 
-        Takes the options of scope `consumer` in `option_table()`, such as `name`, `ack_max_records` and
-        `prefetch_bytes`. `on_event` receives every `ConsumerEvent`. It runs on the event loop, or on a
-        callback thread with `hstreamdb.sync`.
+        Takes the options of scope `consumer` in `option_table()`, such as `name`, `prefetch_bytes`,
+        `lease_ms` and `auto_extend_ms`. `on_event` receives every `ConsumerEvent`. It runs on the event
+        loop, or on a callback thread with `hstreamdb.sync`.
 
         With `codec`, a record's `value()` is decoded and validated. See `hstreamdb.Codec` for the possible
         codecs.
@@ -742,9 +775,9 @@ class SyncClient(SyncClientCalls):
     ) -> "SyncConsumer[_T]":
         """Creates a consumer for a subscription.
 
-        Takes the options of scope `consumer` in `option_table()`, such as `name`, `ack_max_records` and
-        `prefetch_bytes`. `on_event` receives every `ConsumerEvent`. It runs on the event loop, or on a
-        callback thread with `hstreamdb.sync`.
+        Takes the options of scope `consumer` in `option_table()`, such as `name`, `prefetch_bytes`,
+        `lease_ms` and `auto_extend_ms`. `on_event` receives every `ConsumerEvent`. It runs on the event
+        loop, or on a callback thread with `hstreamdb.sync`.
 
         With `codec`, a record's `value()` is decoded and validated. See `hstreamdb.Codec` for the possible
         codecs.
@@ -1191,9 +1224,10 @@ class Consumer(Generic[_T]):
         Runs until the consumer ends. `handler` is a coroutine function or a plain function.
 
         Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
-        `retries` (0), `on_error` (`"skip"`: leave unacknowledged for redelivery), `on_unreadable` and
-        `stop_timeout_ms`. With `with_context`, the handler receives a `HandlerContext` as its second
-        argument. Handlers see the caller's context variables.
+        `order_by` (`"shard"`, or `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave
+        unacknowledged for redelivery), `on_unreadable`, `max_ack_extension_ms` and `stop_timeout_ms`. With
+        `with_context`, the handler receives a `HandlerContext` as its second argument. Handlers see the
+        caller's context variables.
 
         Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
         `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
@@ -1203,8 +1237,12 @@ class Consumer(Generic[_T]):
         With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in
         `concurrency` threads.
 
-        A handler that is cancelled, or that raises while the consumer stops, has not failed: its records
-        return to the server, whatever `on_error` says.
+        A handler that is cancelled with its run, or that raises after `HandlerContext.is_cancelled`, has
+        not failed: its records return to the server, whatever `on_error` says.
+
+        A handler that exceeds `max_ack_extension_ms` (one hour) has failed with
+        `hstreamdb.errors.TimeoutError`, without retries. Its task is cancelled, or its thread is replaced.
+        The calling thread cannot be replaced, so the run waits for it.
 
         Raises `TypeError` at once for a handler that could never run, such as a generator function or one
         with other parameters. Raises the error that ended the consumer. If a handler failure stopped it,
@@ -1224,9 +1262,10 @@ class Consumer(Generic[_T]):
         Runs until the consumer ends. `handler` is a coroutine function or a plain function.
 
         Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
-        `retries` (0), `on_error` (`"skip"`: leave unacknowledged for redelivery), `on_unreadable` and
-        `stop_timeout_ms`. With `with_context`, the handler receives a `HandlerContext` as its second
-        argument. Handlers see the caller's context variables.
+        `order_by` (`"shard"`, or `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave
+        unacknowledged for redelivery), `on_unreadable`, `max_ack_extension_ms` and `stop_timeout_ms`. With
+        `with_context`, the handler receives a `HandlerContext` as its second argument. Handlers see the
+        caller's context variables.
 
         Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
         `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
@@ -1236,8 +1275,12 @@ class Consumer(Generic[_T]):
         With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in
         `concurrency` threads.
 
-        A handler that is cancelled, or that raises while the consumer stops, has not failed: its records
-        return to the server, whatever `on_error` says.
+        A handler that is cancelled with its run, or that raises after `HandlerContext.is_cancelled`, has
+        not failed: its records return to the server, whatever `on_error` says.
+
+        A handler that exceeds `max_ack_extension_ms` (one hour) has failed with
+        `hstreamdb.errors.TimeoutError`, without retries. Its task is cancelled, or its thread is replaced.
+        The calling thread cannot be replaced, so the run waits for it.
 
         Raises `TypeError` at once for a handler that could never run, such as a generator function or one
         with other parameters. Raises the error that ended the consumer. If a handler failure stopped it,
@@ -1255,6 +1298,12 @@ class Consumer(Generic[_T]):
 
     def nack(self, ids: Union[Id, Iterable[Id]], delay: _Delay = None) -> None:
         """Like `ReceivedRecord.nack`, for one record id or an iterable of ids."""
+
+    def postpone(self, ids: Union[Id, Iterable[Id]], delay: Union[float, timedelta]) -> None:
+        """Like `ReceivedRecord.postpone`, for one record id or an iterable of ids."""
+
+    def extend(self, ids: Union[Id, Iterable[Id]]) -> None:
+        """Like `ReceivedRecord.extend`, for one record id or an iterable of ids."""
 
     def reject(self, ids: Union[Id, Iterable[Id]], reason: str) -> None:
         """Like `ReceivedRecord.reject`, for one record id or an iterable of ids."""
@@ -1366,9 +1415,10 @@ class SyncConsumer(Generic[_T]):
         Runs until the consumer ends. `handler` is a coroutine function or a plain function.
 
         Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
-        `retries` (0), `on_error` (`"skip"`: leave unacknowledged for redelivery), `on_unreadable` and
-        `stop_timeout_ms`. With `with_context`, the handler receives a `HandlerContext` as its second
-        argument. Handlers see the caller's context variables.
+        `order_by` (`"shard"`, or `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave
+        unacknowledged for redelivery), `on_unreadable`, `max_ack_extension_ms` and `stop_timeout_ms`. With
+        `with_context`, the handler receives a `HandlerContext` as its second argument. Handlers see the
+        caller's context variables.
 
         Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
         `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
@@ -1378,8 +1428,12 @@ class SyncConsumer(Generic[_T]):
         With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in
         `concurrency` threads.
 
-        A handler that is cancelled, or that raises while the consumer stops, has not failed: its records
-        return to the server, whatever `on_error` says.
+        A handler that is cancelled with its run, or that raises after `HandlerContext.is_cancelled`, has
+        not failed: its records return to the server, whatever `on_error` says.
+
+        A handler that exceeds `max_ack_extension_ms` (one hour) has failed with
+        `hstreamdb.errors.TimeoutError`, without retries. Its task is cancelled, or its thread is replaced.
+        The calling thread cannot be replaced, so the run waits for it.
 
         Raises `TypeError` at once for a handler that could never run, such as a generator function or one
         with other parameters. Raises the error that ended the consumer. If a handler failure stopped it,
@@ -1399,9 +1453,10 @@ class SyncConsumer(Generic[_T]):
         Runs until the consumer ends. `handler` is a coroutine function or a plain function.
 
         Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
-        `retries` (0), `on_error` (`"skip"`: leave unacknowledged for redelivery), `on_unreadable` and
-        `stop_timeout_ms`. With `with_context`, the handler receives a `HandlerContext` as its second
-        argument. Handlers see the caller's context variables.
+        `order_by` (`"shard"`, or `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave
+        unacknowledged for redelivery), `on_unreadable`, `max_ack_extension_ms` and `stop_timeout_ms`. With
+        `with_context`, the handler receives a `HandlerContext` as its second argument. Handlers see the
+        caller's context variables.
 
         Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
         `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
@@ -1411,8 +1466,12 @@ class SyncConsumer(Generic[_T]):
         With `hstreamdb.sync`, handlers are plain functions. They run in the calling thread, or in
         `concurrency` threads.
 
-        A handler that is cancelled, or that raises while the consumer stops, has not failed: its records
-        return to the server, whatever `on_error` says.
+        A handler that is cancelled with its run, or that raises after `HandlerContext.is_cancelled`, has
+        not failed: its records return to the server, whatever `on_error` says.
+
+        A handler that exceeds `max_ack_extension_ms` (one hour) has failed with
+        `hstreamdb.errors.TimeoutError`, without retries. Its task is cancelled, or its thread is replaced.
+        The calling thread cannot be replaced, so the run waits for it.
 
         Raises `TypeError` at once for a handler that could never run, such as a generator function or one
         with other parameters. Raises the error that ended the consumer. If a handler failure stopped it,
@@ -1430,6 +1489,12 @@ class SyncConsumer(Generic[_T]):
 
     def nack(self, ids: Union[Id, Iterable[Id]], delay: _Delay = None) -> None:
         """Like `ReceivedRecord.nack`, for one record id or an iterable of ids."""
+
+    def postpone(self, ids: Union[Id, Iterable[Id]], delay: Union[float, timedelta]) -> None:
+        """Like `ReceivedRecord.postpone`, for one record id or an iterable of ids."""
+
+    def extend(self, ids: Union[Id, Iterable[Id]]) -> None:
+        """Like `ReceivedRecord.extend`, for one record id or an iterable of ids."""
 
     def reject(self, ids: Union[Id, Iterable[Id]], reason: str) -> None:
         """Like `ReceivedRecord.reject`, for one record id or an iterable of ids."""

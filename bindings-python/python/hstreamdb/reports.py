@@ -116,7 +116,7 @@ class HandlerFailure(NamedTuple):
 
     #: The batch or record that the handler received.
     work: Union[ReceivedBatch[Any], ReceivedRecord[Any]]
-    #: A `CodecError` if the codec refused the record.
+    #: A `CodecError` if the codec refused the record, a `TimeoutError` if the handler exceeded `max_ack_extension_ms`.
     error: BaseException
     #: Number of attempts so far.
     tries: int

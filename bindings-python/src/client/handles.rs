@@ -54,8 +54,8 @@ impl ClientBase {
 
     /// Creates a consumer for a subscription.
     ///
-    /// Takes the options of scope `consumer` in `option_table()`, such as `name`, `ack_max_records` and
-    /// `prefetch_bytes`. `on_event` receives every `ConsumerEvent`. It runs on the event loop, or on a callback thread
+    /// Takes the options of scope `consumer` in `option_table()`, such as `name`, `prefetch_bytes`, `lease_ms` and
+    /// `auto_extend_ms`. `on_event` receives every `ConsumerEvent`. It runs on the event loop, or on a callback thread
     /// with `hstreamdb.sync`.
     ///
     /// With `codec`, a record's `value()` is decoded and validated. See `hstreamdb.Codec` for the possible codecs.

@@ -8,7 +8,7 @@ mod shard_readers;
 
 use crate::{
     arguments, caller::Caller, errors, events::EventsBase, fork_guard::ForkGuard, gate, handle,
-    listener::Callback, logs, providers, resources, run, tracer::Tracer,
+    handler_context, listener::Callback, logs, providers, resources, tracer::Tracer,
 };
 use hstreamdb::{ClientBuilder, bindings::Value};
 use pyo3::{
@@ -124,13 +124,13 @@ pub fn _connect_sync<'py>(
 impl ClientBase {
     fn close_within<'py>(&self, py: Python<'py>, timeout: Duration) -> PyResult<Bound<'py, PyAny>> {
         let (core, providers) = (self.core.clone(), self.providers.clone());
-        let handler = run::calling_handler(py)?;
+        let handler = handler_context::calling_handler(py)?;
         self.caller.check(py)?;
         self.caller.check_loop(py)?;
         // Start here, not in the task, so that no handler is called after this method returns.
         let closing = gate::detach(py, || core.close(timeout));
         let close = async move {
-            let closed = run::within(handler, closing).await;
+            let closed = handler_context::within(handler, closing).await;
             Ok((closed, core.is_closed()))
         };
         let caller = self.caller.clone();

@@ -1,0 +1,86 @@
+//! The `HandlerContext` class, and the detection of calls from inside a handler.
+
+use crate::{fork_guard::ForkGuard, run::Run};
+use hstreamdb::{
+    HandlerContext as CoreContext,
+    bindings::{CancelToken, call_token},
+};
+use pyo3::{prelude::*, sync::PyOnceLock};
+use std::sync::Arc;
+
+/// Returns the context of the calling handler, if any. `stop` and `close` must not wait for that handler.
+pub fn calling_handler(py: Python<'_>) -> PyResult<Option<CoreContext>> {
+    static CURRENT: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    let current = CURRENT.import(py, "hstreamdb._handling", "current_handler")?.call_method0("get")?;
+    let handler = current.cast::<HandlerContext>().ok().map(Bound::get);
+    Ok(handler
+        .filter(|handler| handler.inner.is_same_process())
+        .map(|handler| CoreContext::clone(&handler.inner)))
+}
+
+/// Runs a call of the core as part of a handler, if there is one.
+pub async fn within<F: Future>(handler: Option<CoreContext>, call: F) -> F::Output {
+    match handler {
+        Some(handler) => handler.scope(call).await,
+        None => call.await,
+    }
+}
+
+/// The optional second argument of a handler: the attempt number and the signals to give up.
+#[pyclass(frozen, module = "hstreamdb")]
+pub struct HandlerContext {
+    pub inner: ForkGuard<Arc<CoreContext>>,
+    pub run: Py<Run>,
+}
+
+impl HandlerContext {
+    /// Waits for `signal`, or for the cancellation of the run.
+    fn wait<'py>(&self, py: Python<'py>, signal: CancelToken) -> PyResult<Bound<'py, PyAny>> {
+        let Run { caller, token, .. } = self.run.get();
+        let run = CancelToken::clone(token);
+        caller.call_none(py, async move {
+            tokio::select! {
+                () = signal.cancelled() => {}
+                () = run.cancelled() => {}
+            }
+            Ok(())
+        })
+    }
+}
+
+#[pymethods]
+impl HandlerContext {
+    /// The attempt number for this batch or record, starting at 1. Redeliveries by the server are not counted.
+    #[getter]
+    fn tries(&self) -> u32 {
+        self.inner.tries()
+    }
+
+    /// Whether the consumer is stopping or the run was cancelled, for example by Ctrl-C.
+    ///
+    /// A handler can then raise an exception to leave its records to the next consumer. Neither `on_error` nor
+    /// `on_failure` applies to it, and the attempt does not count.
+    #[getter]
+    fn is_stopping(&self) -> bool {
+        self.inner.is_stopping() || self.run.get().token.is_cancelled()
+    }
+
+    /// Waits until `is_stopping` is true.
+    fn stopping<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        self.wait(py, self.inner.cancel_token())
+    }
+
+    /// Whether the handler should give up: `is_stopping` is true, the consumer has lost its lease, the subscription was
+    /// moved by a seek or recreated, or the handler has exceeded `max_ack_extension_ms`.
+    ///
+    /// An exception is then treated as after `is_stopping`. In the last case, the attempt has already failed.
+    #[getter]
+    pub fn is_cancelled(&self) -> bool {
+        self.inner.is_cancelled() || self.is_stopping()
+    }
+
+    /// Waits until `is_cancelled` is true. Do not wait after the handler has returned: later calls share the signal.
+    fn cancelled<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        self.wait(py, call_token(&self.inner).clone())
+    }
+}
