@@ -5,14 +5,14 @@ use super::dead_letter::{self, DeadLetterBatch, DeadPart};
 use super::delivery::{self, Outgoing};
 use super::key_order;
 use super::live::LiveSubscription;
-use super::part::WHOLE_BATCH;
+use super::part::{WHOLE_BATCH, count};
 use super::shard::NewRecords;
 use super::state::{Job, Redelivery};
 use crate::error::{Class, ServerError};
 use futures::FutureExt as _;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use hstream_records::decoder::Unpacked;
-use hstream_store::{GapKind, Lsn, ReadLimits, ShardId, StoreError, StoredBatch, TailWatch};
+use hstream_store::{GapKind, Lsn, ReadChunk, ReadLimits, ShardId, StoreError, StoredBatch, TailWatch};
 use hstreamdb_proto::api::CompressionType;
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,6 +27,9 @@ const TRIM_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_KEY_READ_BYTES: usize = 512 << 10;
 /// Records are extracted on the blocking thread pool if their batch is compressed and larger than this.
 const MAX_INLINE_BYTES: usize = 16 << 10;
+/// The dispatcher runs several jobs of at most this many records before it yields.
+const MAX_SMALL_JOB_RECORDS: u32 = 16;
+const SMALL_JOBS_PER_TURN: usize = 64;
 
 impl LiveSubscription {
     /// Delivers until the subscription ends.
@@ -66,7 +69,7 @@ impl LiveSubscription {
             }
             open.then(|| moved(shard, tail))
         };
-        let mut trims_due = Instant::now();
+        let (mut trims_due, mut small_jobs) = (Instant::now(), 0);
         // The batch that was admitted last. Its records are usually sent next.
         let mut admitted: Option<(ShardId, StoredBatch)> = None;
         loop {
@@ -88,6 +91,11 @@ impl LiveSubscription {
             let is_admitted =
                 |shard, lsn| move |(of, batch): &(ShardId, StoredBatch)| (*of, batch.lsn) == (shard, lsn);
             let last_admitted = admitted.take();
+            let is_small = match &job {
+                Job::Keys { records, .. } => records.count() <= MAX_SMALL_JOB_RECORDS,
+                Job::Redeliver(plan) => count(&plan.open) <= MAX_SMALL_JOB_RECORDS,
+                _ => false,
+            };
             let read = match job {
                 Job::Read { shard, from, limits } => {
                     let chunk = self.log.read(shard, from, limits).await;
@@ -144,15 +152,34 @@ impl LiveSubscription {
                     return error;
                 }
             }
-            // Cached reads never suspend, so yield to other tasks.
-            tokio::task::yield_now().await;
+            // Cached reads never suspend, so yield to other tasks. The messages of small jobs share a write.
+            small_jobs = if is_small { (small_jobs + 1) % SMALL_JOBS_PER_TURN } else { 0 };
+            if small_jobs == 0 {
+                tokio::task::yield_now().await;
+            }
         }
+    }
+
+    /// Reads from a batch that this node or an earlier owner has read before.
+    async fn read_again(
+        &self,
+        shard: ShardId,
+        lsn: Lsn,
+        limits: ReadLimits,
+    ) -> Result<ReadChunk, StoreError> {
+        let chunk = self.log.read(shard, lsn, limits).await?;
+        if chunk.gap.is_some() || !chunk.batches.is_empty() {
+            return Ok(chunk);
+        }
+        // A restored window can be ahead of the tail that this node knows. Its records are not gone.
+        self.log.catch_up(&[shard]).await?;
+        self.log.read(shard, lsn, limits).await
     }
 
     /// Reads one batch. Returns `None` if it is gone, in which case it counts as acknowledged.
     async fn read_one(&self, shard: ShardId, lsn: Lsn) -> Result<Option<StoredBatch>, StoreError> {
         let limits = ReadLimits { max_batches: 1, max_bytes: 0 };
-        let chunk = self.log.read(shard, lsn, limits).await?;
+        let chunk = self.read_again(shard, lsn, limits).await?;
         let found = chunk.batches.into_iter().next().filter(|batch| batch.lsn == lsn);
         if found.is_none() && chunk.gap.is_some_and(|gap| gap.kind == GapKind::DataLoss) {
             tracing::error!(
@@ -287,9 +314,10 @@ impl LiveSubscription {
     async fn restore_keys(&self, shard: ShardId, batches: &[Lsn]) -> Result<(), StoreError> {
         let Some(&first) = batches.first() else { return Ok(()) };
         let limits = ReadLimits { max_batches: batches.len(), max_bytes: MAX_KEY_READ_BYTES };
-        let chunk = self.log.read(shard, first, limits).await?;
+        let chunk = self.read_again(shard, first, limits).await?;
         if chunk.batches.first().is_none_or(|batch| batch.lsn != first) {
-            self.gone(shard, first);
+            let records = self.state().keys_gone(shard, first);
+            self.count_if_removed(shard, first, records);
         }
         for batch in chunk.batches.into_iter().filter(|batch| batches.binary_search(&batch.lsn).is_ok()) {
             let (lsn, indexes) = (batch.lsn, 0..batch.records);
@@ -358,6 +386,8 @@ impl LiveSubscription {
         let records = ranges.into_iter().map(|indexes| self.state().gone(shard, lsn, indexes)).sum();
         if appended == Ok(false) {
             self.count_if_removed(shard, lsn, records);
+        } else {
+            self.stats.count_dead_letters(records);
         }
         true
     }

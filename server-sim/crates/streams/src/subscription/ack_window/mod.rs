@@ -50,7 +50,10 @@ impl Load {
 pub(super) struct AckWindow {
     slots: BTreeMap<Part, Slot>,
     waiting: BTreeSet<Part>,
-    deadlines: BTreeSet<(Instant, Part)>,
+    /// The parts that consumers hold, by the end of their ack timeout.
+    timeouts: BTreeSet<(Instant, Part)>,
+    /// The delayed parts, by the end of their delay.
+    delays: BTreeSet<(Instant, Part)>,
     loads: BTreeMap<ConsumerId, Load>,
     /// The changes of the consumers' loads that the subscription has not accounted for yet.
     load_changes: Vec<(ConsumerId, i64)>,
@@ -71,7 +74,8 @@ impl AckWindow {
         AckWindow {
             slots: BTreeMap::new(),
             waiting: BTreeSet::new(),
-            deadlines: BTreeSet::new(),
+            timeouts: BTreeSet::new(),
+            delays: BTreeSet::new(),
             loads: BTreeMap::new(),
             load_changes: Vec::new(),
             records: [0; Stage::COUNT],
@@ -165,12 +169,32 @@ impl AckWindow {
 
     /// Returns the part with the earliest deadline, if that has passed.
     pub(super) fn first_due(&self, now: Instant) -> Option<(Lsn, Range<u32>, RecordState)> {
-        self.part_at(self.deadlines.first().filter(|(deadline, _)| *deadline <= now)?.1)
+        self.part_at(self.first_deadline().filter(|(deadline, _)| *deadline <= now)?.1)
     }
 
     /// Returns the earliest deadline, passed or not.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        self.deadlines.first().map(|(deadline, _)| *deadline)
+        self.first_deadline().map(|(deadline, _)| deadline)
+    }
+
+    /// Returns the parts that `consumer` holds, in record order. Delayed and held-back records cost no time.
+    pub(super) fn held_by(&self, consumer: ConsumerId) -> Vec<(Lsn, Range<u32>, RecordState)> {
+        if !self.loads.contains_key(&consumer) {
+            return Vec::new();
+        }
+        let held = self.timeouts.iter().filter_map(|(_, part)| self.part_at(*part));
+        let mut held: Vec<_> = held.filter(|(.., state)| state.holder == consumer).collect();
+        held.sort_unstable_by_key(|(lsn, indexes, _)| (*lsn, indexes.start));
+        held
+    }
+
+    /// Returns the delayed parts, the first due first.
+    pub(super) fn delayed(&self) -> impl Iterator<Item = (Lsn, Range<u32>, RecordState)> {
+        self.delays.iter().filter_map(|(_, part)| self.part_at(*part))
+    }
+
+    pub(super) fn key_order(&self) -> &KeyOrder {
+        &self.order
     }
 
     /// Returns the consumers that hold records.
@@ -246,12 +270,18 @@ impl AckWindow {
     pub(super) fn change_held(
         &mut self,
         consumer: ConsumerId,
-        change: impl FnMut(RecordState) -> Change,
+        mut change: impl FnMut(RecordState) -> Change,
     ) -> u64 {
-        if !self.loads.contains_key(&consumer) {
-            return 0;
-        }
-        self.change_all(Lsn::MAX, |state| state.holder == consumer, change)
+        let held = self.held_by(consumer).into_iter();
+        held.map(|(lsn, indexes, _)| self.change(lsn, indexes, |_, state| change(state))).sum()
+    }
+
+    fn first_deadline(&self) -> Option<(Instant, Part)> {
+        self.timeouts.first().into_iter().chain(self.delays.first()).min().copied()
+    }
+
+    fn deadlines_of(&mut self, stage: Stage) -> &mut BTreeSet<(Instant, Part)> {
+        if stage.is_held() { &mut self.timeouts } else { &mut self.delays }
     }
 
     fn part_at(&self, part: Part) -> Option<(Lsn, Range<u32>, RecordState)> {
@@ -322,7 +352,7 @@ impl AckWindow {
         if slot.state.stage == Stage::Waiting {
             self.waiting.insert(part);
         }
-        self.deadlines.extend(slot.state.deadline.map(|deadline| (deadline, part)));
+        self.deadlines_of(slot.state.stage).extend(slot.state.deadline.map(|deadline| (deadline, part)));
         self.slots.insert(part, slot);
     }
 
@@ -332,7 +362,7 @@ impl AckWindow {
             self.waiting.remove(&part);
         }
         if let Some(deadline) = state.deadline {
-            self.deadlines.remove(&(deadline, part));
+            self.deadlines_of(state.stage).remove(&(deadline, part));
         }
     }
 

@@ -79,6 +79,14 @@ impl State {
         first.map(|_| Job::RestoreKeys { shard: id, batches })
     }
 
+    /// Ends a [`Job::RestoreKeys`] whose first batch is no longer stored. Returns the number of settled records.
+    pub(in crate::subscription) fn keys_gone(&mut self, id: ShardId, lsn: Lsn) -> u64 {
+        let settled = self.gone(id, lsn, WHOLE_BATCH);
+        // The records that a consumer holds remain, and their keys must not be asked for again.
+        self.restore_keys(id, lsn, &[]);
+        settled
+    }
+
     /// Takes a result of a [`Job::RestoreKeys`]: the keys of all records of a batch, or none if it cannot be unpacked.
     pub(in crate::subscription) fn restore_keys(&mut self, id: ShardId, lsn: Lsn, keys: &[KeyHash]) {
         let Some(shard) = self.shards.get_mut(&id) else { return };

@@ -6,7 +6,6 @@ use crate::error::{Class, ServerError};
 use crate::subscription::ConsumerId;
 use crate::subscription::ack_window::{Change, Load};
 use crate::subscription::outbox::Outbox;
-use crate::subscription::part::Part;
 use crate::subscription::record_state::{Departure, NO_MESSAGE, RecordState, Stage};
 use hstream_store::ShardId;
 use hstreamdb_proto::api::Consumer;
@@ -220,11 +219,8 @@ impl State {
         for shard in self.shards_held_by(id) {
             self.change_window(shard, |window| {
                 // The deadlines of prefetched records were extended one by one. A common one restores their order.
-                let held = window.parts_from(Part::default()).map(|(.., state)| state);
-                let latest = held
-                    .filter(|state| state.holder == id && !is_unsent(*state))
-                    .filter_map(|state| state.deadline)
-                    .max();
+                let held = window.held_by(id).into_iter().map(|(.., state)| state);
+                let latest = held.filter(|state| !is_unsent(*state)).filter_map(|state| state.deadline).max();
                 window.change_held(id, |state| {
                     if is_unsent(state) {
                         return Change::To(state.withdrawn(None));

@@ -91,7 +91,7 @@ impl State {
     }
 
     /// Returns whether another consumer could take over. Those with a record limit are too short-lived.
-    fn has_substitute(&self, stalled: ConsumerId) -> bool {
+    pub(super) fn has_substitute(&self, stalled: ConsumerId) -> bool {
         self.consumers.iter().any(|(id, other)| {
             *id != stalled && !other.suspended && !other.departing && other.settings.record_limit.is_none()
         })

@@ -85,6 +85,7 @@ impl State {
         self.owner(id) == Some(owner)
             && self.shards.get(&id).is_some_and(|shard| shard.upcoming().is_some())
             && !self.is_held_up(id, now)
+            && self.memory.has_room()
     }
 
     /// Returns whether a consumer can accept no records, except from its waiting shard.

@@ -67,7 +67,9 @@ impl State {
             Stage::Sent if holder.is_some() => Some(self.prefetch_expired(id, state.holder, now)),
             Stage::Sent if lease.is_some() => Some(now + self.rules.ack_timeout),
             // A redelivery would only duplicate the records.
-            Stage::Started if is_in_outbox => Some(now + self.rules.ack_timeout),
+            Stage::Started if is_in_outbox && self.is_only_receiver(id, state.holder) => {
+                Some(now + self.rules.ack_timeout)
+            }
             Stage::Started if is_silent => Some(now + MAX_SILENCE / 2),
             _ if state.has_run() => {
                 let at = state.deadline.unwrap_or(now);
@@ -90,6 +92,11 @@ impl State {
                 |_, current| if current == state { Change::To(next) } else { Change::Keep },
             )
         });
+    }
+
+    /// Returns whether a redelivery of a shard's records would go to this consumer again.
+    fn is_only_receiver(&self, id: ShardId, holder: ConsumerId) -> bool {
+        if self.queue.shared { !self.has_substitute(holder) } else { self.owner(id) == Some(holder) }
     }
 
     /// Selects the first waiting records that fit in one message.

@@ -12,6 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// The directives of one request apply to at most this many records. A few entries can name the same long run again and
+/// again, and each time visit all its parts under the lock.
+pub(super) const MAX_REPORTED_RECORDS: u64 = 4 * id_runs::MAX_RECORDS as u64;
+
 impl State {
     /// Applies the directives of one request. `acknowledged` is whether it also acknowledged records.
     ///
@@ -58,13 +62,22 @@ impl State {
         let reason = (!reason.is_empty()).then(|| Arc::<str>::from(directives::reason(reason)));
         let (deadline, mut is_active) = (now + self.rules.ack_timeout, false);
         let delay_of = |ms: u64| Duration::from_millis(ms.min(MAX_DELAY_MS));
+        let mut reported = 0;
+        let mut runs_of = |ids: &[RecordId]| {
+            let mut runs = id_runs::runs(ids);
+            runs.retain(|run| {
+                reported += u64::from(run.last - run.first) + 1;
+                reported <= MAX_REPORTED_RECORDS
+            });
+            runs
+        };
         for (directive, ids) in directives::parse(entries) {
             is_active |= !matches!(directive, Directive::Returned | Directive::Receipt(_));
             if directive == Directive::Ready {
                 self.reinstate(id, now);
                 self.idle.extend(self.leases.get(id).map(|_| id));
             }
-            for run in id_runs::runs(ids) {
+            for run in runs_of(ids) {
                 match directive {
                     Directive::Started | Directive::StartedAlone => {
                         let is_alone = directive == Directive::StartedAlone;
@@ -97,7 +110,7 @@ impl State {
         }
         for (directive, ids) in leases::parse(entries) {
             let LeaseDirective::Postpone(delay_ms) = directive else { continue };
-            for run in id_runs::runs(ids) {
+            for run in runs_of(ids) {
                 self.withdraw(id, run, Some(now + delay_of(delay_ms)));
                 self.note(run.shard_id);
                 (is_active, self.must_save) = (true, true);

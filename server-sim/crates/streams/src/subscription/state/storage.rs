@@ -149,13 +149,29 @@ impl State {
             let mut snapshot = Snapshot { end: shard.first_new(), open: Vec::new() };
             for (lsn, indexes, state) in shard.window.parts_from(Part::default()) {
                 let delayed_until = state.deadline.filter(|_| state.stage == Stage::Delayed);
-                let rejected = (state.stage == Stage::Rejected).then(|| {
-                    let reason = reasons.range(..=(id, Part { lsn, first: indexes.start })).next_back();
-                    reason.map_or("", |(_, reason)| reason).to_owned()
-                });
                 // Rounded up, so that no delay ends early.
                 let due_ms = delayed_until.map_or(0, |at| self.clock.ms_at(at) + 1);
-                snapshot.push(OpenRecords { lsn, indexes, attempts: state.attempts, due_ms, rejected });
+                let open = |indexes, rejected| OpenRecords {
+                    lsn,
+                    indexes,
+                    attempts: state.attempts,
+                    due_ms,
+                    rejected,
+                };
+                if state.stage != Stage::Rejected {
+                    snapshot.push(open(indexes, None));
+                    continue;
+                }
+                // One part can have several rejections, each with its own reason.
+                let key = |first| (id, Part { lsn, first });
+                let later =
+                    reasons.range(key(indexes.start + 1)..key(indexes.end)).map(|((_, at), _)| at.first);
+                let mut start = indexes.start;
+                for end in later.chain([indexes.end]) {
+                    let reason = reasons.range(..=key(start)).next_back().map_or("", |(_, reason)| reason);
+                    snapshot.push(open(start..end, Some(reason.to_owned())));
+                    start = end;
+                }
             }
             UnsavedWindow { shard: id, snapshot, version: shard.window.version() }
         };

@@ -38,8 +38,15 @@ async fn a_lost_batch_does_not_hide_open_ones_before_it() {
     let lost = log.tail(shard).unwrap() + 1;
     log.outgrow(&[(shard, lost)]).await.unwrap();
     // Both batches are in flight to a consumer.
-    let progress =
-        Progress { shard, committed: lost - 2, delivered: lost, begun: 0, unacked: 2, open: Some(lost) };
+    let progress = Progress {
+        shard,
+        committed: lost - 2,
+        delivered: lost,
+        begun: 0,
+        unacked: 2,
+        undelivered: 0,
+        open: Some(lost),
+    };
     assert_eq!(side.subscriptions.is_open(&progress, None).await, Ok(true));
     log.trim(shard, lost).await.unwrap();
     assert_eq!(side.subscriptions.is_open(&progress, None).await, Ok(false));

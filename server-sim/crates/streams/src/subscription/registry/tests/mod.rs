@@ -1,14 +1,17 @@
 //! Tests of concurrent catalog changes by two nodes on one store, with controlled interleavings.
 
 mod draining;
+mod lagging_log;
 mod randomised;
 mod redrive;
 mod removals;
 mod seek;
+mod windows;
 mod work_queues;
 
 use super::*;
 use crate::stream::{NewStream, Stream as Shards};
+use crate::subscription::state::Sender;
 use crate::subscription::{NewSubscription, PolicyChange};
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -20,6 +23,8 @@ use hstream_store::failpoints::{Call, FailpointStore, When};
 use hstream_store::{Expect, FIRST_LSN, NewBatch, ReadLimits, StoreError};
 use std::collections::BTreeMap;
 use tokio::task::JoinHandle;
+
+const UPSTREAM: Sender = Sender { is_informed: false, with_lease: None };
 
 async fn open_store() -> EmbeddedStore {
     let disk = Arc::new(FaultDisk::new()) as Arc<dyn Disk>;

@@ -73,7 +73,7 @@ impl Queue {
         let message = tokio::time::timeout(Duration::from_secs(20), consumer.next()).await.unwrap();
         let received = message.unwrap().unwrap().received_records.unwrap();
         let live = self.side.subscriptions.serve("sub", Claiming::IfPlacedHere).await.unwrap().0;
-        live.ack(&received.record_ids, false);
+        live.ack(&received.record_ids, UPSTREAM);
         live.flush().await.unwrap();
         BatchHStreamRecords::decode(received.record.unwrap().payload).unwrap().records
     }

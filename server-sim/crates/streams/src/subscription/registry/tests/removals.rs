@@ -45,7 +45,7 @@ impl Watched {
     }
 
     fn ack(&self, ids: &[RecordId]) {
-        self.side.subscriptions.entry("sub").unwrap().live().unwrap().ack(ids, false);
+        self.side.subscriptions.entry("sub").unwrap().live().unwrap().ack(ids, UPSTREAM);
     }
 }
 

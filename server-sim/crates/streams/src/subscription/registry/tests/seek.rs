@@ -43,7 +43,7 @@ impl Side {
         let consumer = self.subscriptions.fetch(first, stream::pending(), Caller::default()).await;
         let delivered: StreamingFetchResponse = consumer.unwrap().next().await.unwrap().unwrap();
         let live = self.subscriptions.serve("sub", Claiming::IfPlacedHere).await.unwrap().0;
-        live.ack(&delivered.received_records.unwrap().record_ids, false);
+        live.ack(&delivered.received_records.unwrap().record_ids, UPSTREAM);
         (live, lsn)
     }
 
@@ -78,7 +78,7 @@ async fn failed_seek_leaves_the_subscription_readable() {
     looks.go();
     looks_again.reached().await;
     // An acknowledgement arrives after the consumers were disconnected and checkpoints sealed.
-    live.ack(&ids, false);
+    live.ack(&ids, UPSTREAM);
     looks_again.lose();
     moving.await.unwrap().unwrap_err();
 

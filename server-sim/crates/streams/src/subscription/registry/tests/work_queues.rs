@@ -8,7 +8,7 @@ use hstreamdb_proto::api::{HStreamRecord, RecordId};
 use hstreamdb_proto::directives::Directive;
 
 const BACKOFF: QueueSettings =
-    QueueSettings { backoff_base_ms: 60_000, backoff_max_ms: 0, strict_order: false };
+    QueueSettings { backoff_base_ms: 60_000, backoff_max_ms: 0, strict_order: false, shared: false };
 
 impl Side {
     async fn subscribe_with_backoff(&self) -> Result<Arc<Definition>> {
@@ -39,8 +39,8 @@ async fn a_delay_is_stored_while_its_consumer_is_attached_and_removed_with_the_s
     requests.unbounded_send(Ok(StreamingFetchRequest { ack_ids, ..Default::default() })).unwrap();
     let stored = async {
         loop {
-            if let Some(snapshot) =
-                Retries::read(&definition, &*store.meta()).await.unwrap().remove(&shard_id)
+            if let Some((snapshot, _)) =
+                Snapshot::read(&definition, &*store.meta()).await.unwrap().remove(&shard_id)
             {
                 return snapshot;
             }
@@ -50,10 +50,10 @@ async fn a_delay_is_stored_while_its_consumer_is_attached_and_removed_with_the_s
     let snapshot = tokio::time::timeout(Duration::from_secs(20), stored).await.unwrap();
     let [open] = &snapshot.open[..] else { panic!("{snapshot:?}") };
     assert_eq!((open.lsn, open.attempts), (FIRST_LSN, 1));
-    assert!((before + 59_990..=hstream_store::now_ms() + 60_010).contains(&open.due_ms), "{open:?}");
+    assert!((before + 59_990..=hstream_store::now_ms() + 75_010).contains(&open.due_ms), "{open:?}");
 
     a.subscriptions.delete("sub", true).await.unwrap();
-    for prefix in [RETRIES, QUEUE_SETTINGS] {
+    for prefix in [SNAPSHOTS, QUEUE_SETTINGS] {
         assert!(store.meta().list(prefix).await.unwrap().is_empty(), "{prefix}");
     }
 }

@@ -1,66 +1,9 @@
 //! Tests of consumers that send delivery reports.
 
 use super::*;
-use hstreamdb_proto::directives::{self, Directive};
-
-/// A delivered batch and its directive, as a reporting consumer receives them.
-type Flagged = (WatchEvent, Option<Directive>);
-
-impl Sim {
-    pub(super) fn limited(max_deliveries: u32, shards: u64) -> Self {
-        let mut sim = Sim::new(10_000, shards);
-        sim.state.set_policy(false, max_deliveries);
-        sim
-    }
-
-    fn attach_reporting(&mut self, name: &str) -> ConsumerId {
-        let settings = ConsumerSettings { instance: Some(name.into()), reports: true, ..settings(name) };
-        let (id, outbox) = self.state.attach(settings, self.now).unwrap();
-        self.outboxes.insert(id, outbox);
-        id
-    }
-
-    /// The batches that reach a consumer, and the directives of messages without a batch.
-    pub(super) fn receive_all(&mut self, consumer: ConsumerId) -> (Vec<Flagged>, Vec<Directive>) {
-        let (mut batches, mut notices) = (Vec::new(), Vec::new());
-        let mut context = Context::from_waker(Waker::noop());
-        loop {
-            self.run();
-            let Poll::Ready(Ok((message, _))) = self.outboxes[&consumer].poll(&mut context) else {
-                return (batches, notices);
-            };
-            let mut received = message.received_records.unwrap();
-            let entries = received.record_ids.split_off(directives::start(&received.record_ids));
-            let mut directives = directives::parse(&entries).map(|(directive, _)| directive);
-            if received.record.is_none() {
-                notices.extend(directives);
-                continue;
-            }
-            let ids = id_runs::expanded(received.record_ids);
-            let indexes = ids.iter().map(|id| id.batch_index).collect();
-            batches.push(((ids[0].shard_id, ids[0].batch_id, indexes), directives.next()));
-        }
-    }
-
-    pub(super) fn receive(&mut self, consumer: ConsumerId) -> Vec<WatchEvent> {
-        self.receive_all(consumer).0.into_iter().map(|(seen, _)| seen).collect()
-    }
-
-    pub(super) fn say(
-        &mut self,
-        consumer: ConsumerId,
-        directive: Directive,
-        (shard_id, batch_id, indexes): &WatchEvent,
-    ) {
-        let id = |&batch_index| RecordId { shard_id: *shard_id, batch_id: *batch_id, batch_index };
-        let entries: Vec<_> = [directive.entry()].into_iter().chain(indexes.iter().map(id)).collect();
-        self.state.report(consumer, &entries, "", false, self.now);
-    }
-
-    pub(super) fn start(&mut self, consumer: ConsumerId, seen: &WatchEvent) {
-        self.say(consumer, Directive::Started, seen);
-    }
-}
+use crate::subscription::delivery;
+use crate::subscription::state::reports::MAX_REPORTED_RECORDS;
+use hstreamdb_proto::id_runs::{self, Run};
 
 #[test]
 fn prefetched_records_neither_time_out_nor_count() {
@@ -97,7 +40,7 @@ fn each_record_of_a_batch_has_its_own_timeout_from_its_start() {
         }
     }
     assert_eq!(sim.dead_lettered, [(1, 1, vec![7], 1)]);
-    assert_eq!((sim.state.in_flight, sim.state.unsaved()), (0, vec![(1, 1)]));
+    assert_eq!((sim.state.parts, sim.state.unsaved()), (0, vec![(1, 1)]));
 }
 
 #[test]
@@ -124,7 +67,7 @@ fn a_returned_record_comes_at_once_and_its_start_is_taken_back() {
     sim.receive(consumer);
     sim.start(consumer, &(1, 1, vec![0, 1]));
     sim.say(consumer, Directive::Returned, &(1, 1, vec![1, 2, 3]));
-    assert_eq!(sim.receive(consumer), [(1, 1, vec![1]), (1, 1, vec![2, 3])]);
+    assert_eq!(sim.receive(consumer), [(1, 1, vec![1, 2, 3])]);
     sim.now += TIMEOUT;
     sim.run();
     assert_eq!(sim.dead_lettered, [(1, 1, vec![0], 1)]);
@@ -149,7 +92,7 @@ fn a_batch_that_keeps_failing_is_divided_until_the_bad_record_is_alone() {
     }
     assert_eq!(sizes, [100, 13, 1]);
     assert_eq!(sim.dead_lettered, [(1, 1, vec![42], 3)]);
-    assert_eq!((sim.state.in_flight, sim.state.unsaved()), (0, vec![(1, 1)]));
+    assert_eq!((sim.state.parts, sim.state.unsaved()), (0, vec![(1, 1)]));
 }
 
 /// The process dies before a report leaves, unless the server has asked for the report in advance. Its acknowledgements since the last
@@ -305,10 +248,49 @@ fn a_batch_that_cannot_be_taken_apart_stays_one_part() {
     let batch = sim.receive(consumer).remove(0);
     sim.start(consumer, &batch);
     sim.now += TIMEOUT;
-    let Job::Redeliver { part, .. } = sim.state.next_job(sim.now) else { panic!("it is due") };
-    sim.state.again(1, part, delivery::whole(1, &sim.log[&1][0]).unwrap(), sim.now);
+    let Job::Redeliver(plan) = sim.state.next_job(sim.now) else { panic!("it is due") };
+    sim.state.again(&plan, delivery::whole(1, &sim.log[&1][0]).unwrap(), sim.now);
     assert_eq!(sim.receive(consumer), [batch]);
-    assert_eq!(sim.state.in_flight, 1);
+    assert_eq!(sim.state.parts, 1);
+}
+
+#[test]
+fn the_directives_of_one_request_cover_a_bounded_number_of_records() {
+    let mut sim = Sim::limited(0, 1);
+    sim.append(1, 2);
+    let consumer = sim.attach_reporting("a");
+    sim.receive(consumer);
+    let mut longest = vec![Directive::Started.entry()];
+    id_runs::push(&mut longest, Run { shard_id: 1, batch_id: 1, first: 1, last: id_runs::MAX_RECORDS });
+    let repeated = longest.repeat((MAX_REPORTED_RECORDS / u64::from(id_runs::MAX_RECORDS)) as usize);
+    sim.send(consumer, &[repeated, naming(Directive::Started.entry(), &(1, 1, vec![0]))].concat());
+    assert_eq!(sim.records_in([Stage::Sent, Stage::Started]), [1, 1]);
+}
+
+#[test]
+fn extreme_ids_and_arguments_change_no_record() {
+    for settings in [PLAIN, STRICT, SHARED] {
+        let mut sim = Sim::limited(2, 1).with(settings);
+        sim.append_keys(1, "ab");
+        let consumer = sim.attach_leased("a");
+        sim.receive(consumer);
+        let id = |(shard_id, batch_id, batch_index)| RecordId { shard_id, batch_id, batch_index };
+        let ids = [
+            (0, 0, 5),
+            (1, 0, 0),
+            (1, 1, u32::MAX),
+            (0, 0, 9),
+            (1, u64::MAX, 0),
+            (u64::MAX, 1, 0),
+            (0, 0, u32::MAX),
+        ];
+        let ids = ids.map(id);
+        for (kind, argument) in (1..20).rev().flat_map(|kind| [(kind, 1), (kind, u64::MAX)]) {
+            sim.state.ack(&ids, Sender { is_informed: true, with_lease: Some(consumer) });
+            sim.send(consumer, &[&[id((0, argument, kind))], &ids[..]].concat());
+            assert_eq!((sim.receive(consumer), sim.records_in([Stage::Sent])), (vec![], [2]));
+        }
+    }
 }
 
 proptest::proptest! {
@@ -349,9 +331,7 @@ proptest::proptest! {
                 _ => _ = sim.receive(consumer),
             }
             sim.run();
-            let windows = || sim.state.shards.values().map(|shard| &shard.window);
-            proptest::prop_assert_eq!(sim.state.shares.unacked(), windows().map(|window| window.unacked()).sum::<u64>());
-            proptest::prop_assert_eq!(sim.state.in_flight, windows().map(|window| window.parts()).sum::<usize>());
+            sim.check_counters();
         }
         attached.into_iter().for_each(|consumer| sim.detach(consumer));
         let last = sim.attach_reporting("last");
@@ -371,6 +351,6 @@ proptest::proptest! {
                 proptest::prop_assert!((0..batch.records).all(|index| done.contains(&(*shard, batch.lsn, index))));
             }
         }
-        proptest::prop_assert_eq!((sim.state.in_flight, sim.state.shares.unacked()), (0, 0));
+        proptest::prop_assert_eq!((sim.state.parts, sim.state.shares.unacked()), (0, 0));
     }
 }
