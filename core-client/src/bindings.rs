@@ -189,11 +189,6 @@ pub fn delivery_number(batch: &ReceivedBatch) -> u64 {
     batch.delivery_number()
 }
 
-/// Like [`delivery_number`], for the records of a handler.
-pub fn handler_delivery_number(context: &HandlerContext) -> u64 {
-    context.acker().delivery_number()
-}
-
 /// Like [`Acker::for_batch`], for the delivery `number` of the batch that holds `ids`. 0 means the latest delivery.
 pub fn acker_for_delivery(acker: Acker, number: u64, ids: &[RecordId]) -> Acker {
     acker.for_delivery(number, ids)

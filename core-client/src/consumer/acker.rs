@@ -79,11 +79,6 @@ impl Acker {
         Acker { delivery: DeliveryId::new(number, ids), ..self }
     }
 
-    /// Returns the number of the delivery that calls refer to, or 0.
-    pub(crate) fn delivery_number(&self) -> u64 {
-        self.delivery.map_or(0, |delivery| delivery.number)
-    }
-
     /// Acknowledges records, like [`Consumer::ack`](super::Consumer::ack).
     ///
     /// # Errors

@@ -138,7 +138,10 @@ async fn a_paused_consumer_loses_nothing_when_the_server_restarts() {
     let consumer = queue.consumer(5).await;
     queue.node.stop().await;
     queue.node.start_again().await;
-    let came_again = || async { (consumer.stats().redelivered_records == 10).then_some(()) };
+    let came_again = || async {
+        let stats = consumer.stats();
+        (stats.reconnects > 0 && stats.buffered_batches == 5).then_some(())
+    };
     eventually("the next session", GRACE, came_again).await;
     sleep(3 * TIMEOUT / 2).await;
     let handled = run(&consumer, RunOptions::new(), Duration::ZERO, Some(ids[3]));

@@ -6,10 +6,12 @@ mod failures;
 mod first_outcome;
 mod from_handlers;
 mod interruptions;
+mod leases;
 mod many_consumers;
 mod nacks;
 mod pausing;
 mod queue;
+mod scheduling;
 mod sharing;
 mod shutdown;
 
@@ -146,7 +148,8 @@ async fn acks_survive_reconnects() {
     node.subscription("sub", "s").await;
     let ids = node.append_batches("s", shard, 30, 2).await;
     let client = node.client().await;
-    let consumer = client.consumer("sub").start().await.unwrap();
+    // With a lease, the records that the application has are not sent again.
+    let consumer = client.consumer("sub").lease(Duration::ZERO).start().await.unwrap();
     assert_eq!(receive(&consumer, 60).await, ids);
     // Acknowledge alternate records. No checkpoint can advance, so a restarted server forgets the acknowledgements.
     let (acked, open): (Vec<_>, Vec<_>) =
@@ -176,7 +179,8 @@ async fn a_batch_acked_before_a_reconnect_is_not_shown_again() {
     node.subscription("sub", "s").await;
     let ids = node.append_batches("s", shard, 10, 2).await;
     let client = node.client().await;
-    let consumer = client.consumer("sub").start().await.unwrap();
+    // With a lease, the records that the application has are not sent again.
+    let consumer = client.consumer("sub").lease(Duration::ZERO).start().await.unwrap();
     receive(&consumer, 20).await;
     node.stop().await;
     // Acknowledge all but the first batch while the server is down.

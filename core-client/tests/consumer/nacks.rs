@@ -136,12 +136,12 @@ async fn an_acknowledgement_from_before_a_seek_does_not_skip_a_held_back_record(
     let ids = queue.node.append("s", queue.shards[0], &records).await;
     let consumer = queue.consumer(0).await;
     let next = async || soon(consumer.next_batch()).await.unwrap().unwrap().ids().to_vec();
-    assert_eq!([next().await, next().await], [[ids[0]], [ids[2]]]);
+    assert_eq!(next().await, [ids[0], ids[2]]);
     consumer.ack(&ids[..1]).unwrap();
     assert_eq!(next().await, [ids[1]]);
     let admin = Client::connect(&format!("hstream://{}", queue.node.address())).await.unwrap();
     admin.seek_subscription("sub", hstreamdb::Offset::Earliest, true).await.unwrap();
-    assert_eq!([next().await, next().await], [[ids[0]], [ids[2]]]);
+    assert_eq!(next().await, [ids[0], ids[2]]);
     // The second id is from the delivery before the seek.
     consumer.ack(&ids[..2]).unwrap();
     assert_eq!(next().await, [ids[1]]);

@@ -29,6 +29,13 @@ impl Queue {
         self.node.append_batches("s", self.shards[0], batches, records).await
     }
 
+    /// Appends one batch with a record for each of the keys `0..keys`.
+    pub async fn append_keys(&mut self, keys: u32) -> Vec<RecordId> {
+        let keys: Vec<String> = (0..keys).map(|key| key.to_string()).collect();
+        let records: Vec<_> = keys.iter().map(|key| (key.as_str(), Vec::new())).collect();
+        self.node.append("s", self.shards[0], &records).await
+    }
+
     /// Starts a consumer and waits until it has prefetched `batches` batches.
     pub async fn consumer(&self, batches: usize) -> Consumer {
         let consumer = self.client.consumer("sub").start().await.unwrap();

@@ -4,7 +4,7 @@ use super::World;
 use crate::node_under_test::{WAIT_TIMEOUT, soon};
 use futures::future::join_all;
 use hstream_testkit::eventually;
-use hstreamdb::{Consumer, ConsumerState, Record, StartFrom, SubscriptionOptions};
+use hstreamdb::{Client, Consumer, ConsumerState, Record, StartFrom, SubscriptionOptions};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -94,7 +94,8 @@ async fn stop_flushes_acks_over_a_new_connection_if_the_old_is_dead() {
 async fn a_short_pause_of_a_node_costs_no_session() {
     let world = World::start().await;
     subscribe(&world, "sub").await;
-    let consumer = soon(world.client.consumer("sub").start()).await.unwrap();
+    // The heartbeats of a lease would replace the probes.
+    let consumer = soon(world.client.consumer("sub").lease(Duration::ZERO).start()).await.unwrap();
     append(&world, "one").await;
     assert_eq!(next(&consumer).await, "one");
     // The connection is already idle when the pause starts, so the probe falls within the pause.
@@ -116,7 +117,7 @@ async fn a_short_pause_of_a_node_costs_no_session() {
 async fn idle_consumers_share_liveness_probes() {
     let world = World::start().await;
     subscribe(&world, "sub").await;
-    let consumers = join_all((0..20).map(|_| world.client.consumer("sub").start()));
+    let consumers = join_all((0..20).map(|_| world.client.consumer("sub").lease(Duration::ZERO).start()));
     let consumers: Vec<_> = soon(consumers).await.into_iter().map(Result::unwrap).collect();
     let before = world.members[0].calls("Echo");
     eventually("three questions", WAIT_TIMEOUT, || async {
@@ -145,4 +146,38 @@ async fn consumers_share_the_detection_of_a_silent_node() {
     }
     let asked = world.count("consumer_probes") - asked;
     assert!(asked <= 5, "{asked} questions of {} consumers: one asks for all", consumers.len());
+}
+
+#[tokio::test]
+async fn a_pause_that_is_shorter_than_the_lease_costs_no_session() {
+    let world = World::start().await;
+    subscribe(&world, "sub").await;
+    let consumer = soon(world.client.consumer("sub").lease(Duration::from_secs(20)).start()).await.unwrap();
+    append(&world, "one").await;
+    assert_eq!(next(&consumer).await, "one");
+    world.silence();
+    sleep(Duration::from_millis(1000)).await;
+    world.resume();
+    append(&world, "two").await;
+    assert_eq!(next(&consumer).await, "two");
+    assert_eq!((consumer.stats().reconnects, consumer.stats().redelivered_records), (0, 0));
+}
+
+#[tokio::test]
+async fn records_in_transit_at_a_cut_arrive_in_order_in_the_next_session() {
+    let world = World::start().await;
+    let options = SubscriptionOptions::new().offset(StartFrom::Earliest);
+    soon(world.client.create_subscription("sub", "s", options)).await.unwrap();
+    let consumer = soon(world.client.consumer("sub").start()).await.unwrap();
+    let other = soon(Client::connect(&format!("hstream://{}", world.members[1].address()))).await.unwrap();
+    world.script.owner(&world.members[1]);
+    soon(other.append("s", Record::raw("0"))).await.unwrap();
+    assert_eq!(next(&consumer).await, "0");
+    world.stall_connections();
+    for number in 1..4 {
+        soon(other.append("s", Record::raw(number.to_string()))).await.unwrap();
+    }
+    // The ack timeout is 600 s.
+    assert_eq!([next(&consumer).await, next(&consumer).await, next(&consumer).await], ["1", "2", "3"]);
+    assert_eq!(consumer.stats().reconnects, 1);
 }

@@ -204,7 +204,14 @@ impl Deliveries {
                 self.report(Kind::Plain(Directive::Started), job.runs(key), None)
             }
             Ending::Leave => {}
-            Ending::Return => self.report(Kind::Plain(Directive::Returned), job.runs(key), None),
+            Ending::Return if job.open.is_empty() || !self.takes_reports() => {}
+            Ending::Return => {
+                self.report(Kind::Plain(Directive::Returned), job.runs(key), None);
+                // The buffered records of its shard would overtake it.
+                for (ids, _) in self.buffer.remove(Some(key.shard)) {
+                    self.report(Kind::Plain(Directive::Returned), runs_of(&ids), None);
+                }
+            }
         }
         self.retire(key, &job);
         Ok(())

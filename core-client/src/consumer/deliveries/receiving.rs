@@ -101,6 +101,8 @@ impl Deliveries {
             None => self.reports.forget_sent(),
         }
         self.claim_started(now);
+        // The other consumers may have prefetched every record.
+        self.waits.owes_ready |= terms.is_shared;
         is_void && had_work
     }
 

@@ -1,1 +1,303 @@
-//! Tests.
+//! Tests of the transitions, with the server's messages and the clock supplied by hand.
+
+use super::receiving::Arrival;
+use super::*;
+use crate::record::{DecodeWatch, ReceivedBatch, RecordId};
+use crate::runtime::CancelToken;
+use hstreamdb_proto::directives::{self, Directive};
+use hstreamdb_proto::leases::{self, LeaseDirective};
+use hstreamdb_proto::{api, id_runs};
+use prost::Message as _;
+use std::sync::{Arc, Weak};
+
+const LEASE: Duration = Duration::from_secs(5);
+
+struct Unwatched;
+
+impl DecodeWatch for Unwatched {
+    fn unreadable(&self, _: &[RecordId], _: &Error) {}
+}
+
+/// A record as its batch id and index. All records are in shard 1.
+type Short = (u64, u32);
+
+fn id((batch_id, batch_index): Short) -> RecordId {
+    RecordId { shard_id: 1, batch_id, batch_index }
+}
+
+fn wire_id((batch_id, batch_index): Short) -> api::RecordId {
+    api::RecordId { shard_id: 1, batch_id, batch_index }
+}
+
+fn shorts(ids: &[api::RecordId]) -> Vec<Short> {
+    let ids = id_runs::expanded(ids.to_vec());
+    ids.iter().map(|id| (id.batch_id, id.batch_index)).collect()
+}
+
+/// A consumer's state, and what its session would do.
+struct Session {
+    deliveries: Deliveries,
+    terms: SessionTerms,
+    now: Instant,
+    /// The messages to the server that the test has not examined.
+    sent: Vec<Vec<api::RecordId>>,
+}
+
+impl Session {
+    fn new(has_strict_order: bool) -> Self {
+        let support = Support::WorkQueues { has_dead_letter_stream: false };
+        let terms = SessionTerms {
+            support,
+            has_strict_order,
+            lease: Some(LEASE),
+            is_continued: true,
+            ..SessionTerms::default()
+        };
+        let deliveries = Deliveries::new(Settings::default());
+        let mut session = Session { deliveries, terms, now: Instant::now(), sent: Vec::new() };
+        session.deliveries.set_ack_timeout(Duration::from_secs(60));
+        session.connect();
+        session
+    }
+
+    fn connect(&mut self) {
+        self.deliveries.session_lost(self.now);
+        self.sent = vec![self.deliveries.begin_call(self.now).0.ids];
+        self.deliveries.opened(self.terms, self.now);
+        self.exchange();
+    }
+
+    /// Sends the messages that are due, and receives their receipts.
+    fn exchange(&mut self) {
+        self.deliveries.tick(self.now);
+        while self.deliveries.next_message_at(true, self.now).is_some_and(|due| due <= self.now) {
+            let ids = self.deliveries.take_message(true, self.now).ids;
+            let receipts = directives::parse(&ids).filter(|(kind, _)| matches!(kind, Directive::Receipt(_)));
+            let mut answer = receipts.map(|(receipt, _)| receipt.entry()).collect();
+            self.deliveries.take_directives(&mut answer, self.now);
+            self.sent.push(ids);
+        }
+    }
+
+    fn reported(&self, wanted: Directive) -> Vec<Short> {
+        let reports = self.sent.iter().flat_map(|ids| directives::parse(&ids[directives::start(ids)..]));
+        reports.filter(|(kind, _)| *kind == wanted).flat_map(|(_, ids)| shorts(ids)).collect()
+    }
+
+    fn acknowledged(&self) -> Vec<Short> {
+        self.sent.iter().flat_map(|ids| shorts(&ids[..directives::start(ids)])).collect()
+    }
+
+    /// Receives a batch with one record for each letter of `keys`.
+    fn receive(&mut self, batch_id: u64, keys: &str) {
+        let record = |key: char| api::HStreamRecord {
+            header: Some(api::HStreamRecordHeader { flag: 1, key: key.into(), ..Default::default() }),
+            ..Default::default()
+        };
+        let records = api::BatchHStreamRecords { records: keys.chars().map(record).collect() };
+        let batch_size = keys.len() as u32;
+        let received = api::ReceivedRecord {
+            record_ids: (0..batch_size).map(|index| wire_id((batch_id, index))).collect(),
+            record: Some(api::BatchedRecord {
+                batch_size,
+                payload: records.encode_to_vec().into(),
+                publish_time: Some(std::time::SystemTime::now().into()),
+                ..Default::default()
+            }),
+        };
+        let batch = ReceivedBatch::from_wire(received, usize::MAX).unwrap();
+        self.deliveries.receive(batch, Arrival::default(), Weak::<Unwatched>::new(), self.now);
+    }
+
+    /// Starts handlers until no record is eligible, or `max` have started.
+    fn start(&mut self, order: Order, max: usize) -> Vec<Running> {
+        let max_extension = Duration::from_secs(100);
+        let demand = HandlerDemand { is_single: true, order, concurrency: 8, max_extension };
+        let mut running = Vec::new();
+        while running.len() < max {
+            let signal = CallSignal::new(&CancelToken::new());
+            match self.deliveries.take(demand, &signal, self.now) {
+                Take::Ready(taken) => running.push(Running { taken, signal }),
+                Take::Decode(batch) => _ = batch.content().unwrap(),
+                Take::Wait | Take::End(_) => break,
+            }
+        }
+        running
+    }
+
+    fn finish(&mut self, running: &Running, ending: Ending) {
+        self.deliveries.finish(running.taken.key, ending).unwrap();
+    }
+}
+
+struct Running {
+    taken: Taken,
+    signal: Arc<CallSignal>,
+}
+
+fn records(running: &[Running]) -> Vec<Short> {
+    running.iter().flat_map(|one| one.taken.ids()).map(|id| (id.batch_id, id.batch_index)).collect()
+}
+
+#[test]
+fn the_order_decides_which_records_run_together() {
+    let all = [(1, 0), (1, 1), (1, 2), (2, 0), (2, 1)];
+    for (order, expected) in
+        [(Order::Shard, &all[..1]), (Order::Key, &[(1, 0), (1, 2), (2, 1)]), (Order::None, &all)]
+    {
+        let mut session = Session::new(false);
+        session.receive(1, "aab");
+        session.receive(2, "bc");
+        assert_eq!(records(&session.start(order, 8)), expected, "{order:?}");
+    }
+}
+
+#[test]
+fn the_next_record_of_a_key_starts_when_its_handler_ends() {
+    let mut session = Session::new(false);
+    session.receive(1, "aaba");
+    let first = session.start(Order::Key, 8);
+    session.finish(&first[1], Ending::Acknowledge);
+    assert_eq!(records(&session.start(Order::Key, 8)), []);
+    session.finish(&first[0], Ending::Acknowledge);
+    assert_eq!(records(&session.start(Order::Key, 8)), [(1, 1)]);
+}
+
+#[test]
+fn a_record_that_ends_before_the_tick_is_never_reported_as_started() {
+    let mut session = Session::new(false);
+    session.receive(1, "ab");
+    let running = session.start(Order::None, 8);
+    session.finish(&running[0], Ending::Acknowledge);
+    session.exchange();
+    assert_eq!((session.acknowledged(), session.reported(Directive::Started)), (vec![(1, 0)], vec![(1, 1)]));
+}
+
+#[test]
+fn a_new_session_has_no_unstarted_record_and_claims_the_running_ones() {
+    let mut session = Session::new(true);
+    session.receive(1, "abc");
+    let running = session.start(Order::None, 1);
+    session.exchange();
+    session.connect();
+    assert_eq!(session.reported(Directive::Extend), [(1, 0)]);
+    assert_eq!(records(&session.start(Order::None, 8)), []);
+    assert!(!running[0].signal.is_lost());
+}
+
+#[test]
+fn a_record_that_arrives_again_while_it_runs_does_not_start_twice() {
+    let mut session = Session::new(false);
+    session.receive(1, "ab");
+    let running = session.start(Order::None, 1);
+    session.connect();
+    session.receive(1, "ab");
+    assert_eq!(records(&session.start(Order::None, 8)), [(1, 1)]);
+    session.finish(&running[0], Ending::Acknowledge);
+    assert_eq!(records(&session.start(Order::None, 8)), []);
+}
+
+#[test]
+fn no_record_starts_while_the_lease_has_lapsed() {
+    for has_strict_order in [false, true] {
+        let mut session = Session::new(has_strict_order);
+        session.receive(1, "ab");
+        let running = session.start(Order::None, 1);
+        session.now += LEASE;
+        session.deliveries.tick(session.now);
+        assert_eq!(records(&session.start(Order::None, 8)), []);
+        assert_eq!(running[0].signal.is_lost(), has_strict_order);
+        session.exchange();
+        assert_eq!(records(&session.start(Order::None, 8)), [(1, 1)]);
+    }
+}
+
+#[test]
+fn after_a_seek_no_earlier_delivery_starts_or_is_acknowledged() {
+    let mut session = Session::new(false);
+    session.receive(1, "ab");
+    let running = session.start(Order::None, 1);
+    session.deliveries.start_over();
+    assert!(running[0].signal.is_lost());
+    assert_eq!(records(&session.start(Order::None, 8)), []);
+    session.deliveries.ack(&[id((1, 0))], None).unwrap();
+    session.finish(&running[0], Ending::Acknowledge);
+    session.exchange();
+    assert_eq!(session.acknowledged(), []);
+}
+
+#[test]
+fn under_strict_order_a_crash_of_the_server_voids_unconfirmed_acknowledgements() {
+    for (is_continued, expected) in [(true, vec![(1, 0)]), (false, vec![])] {
+        let mut session = Session::new(true);
+        session.receive(1, "a");
+        let running = session.start(Order::None, 1);
+        session.finish(&running[0], Ending::Acknowledge);
+        session.terms.is_continued = is_continued;
+        session.connect();
+        assert_eq!(session.acknowledged(), expected);
+    }
+}
+
+#[test]
+fn a_recall_returns_the_unstarted_records_and_reports_the_running_ones() {
+    let mut session = Session::new(false);
+    session.receive(1, "abc");
+    let _running = session.start(Order::None, 1);
+    session.deliveries.take_directives(&mut vec![Directive::Revoked.entry(), wire_id((0, 0))], session.now);
+    session.exchange();
+    assert_eq!(session.reported(Directive::Returned), [(1, 1), (1, 2)]);
+    assert_eq!(session.reported(Directive::Started), [(1, 0)]);
+}
+
+#[test]
+fn buffered_records_do_not_overtake_a_returned_one() {
+    let mut session = Session::new(false);
+    session.receive(1, "ab");
+    let running = session.start(Order::Shard, 1);
+    session.finish(&running[0], Ending::Return);
+    assert_eq!(records(&session.start(Order::Shard, 8)), []);
+    session.exchange();
+    assert_eq!(session.reported(Directive::Returned), [(1, 0), (1, 1)]);
+}
+
+#[test]
+fn a_handler_is_extended_until_it_times_out() {
+    let mut session = Session::new(false);
+    session.receive(1, "a");
+    let running = session.start(Order::None, 1);
+    for second in 1..=100 {
+        assert!(!running[0].signal.is_timed_out(), "{second}");
+        session.now += Duration::from_secs(1);
+        session.exchange();
+    }
+    assert!(running[0].signal.is_timed_out());
+    // Every third of the ack timeout.
+    assert_eq!(session.reported(Directive::Extend), [(1, 0); 4]);
+}
+
+#[test]
+fn the_first_outcome_stands_and_an_unconfirmed_one_is_sent_again() {
+    let mut session = Session::new(false);
+    session.receive(1, "a");
+    let running = session.start(Order::None, 1);
+    session.deliveries.release(Release::Postpone { delay_ms: 70 }, &[id((1, 0))], None).unwrap();
+    session.finish(&running[0], Ending::Acknowledge);
+    let _lost = session.deliveries.take_message(true, session.now);
+    session.connect();
+    let reports = session.sent.iter().flat_map(|ids| leases::parse(ids));
+    let postponed = reports.filter(|(kind, _)| *kind == LeaseDirective::Postpone(70));
+    assert_eq!(postponed.flat_map(|(_, ids)| shorts(ids)).collect::<Vec<_>>(), [(1, 0)]);
+    assert_eq!(session.acknowledged(), []);
+}
+
+#[test]
+fn a_worker_of_a_shared_subscription_that_has_never_received_a_record_says_that_it_is_idle() {
+    let mut session = Session::new(false);
+    session.terms.is_shared = true;
+    session.connect();
+    assert_eq!(records(&session.start(Order::None, 8)), []);
+    session.now += Duration::from_millis(100);
+    session.exchange();
+    assert!(session.sent.iter().any(|ids| ids.contains(&Directive::Ready.entry())));
+}

@@ -15,7 +15,8 @@ async fn p05_acks_survive_a_killed_server() {
         ids.push(producer.append(hstreamdb::Record::raw(format!("{number}"))).await.unwrap());
     }
     producer.flush().await.unwrap();
-    let consumer = client.consumer("sub").start().await.unwrap();
+    // With a lease, the records that the application has are not sent again.
+    let consumer = client.consumer("sub").lease(Duration::ZERO).start().await.unwrap();
     let ids = receive(&consumer, 40).await;
     // Acknowledge all but the first batch, so that no checkpoint covers the acknowledgements. Flush only half of them.
     consumer.ack(&ids[2..20]).unwrap();
@@ -74,10 +75,10 @@ async fn p05_acks_that_never_arrived_are_sent_again() {
         node.subscription("sub", "s").await;
         let ids = node.append_batches("s", shard, 10, 3).await;
         let (proxy, client) = through_proxy(&node, broken).await;
-        proxy.set(Fault::DropAcks);
         let events = Events::default();
         let consumer = client.consumer("sub").on_event(events.listener()).start().await.unwrap();
         assert_eq!(receive(&consumer, 30).await, ids);
+        proxy.set(Fault::DropAcks);
         consumer.ack(&ids).unwrap();
         soon(consumer.flush_acks()).await.unwrap();
         let stats = consumer.stats();
@@ -173,7 +174,8 @@ async fn p05_only_the_unacked_part_of_a_batch_is_redelivered() {
     node.subscription("sub", "s").await;
     let ids = node.append_batches("s", shard, 1, 100).await;
     let (proxy, client) = through_proxy(&node, Fault::None).await;
-    let consumer = client.consumer("sub").start().await.unwrap();
+    // With a lease, the records that the application has are not sent again.
+    let consumer = client.consumer("sub").lease(Duration::ZERO).start().await.unwrap();
     assert_eq!(receive(&consumer, 100).await, ids);
     node.stop().await;
     proxy.cut_connections();

@@ -136,7 +136,8 @@ async fn p18_sink_without_credit_is_still_closed() {
     node.append_batches("s", shard, 2, 1).await;
     let sink = Arc::new(Sink::default());
     let client = node.client().await;
-    let consumer = client.consumer("sub").start_with_sink(sink.clone()).await.unwrap();
+    // Without a lease, the buffer outlasts its session.
+    let consumer = client.consumer("sub").lease(Duration::ZERO).start_with_sink(sink.clone()).await.unwrap();
     let state = |wanted| {
         let consumer = &consumer;
         async move { (consumer.stats().buffered_batches == 2 && consumer.state() == wanted).then_some(()) }
