@@ -8,7 +8,7 @@ import asyncio
 import contextvars
 import time
 import types
-from typing import Any, Coroutine, Dict, Generator
+from typing import Any, Coroutine, Dict
 
 from ._handling import Handling
 
@@ -93,9 +93,7 @@ class _HandlerTasks:
 
 
 @types.coroutine
-def _resume(
-    coroutine: Coroutine[Any, Any, None], variables: contextvars.Context, awaited: Any
-) -> Generator[Any, Any, None]:
+def _resume(coroutine: Coroutine[Any, Any, None], variables: contextvars.Context, awaited: Any) -> Any:
     """Like `await`, for a coroutine that has its own context and has yielded `awaited`."""
     step: Any
     while True:
