@@ -267,9 +267,9 @@ async fn a_clean_end_makes_the_acknowledgements_of_an_incomplete_batch_durable()
     consumer.finish().await;
     open.extend(seen..250);
     assert_eq!(again, open);
-    assert_eq!(stack.store.meta().list("acknowledged/").await.unwrap().len(), 1);
+    assert_eq!(stack.store.meta().list("retries/").await.unwrap().len(), 1);
     stack.subscriptions.delete("sub", false).await.unwrap();
-    assert!(stack.store.meta().list("acknowledged/").await.unwrap().is_empty());
+    assert!(stack.store.meta().list("retries/").await.unwrap().is_empty());
 }
 
 #[tokio::test]

@@ -144,7 +144,7 @@ async fn a_clean_end_makes_acknowledgements_durable() {
     let client = connect(node.address().port()).await;
     let mut consumer = Consumer::attach(&client, "sub", "c").await.unwrap();
     assert_eq!(consumer.take().await, ["2"]);
-    assert_eq!(consumer.take().await, ["3"]);
+    consumer.silent().await;
     consumer.finish().await;
     drop(client);
     node.shutdown(Duration::from_secs(5)).await;
