@@ -96,6 +96,10 @@ pub const BROKEN: &[(Fault, &str)] = &[
     (Fault::IgnoreCommands, "a changed retention deletes records by size and by age"),
     (Fault::DropAcks, "the lag follows appends and acks, and a seek moves the subscription"),
     (Fault::DropPolicies, "a subscription reports its policy, and a redrive returns its dead letters once"),
+    (
+        Fault::IgnoreMaxUnacked,
+        "the status says that the window is full, and a larger window resumes delivery",
+    ),
     (Fault::SkipPoison, "an unreadable batch is reported and passed over"),
     (
         Fault::SkipPoison,
