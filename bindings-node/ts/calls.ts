@@ -247,7 +247,15 @@ export abstract class Calls extends Emitter<ClientEvents> {
    */
   alterSubscription(
     subscription: string,
-    options?: { ackTimeoutSecs?: number | undefined; maxUnackedRecords?: number | undefined; redeliverOnDisconnect?: boolean | undefined; maxDeliveries?: number | undefined; deadLetterStream?: string | undefined; backoffBaseMs?: number | undefined; backoffMaxMs?: number | undefined } & CallOptions,
+    options?: {
+      ackTimeoutSecs?: number | undefined
+      maxUnackedRecords?: number | undefined
+      redeliverOnDisconnect?: boolean | undefined
+      maxDeliveries?: number | undefined
+      deadLetterStream?: string | undefined
+      backoffBaseMs?: number | undefined
+      backoffMaxMs?: number | undefined
+    } & CallOptions,
   ): Promise<SubscriptionSettings> {
     return this.call('alter_subscription', { subscription }, options)
   }

@@ -19,6 +19,10 @@ class Generated(unittest.TestCase):
             value = result_type(*range(len(result_type._fields)))
             self.assertEqual(pickle.loads(pickle.dumps(value)), value)
 
+    def test_a_policy_keeps_its_six_fields(self) -> None:
+        policy = pickle.loads(pickle.dumps(resources.SubscriptionPolicy(False, 3, "dead", 0, 0, True, True)))
+        self.assertEqual((policy, policy.shared), ((False, 3, "dead", 0, 0, True), True))
+
     def test_stubs_of_management_calls_have_the_signatures_of_the_extension(self) -> None:
         # stubtest skips these methods, because the stubs of the clients inherit them.
         with open(os.path.join(os.path.dirname(hstreamdb.__file__), "_calls.pyi"), encoding="utf-8") as file:

@@ -3,6 +3,7 @@
 
 from typing import Any, Dict, List, NamedTuple, Optional
 
+from ._subscription_policy import SubscriptionPolicy
 from .errors import HStreamError
 from .record_id import RecordId
 
@@ -40,25 +41,6 @@ class StreamReplicas(NamedTuple):
     name: str
     #: Number of replicas of each record.
     replication_factor: int
-
-
-class SubscriptionPolicy(NamedTuple):
-    """The settings of a subscription that control redelivery. Each field is the option of the same name."""
-
-    #: Whether the records of a disconnected consumer are redelivered without waiting for the ack timeout.
-    redeliver_on_disconnect: bool
-    #: Number of deliveries after which a record moves to the dead-letter stream, or 0 if there is no limit.
-    max_deliveries: int
-    #: The dead-letter stream, if there is one.
-    dead_letter_stream: Optional[str]
-    #: Milliseconds before the first redelivery of a failed record, or 0 if there is no back-off.
-    backoff_base_ms: int
-    #: Maximum milliseconds before a redelivery, or 0 for the default.
-    backoff_max_ms: int
-    #: Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
-    strict_order: bool
-    #: Whether all consumers share every shard.
-    shared: bool
 
 
 class SubscriptionSettings(NamedTuple):
@@ -411,7 +393,6 @@ __all__ = [
     "StreamRetention",
     "StreamStorage",
     "SubscriptionLag",
-    "SubscriptionPolicy",
     "SubscriptionSettings",
     "SubscriptionStatus",
     "View",

@@ -24,11 +24,11 @@ from ._result_types import (
     StreamRetention,
     StreamStorage,
     SubscriptionLag,
-    SubscriptionPolicy,
     SubscriptionSettings,
     SubscriptionStatus,
     View,
 )
+from ._subscription_policy import SubscriptionPolicy
 from .errors import HStreamError
 
 __all__ = [

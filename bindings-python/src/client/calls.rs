@@ -377,7 +377,17 @@ impl ClientBase {
         backoff_max_ms: Option<u32>,
         timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        self.call(py, "alter_subscription", timeout, named_values![subscription, ack_timeout_secs, max_unacked_records, redeliver_on_disconnect, max_deliveries, dead_letter_stream, backoff_base_ms, backoff_max_ms])
+        let values = named_values![
+            subscription,
+            ack_timeout_secs,
+            max_unacked_records,
+            redeliver_on_disconnect,
+            max_deliveries,
+            dead_letter_stream,
+            backoff_base_ms,
+            backoff_max_ms
+        ];
+        self.call(py, "alter_subscription", timeout, values)
     }
 
     /// Says why a subscription is stuck: the blocking record and its key, delayed records, a full window,

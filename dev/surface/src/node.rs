@@ -167,7 +167,9 @@ fn method(file: &mut String, call: &CallSpec) {
         Some(OptionScope::Reader) => "PolledReaderOptions & Pick<CallOptions, 'signal'>".to_owned(),
         Some(scope) => format!("{} & CallOptions", interface(scope)),
         None if named.is_empty() => "CallOptions".to_owned(),
-        None => format!("{{ {} }} & CallOptions", named.join("; ")),
+        None => Some(format!("{{ {} }} & CallOptions", named.join("; ")))
+            .filter(|line| "    options?: ,".len() + line.len() <= WIDTH)
+            .unwrap_or_else(|| format!("{{\n      {}\n    }} & CallOptions", named.join("\n      "))),
     };
     let mut parameters: Vec<_> = placed.iter().map(|argument| parameter(argument)).collect();
     parameters.push(format!("options?: {last}"));

@@ -30,7 +30,7 @@ const RESULTS: &[(&str, &str, &str)] = &[
 ];
 
 /// Hand-written classes, whose fields differ from the core's table for compatibility.
-const BY_HAND: &[&str] = &["Shard", "Stream", "Subscription"];
+const BY_HAND: &[&str] = &["Shard", "Stream", "Subscription", "SubscriptionPolicy"];
 
 /// Additional members of the generated classes.
 const MEMBERS: &[(&str, &str)] = &[
@@ -77,6 +77,7 @@ const CLASSES_HEAD: &str = r#""""Results of the management calls. `hstreamdb.res
 
 from typing import Any, Dict, List, NamedTuple, Optional
 
+from ._subscription_policy import SubscriptionPolicy
 from .errors import HStreamError
 from .record_id import RecordId
 
@@ -145,12 +146,15 @@ fn methods() -> String {
         let head = format!("fn {}<'py>(", call.name);
         file.push_str(&listed(&head, &parameters, ") -> PyResult<Bound<'py, PyAny>> {", RUST_WIDTH));
         let names: Vec<_> = call.arguments.iter().map(|argument| argument.name).collect();
-        let _ = writeln!(
-            file,
-            "        self.call(py, {:?}, timeout, named_values![{}])\n    }}",
-            call.name,
-            names.join(", ")
-        );
+        let mut body =
+            format!("self.call(py, {:?}, timeout, named_values![{}])", call.name, names.join(", "));
+        if 8 + body.len() > RUST_WIDTH {
+            let (names, name) = (names.join(",\n            "), call.name);
+            body = format!(
+                "let values = named_values![\n            {names}\n        ];\n        self.call(py, {name:?}, timeout, values)"
+            );
+        }
+        let _ = writeln!(file, "        {body}\n    }}");
     }
     file.push_str("}\n");
     file

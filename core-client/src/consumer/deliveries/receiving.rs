@@ -294,7 +294,7 @@ impl Deliveries {
             batch = batch
                 .select(|id| !known.contains(id.batch_index) && (acked == 0 || !self.pending_acks.has(id)));
         }
-        if !batch.is_empty() && !(self.is_closed && terms.lease.is_none()) {
+        if !batch.is_empty() && (!self.is_closed || terms.lease.is_some()) {
             self.buffer.push(batch, now);
             self.wakes.one_taker = true;
         }
