@@ -4,6 +4,7 @@
 use super::{ClientBase, call_arguments::*};
 use pyo3::prelude::*;
 
+#[allow(clippy::too_many_arguments)]
 #[pymethods]
 impl ClientBase {
     /// Creates a stream and returns it.

@@ -115,7 +115,7 @@ fn names_of_classes() -> String {
 
 fn methods() -> String {
     let mut file = METHODS_HEAD.to_owned();
-    file.push_str("#[pymethods]\nimpl ClientBase {\n");
+    file.push_str("#[allow(clippy::too_many_arguments)]\n#[pymethods]\nimpl ClientBase {\n");
     for (index, call) in call_table().iter().enumerate() {
         if index > 0 {
             file.push('\n');
