@@ -109,6 +109,10 @@ run(<<"ack">>, #{<<"consumer">> := Name, <<"ids">> := Ids}, State) ->
     {hstreamdb:ack(maps:get({consumer, Name}, State), [id(Id) || Id <- Ids]), State};
 run(<<"nack">>, #{<<"consumer">> := Name, <<"ids">> := Ids, <<"delay_ms">> := DelayMs}, State) ->
     {hstreamdb:nack(maps:get({consumer, Name}, State), [id(Id) || Id <- Ids], DelayMs), State};
+run(<<"postpone">>, #{<<"consumer">> := Name, <<"ids">> := Ids, <<"delay_ms">> := DelayMs}, State) ->
+    {hstreamdb:postpone(maps:get({consumer, Name}, State), [id(Id) || Id <- Ids], DelayMs), State};
+run(<<"extend">>, #{<<"consumer">> := Name, <<"ids">> := Ids}, State) ->
+    {hstreamdb:extend(maps:get({consumer, Name}, State), [id(Id) || Id <- Ids]), State};
 run(<<"reject">>, #{<<"consumer">> := Name, <<"ids">> := Ids, <<"reason">> := Reason}, State) ->
     {hstreamdb:reject(maps:get({consumer, Name}, State), [id(Id) || Id <- Ids], Reason), State};
 run(<<"leave_in_handler">>, #{<<"subscription">> := Id, <<"close">> := Close}, State) ->

@@ -112,6 +112,9 @@ const commands = {
   },
   ack: async ({ consumer, ids }) => consumers.get(consumer).handle.ack(ids.map(RecordId.parse)),
   nack: async ({ consumer, ids, delay_ms }) => consumers.get(consumer).handle.nack(ids.map(RecordId.parse), delay_ms),
+  postpone: async ({ consumer, ids, delay_ms }) =>
+    consumers.get(consumer).handle.postpone(ids.map(RecordId.parse), delay_ms),
+  extend: async ({ consumer, ids }) => consumers.get(consumer).handle.extend(ids.map(RecordId.parse)),
   reject: async ({ consumer, ids, reason }) => consumers.get(consumer).handle.reject(ids.map(RecordId.parse), reason),
   handle: async ({ subscription, options, script }) => {
     const consumer = await client.consumer(subscription)

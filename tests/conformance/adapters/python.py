@@ -213,6 +213,12 @@ class Adapter:
     async def nack(self, consumer, ids, delay_ms=None):
         self.consumers[consumer].nack(ids_of(ids), None if delay_ms is None else delay_ms / 1000)
 
+    async def postpone(self, consumer, ids, delay_ms):
+        self.consumers[consumer].postpone(ids_of(ids), delay_ms / 1000)
+
+    async def extend(self, consumer, ids):
+        self.consumers[consumer].extend(ids_of(ids))
+
     async def reject(self, consumer, ids, reason):
         self.consumers[consumer].reject(ids_of(ids), reason)
 

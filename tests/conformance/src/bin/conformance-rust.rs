@@ -166,6 +166,11 @@ impl Adapter {
                 let delay = command["delay_ms"].as_u64().map(Duration::from_millis);
                 self.consumer(command)?.nack(&ids(command)?, delay)?;
             }
+            "postpone" => {
+                let delay = Duration::from_millis(command["delay_ms"].as_u64().unwrap_or_default());
+                self.consumer(command)?.postpone(&ids(command)?, delay)?;
+            }
+            "extend" => self.consumer(command)?.extend(&ids(command)?)?,
             "reject" => self.consumer(command)?.reject(&ids(command)?, text(command, "reason"))?,
             "handle" => return handle(&self.client()?, command).await,
             "detach" => {

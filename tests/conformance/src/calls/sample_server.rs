@@ -119,7 +119,11 @@ impl Shared {
         request: Request<DynamicMessage>,
     ) -> Result<Response<DynamicMessage>, Status> {
         let mut response = Response::new(self.message(&method.output, request.get_ref()));
-        let capabilities = [metadata::CAPABILITY_SUBSCRIPTION_POLICY, metadata::CAPABILITY_WORK_QUEUES];
+        let capabilities = [
+            metadata::CAPABILITY_SUBSCRIPTION_POLICY,
+            metadata::CAPABILITY_WORK_QUEUES,
+            metadata::CAPABILITY_SESSION_LEASES,
+        ];
         let capabilities = capabilities.join(",").parse();
         response
             .metadata_mut()
