@@ -73,6 +73,7 @@ impl NativeAcker {
 pub struct StopResult {
     pub unsent_acks: f64,
     pub clean: bool,
+    pub unfinished_handlers: Option<f64>,
 }
 
 /// The settings of a handler run.
@@ -174,6 +175,8 @@ impl NativeConsumer {
         self.port.run(env, to, None, stop, |report| StopResult {
             unsent_acks: report.unsent_acks as f64,
             clean: report.clean,
+            unfinished_handlers: (report.unfinished_handlers > 0)
+                .then_some(report.unfinished_handlers as f64),
         })
     }
 }

@@ -131,3 +131,15 @@ test('a handler that ignores its time limit holds back no other record, and its 
   await Promise.all([consumer.stop(), run])
   assert.deepEqual(calls, ['a', 'b', 'a'])
 })
+
+test('the report of a stop counts the handlers that did not finish', async (t) => {
+  logged(t)
+  await queue('unfinished', ['a'])
+  const consumer = await client.consumer('unfinished')
+  const calls = []
+  const run = consumer.runRecords((record) => new Promise(() => calls.push(record)))
+  await until(() => calls.length === 1)
+  assert.throws(() => calls[0].postpone('5'), { name: 'InvalidArgumentError', message: /milliseconds, not string/ })
+  assert.equal((await consumer.stop({ timeoutMs: 500 })).unfinishedHandlers, 1)
+  await run
+})

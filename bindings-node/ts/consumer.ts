@@ -32,6 +32,8 @@ export interface StopReport {
   unsentAcks: number
   /** Whether the server confirmed the stop. */
   clean: boolean
+  /** Handlers that did not finish in time, if there were any. Their records are redelivered. */
+  unfinishedHandlers?: number
 }
 
 /** Counters of a consumer. */

@@ -155,7 +155,7 @@ export interface ConsumerOptions {
   ackMaxAgeMs?: number | undefined
   /** Maximum size of the batches that the consumer prefetches. Memory use can exceed this by one batch and up to 2 MiB in transit. Unit: bytes. Default: 16777216. */
   prefetchBytes?: number | undefined
-  /** Maximum number of batches that the consumer prefetches. Use a small number if several consumers share slow jobs, because a prefetched batch is not given to another consumer. Unit: batches. Default: 100. */
+  /** Maximum number of batches that the consumer prefetches. Without a lease, a prefetched batch is not given to another consumer, so use a small number for slow jobs. Unit: batches. Default: 100. */
   prefetchBatches?: number | undefined
   /** After this many consecutive failed sessions, the consumer stops with the last error. 0: no limit. Default: 0. */
   reconnectMaxAttempts?: number | undefined
@@ -163,7 +163,7 @@ export interface ConsumerOptions {
   reconnectTimeoutMs?: number | undefined
   /** If the server sends nothing for this long, the consumer checks that its session still exists. 0: never. Unit: milliseconds. Default: 15000. */
   probeIntervalMs?: number | undefined
-  /** Time after which the server gives the unstarted records of a silent consumer to others. The server raises values below 1000. 0: no lease, so these records wait for the ack timeout and strict order does not survive a lost session. Requires server support. Unit: milliseconds. Default: 5000. */
+  /** Time after which the server gives the unstarted records of a silent consumer to others. At most 600000; the server raises values below 1000. 0: no lease, so these records wait for the ack timeout and strict order does not survive a lost session. Requires server support. Unit: milliseconds. Default: 5000. */
   leaseMs?: number | undefined
   /** How long the consumer keeps extending the ack deadline of records that the application has pulled and not yet acknowledged. 0: no extension. Requires server support. Unit: milliseconds. Default: 0. */
   autoExtendMs?: number | undefined

@@ -77,6 +77,10 @@ pub const BROKEN: &[(Fault, &str)] = &[
         "records of a killed consumer come again one by one, and only the one that fails alone is a dead letter",
     ),
     (Fault::DropReports, "a nacked record comes again after its delay, with a higher delivery count"),
+    (
+        Fault::DropReports,
+        "a postponed record keeps its delivery count, and an extended one outlasts the ack timeout",
+    ),
     (Fault::DropReports, "a rejected record goes to the dead-letter stream at once"),
     (Fault::DropReports, "the first outcome of a delivery stands, and a redelivery has its own"),
     (

@@ -2,10 +2,11 @@
 //!
 //! The oldest record goes first whose lane, a shard or a key, has no running handler.
 
+use super::job_key::JobKey;
 use super::ranges::Ranges;
 use crate::record::{ReceivedBatch, RecordId};
 use std::collections::hash_map::Entry as MapEntry;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
 use std::ops::Range;
 use tokio::time::Instant;
@@ -59,12 +60,13 @@ pub(super) struct Buffer {
     queues: HashMap<u64, VecDeque<u64>>,
     /// The shards by the first entry of their queue.
     oldest: BTreeMap<u64, u64>,
-    /// The number of holds on each busy shard.
-    busy_shards: BTreeMap<u64, usize>,
+    busy_shards: BTreeSet<u64>,
     /// The parked records of each key that has a running handler or a record in `unparked`.
     busy_keys: HashMap<u64, VecDeque<Place>>,
     /// Parked records whose turn has come.
     unparked: VecDeque<(u64, Place)>,
+    /// Redelivered records that wait for the end of the handler that still runs them, and when they arrived.
+    held: Vec<(JobKey, ReceivedBatch, Instant)>,
     hasher: RandomState,
     arrivals: u64,
     batches: usize,
@@ -101,14 +103,26 @@ impl Buffer {
         self.entries.insert(arrival, Entry { batch, waiting, scanned: 0, since: now, is_begun: false });
     }
 
+    /// Keeps a batch aside until [`Buffer::resume`] is called for `job`.
+    pub fn hold(&mut self, job: JobKey, batch: ReceivedBatch, now: Instant) {
+        self.held.push((job, batch, now));
+    }
+
+    /// Adds the batches that were held for `job`. Returns whether there were any.
+    pub fn resume(&mut self, job: JobKey) -> bool {
+        let held: Vec<_> = self.held.extract_if(.., |(of, ..)| *of == job).collect();
+        let has_any = !held.is_empty();
+        held.into_iter().for_each(|(_, batch, since)| self.push(batch, since));
+        has_any
+    }
+
     /// Finds the next records. With [`Order::Key`], it passes over busy keys only in batches that are decoded.
     pub fn peek(&mut self, order: Order) -> Option<Candidate> {
         if let Some(&(key, (arrival, first))) = self.unparked.front() {
             return Some(Candidate { arrival, first, parked_key: Some(key) });
         }
         loop {
-            let (&arrival, _) =
-                self.oldest.iter().find(|(_, shard)| !self.busy_shards.contains_key(shard))?;
+            let (&arrival, _) = self.oldest.iter().find(|(_, shard)| !self.busy_shards.contains(shard))?;
             let entry = self.entries.get(&arrival)?;
             let first = entry.scanned;
             let key = (order == Order::Key).then(|| self.key_at(entry, first)).flatten();
@@ -184,10 +198,10 @@ impl Buffer {
         }
     }
 
-    pub fn occupy(&mut self, lane: Lane) {
+    fn occupy(&mut self, lane: Lane) {
         match lane {
             Lane::None => {}
-            Lane::Shard(shard) => *self.busy_shards.entry(shard).or_default() += 1,
+            Lane::Shard(shard) => _ = self.busy_shards.insert(shard),
             Lane::Key(key) => _ = self.busy_keys.entry(key).or_default(),
         }
     }
@@ -195,10 +209,7 @@ impl Buffer {
     pub fn release(&mut self, lane: Lane) {
         match lane {
             Lane::None => {}
-            Lane::Shard(shard) => match self.busy_shards.get_mut(&shard) {
-                Some(holds) if *holds > 1 => *holds -= 1,
-                _ => _ = self.busy_shards.remove(&shard),
-            },
+            Lane::Shard(shard) => _ = self.busy_shards.remove(&shard),
             Lane::Key(key) => match self.busy_keys.get_mut(&key).and_then(VecDeque::pop_front) {
                 Some(next) => self.unparked.push_back((key, next)),
                 None => _ = self.busy_keys.remove(&key),
@@ -216,6 +227,8 @@ impl Buffer {
             self.records -= entry.waiting.total();
             removed.push((entry.ids().collect(), entry.since));
         }
+        let held = self.held.extract_if(.., |(_, batch, _)| is_selected(batch.shard_id()));
+        removed.extend(held.map(|(_, batch, since)| (batch.ids().to_vec(), since)));
         self.queues.retain(|shard, _| !is_selected(*shard));
         self.oldest.retain(|_, shard| !is_selected(*shard));
         for parked in self.busy_keys.values_mut() {
@@ -233,12 +246,16 @@ impl Buffer {
     /// Returns the waiting records of a batch that the server has sent again, and resets their age.
     pub fn renew(&mut self, shard_id: u64, batch_id: u64, now: Instant) -> Ranges {
         let mut indexes = Ranges::default();
-        for entry in self.entries.values_mut() {
-            if entry.batch.ids().first().is_some_and(|id| (id.shard_id, id.batch_id) == (shard_id, batch_id))
-            {
-                entry.since = now;
-                entry.ids().for_each(|id| _ = indexes.insert(id.batch_index, id.batch_index));
-            }
+        let is_same = |batch: &ReceivedBatch| {
+            batch.ids().first().is_some_and(|id| (id.shard_id, id.batch_id) == (shard_id, batch_id))
+        };
+        for entry in self.entries.values_mut().filter(|entry| is_same(&entry.batch)) {
+            entry.since = now;
+            entry.ids().for_each(|id| _ = indexes.insert(id.batch_index, id.batch_index));
+        }
+        for (_, batch, since) in self.held.iter_mut().filter(|(_, batch, _)| is_same(batch)) {
+            *since = now;
+            batch.ids().iter().for_each(|id| _ = indexes.insert(id.batch_index, id.batch_index));
         }
         indexes
     }

@@ -12,6 +12,7 @@
 mod buffer;
 mod credit;
 mod identity;
+mod job_key;
 mod outcomes;
 mod pending_acks;
 mod ranges;
@@ -26,11 +27,12 @@ mod timers;
 
 pub(super) use buffer::Order;
 pub(super) use identity::Identity;
+pub(super) use job_key::JobKey;
 pub(super) use outcomes::{Ending, Refusal, Release};
 pub(super) use receiving::{NewestBatch, SessionTerms, Support};
 pub(super) use released::DeliveryId;
 pub(super) use sending::Message;
-pub(super) use started::{CallSignal, JobKey};
+pub(super) use started::CallSignal;
 pub(super) use taking::{Begin, HandlerDemand, Take, Taken};
 
 use super::settings::Settings;
@@ -242,10 +244,7 @@ impl Deliveries {
     fn retire(&mut self, key: JobKey, job: &Started) {
         if let Some(handler) = &job.handler {
             self.buffer.release(handler.lane);
-            if handler.blocks_shard {
-                self.buffer.release(buffer::Lane::Shard(key.shard));
-                self.wakes.all_takers = true;
-            }
+            self.wakes.all_takers |= self.buffer.resume(key);
         }
         self.waits.retire(key, &mut self.wakes);
     }

@@ -197,6 +197,8 @@ impl Deliveries {
     /// Gives up the unstarted records of a shard. With a lease they are returned; otherwise the server has taken them.
     fn revoke(&mut self, shard: u64, now: Instant) {
         let has_lease = self.lease.is_some();
+        // Credit for the free space would bring the records back to this consumer.
+        self.call.iter_mut().for_each(|call| call.is_recalled = true);
         self.drop_offers(Some(shard), has_lease);
         for (ids, since) in self.buffer.remove(Some(shard)) {
             let is_overdue = self.ack_timeout.is_some_and(|timeout| now >= since + timeout.mul_f64(0.9));
@@ -294,9 +296,8 @@ impl Deliveries {
             batch = batch
                 .select(|id| !known.contains(id.batch_index) && (acked == 0 || !self.pending_acks.has(id)));
         }
-        if !batch.is_empty() && (!self.is_closed || terms.lease.is_some()) {
-            self.buffer.push(batch, now);
-            self.wakes.one_taker = true;
+        if !self.is_closed || terms.lease.is_some() {
+            self.buffer_batch(batch, now);
         }
         self.waits.owes_ready |= terms.lease.is_some() && (terms.is_shared || terms.has_strict_order);
         if self.waits.owes_ready && self.waits.starved_since.is_some() {
@@ -305,9 +306,29 @@ impl Deliveries {
         again.then_some(acked)
     }
 
+    /// Buffers records. Those whose earlier delivery has ended while its handler still runs wait for that handler.
+    fn buffer_batch(&mut self, mut batch: ReceivedBatch, now: Instant) {
+        let Some(&RecordId { shard_id, batch_id, .. }) = batch.ids().first() else { return };
+        for (key, job) in self.started.of_batch(shard_id, batch_id) {
+            // A lane keeps the two deliveries apart by itself.
+            let Some(handler) = job.handler.as_ref().filter(|handler| handler.lane == Lane::None) else {
+                continue;
+            };
+            let is_running = |id: &RecordId| handler.span.contains(&id.batch_index);
+            if batch.ids().iter().any(is_running) {
+                self.buffer.hold(*key, batch.select(is_running), now);
+                batch = batch.select(|id| !is_running(id));
+            }
+        }
+        if !batch.is_empty() {
+            self.buffer.push(batch, now);
+            self.wakes.one_taker = true;
+        }
+    }
+
     /// Returns the indexes among `ids` that the application still has. Their running attempt continues as this one.
     fn merge_with_started(&mut self, ids: &[RecordId], now: Instant) -> Ranges {
-        let (mut known, mut merged, mut blocked) = (Ranges::default(), Vec::new(), 0);
+        let (mut known, mut merged) = (Ranges::default(), Vec::new());
         let Some(&RecordId { shard_id, batch_id, .. }) = ids.first() else { return known };
         for (_, job) in self.started.of_batch(shard_id, batch_id) {
             // Pulled records return to the application after their ack timeout, but not merely after a restart.
@@ -317,19 +338,12 @@ impl Deliveries {
                     known.insert(id.batch_index, id.batch_index);
                     merged.push(*id);
                     job.extended_at = now;
-                } else if let Some(handler) =
-                    job.handler.as_mut().filter(|handler| handler.span.contains(&id.batch_index))
-                {
-                    blocked += usize::from(
-                        !self.pending_acks.has(id) && !std::mem::replace(&mut handler.blocks_shard, true),
-                    );
                 }
             }
             if job.open.iter().all(|(first, last)| known.end_of(first).is_some_and(|end| end >= last)) {
                 job.call = self.calls;
             }
         }
-        (0..blocked).for_each(|_| self.buffer.occupy(Lane::Shard(shard_id)));
         if !merged.is_empty() {
             self.report(Kind::Plain(Directive::Started), runs_of(&merged), None);
             self.reports.is_due = true;

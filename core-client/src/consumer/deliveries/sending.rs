@@ -39,6 +39,8 @@ pub(super) struct Call {
     pub seen: RedeliveryTracker,
     /// Whether the server waits for the reports about earlier calls, which the first byte credit ends.
     pub is_resuming: bool,
+    /// Whether the server has recalled records, and the application has not asked for any since.
+    pub is_recalled: bool,
     pub batches: Credit,
     pub bytes: Credit,
     pub records: Credit,
@@ -81,6 +83,7 @@ impl Deliveries {
             began: now,
             seen: RedeliveryTracker::default(),
             is_resuming: false,
+            is_recalled: false,
             batches: Credit::new(batches),
             bytes: Credit::default(),
             records: Credit::default(),
@@ -114,7 +117,7 @@ impl Deliveries {
         let limit = self.waits.handlers as u64 + call.taken_records.per_period;
         // Records behind a busy key do not feed idle handlers.
         let free = limit.saturating_mul(self.waits.reach as u64).saturating_sub(self.buffer.records());
-        Space { free: if self.is_closed { 0 } else { free.min(limit) }, limit }
+        Space { free: if self.is_closed || call.is_recalled { 0 } else { free.min(limit) }, limit }
     }
 
     /// Returns whether the server should be told of more space in the buffer.

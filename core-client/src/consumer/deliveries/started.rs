@@ -1,8 +1,9 @@
 //! The records that the application has, and that have no outcome yet.
 
 use super::buffer::Lane;
+use super::job_key::JobKey;
 use super::ranges::Ranges;
-use crate::record::{ReceivedBatch, RecordId};
+use crate::record::RecordId;
 use crate::runtime::CancelToken;
 use futures::task::AtomicWaker;
 use hstreamdb_proto::id_runs::Run;
@@ -13,37 +14,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
 use std::time::Duration;
 use tokio::time::Instant;
-
-/// Identifies a job: records of one batch that go to the application together.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::consumer) struct JobKey {
-    pub(super) shard: u64,
-    pub(super) batch: u64,
-    delivery: u64,
-    first: u32,
-}
-
-impl JobKey {
-    /// Returns the key of the job that begins at this position of a delivered batch.
-    pub fn of(batch: &ReceivedBatch, position: usize) -> Option<JobKey> {
-        let &RecordId { shard_id, batch_id, batch_index } = batch.ids().get(position)?;
-        Some(JobKey {
-            shard: shard_id,
-            batch: batch_id,
-            delivery: batch.delivery_number(),
-            first: batch_index,
-        })
-    }
-
-    fn of_batch(shard: u64, batch: u64) -> RangeInclusive<JobKey> {
-        JobKey { shard, batch, delivery: 0, first: 0 }..=JobKey {
-            shard,
-            batch,
-            delivery: u64::MAX,
-            first: u32::MAX,
-        }
-    }
-}
 
 /// The signals to a running handler. Consecutive calls share one, until it fires.
 #[derive(Debug)]
@@ -96,8 +66,8 @@ pub(super) struct Handler {
     pub lane: Lane,
     /// The indexes from its first to its last record.
     pub span: RangeInclusive<u32>,
-    /// The server has sent one of its records again, which must not start before this handler ends.
-    pub blocks_shard: bool,
+    /// Whether its next call waits for the end of a pause.
+    pub is_paused: bool,
 }
 
 #[derive(Debug)]

@@ -8,8 +8,8 @@ use super::pending_acks::runs_of;
 use super::ranges::Ranges;
 use super::redelivery::RedeliveryTracker;
 use super::reports::{Kind, Receipt};
-use super::started::{CallSignal, Handler, JobKey, Started};
-use super::{Deliveries, Wakes};
+use super::started::{CallSignal, Handler, Started};
+use super::{Deliveries, JobKey, Wakes};
 use crate::error::Error;
 use crate::record::{ReceivedBatch, RecordId};
 use hstreamdb_proto::directives::Directive;
@@ -238,6 +238,14 @@ impl Deliveries {
         {
             return Begin::Never;
         }
+        // The time limit starts again after a pause.
+        let was_paused = job
+            .handler
+            .as_mut()
+            .is_some_and(|handler| std::mem::replace(&mut handler.is_paused, self.is_paused));
+        if was_paused && !self.is_paused && !job.max_extension.is_zero() {
+            job.since = now;
+        }
         match (self.is_paused, self.is_closed) {
             (false, _) => Begin::Now,
             (true, false) => Begin::Later,
@@ -295,6 +303,7 @@ impl Deliveries {
 
     fn starve(&mut self, concurrency: usize, now: Instant) -> Take {
         self.waits.isolation = None;
+        self.call.iter_mut().for_each(|call| call.is_recalled = false);
         self.waits.starved_since.get_or_insert(now);
         if self.buffer.records() > 0 {
             self.waits.reach = self.waits.reach.max(concurrency);
@@ -401,7 +410,7 @@ impl Deliveries {
                 signal: Arc::clone(signal),
                 lane,
                 span,
-                blocks_shard: false,
+                is_paused: false,
             }),
         }
     }

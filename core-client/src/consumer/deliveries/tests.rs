@@ -79,6 +79,13 @@ impl Session {
         }
     }
 
+    fn wait(&mut self, seconds: u32) {
+        for _ in 0..seconds {
+            self.now += Duration::from_secs(1);
+            self.exchange();
+        }
+    }
+
     fn reported(&self, wanted: Directive) -> Vec<Short> {
         let reports = self.sent.iter().flat_map(|ids| directives::parse(&ids[directives::start(ids)..]));
         reports.filter(|(kind, _)| *kind == wanted).flat_map(|(_, ids)| shorts(ids)).collect()
@@ -266,11 +273,9 @@ fn a_handler_is_extended_until_it_times_out() {
     let mut session = Session::new(false);
     session.receive(1, "a");
     let running = session.start(Order::None, 1);
-    for second in 1..=100 {
-        assert!(!running[0].signal.is_timed_out(), "{second}");
-        session.now += Duration::from_secs(1);
-        session.exchange();
-    }
+    session.wait(99);
+    assert!(!running[0].signal.is_timed_out());
+    session.wait(1);
     assert!(running[0].signal.is_timed_out());
     // Every third of the ack timeout.
     assert_eq!(session.reported(Directive::Extend), [(1, 0); 4]);
@@ -300,4 +305,70 @@ fn a_worker_of_a_shared_subscription_that_has_never_received_a_record_says_that_
     session.now += Duration::from_millis(100);
     session.exchange();
     assert!(session.sent.iter().any(|ids| ids.contains(&Directive::Ready.entry())));
+}
+
+#[test]
+fn after_a_seek_only_the_record_of_a_running_handler_waits_for_it() {
+    for order in [Order::None, Order::Key] {
+        let mut session = Session::new(false);
+        session.receive(1, "abc");
+        let running = session.start(order, 1);
+        session.deliveries.start_over();
+        session.connect();
+        session.receive(1, "abc");
+        assert_eq!(records(&session.start(order, 8)), [(1, 1), (1, 2)]);
+        session.finish(&running[0], Ending::Acknowledge);
+        assert_eq!(records(&session.start(order, 8)), [(1, 0)]);
+    }
+}
+
+#[test]
+fn a_recalled_worker_gives_no_credit_until_a_handler_is_idle() {
+    let mut session = Session::new(false);
+    session.terms.is_shared = true;
+    session.connect();
+    session.receive(1, "abc");
+    let _running = session.start(Order::None, 1);
+    session.deliveries.take_directives(&mut vec![Directive::Revoked.entry(), wire_id((0, 0))], session.now);
+    let gives_credit = |session: &mut Session| {
+        session.sent.clear();
+        session.exchange();
+        let mut directives = session.sent.iter().flat_map(|ids| leases::parse(ids));
+        directives.any(|(kind, _)| matches!(kind, LeaseDirective::RecordCredit(_)))
+    };
+    assert!(!gives_credit(&mut session));
+    assert_eq!(records(&session.start(Order::None, 1)), []);
+    assert!(gives_credit(&mut session));
+}
+
+#[test]
+fn a_pause_between_retries_does_not_fail_the_attempt() {
+    for (paused_secs, after_the_pause) in [(99, Begin::Now), (101, Begin::Never)] {
+        let mut session = Session::new(false);
+        session.receive(1, "a");
+        let Running { taken, signal } = session.start(Order::None, 1).remove(0);
+        session.deliveries.set_paused(true);
+        assert_eq!(session.deliveries.admit(taken.key, session.now), Begin::Later);
+        session.wait(paused_secs);
+        session.deliveries.set_paused(false);
+        assert_eq!(session.deliveries.admit(taken.key, session.now), after_the_pause);
+        if after_the_pause == Begin::Now {
+            session.wait(50);
+        }
+        assert!(!signal.is_timed_out());
+    }
+}
+
+#[test]
+fn without_strict_order_a_disconnected_handler_is_signalled_before_its_ack_timeout_can_end() {
+    let mut session = Session::new(false);
+    session.receive(1, "a");
+    let running = session.start(Order::None, 1);
+    // The last extension is almost a third of the ack timeout old.
+    session.wait(19);
+    session.deliveries.session_lost(session.now);
+    for (seconds, is_lost) in [(30, false), (40, true)] {
+        session.deliveries.tick(session.now + Duration::from_secs(seconds));
+        assert_eq!(running[0].signal.is_lost(), is_lost);
+    }
 }

@@ -89,7 +89,14 @@ impl Deliveries {
                 continue;
             }
             if now >= job.since + job.max_extension && !job.is_offered {
-                job.handler.iter().for_each(|handler| handler.signal.time_out());
+                match &job.handler {
+                    // No call is running, so the records return and the attempt does not fail.
+                    Some(handler) if handler.is_paused => {
+                        handler.signal.lose();
+                        self.wakes.all_takers = true;
+                    }
+                    handler => handler.iter().for_each(|handler| handler.signal.time_out()),
+                }
             } else if can_extend && now >= job.extended_at + interval {
                 job.extended_at = now;
                 self.reports.push(Kind::Plain(Directive::Extend), job.runs(*key), None);
@@ -113,10 +120,11 @@ impl Deliveries {
     }
 
     /// Signals the running handlers if another consumer may receive their records: under strict order when the lease
-    /// lapses, otherwise one ack timeout later.
+    /// lapses, otherwise when the last confirmed extension may have run out.
     pub(super) fn signal_if_lapsed(&mut self, now: Instant) {
         let Some(lease) = self.lease.filter(|lease| now >= lease.until) else { return };
-        if self.is_fenced() || self.ack_timeout.is_some_and(|timeout| now >= lease.until + timeout) {
+        let has_run_out = |timeout| now + lease.duration + self.extension_interval() >= lease.until + timeout;
+        if self.is_fenced() || self.ack_timeout.is_some_and(has_run_out) {
             let running = self.started.handled.values().filter(|job| !job.is_offered);
             running.filter_map(|job| job.handler.as_ref()).for_each(|handler| handler.signal.lose());
         }
