@@ -4,7 +4,7 @@ use super::queue::{Queue, TIMEOUT, limit};
 use super::{GRACE, receive, soon};
 use hstream_testkit::eventually;
 use hstreamdb::{
-    Consumer, ErrorKind, HandlerContext, Offset, ReceivedRecord, RunOptions, SubscriptionOptions,
+    Consumer, ErrorKind, HandlerContext, Offset, ReceivedRecord, RecordId, RunOptions, SubscriptionOptions,
 };
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::unbounded_channel;
@@ -159,4 +159,32 @@ async fn delayed_records_do_not_fill_the_window() {
         assert_eq!(receive(&consumer, 5).await, batch);
         consumer.nack(batch, Some(Duration::from_secs(3600))).unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_seek_in_another_shard_uses_no_attempt() {
+    let mut queue = Queue::new(2, SubscriptionOptions::new()).await;
+    let ids = queue.append(1, 1).await;
+    let consumer = queue.consumer(0).await;
+    receive(&consumer, 1).await;
+    let is_started = || async {
+        let status = queue.client.subscription_status("sub").await.unwrap();
+        status.summary.contains(&format!("record, {}, was started by", ids[0])).then_some(())
+    };
+    eventually("the start", GRACE, is_started).await;
+    let other = RecordId { shard_id: queue.shards[1], ..ids[0] };
+    queue.client.seek_subscription("sub", Offset::Record(other), true).await.unwrap();
+    let again = soon(consumer.next_batch()).await.unwrap().unwrap();
+    assert_eq!((again.ids(), again.delivery_count()), (&ids[..], Some(1)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_trim_removes_the_records_that_the_server_has_read_ahead() {
+    let mut queue = Queue::new(1, SubscriptionOptions::new().max_unacked_records(10)).await;
+    queue.append(10, 10).await;
+    let consumer = queue.consumer(0).await;
+    receive(&consumer, 10).await;
+    queue.client.trim_stream("s", Offset::Latest).await.unwrap();
+    let marker = queue.append(1, 1).await;
+    assert_eq!(receive(&consumer, 1).await, marker);
 }

@@ -6,7 +6,7 @@ use super::ranges::Ranges;
 use super::redelivery::RedeliveryTracker;
 use super::reports::Kind;
 use super::sending::TRANSIT_PERIOD;
-use super::{Deliveries, Identity, JobKey, Lease};
+use super::{Deliveries, DeliveryId, Identity, JobKey, Lease};
 use crate::record::{DecodeWatch, ReceivedBatch, RecordId};
 use hstreamdb_proto::api;
 use hstreamdb_proto::directives::{self, Directive};
@@ -330,7 +330,14 @@ impl Deliveries {
     fn merge_with_started(&mut self, ids: &[RecordId], now: Instant) -> Ranges {
         let (mut known, mut merged) = (Ranges::default(), Vec::new());
         let Some(&RecordId { shard_id, batch_id, .. }) = ids.first() else { return known };
-        for (_, job) in self.started.of_batch(shard_id, batch_id) {
+        for (key, job) in self.started.of_batch(shard_id, batch_id) {
+            if job.handler.as_ref().is_some_and(|handler| handler.signal.is_timed_out()) {
+                // The handler blocks its worker. Its attempt has failed, and its late outcome must not end the next one.
+                let failed: Vec<_> =
+                    ids.iter().filter(|id| job.open.contains(id.batch_index)).copied().collect();
+                self.released.release(&failed, DeliveryId::new(key.delivery, ids), true);
+                continue;
+            }
             // Pulled records return to the application after their ack timeout, but not merely after a restart.
             let continues = job.handler.is_some() || (self.lease.is_some() && job.call != self.calls);
             for id in ids {

@@ -372,3 +372,21 @@ fn without_strict_order_a_disconnected_handler_is_signalled_before_its_ack_timeo
         assert_eq!(running[0].signal.is_lost(), is_lost);
     }
 }
+
+#[test]
+fn a_handler_that_blocks_beyond_its_time_limit_uses_one_attempt() {
+    let mut session = Session::new(false);
+    session.receive(1, "a");
+    let running = session.start(Order::Shard, 1);
+    session.wait(160);
+    session.receive(1, "a");
+    assert_eq!(records(&session.start(Order::Shard, 1)), []);
+    let (nack, delivery) =
+        (Release::Nack { delay_ms: None, reason: "" }, DeliveryId::of(&running[0].taken.batch));
+    session.deliveries.release(nack, &[id((1, 0))], delivery).unwrap();
+    session.finish(&running[0], Ending::Leave);
+    session.exchange();
+    assert_eq!(session.reported(Directive::Started), [(1, 0)]);
+    assert_eq!(session.reported(Directive::Nack(None)), []);
+    assert_eq!(records(&session.start(Order::Shard, 1)), [(1, 0)]);
+}

@@ -106,13 +106,30 @@ impl State {
         })
     }
 
+    /// Undoes the running attempts of consumers with a lease. They give up their handlers when they learn of a seek.
+    pub(in crate::subscription) fn withdraw_started(&mut self) {
+        let leased = self.consumers.keys().filter(|id| self.leases.get(**id).is_some());
+        for holder in leased.copied().collect::<Vec<_>>() {
+            for id in self.shards_held_by(holder) {
+                self.change_window(id, |window| {
+                    window.change_held(holder, |state| Change::To(state.withdrawn(None)))
+                });
+            }
+        }
+    }
+
     /// Settles the records before the batch `first`, which are no longer stored. If there were any, returns how many
     /// of them no application had.
     ///
     /// Records that a consumer may yet start stay. So do running ones under strict order, which still block their keys.
     pub(in crate::subscription) fn trim(&mut self, id: ShardId, first: Lsn) -> Option<u64> {
-        let next = self.shards.get(&id).filter(|shard| shard.window.committed() < first)?.first_new();
-        let skipped = if next.lsn < first && self.is_in_parts(id) { self.pass_over(id, next.lsn) } else { 0 };
+        let shard = self.shards.get_mut(&id).filter(|shard| shard.window.committed() < first)?;
+        if shard.upcoming().is_some_and(|next| next.lsn < first) {
+            self.ahead_bytes -= shard.ahead_bytes();
+            shard.drop_ahead();
+        }
+        let next = shard.upcoming().map_or(shard.first_new().lsn, |next| next.lsn);
+        let skipped = if next < first { self.pass_over(id, next) } else { 0 };
         let is_strict = self.queue.strict_order;
         let [unread, started] = [false, true].map(|started| {
             let selects = |state: RecordState| match started {

@@ -33,10 +33,11 @@ pub(super) fn explain(
     }
     if status.is_window_full && undelivered > 0 {
         let held = counted(status.in_flight_records, "record");
-        reasons.push((
-            "window_full",
-            format!("The window is full: consumers hold {held}, and max_unacked_records is {window}."),
-        ));
+        let text = match window {
+            0 => "Delivery is suspended, because max_unacked_records is 0.".to_owned(),
+            _ => format!("The window is full: consumers hold {held}, and max_unacked_records is {window}."),
+        };
+        reasons.push(("window_full", text));
     }
     if let Some(record) = status.blocking_record.as_ref().filter(|record| record.held_back_records > 0) {
         reasons.push(("key_blocked", blocked_key(record, now_ms)));
@@ -61,6 +62,10 @@ pub(super) fn explain(
         let text =
             if lag == 0 { "All records are acknowledged." } else { "The server holds no records back." };
         sentences.push(text.to_owned());
+        sentences.extend(status.blocking_record.as_ref().map(|record| {
+            let id = record.record_id.unwrap_or_default();
+            format!("The oldest unacknowledged record, {id}, {}.", state_of(record, now_ms))
+        }));
     }
     (names, sentences.join(" "))
 }
@@ -68,21 +73,25 @@ pub(super) fn explain(
 fn blocked_key(record: &BlockingRecord, now_ms: i64) -> String {
     // The debug format escapes control characters.
     let key = record.key.as_ref().map_or("its key".to_owned(), |key| format!("key {key:?}"));
-    let consumer =
-        record.consumer.as_ref().map_or("a consumer that has left".to_owned(), |name| format!("{name:?}"));
-    let state = match (record.state.as_str(), record.due_ms) {
-        ("sent", _) => format!("was sent to {consumer}"),
-        ("started", _) => format!("was started by {consumer}"),
-        ("delayed", Some(due)) => format!("is due again in {}", time_until(due, now_ms)),
-        ("rejected", _) => "waits for the dead-letter stream".to_owned(),
-        _ => "waits for delivery".to_owned(),
-    };
+    let state = state_of(record, now_ms);
     format!(
         "Record {} holds back {} of {key}; it has had {} and {state}.",
         record.record_id.unwrap_or_default(),
         counted(record.held_back_records, "record"),
         counted(record.attempts.into(), "attempt"),
     )
+}
+
+fn state_of(record: &BlockingRecord, now_ms: i64) -> String {
+    let consumer =
+        record.consumer.as_ref().map_or("a consumer that has left".to_owned(), |name| format!("{name:?}"));
+    match (record.state.as_str(), record.due_ms) {
+        ("sent", _) => format!("was sent to {consumer}"),
+        ("started", _) => format!("was started by {consumer}"),
+        ("delayed", Some(due)) => format!("is due again in {}", time_until(due, now_ms)),
+        ("rejected", _) => "waits for the dead-letter stream".to_owned(),
+        _ => "waits for delivery".to_owned(),
+    }
 }
 
 fn counted(number: u64, noun: &str) -> String {
