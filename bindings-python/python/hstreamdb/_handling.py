@@ -1,7 +1,6 @@
 """Makes one call of a handler, and reports its failure."""
 
 import asyncio
-import contextlib
 import contextvars
 import inspect
 import logging
@@ -19,7 +18,6 @@ Handler = Callable[..., Any]
 OnFailure = Optional[Callable[[HandlerFailure], Any]]
 
 logger = logging.getLogger("hstreamdb.handler")
-_NO_SPAN = contextlib.nullcontext()
 #: The delay of a record that an abandoned handler is still running, in seconds.
 _ABANDONED_DELAY = 1.0
 
@@ -51,12 +49,10 @@ class Handling:
         current_handler.set(call.context)
         try:
             try:
-                with self._span(call):
-                    result = self._call_handler(call)
-                    if type(result) is CoroutineType or (
-                        result is not None and inspect.isawaitable(check_result("a handler", result, False))
-                    ):
-                        await result
+                # A null context manager would cost a tenth of an empty handler's call.
+                result = self._call_handler(call) if self._tracer is None else self._await_in_span(call)
+                if type(result) is CoroutineType or _is_awaitable(result):
+                    await result
             except asyncio.CancelledError:
                 # It is an `Exception` in Python 3.7.
                 raise
@@ -93,8 +89,11 @@ class Handling:
         before = current_handler.set(call.context)
         try:
             try:
-                with self._span(call):
+                if self._tracer is None:
                     check_result("a handler", self._call_handler(call), True)
+                else:
+                    with self._tracer.process(self._subscription, call.work):
+                        check_result("a handler", self._call_handler(call), True)
             except UnusableHandler as error:
                 self._stop(call, "the handler did not run", error)
             except Exception as error:
@@ -110,8 +109,11 @@ class Handling:
         finally:
             current_handler.reset(before)
 
-    def _span(self, call: Any) -> Any:
-        return _NO_SPAN if self._tracer is None else self._tracer.process(self._subscription, call.work)
+    async def _await_in_span(self, call: Any) -> None:
+        with self._tracer.process(self._subscription, call.work):
+            result = self._call_handler(call)
+            if _is_awaitable(result):
+                await result
 
     def _call_handler(self, call: Any) -> Any:
         work = call.decoded_work()
@@ -147,6 +149,10 @@ class Handling:
             name = "the batch of record %s" % (work.ids[0],) if len(work) else "an empty batch"
         text = '%s on %s of subscription "%s" (attempt %d)'
         logger.error(text, event, name, self._subscription, call.context.tries, exc_info=error)
+
+
+def _is_awaitable(result: Any) -> bool:
+    return result is not None and inspect.isawaitable(check_result("a handler", result, False))
 
 
 def _ids_of(work: Any) -> Set[RecordId]:
