@@ -1,0 +1,35 @@
+//! The identity of a job.
+
+use crate::record::{ReceivedBatch, RecordId};
+use std::ops::RangeInclusive;
+
+/// Identifies a job: records of one batch that go to the application together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::consumer) struct JobKey {
+    pub(super) shard: u64,
+    pub(super) batch: u64,
+    pub(super) delivery: u64,
+    first: u32,
+}
+
+impl JobKey {
+    /// Returns the key of the job that begins at this position of a delivered batch.
+    pub fn of(batch: &ReceivedBatch, position: usize) -> Option<JobKey> {
+        let &RecordId { shard_id, batch_id, batch_index } = batch.ids().get(position)?;
+        Some(JobKey {
+            shard: shard_id,
+            batch: batch_id,
+            delivery: batch.delivery_number(),
+            first: batch_index,
+        })
+    }
+
+    pub(super) fn of_batch(shard: u64, batch: u64) -> RangeInclusive<JobKey> {
+        JobKey { shard, batch, delivery: 0, first: 0 }..=JobKey {
+            shard,
+            batch,
+            delivery: u64::MAX,
+            first: u32::MAX,
+        }
+    }
+}
