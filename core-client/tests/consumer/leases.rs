@@ -136,7 +136,7 @@ async fn a_handler_that_exceeds_the_extension_is_cancelled_and_its_attempt_fails
     let ids = queue.append(1, 3).await;
     let (consumer, hanging) = (queue.consumer(0).await, ids[0]);
     let (reasons, mut reported) = unbounded_channel();
-    let options = RunOptions::new().max_ack_extension(TIMEOUT / 4).set("on_error", "nack").unwrap();
+    let options = RunOptions::new().max_ack_extension(TIMEOUT).set("on_error", "nack").unwrap();
     let options = options.report_failures(move |failure, _| reasons.send(failure.reason()).unwrap());
     let handler = move |record: ReceivedRecord, _| async move {
         if record.id == hanging {

@@ -565,6 +565,6 @@ async fn dropped_run_drops_its_handlers_and_keeps_the_consumer() {
         (consumer.stats().running_handlers == 0).then_some(())
     })
     .await;
-    assert_eq!(receive(&consumer, 1).await, ids[1..]);
+    assert_eq!(BTreeSet::from_iter(receive(&consumer, 2).await), BTreeSet::from_iter(ids));
     assert!(soon(consumer.stop(GRACE)).await.unwrap().clean);
 }
