@@ -6,7 +6,6 @@ import { ReceivedBatch, type Source } from './batch.js'
 import { TimeoutError } from './errors.js'
 import type { HandlerFailure } from './events.js'
 import { decide, type FailureAction } from './failures.js'
-import type { HandlerContext } from './handlers.js'
 import type { NativeConsumer } from './native.js'
 import type { KeepAlive } from './port.js'
 import { BatchRecord } from './record.js'
@@ -18,6 +17,22 @@ export const NO_GENERATOR = 'cannot be a generator, because a call would not run
 /** How long a call waits for an abandoned call of the same record, and how often it checks. */
 const ABANDONED_WAIT_MS = 1000
 const ABANDONED_CHECK_MS = 20
+
+/** The second argument of a handler. */
+export interface HandlerContext {
+  /** The attempt number, starting at 1. */
+  readonly tries: number
+  /**
+   * Aborted when the handler should give up. Later calls may get the same signal, so remove your listeners.
+   *
+   * The reason is an `AbortError` if the consumer is stopping or has lost its lease, or after a seek. A handler can
+   * then throw to leave its records to the next consumer: neither `onError` nor `onFailure` applies, and the attempt
+   * does not count. Otherwise `stop` waits for the handler, up to its timeout.
+   *
+   * The reason is a `TimeoutError` after `maxAckExtensionMs`. The attempt has then failed, and `onError` applies.
+   */
+  readonly signal: AbortSignal
+}
 
 /** The parts of a consumer that a run uses. @internal */
 export interface Runner {

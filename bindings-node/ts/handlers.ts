@@ -4,29 +4,13 @@ import { AsyncResource } from 'node:async_hooks'
 import { fromNative } from './errors.js'
 import type { HandlerFailure } from './events.js'
 import type { FailureAction } from './failures.js'
-import { NO_GENERATOR, type Run, type Runner } from './handler-call.js'
+import { NO_GENERATOR, type HandlerContext, type Run, type Runner } from './handler-call.js'
 import type { NativeWorker } from './native.js'
 import type { HandlerOptions } from './options.js'
 import { ask, serve } from './port.js'
 import { SharedBatches } from './shared-batches.js'
 import { describe, refuse, toText } from './values.js'
 import { Worker } from './worker.js'
-
-/** The second argument of a handler. */
-export interface HandlerContext {
-  /** The attempt number, starting at 1. */
-  readonly tries: number
-  /**
-   * Aborted when the handler should give up. Later calls may get the same signal, so remove your listeners.
-   *
-   * The reason is an `AbortError` if the consumer is stopping or has lost its lease, or after a seek. A handler can
-   * then throw to leave its records to the next consumer: neither `onError` nor `onFailure` applies, and the attempt
-   * does not count. Otherwise `stop` waits for the handler, up to its timeout.
-   *
-   * The reason is a `TimeoutError` after `maxAckExtensionMs`. The attempt has then failed, and `onError` applies.
-   */
-  readonly signal: AbortSignal
-}
 
 /** Options of `consumer.run` and `consumer.runRecords`. */
 export interface RunOptions<T = unknown> extends HandlerOptions {

@@ -34,7 +34,8 @@ export type {
   ProducerEvents,
 } from './events.js'
 export type { FailureAction } from './failures.js'
-export type { HandlerContext, RunOptions } from './handlers.js'
+export type { HandlerContext } from './handler-call.js'
+export type { RunOptions } from './handlers.js'
 export { setLogger, type Logger, type LogLevel } from './logger.js'
 export type * from './options.js'
 export type { AppendOptions, Attributes, Fields, Payload } from './outbox.js'

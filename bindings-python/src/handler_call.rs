@@ -9,7 +9,7 @@ use crate::{
     handler_context::HandlerContext,
     handler_worker::{Call, Outcome, Work, Worker},
     record::{ReceivedRecord, Settler},
-    run::Run,
+    run_scope::RunScope,
     settlement,
 };
 use hstreamdb::{
@@ -43,8 +43,13 @@ pub struct HandlerCall {
 
 impl HandlerCall {
     /// Wraps a call of `worker`.
-    pub fn new(py: Python<'_>, run: &Py<Run>, worker: Arc<Worker>, (work, context): Call) -> PyResult<Self> {
-        let (acker, codec) = (context.acker().clone(), run.get().codec.clone());
+    pub fn new(
+        py: Python<'_>,
+        run: &Arc<RunScope>,
+        worker: Arc<Worker>,
+        (work, context): Call,
+    ) -> PyResult<Self> {
+        let (acker, codec) = (context.acker().clone(), run.codec.clone());
         let work = match work {
             Work::Batch(batch) => ReceivedBatch::new(batch, Some(acker)).with_codec(codec).into_py_any(py)?,
             Work::Record(record) => {
@@ -57,12 +62,12 @@ impl HandlerCall {
 
     fn of(
         py: Python<'_>,
-        run: &Py<Run>,
+        run: &Arc<RunScope>,
         worker: Arc<Worker>,
         work: Py<PyAny>,
         context: Arc<CoreContext>,
     ) -> PyResult<Self> {
-        let context = Py::new(py, HandlerContext { inner: ForkGuard::new(context), run: run.clone_ref(py) })?;
+        let context = Py::new(py, HandlerContext { inner: ForkGuard::new(context), run: run.clone() })?;
         Ok(HandlerCall {
             worker: ForkGuard::new(worker),
             work,
@@ -76,7 +81,7 @@ impl HandlerCall {
         &self.context.get().inner
     }
 
-    fn run(&self) -> &Py<Run> {
+    fn run(&self) -> &Arc<RunScope> {
         &self.context.get().run
     }
 
@@ -87,7 +92,7 @@ impl HandlerCall {
 
     /// Raises in a forked child, where the worker belongs to the parent.
     fn is_run_cancelled(&self, py: Python<'_>) -> PyResult<bool> {
-        let run = self.run().get();
+        let run = self.run();
         run.caller.check(py)?;
         Ok(run.token.is_cancelled())
     }

@@ -1,6 +1,6 @@
 //! The `HandlerContext` class, and the detection of calls from inside a handler.
 
-use crate::{fork_guard::ForkGuard, run::Run};
+use crate::{fork_guard::ForkGuard, run_scope::RunScope};
 use hstreamdb::{
     HandlerContext as CoreContext,
     bindings::{CancelToken, call_token},
@@ -30,13 +30,13 @@ pub async fn within<F: Future>(handler: Option<CoreContext>, call: F) -> F::Outp
 #[pyclass(frozen, module = "hstreamdb")]
 pub struct HandlerContext {
     pub inner: ForkGuard<Arc<CoreContext>>,
-    pub run: Py<Run>,
+    pub run: Arc<RunScope>,
 }
 
 impl HandlerContext {
     /// Waits for `signal`, or for the cancellation of the run.
     fn wait<'py>(&self, py: Python<'py>, signal: CancelToken) -> PyResult<Bound<'py, PyAny>> {
-        let Run { caller, token, .. } = self.run.get();
+        let RunScope { caller, token, .. } = &*self.run;
         let run = CancelToken::clone(token);
         caller.call_none(py, async move {
             tokio::select! {
@@ -62,7 +62,7 @@ impl HandlerContext {
     /// `on_failure` applies to it, and the attempt does not count.
     #[getter]
     fn is_stopping(&self) -> bool {
-        self.inner.is_stopping() || self.run.get().token.is_cancelled()
+        self.inner.is_stopping() || self.run.token.is_cancelled()
     }
 
     /// Waits until `is_stopping` is true.

@@ -6,7 +6,7 @@
 //! That thread keeps the GIL. This is safe because the waker never needs the GIL, and neither does a poll while Python
 //! has a call to finish.
 
-use crate::{errors::Raised, lock::lock, run::Message};
+use crate::{errors::Raised, lock::lock};
 use hstreamdb::{
     Failure, FailureAction, FailureReason, HandlerContext, ReceivedBatch, ReceivedRecord,
     bindings::{CancelToken, InvalidRecord, is_timed_out},
@@ -34,6 +34,17 @@ pub enum Work {
 
 /// A call of the handler. The address of its context identifies it.
 pub type Call = (Work, Arc<HandlerContext>);
+
+/// A message from the core to Python. The handler concurrency bounds their number.
+pub enum Message {
+    /// The first call of a worker that has waited.
+    Call(Arc<Worker>, Call),
+    /// A call has exceeded `max_ack_extension_ms`.
+    Timeout,
+    /// Python has asked to be woken.
+    Wake,
+    End(hstreamdb::Result<()>),
+}
 
 /// The end of a call.
 pub enum Outcome {

@@ -54,6 +54,7 @@ mod resources;
 mod row_values;
 mod rows;
 mod run;
+mod run_scope;
 mod runtime;
 mod sequences;
 mod settlement;

@@ -10,36 +10,23 @@ use crate::{
     fork_guard::ForkGuard,
     gate,
     handler_call::HandlerCall,
-    handler_worker::{self, Call, Work, Worker, handle},
+    handler_worker::{self, Message, Work, Worker, handle},
+    run_scope::RunScope,
 };
 use hstreamdb::{
-    Consumer as CoreConsumer, Result, RunOptions,
+    Consumer as CoreConsumer, RunOptions,
     bindings::{CancelToken, with_worker_spawner},
 };
 use pyo3::{IntoPyObjectExt, prelude::*};
 use std::sync::Arc;
 use tokio::sync::{Mutex, mpsc};
 
-/// A message from the core to Python. The handler concurrency bounds their number.
-pub enum Message {
-    /// The first call of a worker that has waited.
-    Call(Arc<Worker>, Call),
-    /// A call has exceeded `max_ack_extension_ms`.
-    Timeout,
-    /// See [`Run::wake`].
-    Wake,
-    End(Result<()>),
-}
-
 /// One run, driven by `hstreamdb._handlers`.
 #[pyclass(frozen, module = "hstreamdb._native")]
 pub struct Run {
     messages: ForkGuard<Arc<Mutex<mpsc::UnboundedReceiver<Message>>>>,
     waker: ForkGuard<mpsc::WeakUnboundedSender<Message>>,
-    pub codec: Option<Codec>,
-    /// Fires when the run is cancelled. The core does not signal this: Ctrl-C ends a run without stopping the consumer.
-    pub token: ForkGuard<CancelToken>,
-    pub caller: Caller,
+    scope: Arc<RunScope>,
 }
 
 impl Run {
@@ -76,14 +63,15 @@ impl Run {
             });
         });
         let messages = ForkGuard::new(Arc::new(Mutex::new(received)));
-        Ok(Run { messages, waker, codec, token: ForkGuard::new(token), caller: caller.clone() })
+        let scope = Arc::new(RunScope { codec, token: ForkGuard::new(token), caller: caller.clone() });
+        Ok(Run { messages, waker, scope })
     }
 }
 
 impl Drop for Run {
     fn drop(&mut self) {
-        if self.token.is_same_process() {
-            self.token.cancel();
+        if self.scope.token.is_same_process() {
+            self.scope.token.cancel();
         }
     }
 }
@@ -92,9 +80,9 @@ impl Drop for Run {
 impl Run {
     /// Returns a call, `"timeout"`, `"wake"`, or `None` at the end. Raises the error that ended the run.
     fn next(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
-        let (messages, run) = (slf.get().messages.clone(), slf.clone().unbind());
+        let (messages, run) = (slf.get().messages.clone(), slf.get().scope.clone());
         let next = async move { Ok(messages.lock().await.recv().await) };
-        slf.get().caller.call(slf.py(), next, move |py, message| match message {
+        slf.get().scope.caller.call(slf.py(), next, move |py, message| match message {
             None | Some(Message::End(Ok(()))) => Ok(py.None()),
             Some(Message::End(Err(error))) => Err(errors::raise(py, &error)),
             Some(Message::Timeout) => "timeout".into_py_any(py),
@@ -112,8 +100,8 @@ impl Run {
 
     /// Cancels the run and abandons running handlers.
     fn cancel(&self, py: Python<'_>) {
-        if self.token.is_same_process() {
-            gate::detach(py, || self.token.cancel());
+        if self.scope.token.is_same_process() {
+            gate::detach(py, || self.scope.token.cancel());
         }
     }
 }
