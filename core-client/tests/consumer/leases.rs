@@ -162,7 +162,7 @@ async fn delayed_records_do_not_fill_the_window() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_seek_in_another_shard_uses_no_attempt() {
+async fn a_seek_in_another_shard_keeps_the_attempt_count() {
     let mut queue = Queue::new(2, SubscriptionOptions::new()).await;
     let ids = queue.append(1, 1).await;
     let consumer = queue.consumer(0).await;
@@ -175,7 +175,7 @@ async fn a_seek_in_another_shard_uses_no_attempt() {
     let other = RecordId { shard_id: queue.shards[1], ..ids[0] };
     queue.client.seek_subscription("sub", Offset::Record(other), true).await.unwrap();
     let again = soon(consumer.next_batch()).await.unwrap().unwrap();
-    assert_eq!((again.ids(), again.delivery_count()), (&ids[..], Some(1)));
+    assert_eq!((again.ids(), again.delivery_count()), (&ids[..], Some(2)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -347,14 +347,6 @@ impl LiveSubscription {
         self.stop.cancel();
     }
 
-    /// Like [`LiveSubscription::end`], for a forced seek. The attempts that it interrupts do not count.
-    pub(super) fn end_for_seek(&self, reason: ServerError) {
-        let mut state = self.state();
-        state.withdraw_started();
-        state.end(reason);
-        self.stop.cancel();
-    }
-
     /// Like [`LiveSubscription::end`], but returns false and does nothing if a consumer is attached.
     pub(super) fn end_if_idle(&self, reason: ServerError) -> bool {
         let mut state = self.state();

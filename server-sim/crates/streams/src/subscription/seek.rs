@@ -128,7 +128,7 @@ impl Subscriptions {
                 ServerError::new(Class::ServerNotAvailable, text)
             };
             if force {
-                live.end_for_seek(moved());
+                live.end(moved());
             } else if !live.end_if_idle(moved()) {
                 return Err(ServerError::new(Class::FoundActiveConsumers, id.clone()));
             }

@@ -106,18 +106,6 @@ impl State {
         })
     }
 
-    /// Undoes the running attempts of consumers with a lease. They give up their handlers when they learn of a seek.
-    pub(in crate::subscription) fn withdraw_started(&mut self) {
-        let leased = self.consumers.keys().filter(|id| self.leases.get(**id).is_some());
-        for holder in leased.copied().collect::<Vec<_>>() {
-            for id in self.shards_held_by(holder) {
-                self.change_window(id, |window| {
-                    window.change_held(holder, |state| Change::To(state.withdrawn(None)))
-                });
-            }
-        }
-    }
-
     /// Settles the records before the batch `first`, which are no longer stored. If there were any, returns how many
     /// of them no application had.
     ///
