@@ -24,6 +24,11 @@ impl JobKey {
         })
     }
 
+    /// Returns a key that stands for one record, and for no job.
+    pub(super) fn of_record(id: &RecordId) -> JobKey {
+        JobKey { shard: id.shard_id, batch: id.batch_id, delivery: 0, first: id.batch_index }
+    }
+
     pub(super) fn of_batch(shard: u64, batch: u64) -> RangeInclusive<JobKey> {
         JobKey { shard, batch, delivery: 0, first: 0 }..=JobKey {
             shard,

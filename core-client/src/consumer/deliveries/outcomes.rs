@@ -70,6 +70,7 @@ impl Deliveries {
         if self.refuses_outcomes {
             return Err(Refusal::Closed);
         }
+        self.end_void(ids);
         let runs = match self.handed.is_some() || self.released.concerns(ids) {
             true => runs_of(&ids.iter().filter(|id| self.may_ack(id, delivery)).copied().collect::<Vec<_>>()),
             false => runs_of(ids),
@@ -79,6 +80,16 @@ impl Deliveries {
         self.wakes.session |= before == 0 || self.pending_acks.unsent() >= self.settings.ack_max_records;
         self.close_runs(&runs);
         Ok(())
+    }
+
+    /// Lets the redeliveries of pulled records start, whose void delivery has got its outcome.
+    fn end_void(&mut self, ids: &[RecordId]) {
+        if self.started.void.is_empty() {
+            return;
+        }
+        for key in ids.iter().map(JobKey::of_record) {
+            self.wakes.all_takers |= self.started.void.remove(&key).is_some() && self.buffer.resume(key);
+        }
     }
 
     fn settle(&mut self, runs: impl Iterator<Item = Run> + Clone, count: usize) -> Result<(), Refusal> {
@@ -124,6 +135,7 @@ impl Deliveries {
         if self.refuses_outcomes {
             return Err(Refusal::Closed);
         }
+        self.end_void(ids);
         let applies = |id: &&RecordId| {
             self.is_current(id) && self.released.may_release(id, delivery) && !self.pending_acks.has(id)
         };
@@ -181,6 +193,7 @@ impl Deliveries {
     /// Returns pulled records that never reached the application.
     pub fn return_unseen(&mut self, ids: &[RecordId]) {
         let runs = runs_of(ids);
+        self.end_void(ids);
         self.close_runs(&runs);
         self.report(Kind::Plain(Directive::Returned), runs, None);
     }

@@ -94,6 +94,7 @@ impl Deliveries {
         let had_work =
             !self.started.is_empty() || self.pending_acks.unsent() + self.pending_acks.unconfirmed() > 0;
         if is_void {
+            self.remember_pulled();
             self.void_deliveries();
         }
         match terms.lease {
@@ -150,6 +151,7 @@ impl Deliveries {
     /// Forgets everything about a subscription that was recreated, moved by a seek, or restored to an earlier state.
     pub fn start_over(&mut self) {
         self.void_deliveries();
+        self.started.void.clear();
         self.seen.clear();
         self.waits.taken.clear();
     }
@@ -309,6 +311,13 @@ impl Deliveries {
     /// Buffers records. Those whose earlier delivery has ended while its handler still runs wait for that handler.
     fn buffer_batch(&mut self, mut batch: ReceivedBatch, now: Instant) {
         let Some(&RecordId { shard_id, batch_id, .. }) = batch.ids().first() else { return };
+        if !self.started.void.is_empty() {
+            let is_void = |id: &RecordId| self.started.void.contains_key(&JobKey::of_record(id));
+            for (position, id) in batch.ids().iter().enumerate().filter(|(_, id)| is_void(id)) {
+                self.buffer.hold(JobKey::of_record(id), batch.slice(position..position + 1), now);
+            }
+            batch = batch.select(|id| !is_void(id));
+        }
         for (key, job) in self.started.of_batch(shard_id, batch_id) {
             // A lane keeps the two deliveries apart by itself.
             let Some(handler) = job.handler.as_ref().filter(|handler| handler.lane == Lane::None) else {

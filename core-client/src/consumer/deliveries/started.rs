@@ -105,6 +105,9 @@ impl Started {
 pub(super) struct StartedRecords {
     pub handled: BTreeMap<JobKey, Started>,
     pub pulled: BTreeMap<JobKey, Started>,
+    /// Pulled records whose delivery a crash of the server has made void, and when their ack timeout ends. They cannot
+    /// be signalled, so their redelivery waits for that time or for their outcome.
+    pub void: BTreeMap<JobKey, Instant>,
 }
 
 impl StartedRecords {

@@ -390,3 +390,25 @@ fn a_handler_that_blocks_beyond_its_time_limit_uses_one_attempt() {
     assert_eq!(session.reported(Directive::Nack(None)), []);
     assert_eq!(records(&session.start(Order::Shard, 1)), [(1, 0)]);
 }
+
+#[test]
+fn after_a_crash_under_strict_order_a_pulled_record_returns_after_its_outcome_or_timeout() {
+    let pull = |session: &mut Session| match session.deliveries.pull(usize::MAX, session.now) {
+        Take::Ready(taken) => {
+            session.deliveries.pulled(taken.key, session.now);
+            taken.ids().to_vec()
+        }
+        _ => Vec::new(),
+    };
+    let mut session = Session::new(true);
+    session.receive(1, "ab");
+    assert_eq!(pull(&mut session).len(), 2);
+    session.terms.is_continued = false;
+    session.connect();
+    session.receive(1, "abc");
+    assert_eq!([pull(&mut session), pull(&mut session)], [vec![id((1, 2))], vec![]]);
+    session.deliveries.ack(&[id((1, 1))], None).unwrap();
+    assert_eq!([pull(&mut session), pull(&mut session)], [vec![id((1, 1))], vec![]]);
+    session.wait(70);
+    assert_eq!((pull(&mut session), session.acknowledged()), (vec![id((1, 0))], vec![]));
+}

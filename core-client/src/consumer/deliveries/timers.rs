@@ -2,8 +2,9 @@
 //!
 //! One coarse timer samples all jobs, so that a record that is handled quickly costs neither a timer nor a report.
 
-use super::Deliveries;
 use super::reports::Kind;
+use super::{Deliveries, JobKey};
+use crate::record::RecordId;
 use hstreamdb_proto::directives::Directive;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -116,7 +117,23 @@ impl Deliveries {
             }
             job.is_offered || is_extended || now < job.extended_at + timeout
         });
-        self.pulled_due = (!self.started.pulled.is_empty()).then(|| now + (interval / 2).max(TICK));
+        for (key, _) in self.started.void.extract_if(.., |_, until| *until <= now) {
+            self.wakes.all_takers |= self.buffer.resume(key);
+        }
+        let has_pulled = !self.started.pulled.is_empty() || !self.started.void.is_empty();
+        self.pulled_due = has_pulled.then(|| now + (interval / 2).max(TICK));
+    }
+
+    /// Notes which pulled records the application has, before their deliveries become void.
+    pub(super) fn remember_pulled(&mut self) {
+        let timeout = self.ack_timeout.unwrap_or(DEFAULT_ACK_TIMEOUT);
+        for (key, job) in self.started.pulled.iter().filter(|(_, job)| !job.is_offered) {
+            let until = (job.extended_at + timeout).max(job.since + job.max_extension);
+            for batch_index in job.open.iter().flat_map(|(first, last)| first..=last) {
+                let id = RecordId { shard_id: key.shard, batch_id: key.batch, batch_index };
+                self.started.void.insert(JobKey::of_record(&id), until);
+            }
+        }
     }
 
     /// Signals the running handlers if another consumer may receive their records: under strict order when the lease
