@@ -87,6 +87,8 @@ impl Deliveries {
             Kind::Plain(Directive::Nack(_) | Directive::Reject | Directive::Extend) => {
                 terms.support.has_work_queues()
             }
+            // Without a lease, the server redelivers at once, and a start from an earlier session would race with that.
+            Kind::Plain(Directive::Started) => terms.lease.is_some(),
             Kind::Plain(_) => terms.support != Support::None,
         });
         // After a crash, the server may run an earlier record of a key again, and then the later ones must follow.

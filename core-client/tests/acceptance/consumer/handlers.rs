@@ -322,7 +322,8 @@ async fn p17_record_redelivered_during_its_handler_is_handled_once() {
     });
     eventually("the handler", GRACE, || async { (calls.lock().unwrap().len() == 1).then_some(()) }).await;
     proxy.cut_connections();
-    events.reach("redelivered", 1).await;
+    // The record is sent again, unless the extension of its deadline reaches the server first.
+    events.reach("connected", 2).await;
     gate.add_permits(10);
     let shard = direct.list_shards("s").await.unwrap()[0].id;
     node.append("s", shard, &[("k", b"next".to_vec())]).await;
