@@ -32,13 +32,23 @@ pub struct Flow {
     pub latency: Duration,
     /// Maximum additional delay, chosen at random for each chunk. Order is preserved.
     pub jitter: Duration,
-    /// Bandwidth of each connection. `None` means unlimited.
+    /// Bandwidth of all connections together. `None` means unlimited.
     pub bytes_per_second: Option<u64>,
     /// Half-open: data and FIN are accepted but never arrive. A connection that lost data this way is reset when the setting is
     /// turned off.
     pub swallow: bool,
     /// Ends each connection in the given way after it has carried this many more bytes.
     pub ends_after: Option<(u64, Ending)>,
+}
+
+impl Flow {
+    /// The bytes that one connection can have in this direction: a queue, and the bandwidth-delay product.
+    pub(super) fn capacity(&self) -> usize {
+        const QUEUE_BYTES: usize = 512 * 1024;
+        const UNLIMITED_BYTES_PER_SECOND: u64 = 256 << 20;
+        let rate = self.bytes_per_second.unwrap_or(UNLIMITED_BYTES_PER_SECOND);
+        QUEUE_BYTES + (rate as f64 * self.latency.as_secs_f64()) as usize
+    }
 }
 
 /// The conditions shared by all connections.

@@ -1,15 +1,13 @@
 //! Forwards one connection through a link.
 
+use super::bottleneck::Bottlenecks;
 use super::conditions::{Conditions, Ending, Flow, Way};
 use super::stats::Counters;
 use bytes::{Buf as _, Bytes};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -22,11 +20,7 @@ use tokio::{
 };
 
 /// Maximum number of bytes per socket read.
-const MAX_CHUNK_BYTES: usize = 16 * 1024;
-/// Maximum number of chunks in flight per direction.
-const MAX_CHUNKS_IN_FLIGHT: usize = 32;
-/// Interval between writes in a throttled direction.
-const TICK: Duration = Duration::from_millis(20);
+const MAX_CHUNK_BYTES: usize = 64 * 1024;
 
 /// A chunk and its arrival time.
 type DelayedChunk = (Instant, Bytes);
@@ -40,6 +34,7 @@ pub(super) struct Accepted {
     pub(super) cuts: u64,
     /// Seeds the jitter.
     pub(super) seed: u64,
+    pub(super) bottlenecks: Arc<Bottlenecks>,
 }
 
 /// Forwards a connection until it ends.
@@ -54,7 +49,7 @@ pub(super) async fn carry(
 }
 
 async fn forward(accepted: Accepted, mut conditions: watch::Receiver<Conditions>, counters: &Counters) {
-    let Accepted { mut client, number, cuts, seed } = accepted;
+    let Accepted { mut client, number, cuts, seed, bottlenecks } = accepted;
     let cut = cut(conditions.clone(), cuts);
     tokio::pin!(cut);
     let thaw = async { conditions.wait_for(|now| !now.frozen).await.map(|now| now.target) };
@@ -80,7 +75,13 @@ async fn forward(accepted: Accepted, mut conditions: watch::Receiver<Conditions>
     let ending = {
         let (from_client, to_client) = client.split();
         let (from_server, to_server) = server.split();
-        let up = Pump { way: Way::ToServer, conditions: conditions.clone(), counters, connection: number };
+        let up = Pump {
+            way: Way::ToServer,
+            conditions: conditions.clone(),
+            counters,
+            bottlenecks: &bottlenecks,
+            connection: number,
+        };
         let down = Pump { way: Way::ToClient, ..up.clone() };
         tokio::select! {
             // Bytes that are sent after a cut must not arrive.
@@ -148,15 +149,18 @@ struct Pump<'a> {
     way: Way,
     conditions: watch::Receiver<Conditions>,
     counters: &'a Counters,
+    bottlenecks: &'a Bottlenecks,
     connection: u64,
 }
 
 impl Pump<'_> {
     /// Returns `Ok` after forwarding the end of the stream. An error says how to end the whole connection.
     async fn run(self, from: ReadHalf<'_>, to: WriteHalf<'_>, random: StdRng) -> Result<(), Ending> {
-        let (sender, receiver) = mpsc::channel(MAX_CHUNKS_IN_FLIGHT);
+        // `held` bounds the channel in bytes.
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let held = watch::Sender::new(0);
         let writer = self.clone();
-        tokio::try_join!(self.take(from, sender, random), writer.give(to, receiver)).map(|_| ())
+        tokio::try_join!(self.take(from, sender, &held, random), writer.give(to, receiver, &held)).map(|_| ())
     }
 
     async fn thawed(&mut self) -> Result<Flow, Ending> {
@@ -169,14 +173,15 @@ impl Pump<'_> {
     async fn take(
         mut self,
         mut from: ReadHalf<'_>,
-        sender: mpsc::Sender<DelayedChunk>,
+        sender: mpsc::UnboundedSender<DelayedChunk>,
+        held: &watch::Sender<usize>,
         mut random: StdRng,
     ) -> Result<(), Ending> {
         let mut buffer = vec![0; MAX_CHUNK_BYTES];
         let mut latest = Instant::now();
         loop {
-            self.thawed().await?;
-            let Ok(permit) = sender.reserve().await else { return Ok(()) };
+            let capacity = self.thawed().await?.capacity();
+            held.subscribe().wait_for(|held| *held < capacity).await.map_err(|_| Ending::Reset)?;
             let length = from.read(&mut buffer).await.map_err(|_| Ending::Reset)?;
             let Some(piece) = buffer.get(..length).filter(|piece| !piece.is_empty()) else { return Ok(()) };
             if self.way == Way::ToServer {
@@ -186,7 +191,10 @@ impl Pump<'_> {
             let delay = flow.latency + flow.jitter.mul_f64(random.random::<f64>());
             // Jitter must not reorder bytes.
             latest = latest.max(Instant::now() + delay);
-            permit.send((latest, Bytes::copy_from_slice(piece)));
+            held.send_modify(|held| *held += length);
+            if sender.send((latest, Bytes::copy_from_slice(piece))).is_err() {
+                return Ok(());
+            }
         }
     }
 
@@ -194,11 +202,11 @@ impl Pump<'_> {
     async fn give(
         mut self,
         mut to: WriteHalf<'_>,
-        mut receiver: mpsc::Receiver<DelayedChunk>,
+        mut receiver: mpsc::UnboundedReceiver<DelayedChunk>,
+        held: &watch::Sender<usize>,
     ) -> Result<(), Ending> {
         let mut swallowed = false;
         let mut budget = Budget::default();
-        let mut free_at = Instant::now();
         let mut ended = false;
         loop {
             let (due, mut piece) = tokio::select! {
@@ -219,6 +227,7 @@ impl Pump<'_> {
             if due > Instant::now() {
                 sleep_until(due).await;
             }
+            held.send_modify(|held| *held -= piece.len());
             loop {
                 let flow = self.thawed().await?;
                 if flow.swallow {
@@ -244,10 +253,9 @@ impl Pump<'_> {
                     }
                     length = length.min(left as usize);
                 }
-                if let Some(rate) = flow.bytes_per_second {
-                    sleep_until(free_at).await;
-                    length = length.min(((rate as f64 * TICK.as_secs_f64()) as usize).max(1));
-                    free_at = Instant::now() + Duration::from_secs_f64(length as f64 / rate.max(1) as f64);
+                if flow.bytes_per_second.is_some() {
+                    let rate = || self.conditions.borrow().flow(self.way).bytes_per_second;
+                    length = self.bottlenecks.pass(self.way, length, rate).await;
                 }
                 to.write_all(&piece[..length]).await.map_err(|_| Ending::Reset)?;
                 piece.advance(length);

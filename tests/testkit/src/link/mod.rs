@@ -19,6 +19,7 @@
 //! # }
 //! ```
 
+mod bottleneck;
 mod conditions;
 mod connection;
 mod stats;
@@ -46,7 +47,8 @@ const BACKLOG: u32 = 128;
 /// Maximum wait for the listener to close or open.
 const LISTENER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A running link. Dropping it closes its connections. It buffers at most about 1 MiB per connection.
+/// A running link. Dropping it closes its connections. Per connection and direction, it buffers 512 KiB plus the
+/// bandwidth-delay product.
 #[derive(Debug)]
 pub struct Link {
     address: SocketAddr,
@@ -216,6 +218,7 @@ async fn accept(
 ) {
     let mut listener = Some(listener);
     let mut connections = JoinSet::new();
+    let bottlenecks = Arc::new(bottleneck::Bottlenecks::default());
     loop {
         let refusing = conditions.borrow_and_update().refusing;
         if refusing {
@@ -228,7 +231,8 @@ async fn accept(
             Some(accepted) = incoming(&listener) => if let Ok((client, _)) = accepted {
                 let number = counters.accepted.fetch_add(1, Ordering::Relaxed);
                 let seed = seed.wrapping_add(number.wrapping_mul(2));
-                let accepted = Accepted { client, number, cuts: conditions.borrow().cuts, seed };
+                let (cuts, bottlenecks) = (conditions.borrow().cuts, bottlenecks.clone());
+                let accepted = Accepted { client, number, cuts, seed, bottlenecks };
                 connections.spawn(connection::carry(accepted, conditions.clone(), counters.clone()));
             },
             changed = conditions.changed() => if changed.is_err() {

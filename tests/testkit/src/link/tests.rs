@@ -113,6 +113,16 @@ async fn throttle_limits_throughput() {
 }
 
 #[tokio::test]
+async fn connections_share_the_rate_limit() {
+    let link = echo().await;
+    let (mut first, mut second) = (connect(&link).await, connect(&link).await);
+    link.set(Way::ToServer, Flow { bytes_per_second: Some(10_000), ..Flow::default() });
+    let started = Instant::now();
+    tokio::try_join!(say(&mut first, &[1; 2000]), say(&mut second, &[2; 2000])).unwrap();
+    assert!(started.elapsed() >= Duration::from_millis(350), "{:?}", started.elapsed());
+}
+
+#[tokio::test]
 async fn cut_resets_or_closes_connections_as_requested() {
     let link = echo().await;
     let (mut reset, mut closed) = (connect(&link).await, connect(&link).await);
