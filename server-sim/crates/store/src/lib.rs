@@ -3,7 +3,8 @@
 //! [`LogStore`] stores the records of every shard. [`MetaStore`] stores the metadata: streams, subscriptions,
 //! checkpoints and readers. The `embedded` module implements both on a local disk. Another engine only has to
 //! implement these two traits, and its log must pass the tests in [`mod@contract`].
-#![forbid(unsafe_code)]
+// Only `memory::allocator` is exempt.
+#![deny(unsafe_code)]
 #![warn(missing_docs)]
 
 pub mod append_time;
@@ -27,6 +28,8 @@ mod layer;
 mod log_store;
 mod log_throttle;
 mod lsn_map;
+#[doc(hidden)]
+pub mod memory;
 mod meta_mirror;
 mod meta_store;
 mod meta_watch;

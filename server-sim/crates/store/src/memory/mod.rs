@@ -1,0 +1,12 @@
+//! The memory limit of the process, and its real usage. Decision 0006 has the design.
+//!
+//! The operating system limits processes, so all nodes of one process share these figures.
+
+mod allocator;
+mod cgroup;
+mod limit;
+mod usage;
+
+pub use allocator::{configure_allocator, release_free_memory};
+pub use limit::{LimitSource, MemoryLimit, limit, scaled, set_limit};
+pub use usage::used_bytes;
