@@ -26,6 +26,7 @@ LIMITS = "limits of the machine"
 #: The baseline shard count for `--shards`, and its number of records.
 FEW_SHARDS = 10
 MANY_KEYS = 1_000_000
+SHARD_WORKS = ("append_buffered", "consume", "read")
 #: Number of records for each size, in a full run and in a quick one. Other sizes use as many bytes as the largest.
 RECORDS = {10: (2_000_000, 400_000), 100: (2_000_000, 400_000), 1024: (400_000, 100_000)}
 #: The module of each flag that selects another comparison. Some of them need DuckDB, so they are imported on demand.
@@ -36,6 +37,7 @@ COMPARISONS = {
     "stored": "stored",
     "structured": "structured",
     "workers": "workers",
+    "network": "network",
 }
 
 
@@ -199,8 +201,11 @@ def show_shards(size: int, settings: argparse.Namespace) -> None:
                 add(measurements, "%d shards" % shards, json.loads(subprocess.check_output(arguments)))
     print("%d records with a key each, thousands a second: append, consume, read" % MANY_KEYS)
     for name, works in measurements.items():
-        cells = ["%s %15s" % thousands(works[work]) for work in ("append_buffered", "consume", "read")]
+        cells = ["%s %15s" % thousands(works[work]) for work in SHARD_WORKS]
         print("%-26s%26s%26s%26s" % (name, *cells))
+    few, many = (measurements["%d shards" % shards] for shards in (FEW_SHARDS, settings.shards))
+    parts = [statistics.median(many[work].rate) / statistics.median(few[work].rate) for work in SHARD_WORKS]
+    print("%-26s%26.2f%26.2f%26.2f" % ("%d shards ÷ %d" % (settings.shards, FEW_SHARDS), *parts))
 
 
 def show_idle(settings: argparse.Namespace) -> None:
@@ -285,6 +290,7 @@ def main() -> None:
     parser.add_argument("--idle", type=int, metavar="NUMBER", help="also the memory of so many idle consumers")
     parser.add_argument("--structured", action="store_true", help="objects beside JSON text and Kafka's clients")
     parser.add_argument("--workers", action="store_true", help="handlers beside pull consumers of NATS JetStream")
+    parser.add_argument("--network", action="store_true", help="slow and distant links beside Kafka")
     parser.add_argument("--baseline-server", metavar="PATH", help="with --workers: the server of an earlier build")
     parser.add_argument("--baseline-yardstick", metavar="PATH", help="with --workers: the yardstick of that build")
     parser.add_argument("--sql", action="store_true", help="SQL beside Flink, and nothing else")
@@ -298,7 +304,7 @@ def main() -> None:
     parser.add_argument("--plot", help="draw the medians to this SVG file")
     programs = (
         "server yardstick pacer idler python peers kafka kafka-node nats published sql-server flink structured-rust"
-        " workers-rust nats-workers nats-node node-package"
+        " workers-rust nats-workers nats-node node-package network-rust link"
     )
     for program in programs.split():
         parser.add_argument("--" + program, default="", help=argparse.SUPPRESS)
@@ -307,8 +313,12 @@ def main() -> None:
     settings.rounds = settings.rounds or (1 if settings.quick or settings.nexmark else 3 if comparison else 5)
     settings.only = settings.only.split(",")
     if comparison:
+        module = importlib.import_module(COMPARISONS[comparison])
         with tempfile.TemporaryDirectory(dir=os.path.join(ROOT, ".setup"), prefix="compare-") as folder:
-            save(settings.json, comparison, importlib.import_module(COMPARISONS[comparison]).compare(settings, folder))
+            results = module.compare(settings, folder)
+        save(settings.json, comparison, results)
+        if comparison == "network" and module.has_failures(results):
+            raise SystemExit("compare: some runs failed")
         return
     found = {}
     # Use the repository's disk, because syncs are free on an in-memory file system.

@@ -63,6 +63,14 @@ install_kafka_node() {
 
 fetch kafka
 build_server
+if [[ " $* " = *" --network "* ]]; then
+    python3 -m venv .setup/bench/kafka-python
+    python=.setup/bench/kafka-python/bin/python
+    "$python" -m pip install -q --disable-pip-version-check -r dev/benches/python/requirements.txt
+    exec python3 dev/benches/compare/compare.py --server target/release/hstream-server --kafka .setup/bench/kafka --python "$python" \
+        --network-rust "$(program_of_core network)" --link "$(program_of_core link)" --workers-rust "$(program_of_core workers)" \
+        "${programs[@]}" "$@"
+fi
 if [[ " $* " = *" --structured "* ]]; then
     build_bindings
     "$python" -m pip install -q --disable-pip-version-check -r dev/benches/python/requirements.txt

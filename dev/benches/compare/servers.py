@@ -107,6 +107,8 @@ def nats(program: str, folder: str, sync: Optional[str] = None) -> Server:
     with open(config, "w") as file:
         interval = "sync_interval: %s" % sync if sync else ""
         file.write('listen: "127.0.0.1:%d"\njetstream { store_dir: "%s"\n%s }\n' % (port, folder, interval))
+        # As in PEER_CONFIG. A node refuses a store with the default limit.
+        file.write("max_payload: 8MB\n")
     server = Server([program, "-c", config], folder, re.compile("Server is ready"))
     server.address = "127.0.0.1:%d" % port
     return server
@@ -141,8 +143,11 @@ def nats_peers(program: str, folder: str, synced: bool, count: int) -> List[Serv
     return together(start, count)
 
 
-def kafka(libraries: str, folder: str, synced: bool, brokers: int = 1) -> List[Server]:
-    """Starts brokers that are also controllers. With `synced`, every append is synced before its ack."""
+def kafka(libraries: str, folder: str, synced: bool, brokers: int = 1, advertised: str = "") -> List[Server]:
+    """Starts brokers that are also controllers. With `synced`, every append is synced before its ack.
+
+    `advertised` is the address of a proxy in front of a single broker.
+    """
     ports = [free_port() for _ in range(2 * brokers)]
     settings = {
         "process.roles": "broker,controller",
@@ -159,6 +164,8 @@ def kafka(libraries: str, folder: str, synced: bool, brokers: int = 1) -> List[S
     }
     if synced:
         settings["log.flush.interval.messages"] = 1
+    if advertised:
+        settings["advertised.listeners"] = "PLAINTEXT://" + advertised
     java = ["java", "-Xmx1g", "-cp", os.path.join(libraries, "*")]
     identity = ["-t", "4L6g3nShT-eMCtK--X86sw"]
 
