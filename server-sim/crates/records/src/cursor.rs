@@ -43,6 +43,12 @@ impl Cursor {
         self.next
     }
 
+    /// Returns the shard and LSN of the next read, for [`LogStore::prefetch`].
+    #[doc(hidden)]
+    pub fn position(&self) -> (ShardId, Lsn) {
+        (self.shard, self.next)
+    }
+
     /// Returns the gap that the last step skipped.
     pub fn gap(&self) -> Option<Gap> {
         self.gap

@@ -122,6 +122,11 @@ impl Tailer {
             if !self.found.is_empty() {
                 break;
             }
+            if self.shards.get_mut(self.next_shard).is_some_and(|shard| !shard.cursor.is_at_tail()) {
+                let (later, next) = self.shards.split_at(self.next_shard);
+                let mut reads = next.iter().chain(later).map(|shard| shard.cursor.position());
+                self.log.prefetch(&mut reads, self.limits);
+            }
             let Some(shard) = self.shards.get_mut(self.next_shard) else { break };
             shard.read(&*self.log, self.limits, &mut self.found).await?;
             self.next_shard = (self.next_shard + 1) % self.shards.len();

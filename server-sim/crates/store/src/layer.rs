@@ -147,6 +147,11 @@ impl<L: Layer> LogStore for Layered<L> {
         Ok(map.public_chunk(from, self.0.read(shard, map.stored_from(from), limits).await?))
     }
 
+    fn prefetch(&self, reads: &mut dyn Iterator<Item = (ShardId, Lsn)>, limits: ReadLimits) {
+        let mut stored = reads.map(|(shard, from)| (shard, self.0.lsn_map(shard).stored_from(from)));
+        self.0.log().prefetch(&mut stored, limits);
+    }
+
     fn tail(&self, shard: ShardId) -> Result<Lsn> {
         Ok(self.0.lsn_map(shard).public(self.0.log().tail(shard)?))
     }

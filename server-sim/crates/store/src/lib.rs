@@ -11,6 +11,8 @@ pub mod append_time;
 pub mod background;
 mod backoff;
 mod batch;
+#[doc(hidden)]
+pub mod concurrently;
 pub mod contract;
 mod deprecated;
 pub mod disk;

@@ -134,6 +134,13 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// Reads from LSN `from` (inclusive), never beyond the durable tail and never waiting for new data.
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk>;
 
+    /// Announces the shards and positions of a reader's next reads, beginning with the one that it makes now.
+    ///
+    /// If that read needs a round trip, a remote store fetches the data of the following ones at the same time. The call
+    /// does not wait, and it does not change the result of any read.
+    #[doc(hidden)]
+    fn prefetch(&self, _reads: &mut dyn Iterator<Item = (ShardId, Lsn)>, _limits: ReadLimits) {}
+
     /// Returns the LSN of the last durable batch, or `FIRST_LSN - 1` if nothing was ever appended.
     fn tail(&self, shard: ShardId) -> Result<Lsn>;
 

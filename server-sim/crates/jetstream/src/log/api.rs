@@ -23,14 +23,18 @@ pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 const QUEUED_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Upper bound of a message's header size.
 const MAX_HEADER_BYTES: usize = 64 << 10;
+/// The reason of [`PublishError::NotSent`] for an atomic batch that its stream does not allow.
+pub(super) const BATCHES_DISABLED: &str = "the stream does not allow atomic batches";
 /// Error codes of JetStream.
 mod code {
     pub const WRONG_LAST: u32 = 10071;
     /// The expected sequence cannot be checked, because another message of the subject is in flight. Occurs only in
     /// clusters.
     pub const WRONG_LAST_IN_FLIGHT: u32 = 10164;
-    /// An atomic batch failed: the stream does not allow it, or some messages did not arrive.
-    pub const NO_BATCH: [u32; 2] = [10174, 10176];
+    /// The stream does not allow atomic batches.
+    pub const BATCHES_DISABLED: u32 = 10174;
+    /// Some messages of an atomic batch did not arrive.
+    pub const BATCH_INCOMPLETE: u32 = 10176;
     /// The message exceeds the stream's size limit.
     pub const TOO_LARGE: u32 = 10054;
 }
@@ -84,7 +88,8 @@ impl PublishError {
                 "{description}: max_msg_size of its stream is less than the largest batch"
             )),
             (WRITE_FAILED, _) => PublishError::Unsaved(description),
-            (code, _) if code::NO_BATCH.contains(&code) => PublishError::NotSent(description),
+            (code::BATCHES_DISABLED, _) => PublishError::NotSent(BATCHES_DISABLED.to_owned()),
+            (code::BATCH_INCOMPLETE, _) => PublishError::NotSent(description),
             _ if is_full => PublishError::Full(description),
             // The server dropped the message before replicating it.
             _ if is_busy => PublishError::NotSent(description),

@@ -12,7 +12,7 @@ use super::shard_ranges::{Listed, ShardRange, decode, encode, ranges, runs};
 use super::shard_state::ShardState;
 use bytes::Bytes;
 use hstream_store::{
-    Expect, MetaMirror, MetaStore, Mirror, Result, ShardId, ShardSpec, StoreError, Versioned,
+    Expect, MetaMirror, MetaStore, Mirror, Result, ShardId, ShardSpec, StoreError, Versioned, concurrently,
 };
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -96,10 +96,8 @@ pub async fn lanes(meta: &dyn MetaStore) -> Result<BTreeMap<LaneId, Vec<ShardId>
 /// # Errors
 /// Returns any error from the metadata store.
 pub async fn forget_raised_replicas(meta: &dyn MetaStore) -> Result<()> {
-    for (key, _) in meta.list(REPLICAS).await? {
-        meta.delete(&key, Expect::Any).await?;
-    }
-    Ok(())
+    let keys = meta.list(REPLICAS).await?.into_iter().map(|(key, _)| key).collect();
+    concurrently::delete_all(meta, keys).await
 }
 
 /// Returns the lane of a shard, in a store with `count` lanes per replica count.
@@ -399,10 +397,7 @@ impl Directory {
                 keys.extend(deleted.map(|id| format!("{prefix}{id}")));
             }
         }
-        for key in keys {
-            self.present.delete(&key, Expect::Any).await?;
-        }
-        Ok(())
+        concurrently::try_all(keys.iter().map(|key| self.present.delete(key, Expect::Any))).await.map(drop)
     }
 
     /// Replaces each of these shards with the result of `change`. `None` removes the shard.
@@ -415,10 +410,7 @@ impl Directory {
         let ids: HashSet<ShardId> = ids.iter().copied().collect();
         let change =
             |listed: Listed| if ids.contains(&listed.0.shard) { change(listed) } else { Some(listed) };
-        for key in keys {
-            self.rewrite_entry(&key, &change).await?;
-        }
-        Ok(())
+        concurrently::try_all(keys.iter().map(|key| self.rewrite_entry(key, &change))).await.map(drop)
     }
 
     async fn rewrite_entry(

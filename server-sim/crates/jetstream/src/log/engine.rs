@@ -10,7 +10,7 @@ use super::shard::Shard;
 use super::snapshots::Snapshots;
 use futures::{StreamExt as _, TryStreamExt as _};
 use hstream_store::disk_full_log::DiskFullLog;
-use hstream_store::{RECLAIM_TIMEOUT, Result, ShardId, ShardSpec, StoreError, background};
+use hstream_store::{LogThrottle, RECLAIM_TIMEOUT, Result, ShardId, ShardSpec, StoreError, background};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -43,6 +43,9 @@ pub(super) struct Engine {
     /// Held from a space check until the replica counts are changed.
     pub(super) scaling: tokio::sync::Mutex<()>,
     pub(super) notice: DiskFullLog,
+    pub(super) stamp_warnings: LogThrottle,
+    /// Limits the prefetches in flight.
+    pub(super) prefetch_permits: Arc<Semaphore>,
 }
 
 impl Engine {

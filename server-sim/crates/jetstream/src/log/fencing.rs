@@ -11,11 +11,12 @@ use crate::backoff::{REQUEST_BACKOFF, back_off};
 use bytes::Bytes;
 use hstream_store::named_producer::NamedPosition;
 use hstream_store::{Result, StampError};
+use std::sync::Arc;
 use tokio::time::{Instant, timeout};
 
 impl Engine {
     /// Returns the last batch of each named producer in a shard, including those that other nodes have appended.
-    pub async fn named_positions(&self, shard: &Shard) -> Result<Vec<NamedPosition>> {
+    pub async fn named_positions(self: &Arc<Self>, shard: &Arc<Shard>) -> Result<Vec<NamedPosition>> {
         let load = async {
             shard.lane.catch_up().await?;
             loop {

@@ -1,6 +1,6 @@
 //! Lanes: the JetStream streams that hold the shards. Many shards share a lane, because each stream is a Raft group.
 
-use super::api::{JetStreamApi, PublishError};
+use super::api::{BATCHES_DISABLED, JetStreamApi, PublishError};
 use super::barrier::Barrier;
 use super::fences::{Fence, Fences};
 use super::frame_header::{FrameHeader, HEADER};
@@ -307,8 +307,9 @@ impl Lane {
         add_batch_headers(&mut headers, fences.len() + 1);
         headers.insert("Nats-Batch-Commit", "1");
         let stored = self.jetstream.publish_until(&subject, headers, payload, deadline).await;
-        if !matches!(stored, Ok(_) | Err(PublishError::Wrong(_) | PublishError::Busy(_))) {
-            // An operator may have changed the setting.
+        // Only this error leads to another check. The check needs the leader of the whole NATS cluster, which appends do not.
+        if matches!(&stored, Err(PublishError::NotSent(reason)) if reason == BATCHES_DISABLED) {
+            // An operator has changed the setting.
             self.takes_batches.store(false, Ordering::Relaxed);
         }
         stored

@@ -23,8 +23,8 @@
 //! | `directory`, `shard_ranges` | list the shards |
 //! | `shard_state`, `shard` | a node's view of a shard |
 //! | `append_queue`, `precondition`, `writer` | the append path |
-//! | `stamps`, `snapshots` | load and snapshot producer stamps |
-//! | `chunk`, `cache`, `reader`, `read_ahead`, `read_ahead_slots` | the read path |
+//! | `stamps`, `stamp_chain`, `snapshots` | load and snapshot producer stamps |
+//! | `chunk`, `cache`, `reader`, `read_ahead`, `read_ahead_slots`, `prefetch` | the read path |
 //! | `retention`, `expiry` | trimming, retention and deletion |
 //! | `losses` | detects shards that have lost all their messages |
 //! | `sequence_repair` | skips sequences that the servers have lost |
@@ -54,6 +54,7 @@ pub(super) mod lsn;
 mod peers;
 mod placement;
 mod precondition;
+mod prefetch;
 mod quota;
 mod read_ahead;
 mod read_ahead_slots;
@@ -73,6 +74,7 @@ mod shard;
 mod shard_ranges;
 mod shard_state;
 pub(super) mod snapshots;
+mod stamp_chain;
 mod stamps;
 #[cfg(test)]
 mod tests;
@@ -90,8 +92,8 @@ use engine::Engine;
 use hstream_store::disk_full_log::DiskFullLog;
 use hstream_store::named_producer::NamedPosition;
 use hstream_store::{
-    Appended, Lag, LogStats, LogStore, Lsn, MetaStore, MissingReplicas, NewBatch, ReadChunk, ReadLimits,
-    Result, ShardId, ShardSpec, StoreError, TailWatch, background,
+    Appended, Lag, LogStats, LogStore, LogThrottle, Lsn, MetaStore, MissingReplicas, NewBatch, ReadChunk,
+    ReadLimits, Result, ShardId, ShardSpec, StoreError, TailWatch, background,
 };
 use imported::Imported;
 use parking_lot::Mutex;
@@ -153,6 +155,8 @@ impl JetStreamLog {
             warned_replicas: Mutex::default(),
             scaling: tokio::sync::Mutex::default(),
             notice: DiskFullLog::default(),
+            stamp_warnings: LogThrottle::default(),
+            prefetch_permits: Arc::new(Semaphore::new(prefetch::MAX_CONCURRENT_PREFETCHES)),
             jetstream,
             directory,
             snapshots,
@@ -297,6 +301,12 @@ impl LogStore for JetStreamLog {
         Ok(map.public_chunk(from, chunk))
     }
 
+    fn prefetch(&self, reads: &mut dyn Iterator<Item = (ShardId, Lsn)>, limits: ReadLimits) {
+        let stored =
+            |(id, from)| Some((self.available_shard(id).ok()?, self.imported.of(id).stored_from(from)));
+        self.engine.prefetch(reads.filter_map(stored), limits);
+    }
+
     fn tail(&self, shard: ShardId) -> Result<Lsn> {
         Ok(self.imported.of(shard).public_up_to(self.available_shard(shard)?.known()?.tail))
     }
@@ -347,7 +357,12 @@ impl LogStore for JetStreamLog {
             bytes: engine.jetstream.quota.used(),
             queued_bytes: queue.saturating_sub(engine.room.available_permits()) as u64,
             queue_bytes: queue as u64,
-            free_bytes: engine.jetstream.quota.free(engine.settings.replicas),
+            // Without an account limit, only a rejected append shows that a peer is full.
+            free_bytes: engine
+                .jetstream
+                .quota
+                .free(engine.settings.replicas)
+                .or(engine.notice.is_full().then_some(0)),
             is_writable: !engine.is_closed() && engine.jetstream.is_connected(),
             ..LogStats::default()
         }

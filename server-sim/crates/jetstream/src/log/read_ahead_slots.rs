@@ -13,7 +13,7 @@ const CACHE_BYTES_PER_SHARD: usize = 16 << 20;
 /// A shard without a fetch for this long can lose its slot to another shard.
 const SLOT_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum wait of a reader for a fetch in flight. The request may have gone to a failed peer.
-const MAX_WAIT: Duration = Duration::from_secs(1);
+pub const MAX_WAIT: Duration = Duration::from_secs(1);
 
 /// The shards that have read-ahead.
 #[derive(Debug)]

@@ -4,7 +4,9 @@ use super::chunk::{AddOutcome, Chunk, LoadedFrame};
 use super::engine::Engine;
 use super::frame_header::{Frame, FrameHeader};
 use super::lsn;
+use super::read_ahead_slots::MAX_WAIT;
 use super::reads::ReadRequest;
+use super::recent::MESSAGE_OVERHEAD;
 use super::responses::Stored;
 use super::shard::Shard;
 use super::shard_state::ShardState;
@@ -16,6 +18,8 @@ use tokio::time::Instant;
 /// Maximum bytes and frames per fetch.
 pub const MAX_BYTES: usize = 4 << 20;
 pub const MAX_FRAMES: usize = 256;
+/// A fetch covers about this many bytes, even if its read needs fewer. Later reads find the rest in the cache.
+const MIN_FETCH_BYTES: usize = 64 << 10;
 /// Maximum number of reads from a random replica before the leader is asked.
 const MAX_REPLICA_READS: usize = 3;
 /// How long missing data is retried before it counts as lost. The responding server may lag or be a deposed leader.
@@ -90,15 +94,23 @@ impl Engine {
             if self.read_cached(shard, &known, &mut chunk) {
                 return Ok(chunk.finish());
             }
-            if !waited && self.read_ahead.wait(shard.cache_key, chunk.next()).await {
+            if !waited && self.wait_for_fetch(shard, chunk.next()).await {
                 waited = true;
                 continue;
             }
-            let found = self.fetch(shard, chunk.next(), limits).await?;
+            let found = self.fetch_widened(shard, chunk.next(), limits).await?;
             if self.fill(shard, &known, found, &mut chunk, &mut missing).await? {
                 return Ok(chunk.finish());
             }
         }
+    }
+
+    /// Waits for a read-ahead or a prefetch that starts at `from`. Returns whether there is one.
+    async fn wait_for_fetch(&self, shard: &Shard, from: Lsn) -> bool {
+        let prefetch = shard.state().prefetch.clone().filter(|(position, _)| *position == from);
+        let Some((_, done)) = prefetch else { return self.read_ahead.wait(shard.cache_key, from).await };
+        let _ = tokio::time::timeout(MAX_WAIT, done.cancelled()).await;
+        true
     }
 
     /// Adds cached frames. Returns true if the chunk is ready to be returned.
@@ -240,7 +252,19 @@ impl Engine {
 
     /// Fetches the frames from `from` on into the cache.
     pub async fn load(&self, shard: &Shard, from: Lsn, limits: ReadLimits) -> Result<()> {
-        self.fetch(shard, from, limits).await.map(|_| ())
+        self.fetch_widened(shard, from, limits).await.map(|_| ())
+    }
+
+    /// Like [`Engine::fetch`], with raised limits. They stay as they are if the cache has evicted the frames of the last such
+    /// fetch, which would probably happen again.
+    async fn fetch_widened(&self, shard: &Shard, from: Lsn, limits: ReadLimits) -> Result<Vec<Found>> {
+        let seq = lsn::seq(from);
+        if shard.state().widened.contains(&seq) {
+            return self.fetch(shard, from, limits).await;
+        }
+        let found = self.fetch(shard, from, widen(limits, &shard.known()?)).await?;
+        shard.state().widened = seq..found.last().map_or(seq, Found::seq);
+        Ok(found)
     }
 
     /// Fetches the frames from `from` on, in order. Asks the leader if the first one is missing or damaged.
@@ -300,7 +324,8 @@ impl Engine {
 
     /// The first message at or after a sequence.
     async fn next(&self, shard: &Shard, seq: u64) -> Result<Option<Found>> {
-        let wanted = ReadRequest { from: seq, max_messages: 1, bytes: 1, known: None };
+        let known = shard.since(seq).map(|there| there.bytes).filter(|bytes| *bytes <= MAX_BYTES);
+        let wanted = ReadRequest { from: seq, max_messages: 1, bytes: 1, known };
         let stored = shard.lane.jetstream.reads.batch(&shard.lane.stream, &shard.subject(), wanted).await?;
         match stored.into_iter().next().map(|stored| Found::of(shard, stored)) {
             Some(found) if found.is_sound() => Ok(Some(found)),
@@ -377,6 +402,20 @@ impl Engine {
             probe = low + (high.saturating_sub(low)) / 2;
         }
         Ok(answer.map_or(none, |seq| lsn::lsn(seq, 0).max(known.trimmed + 1)))
+    }
+}
+
+/// Returns the average message size of a shard.
+pub fn message_bytes(known: &ShardState) -> usize {
+    let bytes = known.totals.amount.bytes.unsigned_abs() / known.totals.frames.max(1);
+    usize::try_from(bytes).unwrap_or(MAX_BYTES) + MESSAGE_OVERHEAD
+}
+
+/// Raises the limits of a read to those of its fetch.
+pub fn widen(limits: ReadLimits, known: &ShardState) -> ReadLimits {
+    ReadLimits {
+        max_batches: limits.max_batches.max(MIN_FETCH_BYTES / message_bytes(known)),
+        max_bytes: limits.max_bytes.max(MIN_FETCH_BYTES),
     }
 }
 

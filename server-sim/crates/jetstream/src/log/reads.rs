@@ -104,16 +104,17 @@ impl Reads {
     }
 
     /// Fetches the last message of up to `max_messages` matching subjects from any replica. The result is cut off at a quarter
-    /// of the read budget.
+    /// of the read budget. No message is larger than `message_bytes`.
     pub async fn last_of_each(
         &self,
         stream: &str,
         subjects: &str,
         max_messages: usize,
+        message_bytes: usize,
     ) -> Result<Vec<Stored>> {
         let bytes = (self.max_bytes / 4).max(1);
         let request = json!({ "multi_last": [subjects], "batch": max_messages, "max_bytes": bytes });
-        self.gather(stream, &request, bytes + self.largest).await
+        self.gather(stream, &request, (bytes + message_bytes).min(max_messages * message_bytes)).await
     }
 
     /// Fetches the first message of `subject` with a server timestamp of at least `time_ms`.

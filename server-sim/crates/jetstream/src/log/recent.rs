@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 /// Number of frames tracked.
 const MAX_FRAMES: usize = 32;
 /// Allowance for a message's subject and headers.
-const MESSAGE_OVERHEAD: usize = 512;
+pub const MESSAGE_OVERHEAD: usize = 512;
 /// Upper bound of the bytes that a batch adds to the headers.
 const MAX_BATCH_HEADER_BYTES: usize = 96;
 

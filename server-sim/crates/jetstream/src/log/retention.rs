@@ -11,7 +11,7 @@ use super::stamps::SNAPSHOT_AFTER_IDLE;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use bytes::Bytes;
 use futures::StreamExt as _;
-use hstream_store::{Lsn, Result, ShardId};
+use hstream_store::{Lsn, Result, ShardId, concurrently};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -42,7 +42,7 @@ impl Engine {
         ttl_secs(shard.retention().secs, 0)
     }
 
-    pub async fn trim(&self, shard: &Shard, up_to: Lsn) -> Result<()> {
+    pub async fn trim(self: &Arc<Self>, shard: &Arc<Shard>, up_to: Lsn) -> Result<()> {
         if up_to > shard.known()?.tail {
             shard.lane.catch_up().await?;
         }
@@ -159,11 +159,11 @@ impl Engine {
     }
 
     /// Removes the expired frames of all shards, except those that their TTL removes.
-    pub async fn enforce_retention(&self) {
+    pub async fn enforce_retention(self: &Arc<Self>) {
         self.remove_expired(self.directory.all()).await;
     }
 
-    async fn remove_expired(&self, shards: Vec<Arc<Shard>>) {
+    async fn remove_expired(self: &Arc<Self>, shards: Vec<Arc<Shard>>) {
         self.mark_expired(&shards).await;
         let is_changed = |shard: &Arc<Shard>| shard.retention().change.is_some();
         let changed: Vec<Arc<Shard>> = shards.into_iter().filter(is_changed).collect();
@@ -176,7 +176,7 @@ impl Engine {
     }
 
     /// Trims the expired frames of a shard whose retention was changed, because their TTL may be longer or absent.
-    async fn trim_expired(&self, shard: &Shard) -> Result<()> {
+    async fn trim_expired(self: &Arc<Self>, shard: &Arc<Shard>) -> Result<()> {
         let ours = (self.settings.clock)();
         if shard.known()?.marked || shard.retention().cutoff_ms(ours).is_none() {
             return Ok(());
@@ -200,7 +200,7 @@ impl Engine {
     }
 
     /// Replaces the data of fully expired shards with marks.
-    async fn mark_expired(&self, shards: &[Arc<Shard>]) {
+    async fn mark_expired(self: &Arc<Self>, shards: &[Arc<Shard>]) {
         let old = |shard: &Arc<Shard>| {
             let known = shard.known();
             known.is_ok_and(|known| {
@@ -209,7 +209,7 @@ impl Engine {
         };
         let old: Vec<Arc<Shard>> = shards.iter().filter(|shard| old(shard)).cloned().collect();
         let trims = futures::stream::iter(old).map(|shard| async move {
-            let shard = &*shard;
+            let shard = &shard;
             let trimmed = async {
                 // A node with a fast clock must not delete shared data early.
                 let (ours, servers) = ((self.settings.clock)(), shard.lane.time_ms().await?);
@@ -241,7 +241,7 @@ impl Engine {
 
     /// Snapshots the stamps of shards that have been idle for `quiet`. Also evicts idle producers, even where only
     /// other nodes append.
-    pub async fn snapshot_idle_shards(&self, quiet: Duration) {
+    pub async fn snapshot_idle_shards(self: &Arc<Self>, quiet: Duration) {
         let now_ms = (self.settings.clock)();
         let due = |shard: &Arc<Shard>| {
             let mut state = shard.state();
@@ -268,10 +268,11 @@ impl Engine {
             if unknown_shards.is_empty() {
                 continue;
             }
-            for shard in self.directory.unlisted(unknown_shards).await? {
-                self.purge(&demux.lane, shard).await?;
-                demux.leave(shard);
-            }
+            let (demux, unlisted) = (&demux, self.directory.unlisted(unknown_shards).await?);
+            let purges = unlisted.into_iter().map(|shard| async move {
+                self.purge(&demux.lane, shard).await.map(|()| demux.leave(shard))
+            });
+            concurrently::try_all(purges).await?;
         }
         Ok(())
     }

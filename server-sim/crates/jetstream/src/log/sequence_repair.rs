@@ -11,7 +11,7 @@ use super::responses::unreachable;
 use super::shard::Shard;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use futures::{StreamExt as _, TryStreamExt as _};
-use hstream_store::{Lsn, Result, ShardId, StoreError};
+use hstream_store::{Lsn, Result, ShardId, StoreError, concurrently};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -39,6 +39,7 @@ impl Engine {
                 self.repair_lane(&lane, highest).await?;
             }
         }
+        let mut lost: BTreeMap<ShardId, (Arc<Shard>, u64)> = BTreeMap::new();
         for (id, lsn) in given_out {
             // A reader meets the loss of a whole shard only if the tail is beyond the reader's position.
             if let Some(shard) = self.directory.find(*id)
@@ -48,10 +49,12 @@ impl Engine {
                 && known.tail < *lsn
                 && self.has_loss(&shard)
             {
-                self.mark(&shard, None, known.last).await?;
+                lost.insert(*id, (shard, known.last));
             }
         }
-        Ok(())
+        concurrently::try_all(lost.values().map(|(shard, last)| self.mark(shard, None, *last)))
+            .await
+            .map(drop)
     }
 
     /// Ensures that the lane's sequence has reached `highest`.

@@ -1,5 +1,6 @@
 //! Settings of the JetStream log.
 
+use hstream_store::memory::scaled;
 use hstream_store::now_ms;
 use hstream_store::producer_table::ProducerLimits;
 use std::fmt;
@@ -72,6 +73,17 @@ impl LogSettings {
             clock_skew_ms: 2000,
             producers: ProducerLimits::default(),
             clock: Arc::new(now_ms),
+        }
+    }
+
+    /// Shrinks the buffers under a small memory limit. They keep room for the largest batch and for one shard's read-ahead.
+    pub(crate) fn scaled(self) -> Self {
+        let shrunk = |bytes: usize| scaled(bytes).max(16 << 20).min(bytes);
+        LogSettings {
+            queue_bytes: shrunk(self.queue_bytes),
+            cache_bytes: shrunk(self.cache_bytes),
+            read_bytes: shrunk(self.read_bytes),
+            ..self
         }
     }
 

@@ -11,6 +11,7 @@ use super::shard_state::{Change, ShardState};
 use hstream_store::append_time::{append_time, is_ahead};
 use hstream_store::{Lsn, Result, ShardSpec, StoreError};
 use parking_lot::{Mutex, MutexGuard};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
@@ -29,8 +30,6 @@ pub struct Shard {
     pub cache_key: CacheKey,
     /// Orders appends. Each takes the lock on its first poll and holds it until its batch is queued.
     pub write_lock: tokio::sync::Mutex<()>,
-    /// Held while the stamps are loaded.
-    pub loading: tokio::sync::Mutex<()>,
     /// Notified when the shard's state changes.
     pub news: Notify,
     state: Mutex<State>,
@@ -49,6 +48,12 @@ pub struct State {
     pub observed_records: i64,
     /// The positions that are being looked up. Each token is cancelled when its lookup ends.
     pub lookups: Vec<(Lsn, CancellationToken)>,
+    /// Receives the outcome of the task that is loading the stamps.
+    pub stamp_load: Option<watch::Receiver<Option<Result<()>>>>,
+    /// The position of the latest prefetch, and a token that is cancelled when it ends.
+    pub prefetch: Option<(Lsn, CancellationToken)>,
+    /// The sequences of the latest fetch that could include more frames than its read needed.
+    pub widened: Range<u64>,
     watch: Option<watch::Sender<Lsn>>,
     /// The append queue, created on first use.
     pub writer: Option<Box<Writer>>,
@@ -62,7 +67,6 @@ impl Shard {
             lane,
             cache_key: cache::new_key(),
             write_lock: tokio::sync::Mutex::new(()),
-            loading: tokio::sync::Mutex::new(()),
             news: Notify::new(),
             state: Mutex::new(State {
                 known,
@@ -71,6 +75,9 @@ impl Shard {
                 lag_index: LagIndex::at(&known),
                 observed_records: 0,
                 lookups: Vec::new(),
+                stamp_load: None,
+                prefetch: None,
+                widened: 0..0,
                 watch: None,
                 writer: None,
             }),

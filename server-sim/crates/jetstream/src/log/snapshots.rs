@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 
 /// Maximum bytes of a snapshot per message.
 const MAX_PART_BYTES: usize = 256 << 10;
+/// Upper bound of the size of a message, with its subject and headers.
+pub const MAX_MESSAGE_BYTES: usize = MAX_PART_BYTES + 4096;
 const VERSION: u8 = 2;
 
 /// The stream of snapshots.

@@ -9,15 +9,17 @@ use super::engine::Engine;
 use super::lsn::{self, EMPTY_TAIL};
 use super::responses::{Stored, unreachable};
 use super::shard::Shard;
-use super::snapshots::{Snapshots, decode_part};
+use super::snapshots::{MAX_MESSAGE_BYTES, Snapshots, decode_part};
+use super::stamp_chain::StampChain;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
 use async_nats::HeaderMap;
 use bytes::Bytes;
 use hstream_store::producer_table::ProducerTable;
-use hstream_store::{Lsn, Result, ShardId, background};
+use hstream_store::{Lsn, Result, ShardId, StoreError, background};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// A snapshot is due after this many stamped frames, or this many bytes.
@@ -27,6 +29,8 @@ const SNAPSHOT_AFTER_BYTES: usize = 32 << 20;
 pub const SNAPSHOT_AFTER_IDLE: Duration = Duration::from_secs(10);
 /// Maximum number of snapshot messages read per shard.
 const MAX_PARTS: usize = 1000;
+/// Number of snapshot messages in the first request. A shard usually has one.
+const FIRST_PARTS: usize = 2;
 /// How long missing stamps are retried before they count as lost. The responding replica may lag.
 const REPLICA_LAG_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of attempts to load the stamps while other nodes append.
@@ -46,11 +50,60 @@ impl Drop for GatherGuard<'_> {
 
 impl Engine {
     /// Loads the stamps of a shard, unless they are loaded.
-    pub async fn load_stamps(&self, shard: &Shard) -> Result<()> {
-        if shard.live()?.writer().is_loaded() {
-            return Ok(());
+    ///
+    /// All callers share one task, which continues if they give up.
+    pub async fn load_stamps(self: &Arc<Self>, shard: &Arc<Shard>) -> Result<()> {
+        let mut may_retry = true;
+        loop {
+            let (mut load, was_running) = {
+                let mut state = shard.live()?;
+                if state.writer().is_loaded() {
+                    return Ok(());
+                }
+                let running = state.stamp_load.clone().filter(|load| load.has_changed().is_ok());
+                let was_running = running.is_some();
+                let load = running.unwrap_or_else(|| self.start_stamp_load(shard));
+                state.stamp_load = Some(load.clone());
+                (load, was_running)
+            };
+            let outcome = load.wait_for(Option::is_some).await.ok().and_then(|outcome| outcome.clone());
+            match outcome.unwrap_or(Err(StoreError::Closed)) {
+                // The cause may have ended before this call began.
+                Err(_) if was_running && std::mem::take(&mut may_retry) => {}
+                outcome => return outcome,
+            }
         }
-        let _guard = shard.loading.lock().await;
+    }
+
+    fn start_stamp_load(self: &Arc<Self>, shard: &Arc<Shard>) -> watch::Receiver<Option<Result<()>>> {
+        let (done, load) = watch::channel(None);
+        let (engine, shard) = (Arc::clone(self), Arc::clone(shard));
+        background::spawn(async move {
+            let began = Instant::now();
+            let Some(outcome) = engine.end.run_until_cancelled(engine.read_stamps(&shard)).await else {
+                return;
+            };
+            engine.log_stamp_load(shard.spec.shard, began.elapsed(), &outcome);
+            shard.state().stamp_load = None;
+            done.send_replace(Some(outcome));
+        });
+        load
+    }
+
+    /// Logs a load that has made appends fail.
+    fn log_stamp_load(&self, shard: ShardId, took: Duration, outcome: &Result<()>) {
+        let problem = match outcome {
+            Ok(()) if took < self.settings.timeout => return,
+            Err(StoreError::ShardNotFound(_) | StoreError::Closed) => return,
+            Ok(()) => format!("loading its producer stamps took {took:.1?}"),
+            Err(error) => format!("its producer stamps cannot be loaded: {error}"),
+        };
+        if let Some(times) = self.stamp_warnings.due() {
+            tracing::warn!(shard, "appends to a shard are delayed{times}: {problem}");
+        }
+    }
+
+    async fn read_stamps(&self, shard: &Shard) -> Result<()> {
         let _gathering = GatherGuard(shard);
         let (lags_until, mut backoff) = (Instant::now() + REPLICA_LAG_TIMEOUT, REQUEST_BACKOFF);
         let mut at_leader = false;
@@ -78,23 +131,15 @@ impl Engine {
                 (covers, table) = found.into_iter().next_back().unwrap_or((EMPTY_TAIL, table));
                 // Sequence of the last frame with stamps that is in the table.
                 let mut last = lsn::seq(covers);
-                // Follow the chain of stamped frames backwards and skip all others.
-                let (mut at, mut parts, mut before) = (known.stamped, Vec::new(), Vec::new());
-                while at > last {
-                    if let Some(part) = self.frame_at(shard, at).await? {
-                        at = part.frame.stamped.min(at - 1);
-                        parts.push(part.without_bodies());
-                        continue;
-                    }
-                    whole = false;
-                    if at_leader {
-                        // The frame is gone or corrupt, which breaks the chain. Scan for the earlier frames.
-                        let from = lsn::lsn(last + 1, 0);
-                        let stamped =
-                            |part: &LoadedFrame| part.frame.is_stamped().then(|| part.without_bodies());
-                        self.frames(shard, from, at, |part| before.extend(stamped(part))).await?;
-                    }
-                    break;
+                let StampChain { frames: parts, broken_at } =
+                    self.stamp_chain(shard, last, known.stamped).await?;
+                let mut before = Vec::new();
+                whole = broken_at.is_none();
+                if let Some(at) = broken_at.filter(|_| at_leader) {
+                    // No link leads to the earlier frames, so scan for them.
+                    let stamped = |part: &LoadedFrame| part.frame.is_stamped().then(|| part.without_bodies());
+                    self.frames(shard, lsn::lsn(last + 1, 0), at, |part| before.extend(stamped(part)))
+                        .await?;
                 }
                 read_back = (before.len() + parts.len()) as u64;
                 for part in before.iter().chain(parts.iter().rev()) {
@@ -161,7 +206,7 @@ impl Engine {
     }
 
     /// Ensures that a snapshot covers the stamps of all stored frames.
-    pub async fn snapshot_stamps(&self, shard: &Shard) -> Result<()> {
+    pub async fn snapshot_stamps(self: &Arc<Self>, shard: &Arc<Shard>) -> Result<()> {
         if shard.known()?.stamped == 0 {
             return Ok(());
         }
@@ -240,7 +285,12 @@ impl Engine {
     /// Reads a shard's complete snapshots from any replica, keyed by the LSN that they cover.
     pub async fn snapshots_of(&self, shard: ShardId) -> Result<BTreeMap<Lsn, ProducerTable>> {
         let Snapshots { stream, .. } = &self.snapshots;
-        let stored = self.jetstream.reads.last_of_each(stream, &self.snapshots.all(shard), MAX_PARTS).await?;
+        let (reads, subjects) = (&self.jetstream.reads, self.snapshots.all(shard));
+        // A small request takes little of the read budget, so that many shards can load at once.
+        let mut stored = reads.last_of_each(stream, &subjects, FIRST_PARTS, MAX_MESSAGE_BYTES).await?;
+        if stored.len() >= FIRST_PARTS {
+            stored = reads.last_of_each(stream, &subjects, MAX_PARTS, MAX_MESSAGE_BYTES).await?;
+        }
         Ok(assemble(shard, stored))
     }
 

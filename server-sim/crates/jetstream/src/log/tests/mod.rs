@@ -12,6 +12,7 @@ mod read_ahead;
 mod reads;
 mod replicas;
 mod retention;
+mod round_trips;
 mod stamps;
 
 use super::{JetStreamLog, LogConnections, LogSettings};
@@ -98,6 +99,12 @@ impl World {
         };
         JetStreamLog::open(connections, Arc::clone(&self.meta), self.settings.clone()).await
     }
+}
+
+/// Returns the number of requests and received bytes of a node's read connection.
+fn traffic(node: &JetStreamLog) -> (u64, u64) {
+    let statistics = node.engine.jetstream.reads.client().statistics();
+    (statistics.out_messages.load(Ordering::Relaxed), statistics.in_bytes.load(Ordering::Relaxed))
 }
 
 fn alone() -> Nats {

@@ -8,12 +8,6 @@ const FRAMES: u8 = 80;
 /// The limits of a subscription's reads.
 const LIMITS: ReadLimits = ReadLimits { max_batches: 100, max_bytes: BATCH };
 
-/// Returns the number of requests and received bytes of a node's read connection.
-fn traffic(node: &JetStreamLog) -> (u64, u64) {
-    let statistics = node.engine.jetstream.reads.client().statistics();
-    (statistics.out_messages.load(Ordering::Relaxed), statistics.in_bytes.load(Ordering::Relaxed))
-}
-
 /// Appends one frame per batch to a new shard 1, and returns the LSNs.
 async fn fill(node: &JetStreamLog, frames: u8) -> Vec<Lsn> {
     node.create_shards(&[spec(1)]).await.unwrap();

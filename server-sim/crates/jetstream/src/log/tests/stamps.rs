@@ -81,7 +81,8 @@ async fn failed_stamp_reload_stops_buffering_the_stamps_of_other_nodes() {
     }
     eventually("it hears of all", SOON, || async { far.catch_up(&[1]).await.ok() }).await;
     assert_eq!(far.tail(1), near.tail(1));
-    assert_eq!(far.engine.directory.find(1).unwrap().state().writer().gathered(), None);
+    let shard = far.engine.directory.find(1).unwrap();
+    eventually("the load ends", SOON, || async { shard.state().writer().gathered().is_none() }).await;
 }
 
 /// The node that appended the last stamp was killed before its snapshot, and other nodes have since appended without
