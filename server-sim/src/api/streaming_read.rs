@@ -68,15 +68,8 @@ pub(super) async fn stream(
     let request = request.into_inner();
     let (stream, log) = named(node, &request.stream_name).await?;
     let (from, until) = (Offset::of_stream(request.from)?, Offset::of_stream(request.until)?);
-    let mut shards = Vec::with_capacity(stream.shards.len());
-    for shard in &stream.shards {
-        match ShardRange::resolve(&**log, shard.id, from, until).await {
-            Ok(range) => shards.push((shard.id, range)),
-            // The range is empty in this shard, but may not be in others.
-            Err(error) if error.class() == Some(Class::ConflictShardReaderOffset) => {}
-            Err(error) => return Err(error),
-        }
-    }
+    let reads = stream.shards.iter().map(|shard| (shard.id, from, until)).collect();
+    let shards = ShardRange::resolve_all(&**log, reads).await?;
     let plan = ReadPlan { shards, max_batches: request.max_read_batches, tell_gaps };
     Ok(start(node, plan, short_ids, |received_records| wire::ReadStreamResponse { received_records }))
 }
@@ -92,21 +85,17 @@ pub(super) async fn shards(
         let text = format!("{} shards in one call; this server takes at most {MAX_READS}", reads.len());
         return Err(ServerError::new(Class::InvalidRequest, text));
     }
-    let mut shards = Vec::with_capacity(reads.len());
+    let mut ranges = Vec::with_capacity(reads.len());
     for read in reads {
         if read.max_read_batches > 0 {
             let text = "a read of several shards takes no limit of batches";
             return Err(ServerError::new(Class::InvalidRequest, text));
         }
         let (from, until) = (Offset::of_shard(read.from)?, Offset::of_shard(read.until)?);
-        let Resources { log, .. } = node.shard(Right::Read, read.shard_id)?;
-        match ShardRange::resolve(&**log, read.shard_id, from, until).await {
-            Ok(range) => shards.push((read.shard_id, range)),
-            // The end precedes the start in this shard, but may not in others.
-            Err(error) if error.class() == Some(Class::ConflictShardReaderOffset) => {}
-            Err(error) => return Err(error),
-        }
+        node.shard(Right::Read, read.shard_id)?;
+        ranges.push((read.shard_id, from, until));
     }
+    let shards = ShardRange::resolve_all(&*node.as_server().log, ranges).await?;
     let plan = ReadPlan { shards, max_batches: 0, tell_gaps };
     Ok(start(node, plan, short_ids, |received_records| wire::ReadStreamResponse { received_records }))
 }

@@ -5,7 +5,7 @@ use super::context::ConnectorContext;
 use super::definition::TASKS;
 use super::process::TaskFolder;
 use super::scratch_dir::SCRATCH_PREFIX;
-use hstream_store::Expect;
+use hstream_store::concurrently;
 use hstream_streams::error::Result;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -59,10 +59,8 @@ pub(super) async fn clean(context: &ConnectorContext) -> Result<()> {
     let of_name = |key: &str| key.strip_prefix(STATUSES).is_some_and(|name| names.contains(name));
     let kept = kept.iter().filter(|(key, _)| !of_task(key));
     let statuses = statuses.iter().filter(|(key, _)| !of_name(key));
-    for (key, _) in kept.chain(statuses) {
-        context.meta.delete(key, Expect::Any).await?;
-    }
-    Ok(())
+    let keys = kept.chain(statuses).map(|(key, _)| key.clone()).collect();
+    Ok(concurrently::delete_all(&*context.meta, keys).await?)
 }
 
 /// Returns whether `name` is a task id, which is a UUID.

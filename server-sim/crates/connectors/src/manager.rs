@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use hstream_cluster::NodeId;
 use hstream_cluster::ownership::placement::place;
 use hstream_cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
-use hstream_store::MetaMirror;
+use hstream_store::{MetaMirror, concurrently};
 use hstream_streams::error::{Class, Result, ServerError};
 use hstream_streams::stats::Counter;
 use hstream_task::{Activity, DesiredState, ManagedTask, Manager, Status, TaskHandle as _, checkpoint};
@@ -112,10 +112,10 @@ impl Connectors {
             let catalog = catalog.read();
             catalog.definitions().filter(|one| one.kind == ConnectorKind::Sink).cloned().collect()
         };
-        let mut delivered = Vec::new();
-        for sink in sinks {
-            delivered.extend(sink::delivered(&*start.meta, &sink.saved()).await?);
-        }
+        let meta = &*start.meta;
+        let delivered =
+            sinks.into_iter().map(|sink| async move { sink::delivered(meta, &sink.saved()).await });
+        let delivered: Vec<_> = concurrently::try_all(delivered).await?.into_iter().flatten().collect();
         start.records.outgrow(&delivered).await?;
         let left = Mutex::new(cleanup::left(start.tasks.clone()).await);
         let context = Arc::new(ConnectorContext::new(start, catalog));
@@ -142,11 +142,7 @@ impl Connectors {
     pub async fn list(&self) -> Result<Vec<ConnectorInfo>> {
         let mut definitions = self.manager.definitions();
         definitions.retain(|one| one.intent.wanted != DesiredState::Deleted);
-        let mut shown = Vec::with_capacity(definitions.len());
-        for definition in definitions {
-            shown.push(self.show(definition).await?);
-        }
-        Ok(shown)
+        concurrently::try_all(definitions.into_iter().map(|definition| self.show(definition))).await
     }
 
     /// Returns the lag of a sink in each of its streams, or nothing for a source. Works on any node.

@@ -5,7 +5,7 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use hstream_cluster::ownership::{Claim, Ownership};
-use hstream_store::{Expect, MetaStore, Retry, StoreError, background};
+use hstream_store::{MetaStore, Retry, StoreError, background, concurrently};
 use hstreamdb_proto::api::CompressionType;
 use hstreamdb_proto::compression::{compress, decompress};
 use std::sync::Arc;
@@ -151,10 +151,8 @@ pub async fn list(
 /// # Errors
 /// An error of the store. Call again to delete the remaining keys.
 pub async fn forget(meta: &dyn MetaStore, task: &str) -> Result<(), StoreError> {
-    for (key, _) in meta.list(task).await? {
-        meta.delete(&key, Expect::Any).await?;
-    }
-    Ok(())
+    let keys = meta.list(task).await?.into_iter().map(|(key, _)| key).collect();
+    concurrently::delete_all(meta, keys).await
 }
 
 async fn pack(key: &str, value: Bytes) -> Result<Bytes, StoreError> {
@@ -215,8 +213,10 @@ mod tests {
     use futures::poll;
     use hstream_cluster::NodeId;
     use hstream_cluster::ownership::Kind;
+    use hstream_store::Expect;
     use hstream_store::disk::{Disk, FaultDisk};
     use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
+    use hstream_store::failpoints::{Call, FailpointStore, When};
     use std::pin::pin;
     use std::time::Duration;
     use tokio::time::timeout;
@@ -250,6 +250,21 @@ mod tests {
         forget(&*meta, "io/task/t1/").await.unwrap();
         assert_eq!(saved.list("").await.unwrap(), []);
         assert!(meta.get("io/task/t2/run").await.unwrap().is_some());
+    }
+
+    #[tokio::test]
+    async fn checkpoints_are_deleted_concurrently() {
+        let meta = FailpointStore::over(store().await);
+        let keys = ["io/task/t1/a", "io/task/t1/b"];
+        meta.put_many(keys.map(|key| (key.to_owned(), Bytes::new())).into(), None).await.unwrap();
+        let [first, mut second] = keys.map(|key| meta.stop(When::Before, Call::Delete, key));
+        let resume = async {
+            second.reached().await;
+            first.go();
+            second.go();
+        };
+        tokio::join!(forget(&*meta, "io/task/t1/"), resume).0.unwrap();
+        assert_eq!(meta.list("io/task/").await.unwrap(), []);
     }
 
     #[tokio::test]

@@ -13,6 +13,7 @@ use crate::node::resources::Resources;
 use crate::records::decoder::timestamp;
 use crate::subscription::Definition;
 use clap::{Subcommand, ValueEnum};
+use hstream_store::concurrently;
 use hstream_streams::status::status;
 use hstreamdb_proto::api::{DeleteSubscriptionRequest, SpecialOffset, Subscription};
 use std::sync::Arc;
@@ -114,11 +115,11 @@ impl Sub {
                     .map(|_| CommandOutput::ok())
             }
             Sub::Check => {
-                let mut rows = Vec::new();
-                for definition in node.visible_subscriptions("") {
-                    let problem = node.as_server().subscriptions.dead_letter_problem(&definition).await?;
-                    rows.extend(problem.map(|problem| [definition.id.clone(), problem]));
-                }
+                let checks = node.visible_subscriptions("").into_iter().map(|definition| async move {
+                    let problem = node.as_server().subscriptions.dead_letter_problem(&definition).await;
+                    problem.map(|problem| problem.map(|problem| [definition.id.clone(), problem]))
+                });
+                let rows: Vec<_> = concurrently::try_all(checks).await?.into_iter().flatten().collect();
                 Ok(CommandOutput::table(["Subscription ID", "Notice"], rows))
             }
             Sub::Extension(command) => command.run(node).await,
@@ -131,25 +132,22 @@ impl Sub {
                 calls::delete(node, request).await.map(|()| CommandOutput::ok())
             }
             Sub::DeleteAll { force } => {
-                let mut outcome = Ok(CommandOutput::ok());
                 // If one deletion fails, still delete the others.
                 let Resources { subscriptions, .. } = node.everything(Right::Read)?;
-                for definition in subscriptions.with_prefix("") {
+                let deletions = subscriptions.with_prefix("").into_iter().map(|definition| async move {
                     let request = DeleteSubscriptionRequest { subscription_id: definition.id.clone(), force };
                     let call = OwnedCall::new(Kind::Subscription, &definition.id, &Request::new(request));
                     let here = subscriptions.delete(&definition.id, force).await.map(Response::new);
                     let send = |channel, request| async move {
                         api_client(channel).delete_subscription(request).await
                     };
-                    match call.forward_if_refused(node, here.map_err(status), send).await {
-                        Err(error) if error.code() == Code::NotFound => {}
-                        Err(error) if outcome.is_ok() => {
-                            outcome = Err(ServerError::plain(error.code(), error.message()))
-                        }
-                        _ => {}
-                    }
+                    let deleted = call.forward_if_refused(node, here.map_err(status), send).await;
+                    deleted.err().filter(|error| error.code() != Code::NotFound)
+                });
+                match concurrently::all(deletions).await.into_iter().flatten().next() {
+                    Some(error) => Err(ServerError::plain(error.code(), error.message())),
+                    None => Ok(CommandOutput::ok()),
                 }
-                outcome
             }
         }
     }

@@ -4,7 +4,7 @@ use super::claim::Claim;
 use super::owners::OwnershipState;
 use super::record::{Holder, OwnerRecord};
 use super::resource::Resource;
-use hstream_store::{Expect, MetaChange, MetaWatch, StoreError, WatchEvent, background};
+use hstream_store::{Expect, MetaChange, MetaWatch, StoreError, WatchEvent, background, concurrently};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -128,11 +128,12 @@ impl OwnershipState {
             held.remove(resource);
         }
         // The remaining claims have no cached record. Check the store, because one may have just been written.
-        for (resource, claim) in held {
+        let checks = held.into_iter().map(|(resource, claim)| async move {
             if let Ok(None) = self.stored(&resource.key()).await {
                 self.end(&claim);
             }
-        }
+        });
+        concurrently::all(checks).await;
         for write_lock in self.write_locks().values() {
             write_lock.news.notify_one();
         }

@@ -4,7 +4,7 @@ use super::pending_states::{Offsets, PendingStates, ShardOffset, StreamProgress}
 use crate::run::Failure;
 use crate::settings::{Begin, Settings};
 use bytes::Bytes;
-use hstream_store::{LogStore, ReadLimits, StoreError};
+use hstream_store::{LogStore, ReadLimits, StoreError, concurrently};
 use hstream_streams::stream::{Stream, Streams};
 use hstream_task::{CheckpointStore, Progress};
 use parking_lot::{Mutex, MutexGuard};
@@ -37,16 +37,20 @@ pub async fn begin(
     if settings.from == Begin::Earliest {
         return Ok(());
     }
-    for name in &settings.streams {
+    let starts = settings.streams.iter().map(|name| async move {
         if saved.get(&key(name)).await?.is_some() {
-            continue;
+            return Ok(Vec::new());
         }
         let stream = streams.find(name).await.map_err(|error| Failure::passing(error.to_string()))?;
         let offsets = match stream {
             Some(stream) => ends(log, &stream).await?,
             None => Offsets::new(),
         };
-        saved.put(change(name, &offsets)).await?;
+        Ok::<_, Failure>(change(name, &offsets))
+    });
+    let changes = concurrently::try_all(starts).await?.concat();
+    if !changes.is_empty() {
+        saved.put(changes).await?;
     }
     Ok(())
 }
@@ -75,13 +79,16 @@ pub(super) async fn load(
     })?;
     // Drop the offsets of a deleted stream of the same name. Shard ids are never reused.
     offsets.retain(|shard, _| stream.shard(*shard).is_some());
-    for (shard, reached) in offsets.iter_mut().filter(|(_, reached)| reached.latest_ms == 0) {
+    let undated = offsets.iter_mut().filter(|(_, reached)| reached.latest_ms == 0);
+    let reads = undated.map(|(shard, reached)| async move {
         // Release c9aebe4 did not store this field. Its append times never went backwards, so the last
         // is the highest.
         let chunk = log.read(*shard, reached.lsn, ONE_BATCH).await?;
         let last = chunk.batches.first().filter(|batch| batch.lsn == reached.lsn);
         reached.latest_ms = last.map_or(0, |batch| batch.time_ms);
-    }
+        Ok::<(), StoreError>(())
+    });
+    concurrently::try_all(reads).await?;
     Ok(offsets)
 }
 

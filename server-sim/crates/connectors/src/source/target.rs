@@ -5,7 +5,7 @@ use crate::airbyte::{ConfiguredCatalog, ConfiguredStream, PrimaryKey, Status, St
 use crate::run::{Failure, Run};
 use crate::settings::Settings;
 use hstream_records::encoder::Header;
-use hstream_store::ShardId;
+use hstream_store::{ShardId, concurrently};
 use hstream_streams::error::Class;
 use hstream_streams::stream::{NewStream, Stream, Streams};
 use std::collections::BTreeSet;
@@ -59,13 +59,14 @@ pub(super) struct Targets {
 impl Targets {
     /// Opens or creates the target streams, as named by `names`.
     pub async fn open(run: &Run, catalog: &ConfiguredCatalog, names: &mut Names) -> Result<Targets, Failure> {
-        let mut all = Vec::with_capacity(catalog.streams.len());
-        for configured in &catalog.streams {
+        let targets = catalog.streams.iter().map(|configured| {
             let name = names.name(&configured.stream.name);
-            let stream = open(&run.streams, &run.settings, &name).await?;
-            all.push(Target::new(configured, stream));
-        }
-        Ok(Targets::new(all))
+            async move {
+                open(&run.streams, &run.settings, &name).await.map(|stream| Target::new(configured, stream))
+            }
+        });
+        let targets = concurrently::try_all(targets);
+        Ok(Targets::new(targets.await?))
     }
 
     fn new(all: Vec<Target>) -> Targets {

@@ -16,7 +16,7 @@ const MAX_BATCH_HEADER_BYTES: usize = 96;
 pub struct RecentFrames {
     /// Sequence and bytes of each.
     frames: VecDeque<(u64, usize)>,
-    /// Every frame after this sequence is tracked.
+    /// Every frame after this sequence is tracked. With 0, the shard has no other frames.
     after: u64,
 }
 
@@ -56,7 +56,7 @@ impl RecentFrames {
         let there = frames.fold(RemainingFrames { frames: 0, bytes: 0 }, |there, (_, bytes)| {
             RemainingFrames { frames: there.frames + 1, bytes: there.bytes + bytes }
         });
-        (seq > self.after && there.frames > 0).then_some(there)
+        ((seq > self.after || self.after == 0) && there.frames > 0).then_some(there)
     }
 }
 
@@ -93,5 +93,9 @@ mod tests {
         assert_eq!((recent.since(28), recent.since(29).map(|there| there.frames)), (None, Some(MAX_FRAMES)));
         recent.observe(61, None, true);
         assert_eq!(recent.since(61), None);
+
+        let mut recent = RecentFrames::default();
+        recent.observe(5, Some(&frame(5, 0)), false);
+        assert_eq!(recent.since(0), Some(RemainingFrames { frames: 1, bytes: ONE }), "it is the first frame");
     }
 }

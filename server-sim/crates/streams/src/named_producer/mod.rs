@@ -24,8 +24,8 @@ const MAX_NAME_BYTES: usize = 128;
 const RETENTION_DAYS: u64 = 7;
 /// Maximum attempts of an open that conflicts with opens on other nodes.
 const MAX_ATTEMPTS: usize = 32;
-/// Number of shards that one open works on concurrently.
-const MAX_CONCURRENT_SHARDS: usize = 64;
+/// Number of shards that one open works on concurrently. Each takes several round trips, most of which they share.
+const MAX_CONCURRENT_SHARDS: usize = 512;
 /// Maximum number of entries in [`NamedProducers::fenced`].
 const MAX_KNOWN_FENCES: usize = 100_000;
 const LOCK_STRIPES: usize = 16;

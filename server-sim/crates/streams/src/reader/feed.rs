@@ -74,10 +74,13 @@ async fn feed<R: Send>(
     while !cursors.is_empty() && left > 0 {
         let mut idle = true;
         let mut position = 0;
-        while let Some(cursor) = cursors.get_mut(position) {
-            let max = usize::try_from(left).unwrap_or(usize::MAX).min(MAX_BATCHES_PER_MESSAGE);
+        while position < cursors.len() {
+            let max_batches = usize::try_from(left).unwrap_or(usize::MAX).min(MAX_BATCHES_PER_MESSAGE);
+            let limits = ReadLimits { max_batches, max_bytes: MAX_READ_BYTES };
             let mut charge = memory.reserve(MAX_READ_BYTES).await;
-            match cursor.step(log, ReadLimits { max_batches: max, max_bytes: MAX_READ_BYTES }).await? {
+            log.prefetch(&mut cursors.iter().skip(position).map(Cursor::position), limits);
+            let Some(cursor) = cursors.get_mut(position) else { break };
+            match cursor.step(log, limits).await? {
                 Step::Done => {
                     cursors.swap_remove(position);
                     continue;

@@ -7,7 +7,7 @@ use crate::error::{Result, ServerError};
 use bytes::Bytes;
 use futures::stream::{self, StreamExt as _};
 use hstream_cluster::ownership::{Claim, Ownership};
-use hstream_store::{Expect, Lsn, MetaStore, StoreError, Versioned};
+use hstream_store::{Expect, Lsn, MetaStore, StoreError, Versioned, concurrently};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tonic::Code;
@@ -134,22 +134,26 @@ impl Position {
         readers: &HashMap<String, u64>,
         reader_key: fn(&str) -> String,
     ) -> Result<HashMap<String, Lsn>> {
-        let mut positions = HashMap::new();
+        let (mut positions, mut unknown) = (HashMap::new(), Vec::new());
         for (key, found) in meta.list(PREFIX).await? {
             let id = key.strip_prefix(PREFIX).unwrap_or_default();
             let (reader, next) = parse(id, &found)?;
             if readers.get(id).copied() == Some(reader) {
                 positions.insert(id.to_owned(), next);
-                continue;
-            }
-            if meta.get(&reader_key(id)).await?.is_some_and(|found| found.version == reader) {
-                continue;
-            }
-            match meta.delete(&key, Expect::Version(found.version)).await {
-                Ok(()) | Err(StoreError::Conflict { .. }) => {}
-                Err(error) => return Err(error.into()),
+            } else {
+                unknown.push((reader_key(id), reader, key, found.version));
             }
         }
+        let removals = unknown.into_iter().map(|(reader_key, reader, key, version)| async move {
+            if meta.get(&reader_key).await?.is_some_and(|found| found.version == reader) {
+                return Ok(());
+            }
+            match meta.delete(&key, Expect::Version(version)).await {
+                Err(StoreError::Conflict { .. }) => Ok(()),
+                deleted => deleted,
+            }
+        });
+        concurrently::try_all(removals).await?;
         Ok(positions)
     }
 }

@@ -1,7 +1,7 @@
 //! Resolves the offsets in read requests to LSN ranges.
 
 use crate::error::{Class, Result, ServerError};
-use hstream_store::{FIRST_LSN, LogStore, Lsn, ShardId};
+use hstream_store::{FIRST_LSN, LogStore, Lsn, ShardId, concurrently};
 use hstreamdb_proto::api::{RecordId, ShardOffset, SpecialOffset, StreamOffset};
 use hstreamdb_proto::api::{shard_offset, stream_offset};
 use hstreamdb_proto::metadata::{START_FOLLOWS_TAIL, START_WAS_READ, STORE_WAS_REPLACED};
@@ -84,6 +84,10 @@ impl Offset {
         if offset == Some(Offset::Latest) {
             log.catch_up(&[shard]).await?;
         }
+        Offset::start_caught_up(offset, log, shard).await
+    }
+
+    async fn start_caught_up(offset: Option<Self>, log: &dyn LogStore, shard: ShardId) -> Result<Lsn> {
         let tail = log.tail(shard)?;
         let Some(offset) = offset else { return Ok(OLDEST) };
         offset.check_shard(shard)?;
@@ -126,6 +130,11 @@ fn precedes_restore(log: &dyn LogStore, shard: ShardId, lsn: Lsn) -> bool {
     log.first_lsn_since_restore(shard).is_some_and(|first| lsn < first)
 }
 
+/// Whether a range depends on the appends of other nodes that this node may not have observed yet.
+fn needs_current_tail(from: Option<Offset>, until: Option<Offset>) -> bool {
+    from == Some(Offset::Latest) || matches!(until, Some(Offset::Latest | Offset::Time(_)))
+}
+
 /// The LSN range that a call reads from one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShardRange {
@@ -147,14 +156,46 @@ impl ShardRange {
         from: Option<Offset>,
         until: Option<Offset>,
     ) -> Result<Self> {
-        let start = Offset::start(from, log, shard).await?;
+        if needs_current_tail(from, until) {
+            log.catch_up(&[shard]).await?;
+        }
+        ShardRange::resolve_caught_up(log, shard, from, until).await
+    }
+
+    /// Resolves the start and end offsets of several shards at once. Omits the shards whose range is empty.
+    ///
+    /// # Errors
+    /// As [`ShardRange::resolve`], except for [`Class::ConflictShardReaderOffset`].
+    #[doc(hidden)]
+    pub async fn resolve_all(
+        log: &dyn LogStore,
+        reads: Vec<(ShardId, Option<Offset>, Option<Offset>)>,
+    ) -> Result<Vec<(ShardId, Self)>> {
+        let current = reads.iter().filter(|(_, from, until)| needs_current_tail(*from, *until));
+        let current: Vec<ShardId> = current.map(|(shard, ..)| *shard).collect();
+        if !current.is_empty() {
+            log.catch_up(&current).await?;
+        }
+        let ranges = reads.into_iter().map(|(shard, from, until)| async move {
+            match ShardRange::resolve_caught_up(log, shard, from, until).await {
+                Err(error) if error.class() == Some(Class::ConflictShardReaderOffset) => Ok(None),
+                range => range.map(|range| Some((shard, range))),
+            }
+        });
+        Ok(concurrently::try_all(ranges).await?.into_iter().flatten().collect())
+    }
+
+    async fn resolve_caught_up(
+        log: &dyn LogStore,
+        shard: ShardId,
+        from: Option<Offset>,
+        until: Option<Offset>,
+    ) -> Result<Self> {
+        let start = Offset::start_caught_up(from, log, shard).await?;
         let Some(until) = until else {
             return Ok(ShardRange { start: start.max(FIRST_LSN), end: None });
         };
         until.check_shard(shard)?;
-        if matches!(until, Offset::Latest | Offset::Time(_)) {
-            log.catch_up(&[shard]).await?;
-        }
         let tail = log.tail(shard)?;
         let (nominal, end) = match until {
             Offset::Earliest => (OLDEST, OLDEST),

@@ -24,7 +24,7 @@ use super::state::Progress;
 use crate::error::{Class, Result, ServerError};
 use crate::stream::StreamId;
 use hstream_cluster::ownership::Kind;
-use hstream_store::{Gap, GapKind, ReadLimits, StoreError, background};
+use hstream_store::{Gap, GapKind, ReadLimits, StoreError, background, concurrently};
 use std::collections::HashSet;
 use std::slice;
 use std::sync::{Arc, Weak};
@@ -63,18 +63,18 @@ impl Subscriptions {
         if deleted.is_empty() {
             return;
         }
-        for entry in self.entries() {
+        let mut entries = self.entries();
+        entries.retain(|entry| deleted.contains(&entry.definition().stream));
+        let checks = entries.into_iter().map(|entry| async move {
             let definition = entry.definition();
             let subscription = &definition.id;
-            if !deleted.contains(&definition.stream)
-                || !self.ownership.is_here(Kind::Subscription, subscription)
-            {
-                continue;
+            if !self.ownership.is_here(Kind::Subscription, subscription) {
+                return;
             }
             let _guard = entry.ending.lock().await;
             if !self.entry(subscription).is_ok_and(|there| Arc::ptr_eq(&there, &entry)) {
                 // A concurrent check removed it.
-                continue;
+                return;
             }
             match self.end_if_finished(&entry, Claiming::IfPlacedHere).await {
                 Ok(true) => {
@@ -86,7 +86,8 @@ impl Subscriptions {
                     tracing::debug!(subscription, %error, "cannot check whether the subscription is drained")
                 }
             }
-        }
+        });
+        concurrently::all(checks).await;
     }
 
     /// Removes a subscription of a deleted stream if it is drained. Returns false if it remains.

@@ -54,6 +54,12 @@ impl ReadyShards {
         self.backlog.iter().copied()
     }
 
+    /// The other shards with data to deliver, in the order in which they follow this one.
+    pub(super) fn with_data_after(&self, shard: ShardId) -> impl Iterator<Item = ShardId> {
+        let later = self.backlog.range((Bound::Excluded(shard), Bound::Unbounded));
+        later.chain(self.backlog.range(..shard)).copied()
+    }
+
     /// Makes the next round start after this shard.
     pub(super) fn served(&mut self, shard: ShardId) {
         self.cursor = shard;

@@ -9,7 +9,7 @@ use super::snapshot::{OpenRecords, Snapshot, StoredPages};
 use crate::error::{Class, Result, ServerError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_cluster::ownership::Claim;
-use hstream_store::{Lsn, Measured, ReadLimits, ShardId, StoreError};
+use hstream_store::{Lsn, Measured, ReadLimits, ShardId, StoreError, concurrently};
 use hstreamdb_proto::api::RecordId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -181,6 +181,10 @@ impl Subscriptions {
         if !matches!(position, Position::Time(_)) {
             self.log.catch_up(&definition.start.keys().copied().collect::<Vec<_>>()).await?;
         }
+        let mut at_time = match position {
+            Position::Time(ms) => self.find_times(definition, ms).await,
+            _ => BTreeMap::new(),
+        };
         let mut positions = BTreeMap::new();
         for (&shard, &first) in &definition.start {
             // Redriven records are not part of the stream, so their hidden shard keeps its position.
@@ -189,7 +193,7 @@ impl Subscriptions {
                 Some(Position::Latest) => {
                     self.log.tail(shard).map(|tail| ShardPosition::at(tail.saturating_add(1)))
                 }
-                Some(Position::Time(ms)) => self.log.find_time(shard, ms).await.map(ShardPosition::at),
+                Some(Position::Time(_)) => at_time.remove(&shard).unwrap_or(Ok(first)).map(ShardPosition::at),
                 Some(Position::Record(id)) if id.shard_id == shard => self.position_of(id).await,
                 Some(Position::Record(_)) | None => {
                     let checkpoint = checkpoints.get(&shard);
@@ -209,6 +213,16 @@ impl Subscriptions {
             };
         }
         Ok(positions)
+    }
+
+    /// Finds the first batch at or after a time in each shard of a subscription.
+    async fn find_times(
+        &self,
+        definition: &Definition,
+        ms: u64,
+    ) -> BTreeMap<ShardId, Result<Lsn, StoreError>> {
+        let find = |shard: ShardId| async move { (shard, self.log.find_time(shard, ms).await) };
+        concurrently::all(definition.start.keys().copied().map(find)).await.into_iter().collect()
     }
 
     /// Returns the position of a record, or of the first stored record after it.

@@ -37,7 +37,7 @@ use async_trait::async_trait;
 use futures::future::BoxFuture;
 use hstream_store::{
     Expect, FIRST_LSN, Guard, LogStore, MetaMirror, MetaStore, MirrorGuard, ShardId, ShardSpec, StoreError,
-    now_ms,
+    concurrently, now_ms,
 };
 use hstreamdb_proto::partition::even_range;
 use std::collections::HashSet;
@@ -121,14 +121,10 @@ impl Streams {
         let name_locks = (0..NAME_LOCKS).map(|_| tokio::sync::Mutex::default()).collect();
         let streams = Streams { log, meta, index, ids, name_locks, clock, others: OnceLock::new() };
         let leaving = streams.read().leaving();
-        for named in leaving {
-            streams.finish(&named).await?;
-        }
+        concurrently::try_all(leaving.iter().map(|named| streams.finish(named))).await?;
         let doomed: Vec<Archived> =
             streams.read().archived().filter(|archived| archived.doomed).cloned().collect();
-        for archived in doomed {
-            streams.finish_drop(&archived).await?;
-        }
+        concurrently::try_all(doomed.iter().map(|archived| streams.finish_drop(archived))).await?;
         Ok(Arc::new(streams))
     }
 

@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::subscription::definition::Definition;
 use crate::subscription::registry::Subscriptions;
 use crate::subscription::status::ReadBudget;
-use hstream_store::ShardId;
+use hstream_store::{ShardId, concurrently};
 
 /// A number of dead letters.
 #[derive(Debug, Clone, Copy, Default)]
@@ -33,12 +33,12 @@ impl Subscriptions {
         let shards: Vec<ShardId> = stream.shards.iter().map(|shard| shard.id).collect();
         self.log.catch_up(&shards).await?;
         let mut budget = ReadBudget::default();
-        let (mut own, mut read, mut unread) = (0_u64, 0_u64, 0_u64);
+        let (mut own, mut read, mut rests) = (0_u64, 0_u64, Vec::new());
         for shard in shards {
             let (mut next, end) = (cursor.next(shard), self.log.tail(shard)?);
             while next <= end {
                 let Some(chunk) = budget.read(&*self.log, shard, next).await? else {
-                    unread += self.log.measure(shard, next.saturating_sub(1)).await?.lag.records;
+                    rests.push(self.log.measure(shard, next.saturating_sub(1)));
                     break;
                 };
                 next = chunk.next;
@@ -47,6 +47,7 @@ impl Subscriptions {
                 own += tokio::task::spawn_blocking(move || selector.count(&chunk.batches)).await.unwrap_or(0);
             }
         }
+        let unread: u64 = concurrently::try_all(rests).await?.iter().map(|rest| rest.lag.records).sum();
         let extrapolated = unread.saturating_mul(own).checked_div(read).unwrap_or(unread);
         Ok(DeadLetterCount { records: own + extrapolated, is_estimate: unread > 0 })
     }

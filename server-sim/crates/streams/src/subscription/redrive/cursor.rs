@@ -5,7 +5,7 @@
 use crate::error::{Result, ServerError};
 use crate::stream::{StreamId, Streams};
 use bytes::Bytes;
-use hstream_store::{Expect, FIRST_LSN, Lsn, MetaStore, ShardId};
+use hstream_store::{FIRST_LSN, Lsn, MetaStore, ShardId, concurrently};
 use std::collections::BTreeMap;
 use tonic::Code;
 
@@ -55,11 +55,10 @@ impl Cursor {
             // List first, because a stream is created before its cursors.
             let cursors = meta.list(CURSORS).await?;
             streams.catch_up().await?;
-            for (key, _) in cursors {
-                if stream_of(&key).is_some_and(|stream| streams.by_id(stream).is_none()) {
-                    meta.delete(&key, Expect::Any).await?;
-                }
-            }
+            let is_unused =
+                |key: &String| stream_of(key).is_some_and(|stream| streams.by_id(stream).is_none());
+            let unused = cursors.into_iter().map(|(key, _)| key).filter(is_unused).collect();
+            concurrently::delete_all(meta, unused).await?;
             Ok::<(), ServerError>(())
         };
         if let Err(error) = removal.await {

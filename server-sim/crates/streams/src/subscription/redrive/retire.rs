@@ -9,7 +9,7 @@ use crate::subscription::live::read_checkpoints;
 use crate::subscription::registry::Subscriptions;
 use crate::subscription::snapshot::Snapshot;
 use hstream_cluster::ownership::Kind;
-use hstream_store::{Expect, ShardId};
+use hstream_store::{ShardId, concurrently};
 use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -76,10 +76,7 @@ impl Subscriptions {
             live.wake.notify_one();
         }
         self.delete_hidden(stream).await?;
-        for key in keys {
-            self.meta.delete(&key, Expect::Any).await?;
-        }
-        Ok(())
+        Ok(concurrently::delete_all(&*self.meta, keys).await?)
     }
 
     async fn delete_hidden(&self, stream: &Stream) -> Result<()> {

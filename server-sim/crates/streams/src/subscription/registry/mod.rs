@@ -21,7 +21,7 @@ use crate::stream::{StreamId, Streams};
 use async_trait::async_trait;
 use futures::Stream;
 use hstream_cluster::ownership::{Claim, ClaimError, Keeper, Kind, Ownership};
-use hstream_store::{Expect, LogStore, Lsn, MetaMirror, MetaStore, MirrorGuard, ShardId, background};
+use hstream_store::{LogStore, Lsn, MetaMirror, MetaStore, MirrorGuard, ShardId, background, concurrently};
 use hstreamdb_proto::api::{Consumer, StreamingFetchRequest};
 use parking_lot::RwLock;
 use std::collections::HashSet;
@@ -78,26 +78,24 @@ impl Subscriptions {
             Definition::parse_checkpoint(key)
                 .is_some_and(|(incarnation, _)| !incarnations.contains(&incarnation))
         };
-        for (key, _) in acknowledged.iter().chain(&snapshots).filter(|(key, _)| of_none(key)) {
-            meta.delete(key, Expect::Any).await?;
-        }
+        let progress = acknowledged.iter().chain(&snapshots).map(|(key, _)| key);
+        let mut orphans: Vec<String> = progress.filter(|key| of_none(key)).cloned().collect();
         let in_use =
             entries.read().iter().flat_map(|entry| settings_keys::keys(&entry.definition())).collect();
-        for key in settings.iter().filter(|key| settings_keys::is_orphan(key, &in_use)) {
-            meta.delete(key, Expect::Any).await?;
-        }
+        orphans.extend(settings.into_iter().filter(|key| settings_keys::is_orphan(key, &in_use)));
         let snapshots = Snapshot::decode_all(&snapshots).into_iter();
         let mut passed: Vec<_> =
             snapshots.map(|((_, shard), (snapshot, _))| (shard, snapshot.last_batch())).collect();
         for (key, value) in checkpoints {
             if of_none(&key) {
-                meta.delete(&key, Expect::Any).await?;
+                orphans.push(key);
             } else if let Some((_, shard)) = Definition::parse_checkpoint(&key) {
                 // An unreadable checkpoint is reported when the subscription starts.
                 let lsn = std::str::from_utf8(&value.value).ok().and_then(|text| text.parse().ok());
                 passed.extend(lsn.map(|lsn: Lsn| (shard, lsn)));
             }
         }
+        concurrently::delete_all(&*meta, orphans).await?;
         passed.extend(entries.read().iter().flat_map(|entry| {
             let definition = entry.definition();
             definition
@@ -122,9 +120,8 @@ impl Subscriptions {
             redefined,
         };
         subscriptions.withdraw_orphans().await?;
-        for stream in subscriptions.streams.archived() {
-            subscriptions.release(stream.id).await?;
-        }
+        let archived = subscriptions.streams.archived();
+        concurrently::try_all(archived.iter().map(|stream| subscriptions.release(stream.id))).await?;
         let subscriptions = Arc::new(subscriptions);
         let keeper: Weak<Subscriptions> = Arc::downgrade(&subscriptions);
         subscriptions.ownership.keep(Kind::Subscription, keeper);
@@ -409,16 +406,17 @@ impl Subscriptions {
                 live.end(stopping());
             }
         }
-        for entry in entries {
+        let closings = entries.into_iter().map(|entry| async move {
             // Wait for a concurrent start to finish.
             let _guard = entry.operation_lock.lock().await;
-            let Some(live) = entry.live() else { continue };
+            let Some(live) = entry.live() else { return };
             live.end(stopping());
             if let Err(error) = live.flush().await {
                 tracing::warn!(subscription = entry.definition().id, %error, "last checkpoint not written");
             }
             live.seal().await;
-        }
+        });
+        concurrently::all(closings).await;
     }
 }
 

@@ -241,6 +241,12 @@ impl State {
         0
     }
 
+    /// Returns the shard and LSN of the probable next reads, beginning with the one of shard `first`.
+    pub(in crate::subscription) fn reads_from(&self, first: ShardId) -> impl Iterator<Item = (ShardId, Lsn)> {
+        let ids = std::iter::once(first).chain(self.ready_shards.with_data_after(first));
+        ids.filter_map(|id| Some((id, self.shards.get(&id)?.next)))
+    }
+
     /// Takes the result of a [`Job::Read`].
     pub(in crate::subscription) fn arrived(&mut self, id: ShardId, chunk: ReadChunk, now: Instant) {
         if self.ended.is_some() {

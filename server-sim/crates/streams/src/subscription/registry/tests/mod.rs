@@ -5,6 +5,7 @@ mod lagging_log;
 mod randomised;
 mod redrive;
 mod removals;
+mod round_trips;
 mod seek;
 mod windows;
 mod work_queues;
