@@ -11,7 +11,9 @@ use crate::{
     value::{described, words},
 };
 use hstreamdb_proto::api::{self, SpecialOffset};
+use hstreamdb_proto::metadata::STORED_CHECKPOINTS;
 use tonic::Request;
+use tonic::metadata::MetadataValue;
 
 named_enum! {
     /// Where a new subscription starts.
@@ -304,15 +306,14 @@ impl Client {
     /// # Errors
     /// `NotFound`, `Unavailable`, `Timeout`, `Closed`.
     pub async fn get_subscription(&self, id: &str) -> Result<(SubscriptionInfo, Vec<(u64, u64)>)> {
-        let request = api::GetSubscriptionRequest { id: id.to_owned() };
-        let response = unary!(
-            self.cluster,
-            get_subscription(request),
-            Operation::read("get subscription"),
-            Some(id),
-            Target::Subscription(id)
-        )
-        .await?;
+        let mut response = self.request_subscription(id, false).await?;
+        if response.offsets.is_empty() {
+            // The node has not served the subscription yet, as after a restart.
+            let stored = self.request_subscription(id, true).await?;
+            if stored.offsets.iter().any(|offset| offset.batch_id > 0) {
+                response = stored;
+            }
+        }
         let subscription = response.subscription.ok_or_else(|| {
             Error::new(ErrorKind::Internal, "get subscription")
                 .with_resource(id)
@@ -320,6 +321,22 @@ impl Client {
         })?;
         let checkpoints = response.offsets.iter().map(|offset| (offset.shard_id, offset.batch_id)).collect();
         Ok((subscription.into(), checkpoints))
+    }
+
+    async fn request_subscription(
+        &self,
+        id: &str,
+        wants_stored: bool,
+    ) -> Result<api::GetSubscriptionResponse> {
+        let (operation, target) = (Operation::read("get subscription"), Target::Subscription(id));
+        let call = self.cluster.call(operation, Some(id), target, |mut client| async move {
+            let mut request = Request::new(api::GetSubscriptionRequest { id: id.to_owned() });
+            if wants_stored {
+                request.metadata_mut().insert(STORED_CHECKPOINTS, MetadataValue::from_static("1"));
+            }
+            client.get_subscription(request).await
+        });
+        call.await
     }
 
     /// Returns the committed checkpoints of a subscription as `(shard id, batch id)` pairs. All records up to and

@@ -128,12 +128,11 @@ async fn busy_server_migrates_to_a_cluster_with_all_its_state() {
     assert_eq!(records(&client, "orders").await, before);
     assert_eq!(client.get_stream("orders").await.unwrap().replication_factor, 3);
     assert_exact_results(&client, consumed + 3).await;
+    assert_eq!(client.subscription_offsets("billing").await.unwrap(), offsets);
     let (consumer, mut received) = (client.consumer("billing").start().await.unwrap(), Vec::new());
     while received.len() < 4 {
         received.extend(consumer.next_batch().await.unwrap().unwrap().records().unwrap().iter().cloned());
     }
-    // A node reports the offsets once it serves the subscription.
-    assert_eq!(client.subscription_offsets("billing").await.unwrap(), offsets);
     assert_eq!(received, records(&client, "orders").await[consumed as usize..]);
 
     let restored = node.ids("people_items").await;

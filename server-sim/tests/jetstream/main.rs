@@ -8,6 +8,7 @@ mod support;
 mod backup;
 mod concurrent_starts;
 mod deploy;
+mod distant_store;
 mod lag;
 mod loss;
 mod moving;

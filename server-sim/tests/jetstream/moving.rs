@@ -94,7 +94,7 @@ async fn sequence_numbers_and_changed_retention_survive_every_kind_of_restore() 
         if matches!(options.store, Store::At(_)) {
             // The notice has the retention by which the log expires the restored records.
             let notice = client.alter_stream("s", limits(9000)).await.unwrap().notice.unwrap();
-            assert!(notice.contains("after 6000 seconds"), "{notice}");
+            assert!(notice.contains("may be deleted after 6000 seconds"), "{notice}");
         }
     }
 }

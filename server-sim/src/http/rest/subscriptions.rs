@@ -328,7 +328,11 @@ async fn subscription_offsets(
     PathParams(id): PathParams<String>,
 ) -> Result<Json<BTreeMap<String, String>>, Problem> {
     let message = GetSubscriptionRequest { id: id.clone() };
-    let call = |mut client: Client, request| async move { client.get_subscription(request).await };
+    let call = |mut client: Client, mut request: tonic::Request<GetSubscriptionRequest>| async move {
+        let stored = tonic::metadata::MetadataValue::from_static("1");
+        request.metadata_mut().insert(hstreamdb_proto::metadata::STORED_CHECKPOINTS, stored);
+        client.get_subscription(request).await
+    };
     let found = calls.here(message, call).await?;
     let offsets =
         found.offsets.into_iter().map(|offset| (offset.shard_id.to_string(), offset.batch_id.to_string()));

@@ -7,7 +7,7 @@ use super::super::index::{Altered, Entry, Named, encode, live_key};
 use super::super::{Stream, size_limit};
 use super::{MAX_ATTEMPTS, Streams, contended, not_found};
 use crate::error::{Class, Result, ServerError};
-use hstream_store::{Expect, RECLAIM_TIMEOUT, ShardId, StoreError};
+use hstream_store::{Expect, RECLAIM_TIMEOUT, ShardId, StoreError, concurrently};
 use std::collections::HashSet;
 use std::sync::Arc;
 use tokio::time::timeout;
@@ -39,8 +39,8 @@ impl AlteredStream {
     pub fn notice(&self) -> Option<String> {
         self.earlier_secs.map(|secs| {
             format!(
-                "The longer retention applies only to new records. NATS fixes the lifetime of a record when it is appended, \
-                 so stored records still expire after {secs} seconds at most. To keep them, copy them to another stream."
+                "The longer retention applies only to new records. On NATS, stored records keep the earlier retention and may be \
+                 deleted after {secs} seconds, although some remain longer. To keep them, copy them to another stream."
             )
         })
     }
@@ -323,11 +323,11 @@ impl Streams {
     /// Updates the replication factors of the streams whose shards have gained or lost replicas. After a failure, the
     /// next round of the maintenance task continues.
     pub(super) async fn record_all_replicas(&self) {
-        for stream in self.with_prefix("") {
-            if let Err(error) = self.record_replicas(&stream).await {
-                tracing::debug!(stream = stream.name, %error, "cannot update the replication factor yet");
-                return;
-            }
+        let streams = self.with_prefix("");
+        if let Err(error) =
+            concurrently::try_all(streams.iter().map(|stream| self.record_replicas(stream))).await
+        {
+            tracing::debug!(%error, "cannot update the replication factors yet");
         }
     }
 
