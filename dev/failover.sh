@@ -3,7 +3,8 @@
 # Options: FAILOVER_SECONDS (300), FAILOVER_SEED (random) and FAILOVER_FAULTS (mostly kills).
 #
 # With STORE=nats it runs three node processes over three NATS peers, under load from the Rust client. Each round kills or freezes
-# a peer, a node, or one of each. Options: FAILOVER_ROUNDS (30), FAILOVER_SEED and FAILOVER_SYNC (always).
+# a peer, a node, or one of each. Options: FAILOVER_ROUNDS (30), FAILOVER_SEED, FAILOVER_SYNC (always) and
+# FAILOVER_STORE_ROUND_TRIP_MS (0), which is added between the nodes and the peers.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 PATH=$PATH:$PWD/.setup/bin
@@ -11,7 +12,7 @@ PATH=$PATH:$PWD/.setup/bin
 if [ "${STORE:-}" = nats ]; then
     dev/build.sh -q -p hstream-conformance -p hstream-server
     exec target/debug/failover-jetstream --rounds "${FAILOVER_ROUNDS:-30}" --sync-interval "${FAILOVER_SYNC:-always}" \
-        ${FAILOVER_SEED:+--seed "$FAILOVER_SEED"}
+        --store-round-trip-ms "${FAILOVER_STORE_ROUND_TRIP_MS:-0}" ${FAILOVER_SEED:+--seed "$FAILOVER_SEED"}
 fi
 
 dev/build.sh -q -p hstream-conformance

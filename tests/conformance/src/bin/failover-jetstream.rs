@@ -9,7 +9,7 @@ use hstream_conformance::{
     failover::{FailureMode, JetStreamReport, JetStreamSettings, Victim, run_on_jetstream},
     language::Language,
 };
-use std::{path::PathBuf, process::ExitCode};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 /// Tests the failover of a cluster on JetStream under load.
 #[derive(Debug, Parser)]
@@ -36,6 +36,9 @@ struct Arguments {
     /// Sync interval of the peers: `always`, or a duration such as `10s`. Default: that of NATS.
     #[arg(long)]
     sync_interval: Option<String>,
+    /// Round-trip time to add between the nodes and the peers, in milliseconds.
+    #[arg(long, default_value_t = 0)]
+    store_round_trip_ms: u64,
     /// Server executable. Default: the one from this build.
     #[arg(long)]
     server: Option<PathBuf>,
@@ -76,6 +79,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
         victims: arguments.victims.clone(),
         ways: arguments.ways.clone(),
         sync_interval: arguments.sync_interval.clone(),
+        store_round_trip: Duration::from_millis(arguments.store_round_trip_ms),
         languages,
         server: arguments.server.clone(),
     };

@@ -2,9 +2,9 @@
 
 use crate::failover::{stream::subscription, witness};
 use anyhow::{Context as _, Result, bail};
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use hstream_testkit::{
-    ServerOptions, ServerProcess, Store, free_port,
+    Flow, Link, ServerOptions, ServerProcess, Store, Way, free_port,
     nats::{Nats, NatsOptions},
 };
 use hstreamdb_proto::api::{NodeState, h_stream_api_client::HStreamApiClient};
@@ -17,6 +17,7 @@ use std::{
 use tokio::time::{sleep, timeout};
 
 const NODES: u32 = 3;
+const STORE_NAME: &str = "rounds";
 /// The replica count: one replica on each peer.
 pub(super) const REPLICAS: u32 = 3;
 /// The environment variable that names an optional folder for the nodes' logs.
@@ -32,6 +33,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Machines {
     pub(super) nats: Nats,
     nodes: Vec<Node>,
+    /// The links through which the nodes reach the peers, if these are distant.
+    _links: Vec<Link>,
     _folder: tempfile::TempDir,
 }
 
@@ -41,9 +44,34 @@ struct Node {
 }
 
 impl Machines {
-    pub(super) async fn start(sync_interval: Option<String>, binary: Option<PathBuf>) -> Result<Machines> {
-        let options = NatsOptions { peers: REPLICAS as usize, sync_interval, ..NatsOptions::for_nodes() };
+    /// Starts all processes. `round_trip` is added between the nodes and the peers.
+    pub(super) async fn start(
+        sync_interval: Option<String>,
+        binary: Option<PathBuf>,
+        round_trip: Duration,
+    ) -> Result<Machines> {
+        let mut options = NatsOptions { peers: REPLICAS as usize, sync_interval, ..NatsOptions::for_nodes() };
+        let mut links = Vec::new();
+        if !round_trip.is_zero() {
+            // The links get their targets once the peers have ports.
+            links = try_join_all((0..REPLICAS).map(|peer| Link::start(0, peer.into()))).await?;
+        }
+        if let Some(link) = links.first() {
+            // Otherwise the nodes would learn the direct addresses from the peers.
+            options.further = format!("client_advertise: \"{}\"", link.address());
+        }
         let nats = tokio::task::spawn_blocking(|| Nats::start(options)).await??;
+        for (peer, link) in links.iter().enumerate() {
+            link.point_at(nats.port(peer));
+            for way in [Way::ToServer, Way::ToClient] {
+                link.set(way, Flow { latency: round_trip / 2, ..Flow::default() });
+            }
+        }
+        let distant: Vec<String> = links.iter().map(|link| link.address().to_string()).collect();
+        let store = match distant.is_empty() {
+            true => nats.store_url(STORE_NAME),
+            false => format!("nats://{}/{STORE_NAME}", distant.join(",")),
+        };
         let folder = tempfile::tempdir()?;
         let logs = std::env::var_os(LOGS).map(PathBuf::from);
         let internal: Vec<u16> = (0..NODES).map(|_| free_port()).collect();
@@ -55,7 +83,7 @@ impl Machines {
                 if let Some(binary) = &binary {
                     options.binary.clone_from(binary);
                 }
-                options.store = Store::At(nats.store_url("rounds"));
+                options.store = Store::At(store.clone());
                 options.port = free_port();
                 options.internal_port = *internal_port;
                 options.log = logs.as_ref().map(|folder| folder.join(format!("node-{id}.log")));
@@ -64,7 +92,7 @@ impl Machines {
                 Node { options, process: Mutex::default() }
             })
             .collect();
-        let machines = Machines { nats, nodes, _folder: folder };
+        let machines = Machines { nats, nodes, _links: links, _folder: folder };
         // Start the nodes concurrently, because each waits for the others.
         let starts = machines.nodes.iter().map(Node::start);
         join_all(starts).await.into_iter().collect::<Result<Vec<()>>>()?;

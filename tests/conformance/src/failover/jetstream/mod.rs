@@ -45,6 +45,8 @@ pub struct JetStreamSettings {
     pub ways: Vec<FailureMode>,
     /// `sync_interval` of the peers.
     pub sync_interval: Option<String>,
+    /// The round-trip time that is added between the nodes and the peers.
+    pub store_round_trip: Duration,
     /// The adapters that generate the load. Each appends, and consumes from its own subscription.
     pub languages: Vec<AdapterCommand>,
     /// The server executable. `None` selects the one from this build.
@@ -74,7 +76,9 @@ pub struct JetStreamReport {
 /// If the history has violations, a checkpoint or shard tail moved backwards, two owners overlapped for longer than a lease, a
 /// call failed, or progress stopped.
 pub async fn run_on_jetstream(settings: &JetStreamSettings) -> Result<JetStreamReport> {
-    let machines = Machines::start(settings.sync_interval.clone(), settings.server.clone()).await?;
+    let machines =
+        Machines::start(settings.sync_interval.clone(), settings.server.clone(), settings.store_round_trip)
+            .await?;
     let history = Arc::new(History::default());
     let url = machines.url();
     let direct = Client::connect(&url).await?;
