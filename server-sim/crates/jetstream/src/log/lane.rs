@@ -307,7 +307,7 @@ impl Lane {
         add_batch_headers(&mut headers, fences.len() + 1);
         headers.insert("Nats-Batch-Commit", "1");
         let stored = self.jetstream.publish_until(&subject, headers, payload, deadline).await;
-        // Only this error leads to another check. The check needs the leader of the whole NATS cluster, which appends do not.
+        // Only this error leads to another check, which takes a round trip and can outlast the frame's deadline.
         if matches!(&stored, Err(PublishError::NotSent(reason)) if reason == BATCHES_DISABLED) {
             // An operator has changed the setting.
             self.takes_batches.store(false, Ordering::Relaxed);

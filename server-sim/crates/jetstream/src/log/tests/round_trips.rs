@@ -129,7 +129,6 @@ async fn announced_reads_are_fetched_together_and_only_once() {
     assert_eq!(traffic(&reader).0, SHARDS);
 }
 
-/// The stream API needs the leader of the NATS cluster, which a lane with a leader of its own may lack.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fenced_producer_resends_a_frame_without_the_stream_api() {
     let nats = alone();
