@@ -168,6 +168,7 @@ part_jetstream() {
     suite jetstream-store dev/rust-tests.sh jetstream-store -E 'package(hstream-jetstream)'
     suite jetstream dev/jetstream.sh
     suite failover-jetstream env STORE=nats FAILOVER_ROUNDS="$(size 8 30)" dev/failover.sh
+    suite failover-distant-jetstream env STORE=nats FAILOVER_STORE_ROUND_TRIP_MS=20 FAILOVER_ROUNDS="$(size 5 30)" dev/failover.sh
 }
 
 part_connectors() {

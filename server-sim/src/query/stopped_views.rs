@@ -3,6 +3,7 @@
 use super::context::QueryContext;
 use super::definition::Definition;
 use hstream_query::{Failure, StoppedView};
+use hstream_store::{StoreError, background};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,9 +18,9 @@ const MAX_IDLE_TIME: Duration = Duration::from_secs(60);
 /// The stopped views that were read recently, by query name.
 #[derive(Debug, Default)]
 pub(super) struct StoppedViews {
-    views: Mutex<HashMap<String, CachedView>>,
+    views: Arc<Mutex<HashMap<String, CachedView>>>,
     /// Held during a replay. One replay at a time bounds the memory, and concurrent reads of a view share it.
-    loading: tokio::sync::Mutex<()>,
+    loading: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug)]
@@ -30,7 +31,7 @@ struct CachedView {
 }
 
 impl StoppedViews {
-    /// Returns the last state of a view.
+    /// Returns the last state of a view. If the caller gives up, the replay continues for the next read.
     ///
     /// # Errors
     /// As [`StoppedView::load`].
@@ -54,18 +55,24 @@ impl StoppedViews {
         if let Some(view) = cached() {
             return Ok(view);
         }
-        let _loading = self.loading.lock().await;
+        let loading = self.loading.clone().lock_owned().await;
         if let Some(view) = cached() {
             return Ok(view);
         }
         self.evict(&definition.id);
         self.make_room();
-        let view =
-            Arc::new(StoppedView::load(context.journals.clone(), journal, context.plan(definition)?).await?);
-        let cached =
-            CachedView { definition: definition.clone(), view: view.clone(), last_read: Instant::now() };
-        self.views.lock().insert(definition.id.clone(), cached);
-        Ok(view)
+        let load = StoppedView::load(context.journals.clone(), journal, context.plan(definition)?);
+        let (views, definition) = (self.views.clone(), definition.clone());
+        let replay = background::spawn(async move {
+            let _loading = loading;
+            let view = Arc::new(load.await?);
+            let id = definition.id.clone();
+            views.lock().insert(id, CachedView { definition, view: view.clone(), last_read: Instant::now() });
+            Ok(view)
+        });
+        let ended =
+            |error| Err(StoreError::Io(format!("the replay of the journal ended early: {error}")).into());
+        replay.await.unwrap_or_else(ended)
     }
 
     /// Evicts the least recently read views until the rest fit in the cache.

@@ -9,6 +9,7 @@ use crate::error::Result;
 use crate::store::{Expect, background, now_ms};
 use crate::task::{DesiredState, TaskHandle as _, Tasks};
 use async_trait::async_trait;
+use hstream_store::concurrently;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,9 +68,7 @@ impl Queries {
             }
         }
         let orphans = catalog.read().orphaned_keys();
-        for key in orphans {
-            catalog.delete(&key, Expect::Any).await?;
-        }
+        concurrently::try_all(orphans.iter().map(|key| catalog.delete(key, Expect::Any))).await?;
         Ok(())
     }
 

@@ -134,8 +134,12 @@ impl TimeMerge {
     async fn read_ahead(&mut self) -> Result<()> {
         while self.gap.is_none()
             && let Some(&index) = self.unread.last()
-            && let Some(shard) = self.shards.get_mut(index)
         {
+            if self.shards.get_mut(index).is_some_and(|shard| !shard.cursor.is_at_tail()) {
+                let unread = self.unread.iter().rev().filter_map(|index| self.shards.get(*index));
+                self.log.prefetch(&mut unread.map(|shard| shard.cursor.position()), self.limits);
+            }
+            let Some(shard) = self.shards.get_mut(index) else { break };
             let step = shard.read(&*self.log, self.limits).await?;
             let Step::Batches(batches) = step else {
                 self.idle.extend(self.unread.pop());

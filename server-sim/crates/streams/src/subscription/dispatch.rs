@@ -98,6 +98,7 @@ impl LiveSubscription {
             };
             let read = match job {
                 Job::Read { shard, from, limits } => {
+                    self.log.prefetch(&mut self.state().reads_from(shard), limits);
                     let chunk = self.log.read(shard, from, limits).await;
                     let read = chunk.map(|chunk| self.state().arrived(shard, chunk, Instant::now()));
                     // Skipped gaps move the checkpoint without any acknowledgement.
