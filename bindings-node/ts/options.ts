@@ -155,7 +155,7 @@ export interface ConsumerOptions {
   ackMaxAgeMs?: number | undefined
   /** Maximum size of the batches that the consumer prefetches. Memory use can exceed this by one batch and up to 2 MiB in transit. Unit: bytes. Default: 16777216. */
   prefetchBytes?: number | undefined
-  /** Maximum number of batches that the consumer prefetches. Without a lease, a prefetched batch is not given to another consumer, so use a small number for slow jobs. Unit: batches. Default: 100. */
+  /** Maximum number of batches that the consumer prefetches. 0: 100, and more if the application takes them faster than a round trip can replace them. Without a lease, a prefetched batch is not given to another consumer, so use a small number for slow jobs. Unit: batches. Default: 0. */
   prefetchBatches?: number | undefined
   /** After this many consecutive failed sessions, the consumer stops with the last error. 0: no limit. Default: 0. */
   reconnectMaxAttempts?: number | undefined

@@ -27,6 +27,7 @@ mod producer;
 mod reader;
 mod reading_many_shards;
 mod reading_under_faults;
+mod receiving_over_links;
 mod runtimes;
 mod spans;
 mod testing;

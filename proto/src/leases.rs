@@ -23,6 +23,12 @@ pub enum LeaseDirective {
     AckTimeout(u64),
     /// From the server: whether the subscription has a dead-letter stream.
     HasDeadLetterStream(bool),
+    /// From the consumer: the largest payload of a message, in bytes. It allows the two directives that follow.
+    MessageSize(u64),
+    /// From the server: the payload holds several [`merged`](crate::merged) batches.
+    Merged,
+    /// From the server: the payload is a piece of the next batch's payload, of which this many bytes follow.
+    Piece(u64),
 }
 
 impl LeaseDirective {
@@ -34,6 +40,9 @@ impl LeaseDirective {
             LeaseDirective::RecordCredit(records) => (15, records),
             LeaseDirective::AckTimeout(ms) => (16, ms),
             LeaseDirective::HasDeadLetterStream(has) => (17, u64::from(has)),
+            LeaseDirective::MessageSize(bytes) => (18, bytes),
+            LeaseDirective::Merged => (19, 0),
+            LeaseDirective::Piece(rest) => (20, rest),
         };
         RecordId { shard_id: 0, batch_id: argument.saturating_add(1), batch_index }
     }
@@ -46,6 +55,9 @@ impl LeaseDirective {
             15 => LeaseDirective::RecordCredit(argument),
             16 => LeaseDirective::AckTimeout(argument),
             17 => LeaseDirective::HasDeadLetterStream(argument > 0),
+            18 => LeaseDirective::MessageSize(argument),
+            19 => LeaseDirective::Merged,
+            20 => LeaseDirective::Piece(argument),
             _ => return None,
         })
     }
@@ -68,11 +80,11 @@ mod tests {
 
     #[test]
     fn each_parser_reads_its_own_kinds_of_a_mixed_message() {
-        use LeaseDirective::{AckTimeout, ByteCredit, HasDeadLetterStream, Postpone, RecordCredit};
+        use LeaseDirective::*;
         let id = RecordId { shard_id: 7, batch_id: 1, batch_index: 0 };
-        for directive in
-            [Postpone(0), ByteCredit(1 << 40), RecordCredit(3), AckTimeout(100), HasDeadLetterStream(false)]
-        {
+        let of_consumers = [Postpone(0), ByteCredit(1 << 40), RecordCredit(3), MessageSize(4096)];
+        let of_servers = [AckTimeout(100), HasDeadLetterStream(false), Merged, Piece(1)];
+        for directive in of_consumers.into_iter().chain(of_servers) {
             let ids = [Directive::Started.entry(), id, directive.entry(), id, id];
             assert_eq!(parse(&ids).collect::<Vec<_>>(), [(directive, &[id, id][..])]);
             assert_eq!(directives::parse(&ids).collect::<Vec<_>>(), [(Directive::Started, &[id][..])]);

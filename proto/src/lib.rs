@@ -22,6 +22,7 @@ pub mod label;
 pub mod leases;
 #[doc(hidden)]
 pub mod management;
+pub mod merged;
 pub mod metadata;
 pub mod parse;
 pub mod partition;

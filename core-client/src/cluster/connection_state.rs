@@ -3,6 +3,7 @@
 
 use super::{
     address::NodeAddress,
+    download::Download,
     event::{ClientEvent, EventSender},
     last_heard::LastHeard,
     round_trips::RoundTrips,
@@ -86,6 +87,7 @@ pub(crate) struct ConnectionState {
     opened: AtomicUsize,
     trusted: AtomicBool,
     last_heard: LastHeard,
+    download: Download,
     node: Arc<LastHeard>,
     round_trips: RoundTrips,
 }
@@ -95,6 +97,7 @@ impl ConnectionState {
     pub(crate) fn new(address: NodeAddress, tracker: Arc<ConnectionTracker>, tls: bool) -> Arc<Self> {
         Arc::new(ConnectionState {
             last_heard: LastHeard::new(),
+            download: Download::default(),
             node: tracker.last_heard_of(&address),
             round_trips: RoundTrips::default(),
             address,
@@ -123,6 +126,10 @@ impl ConnectionState {
     /// Returns the measurements of the round-trip time.
     pub(crate) fn round_trips(&self) -> &RoundTrips {
         &self.round_trips
+    }
+
+    pub(crate) fn download(&self) -> &Download {
+        &self.download
     }
 
     /// Whether the socket has closed and no new one is open.
@@ -166,6 +173,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for MonitoredSocket<S> {
         if buffer.filled().len() > before {
             self.state.last_heard.mark_received();
             self.state.node.mark_received();
+            self.state.download.count(buffer.filled().len() - before);
             if !self.answered && self.state.trusted.load(Ordering::Relaxed) {
                 self.answered = true;
                 self.state.tracker.connection_opened(&self.state.address);

@@ -11,6 +11,7 @@ mod connection_state;
 mod dialer;
 mod discovery;
 mod dns;
+mod download;
 mod event;
 mod headers;
 mod hedging;

@@ -113,9 +113,12 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets the number of batches to prefetch. At least 1; default 100.
+    /// Sets the number of batches to prefetch. At least 1.
+    ///
+    /// By default, the consumer prefetches 100 batches, and more if the application takes them faster than one round
+    /// trip can replace them.
     pub fn prefetch_batches(mut self, batches: usize) -> Self {
-        self.settings.prefetch_batches = batches.max(1);
+        self.settings.prefetch_batches = Some(batches.max(1));
         self
     }
 

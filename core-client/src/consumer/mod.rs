@@ -4,6 +4,7 @@
 //! consumer keeps acknowledgements until they are confirmed, so a reconnect alone causes no duplicates.
 
 mod acker;
+mod assembler;
 mod batches;
 mod builder;
 mod deliveries;

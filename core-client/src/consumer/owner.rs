@@ -138,18 +138,19 @@ impl Owner {
         let (cluster, node_client) = (self.cluster.clone(), self.node_client.clone());
         Box::pin(async move {
             let answered = cluster.await_response(&address, &node_client, SilencePolicy::Session, call);
-            let error = match tokio::time::timeout(timeout, answered).await {
-                Ok(Ok(Ok(answer))) => {
-                    cluster.trust(&address);
-                    return Ok(answer);
-                }
-                Ok(Ok(Err(status))) => Error::from_status(operation, &status),
-                Ok(Err(silent)) => silent.with_operation(operation),
-                Err(_) => Error::new(ErrorKind::Timeout, operation)
-                    .with_message(format!("no answer within {timeout:?}"))
-                    .with_transport(true)
-                    .with_retryable(true),
-            };
+            let error =
+                match node_client.state.download().await_response(Duration::ZERO, timeout, answered).await {
+                    Some(Ok(Ok(answer))) => {
+                        cluster.trust(&address);
+                        return Ok(answer);
+                    }
+                    Some(Ok(Err(status))) => Error::from_status(operation, &status),
+                    Some(Err(silent)) => silent.with_operation(operation),
+                    None => Error::new(ErrorKind::Timeout, operation)
+                        .with_message(format!("no answer within {timeout:?}"))
+                        .with_transport(true)
+                        .with_retryable(true),
+                };
             // Any response shows that the node is alive, unless it comes from another cluster.
             if !error.is_transport() {
                 cluster.trust(&address);

@@ -1,5 +1,6 @@
 //! One `StreamingFetch` session of a consumer: receives batches and sends acknowledgements.
 
+use super::assembler::{Assembler, Content};
 use super::deliveries::{Identity, Message, SessionTerms, Support};
 use super::event::{ConsumerEvent, ConsumerState};
 use super::idle_probe::{IdleProbe, ProbeKind, sleep_until};
@@ -14,7 +15,7 @@ use hstreamdb_proto::api::{
     GetSubscriptionResponse, ReceivedRecord, StreamingFetchRequest, StreamingFetchResponse,
 };
 use hstreamdb_proto::leases::LEASE_MS;
-use hstreamdb_proto::{id_runs, metadata};
+use hstreamdb_proto::{directives, id_runs, metadata};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -84,6 +85,7 @@ pub(super) struct Session {
     pub confirms: bool,
     /// What the server supports. Nothing until it has responded.
     pub terms: SessionTerms,
+    pub assembler: Assembler,
     /// Set once a batch has arrived, which marks the session as healthy.
     pub delivered: bool,
     /// Schedules probes while the server is idle.
@@ -192,7 +194,9 @@ impl Session {
                 () = shared.wake_session.notified(), if !send_now || !room => {}
                 arrival = self.incoming.next(), if room => match arrival {
                     Ok(Arrival::Opened(keys)) => self.opened(&keys),
-                    Ok(Arrival::Message(message)) => _ = self.receive(message),
+                    Ok(Arrival::Message(message)) => if let Err(error) = self.receive(message, |_| {}) {
+                        return End::Lost(error);
+                    },
                     Ok(Arrival::Ended) => return End::Lost(self.ended()),
                     Err(status) => return End::Lost(self.error(&status)),
                 },
@@ -308,6 +312,7 @@ impl Session {
             is_shared: text(metadata::SHARED) == "true",
             lease: lease_ms.map(Duration::from_millis),
             is_continued: text(metadata::SESSION_CONTINUED) == "true",
+            sets_message_size: self.assembler.is_usable(),
         };
         if self.shared.with(|deliveries| deliveries.opened(self.terms, Instant::now())) {
             tracing::warn!(
@@ -328,34 +333,54 @@ impl Session {
         )
     }
 
-    /// Applies a message. Returns the shard of its batch, if it has one.
-    fn receive(&mut self, message: StreamingFetchResponse) -> Option<u64> {
+    /// Applies a message, and passes the shard of each of its batches to `on_batch`.
+    fn receive(&mut self, message: StreamingFetchResponse, mut on_batch: impl FnMut(u64)) -> Result<()> {
         let now = Instant::now();
         self.idle_probe.on_activity(now);
-        let mut received = message.received_records?;
-        let is_notice = self.confirms && received.record.is_none();
-        let arrival = self.shared.with(|deliveries| {
-            let arrival = deliveries.take_directives(&mut received.record_ids, now);
-            // The ids of a message without a batch are durable checkpoints.
-            for id in received.record_ids.iter().filter(|_| is_notice) {
-                deliveries.pending_acks.checkpoint(id.shard_id, id.batch_id);
+        let Some(received) = message.received_records else { return Ok(()) };
+        match self.assembler.add(received).map_err(|status| self.error(&status))? {
+            Content::Single(received) => self.receive_one(received, now).into_iter().for_each(on_batch),
+            Content::Merged(batches) => {
+                batches.into_iter().filter_map(|batch| self.receive_one(batch, now)).for_each(&mut on_batch);
             }
-            arrival
-        });
-        if is_notice {
+            Content::Piece { bytes, rest } => {
+                self.shared.with(|deliveries| deliveries.receive_piece(bytes, rest, now));
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies a batch or a notice. Returns the shard of the batch.
+    fn receive_one(&mut self, mut received: ReceivedRecord, now: Instant) -> Option<u64> {
+        let mut entries = Vec::new();
+        if self.terms.support != Support::None {
+            entries = received.record_ids.split_off(directives::start(&received.record_ids));
+        }
+        if self.confirms && received.record.is_none() {
+            self.shared.with(|deliveries| {
+                deliveries.apply_directives(&entries, now);
+                // The ids of a message without a batch are durable checkpoints.
+                for id in &received.record_ids {
+                    deliveries.pending_acks.checkpoint(id.shard_id, id.batch_id);
+                }
+            });
             return None;
         }
         if self.terms.has_short_ids {
             received.record_ids = id_runs::expanded(std::mem::take(&mut received.record_ids));
         }
         self.delivered = true;
-        let batch = self.unpack(received)?;
+        let Some(batch) = self.unpack(received) else {
+            self.shared.with(|deliveries| deliveries.apply_directives(&entries, now));
+            return None;
+        };
         let (metrics, shard, records) = (self.cluster.metrics(), batch.shard_id(), batch.len() as u64);
         metrics.consumer_batches.add(1);
         metrics.consumer_records.add(records);
         metrics.consumer_bytes.add(batch.encoded_bytes() as u64);
         let watch = Arc::downgrade(&self.shared) as Weak<dyn DecodeWatch>;
         let redelivered = self.shared.with(|deliveries| {
+            let arrival = deliveries.apply_directives(&entries, now);
             // Count before a caller can take the batch.
             deliveries.receive(batch, arrival, watch, now).inspect(|&acked| {
                 self.shared.redelivered.fetch_add(records, Ordering::Relaxed);
@@ -444,9 +469,13 @@ impl Session {
                 arrival = self.incoming.next(), if settled || may_read => match arrival {
                     Ok(Arrival::Opened(keys)) => self.note_terms(&keys),
                     Ok(Arrival::Message(message)) => {
-                        let shard = self.receive(message);
-                        if shard.is_some() && shared.with(|deliveries| deliveries.expects_redelivery(shard)) {
-                            awaited = awaited.map(|_| Instant::now() + REDELIVERY_TIMEOUT);
+                        let on_batch = |shard| {
+                            if shared.with(|deliveries| deliveries.expects_redelivery(Some(shard))) {
+                                awaited = awaited.map(|_| Instant::now() + REDELIVERY_TIMEOUT);
+                            }
+                        };
+                        if let Err(error) = self.receive(message, on_batch) {
+                            return End::Lost(error);
                         }
                     }
                     Ok(Arrival::Ended) => return End::Lost(self.ended()),
@@ -512,7 +541,11 @@ impl Session {
             loop {
                 match self.incoming.next().await {
                     Ok(Arrival::Opened(_)) => {}
-                    Ok(Arrival::Message(message)) => _ = self.receive(message),
+                    Ok(Arrival::Message(message)) => {
+                        if let Err(error) = self.receive(message, |_| {}) {
+                            return error;
+                        }
+                    }
                     Ok(Arrival::Ended) => return self.ended(),
                     Err(status) => return self.error(&status),
                 }

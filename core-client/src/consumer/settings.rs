@@ -6,6 +6,9 @@ use crate::options::{OptionScope, OptionValue, Setting};
 use crate::telemetry::Tracing;
 use std::time::Duration;
 
+/// The number of batches that a consumer without `prefetch_batches` prefetches, however slow its application is.
+const MIN_PREFETCH_BATCHES: usize = 100;
+
 /// Validated settings of a consumer.
 #[derive(Debug, Clone)]
 pub(super) struct Settings {
@@ -15,7 +18,8 @@ pub(super) struct Settings {
     pub ack_max_records: u64,
     pub ack_max_age: Duration,
     pub prefetch_bytes: usize,
-    pub prefetch_batches: usize,
+    /// `None` follows the pace of the application.
+    pub prefetch_batches: Option<usize>,
     /// Maximum number of consecutive failed sessions; 0 means no limit.
     pub reconnect_max_attempts: u32,
     /// Maximum time without a working session; zero means no limit.
@@ -38,7 +42,7 @@ impl Default for Settings {
             ack_max_records: 100,
             ack_max_age: Duration::ZERO,
             prefetch_bytes: 16 << 20,
-            prefetch_batches: 100,
+            prefetch_batches: None,
             reconnect_max_attempts: 0,
             reconnect_timeout: Duration::ZERO,
             probe_interval: Duration::from_secs(15),
@@ -51,6 +55,11 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// Returns the number of batches that are prefetched for a slow application.
+    pub fn min_prefetch_batches(&self) -> usize {
+        self.prefetch_batches.unwrap_or(MIN_PREFETCH_BATCHES)
+    }
+
     /// Sets an option by name.
     ///
     /// # Errors
@@ -66,7 +75,9 @@ impl Settings {
             "ack_max_records" => self.ack_max_records = setting.integer()?,
             "ack_max_age_ms" => self.ack_max_age = setting.millis()?,
             "prefetch_bytes" => self.prefetch_bytes = setting.integer()?,
-            "prefetch_batches" => self.prefetch_batches = setting.integer()?,
+            "prefetch_batches" => {
+                self.prefetch_batches = Some(setting.integer()?).filter(|batches| *batches > 0)
+            }
             "reconnect_max_attempts" => self.reconnect_max_attempts = setting.integer()?,
             "reconnect_timeout_ms" => self.reconnect_timeout = setting.millis()?,
             "probe_interval_ms" => self.probe_interval = setting.millis()?,

@@ -1,5 +1,6 @@
 //! The background task of a consumer: attaches, reconnects after every lost session, and publishes the end.
 
+use super::assembler::Assembler;
 use super::deliveries::SessionTerms;
 use super::event::{ConsumerEvent, ConsumerState, StopReport};
 use super::idle_probe::{IdleProbe, ProbeKind};
@@ -282,6 +283,7 @@ impl Worker {
             cluster: self.cluster.clone(),
             confirms: false,
             terms: SessionTerms::default(),
+            assembler: Assembler::new(self.cluster.settings().connection.max_receive_bytes),
             delivered: false,
             idle_probe,
             attached: None,
@@ -320,7 +322,7 @@ fn window(settings: &Settings, counts_batches: bool) -> usize {
     if counts_batches {
         return settings.prefetch_bytes.clamp(least, most);
     }
-    let batches = settings.prefetch_batches.saturating_mul(WINDOW_PER_BATCH);
+    let batches = settings.min_prefetch_batches().saturating_mul(WINDOW_PER_BATCH);
     settings.prefetch_bytes.max(least).min(batches).clamp(WINDOW_PER_BATCH, most)
 }
 
@@ -414,7 +416,7 @@ mod tests {
     #[test]
     fn window_limits_prefetch_when_the_server_ignores_credit() {
         let with = |prefetch_batches, prefetch_bytes| Settings {
-            prefetch_batches,
+            prefetch_batches: Some(prefetch_batches),
             prefetch_bytes,
             ..Settings::default()
         };

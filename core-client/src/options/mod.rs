@@ -241,7 +241,7 @@ static TABLE: &[OptionSpec] = &[
     spec(Consumer, "ack_max_records", integer(1, MAX_I32), "records", "100", "The consumer sends its acknowledgements as soon as this many are pending."),
     spec(Consumer, "ack_max_age_ms", integer(0, MAX_MS), "milliseconds", "0", "Maximum time that an acknowledgement waits to be batched with others. 0: it is sent immediately, unless others were sent within the last few milliseconds."),
     spec(Consumer, "prefetch_bytes", integer(1, MAX_COUNT), "bytes", "16777216", "Maximum size of the batches that the consumer prefetches. Memory use can exceed this by one batch and up to 2 MiB in transit."),
-    spec(Consumer, "prefetch_batches", integer(1, MAX_I32), "batches", "100", "Maximum number of batches that the consumer prefetches. Without a lease, a prefetched batch is not given to another consumer, so use a small number for slow jobs."),
+    spec(Consumer, "prefetch_batches", integer(0, MAX_I32), "batches", "0", "Maximum number of batches that the consumer prefetches. 0: 100, and more if the application takes them faster than a round trip can replace them. Without a lease, a prefetched batch is not given to another consumer, so use a small number for slow jobs."),
     spec(Consumer, "reconnect_max_attempts", integer(0, MAX_I32), "", "0", "After this many consecutive failed sessions, the consumer stops with the last error. 0: no limit."),
     spec(Consumer, "reconnect_timeout_ms", integer(0, MAX_MS), "milliseconds", "0", "After this long without a working session, the consumer stops with the last error. 0: no limit."),
     spec(Consumer, "probe_interval_ms", integer(0, MAX_MS), "milliseconds", "15000", "If the server sends nothing for this long, the consumer checks that its session still exists. 0: never."),

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Mutex;
+use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 /// Maximum number of references to a connection that still accepts reads; a source with its own call holds
@@ -28,6 +29,10 @@ const UNREAD_RECHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// A call whose connection was alive for this long has worked, even if no record came.
 const HEALTHY_AFTER: Duration = Duration::from_secs(10);
+
+/// Interval between requests on a connection that receives data. A node pings a client after 30 s without a request, and
+/// closes the connection if the ping is stuck behind data for 20 s.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The connections shared by the sources of one reader. An unread reader fills its connections' flow-control
 /// windows, so other calls must not use them.
@@ -126,11 +131,32 @@ pub(super) struct ReadConnection {
     stalls: AtomicU64,
     /// Reads that wait for the next multiplexed call.
     pub pending_reads: PendingReads,
+    keepalive: AbortHandle,
+}
+
+impl Drop for ReadConnection {
+    fn drop(&mut self) {
+        self.keepalive.abort();
+    }
+}
+
+/// Sends a request in each interval after one in which data has arrived. The response does not matter.
+async fn keep_alive(NodeClient { mut client, state, .. }: NodeClient) {
+    let mut mark = 0;
+    tokio::time::sleep(KEEPALIVE_INTERVAL).await;
+    loop {
+        let next = Instant::now() + KEEPALIVE_INTERVAL;
+        if state.download().has_advanced(&mut mark) {
+            let _ = tokio::time::timeout_at(next, client.echo(EchoRequest { msg: String::new() })).await;
+        }
+        tokio::time::sleep_until(next).await;
+    }
 }
 
 impl ReadConnection {
     fn new(node: NodeAddress, node_client: NodeClient, cluster: Cluster, interval: Duration) -> Self {
         ReadConnection {
+            keepalive: cluster.background().spawn(keep_alive(node_client.clone())).abort_handle(),
             node,
             node_client,
             cluster,
@@ -230,10 +256,11 @@ impl ReadConnection {
         let answer = client.echo(EchoRequest { msg: String::new() });
         let answer =
             self.cluster.await_response(&self.node, &self.node_client, SilencePolicy::FailOver, answer);
-        let is_there = match tokio::time::timeout(self.cluster.request_timeout(), answer).await {
-            Ok(Ok(Ok(_))) => true,
-            Ok(Ok(Err(status))) => !Error::from_status("echo", &status).is_transport(),
-            Ok(Err(_)) | Err(_) => false,
+        let (download, timeout) = (self.node_client.state.download(), self.cluster.request_timeout());
+        let is_there = match download.await_response(Duration::ZERO, timeout, answer).await {
+            Some(Ok(Ok(_))) => true,
+            Some(Ok(Err(status))) => !Error::from_status("echo", &status).is_transport(),
+            Some(Err(_)) | None => false,
         };
         if is_there {
             self.cluster.trust(&self.node);

@@ -23,11 +23,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Response, Streaming};
 
-/// Maximum number of pages in flight.
-const MAX_CREDIT: u32 = 4;
+/// The range of the number of pages in flight. A page has about 256 KiB.
+const MIN_WINDOW: u32 = 4;
+const MAX_WINDOW: u32 = 32;
+/// The window doubles if all its pages arrive within this time. On a slow link, more would only delay other calls.
+const MAX_WINDOW_TIME: Duration = Duration::from_millis(400);
 /// Maximum wait for a page from a node that is alive. The node may have to wait for response memory.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The resource name in errors.
@@ -36,7 +40,7 @@ const RESOURCE: &str = "query result";
 /// An open call.
 struct Call {
     node_client: NodeClient,
-    /// Holds at most [`MAX_CREDIT`] requests, because each grants at least one page.
+    /// Holds at most [`MAX_WINDOW`] requests, because each grants at least one page.
     requests: mpsc::UnboundedSender<SelectRequest>,
     responses: Streaming<SelectResponse>,
 }
@@ -50,7 +54,7 @@ pub(crate) async fn open(
     cluster: &Cluster,
     request: SelectRequest,
 ) -> Result<Option<(Reader, Arc<ResultInfo>)>> {
-    let request = SelectRequest { credit: MAX_CREDIT, ..request };
+    let request = SelectRequest { credit: MIN_WINDOW, ..request };
     let attempt = |node_client: &NodeClient| {
         let (requests, receiver) = mpsc::unbounded_channel();
         let messages = futures::stream::iter([request.clone()]).chain(UnboundedReceiverStream::new(receiver));
@@ -123,16 +127,17 @@ impl Pages {
 
     /// Receives the remaining pages, and grants credit while the buffer has space.
     async fn receive(&mut self, cluster: &Cluster, node: &NodeAddress, mut call: Call) -> Result<()> {
-        let mut credit = MAX_CREDIT;
+        let (mut window, mut credit) = (MIN_WINDOW, MIN_WINDOW);
+        // The pages that have arrived since the window was last checked, and that time.
+        let (mut arrived, mut since) = (0, Instant::now());
         loop {
             if credit == 0 && !self.queue.room(0).await {
                 return Ok(());
             }
-            if credit <= MAX_CREDIT / 2 && self.queue.has_room(0) {
+            if credit <= window - window / 4 && self.queue.has_room(0) {
                 // If the call has ended, the response stream has the reason.
-                let _ =
-                    call.requests.send(SelectRequest { credit: MAX_CREDIT - credit, ..Default::default() });
-                credit = MAX_CREDIT;
+                let _ = call.requests.send(SelectRequest { credit: window - credit, ..Default::default() });
+                credit = window;
             }
             let policy = SilencePolicy::LongRunning { repeatable: false };
             let page = cluster.await_response(node, &call.node_client, policy, call.responses.message());
@@ -144,7 +149,13 @@ impl Pages {
             if self.add(page.ok_or_else(ended_early)?)? {
                 return Ok(());
             }
-            credit = credit.saturating_sub(1);
+            (credit, arrived) = (credit.saturating_sub(1), arrived + 1);
+            if arrived == window {
+                if since.elapsed() < MAX_WINDOW_TIME {
+                    window = (2 * window).min(MAX_WINDOW);
+                }
+                (arrived, since) = (0, Instant::now());
+            }
         }
     }
 

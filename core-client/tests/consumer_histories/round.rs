@@ -18,6 +18,8 @@ use tokio::{
 
 /// Ends a round whose records repeat endlessly.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(900);
+/// A new session receives a record of this size in pieces.
+const LARGE_RECORD_BYTES: usize = 140_000;
 
 struct Round<'a> {
     plan: &'a Plan,
@@ -76,7 +78,9 @@ impl Round<'_> {
         let mut ids = self.ids.lock().await;
         let mut batch = RecordBatch::with_capacity(count, 0);
         for (number, record) in self.plan.records.iter().enumerate().skip(ids.len()).take(count) {
-            batch.push(&format!("k{}", record.key), number.to_string().as_bytes());
+            let is_large = self.plan.seed.is_multiple_of(4) && number.is_multiple_of(25);
+            let padding = " ".repeat(if is_large { LARGE_RECORD_BYTES } else { 0 });
+            batch.push(&format!("k{}", record.key), format!("{number}{padding}").as_bytes());
         }
         let outcome = self.admin.append_batch(STREAM, batch).await?;
         if let Some((_, error)) = outcome.errors.first() {

@@ -30,9 +30,9 @@ struct Application {
     stop: CancellationToken,
 }
 
-/// Returns the number of a record, which is its payload.
+/// Returns the number of a record, which is its payload without the padding.
 pub fn number_of(record: &ReceivedRecord) -> usize {
-    std::str::from_utf8(&record.payload).unwrap().parse().unwrap()
+    std::str::from_utf8(&record.payload).unwrap().split(' ').next().unwrap().parse().unwrap()
 }
 
 impl Worker {
@@ -102,7 +102,10 @@ impl Application {
     async fn attach(self: Arc<Self>, network: &Network, link: &Link) -> Result<Consumer> {
         let client = network.client(link).connect().await?;
         let builder = client.consumer(SUBSCRIPTION).name(format!("w{}", self.number));
-        let builder = builder.prefetch_batches(self.plan.prefetch_batches).on_event(move |event| {
+        // The default is at least 100, and grows with the worker's pace.
+        let is_default = self.plan.prefetch_batches == 100 && self.number.is_multiple_of(2);
+        let builder = if is_default { builder } else { builder.prefetch_batches(self.plan.prefetch_batches) };
+        let builder = builder.on_event(move |event| {
             self.note(match event {
                 ConsumerEvent::Connected { node, .. } => WorkerEvent::Connected(node.clone()),
                 ConsumerEvent::Reconnecting { error, .. } => WorkerEvent::SessionLost(error.to_string()),

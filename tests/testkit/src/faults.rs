@@ -5,6 +5,7 @@
 
 use crate::messages::{Change, MessageBody};
 use bytes::Bytes;
+use hstreamdb_proto::leases::{self, LeaseDirective};
 use hstreamdb_proto::{api, batch::split_records, compression::decompress, metadata};
 use prost::Message;
 use std::collections::{HashSet, VecDeque};
@@ -149,6 +150,16 @@ impl Fault {
             ("StreamingFetch", Fault::DropAcks) => {
                 let mut first = true;
                 Box::new(move |message| if std::mem::take(&mut first) { vec![message] } else { Vec::new() })
+            }
+            // The faults of the responses apply to single batches.
+            ("StreamingFetch", _) if self.of_responses(method).is_some() => {
+                decoded(|fetch: &mut api::StreamingFetchRequest| {
+                    let allows_merging = |entry: &api::RecordId| {
+                        let mut directives = leases::parse(std::slice::from_ref(entry));
+                        directives.any(|(directive, _)| matches!(directive, LeaseDirective::MessageSize(_)))
+                    };
+                    fetch.ack_ids.retain(|entry| !allows_merging(entry));
+                })
             }
             ("StreamingFetch", Fault::ShareNames) => {
                 let own = format!("-{:08x}", rand::random::<u32>());

@@ -26,6 +26,11 @@ impl Credit {
         Credit { allowed, received: 0 }
     }
 
+    /// Returns the total that has arrived.
+    pub fn received(&self) -> u64 {
+        self.received
+    }
+
     pub fn count(&mut self, received: u64) {
         self.received += received;
     }

@@ -24,6 +24,7 @@ mod sending;
 mod started;
 mod taking;
 mod timers;
+mod transit;
 
 pub(super) use buffer::Order;
 pub(super) use identity::Identity;

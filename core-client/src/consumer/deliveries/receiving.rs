@@ -5,7 +5,6 @@ use super::pending_acks::{Delivery, runs_of};
 use super::ranges::Ranges;
 use super::redelivery::RedeliveryTracker;
 use super::reports::Kind;
-use super::sending::TRANSIT_PERIOD;
 use super::{Deliveries, DeliveryId, Identity, JobKey, Lease};
 use crate::record::{DecodeWatch, ReceivedBatch, RecordId};
 use hstreamdb_proto::api;
@@ -47,6 +46,8 @@ pub(in crate::consumer) struct SessionTerms {
     pub lease: Option<Duration>,
     /// Whether the server has everything that the earlier sessions had reported.
     pub is_continued: bool,
+    /// Whether the consumer asks for merged batches and pieces. A server that lacks them ignores that.
+    pub sets_message_size: bool,
 }
 
 /// Identifies a stored batch, even if its id is assigned again. Later batches are greater.
@@ -216,14 +217,10 @@ impl Deliveries {
         (self.reports.is_due, self.waits.owes_ready, self.wakes.all_takers) = (true, true, true);
     }
 
-    /// Removes the directives from the ids of a message and applies them. Returns those that concern its batch.
-    pub fn take_directives(&mut self, ids: &mut Vec<api::RecordId>, now: Instant) -> Arrival {
-        if !self.takes_reports() {
-            return Arrival::default();
-        }
-        let entries = ids.split_off(directives::start(ids));
+    /// Applies the directives of a message. Returns those that concern its batch.
+    pub fn apply_directives(&mut self, entries: &[api::RecordId], now: Instant) -> Arrival {
         let mut arrival = Arrival { warning: None, delivery_count: self.has_work_queues().then_some(1) };
-        for (directive, ids) in directives::parse(&entries) {
+        for (directive, ids) in directives::parse(entries) {
             match directive {
                 Directive::Suspect | Directive::LastAttempt => arrival.warning = Some(directive),
                 Directive::Deliveries(count) => arrival.delivery_count = Some(count),
@@ -232,7 +229,7 @@ impl Deliveries {
                 _ => {}
             }
         }
-        for (directive, _) in leases::parse(&entries) {
+        for (directive, _) in leases::parse(entries) {
             match (directive, &mut self.terms) {
                 (LeaseDirective::AckTimeout(ms), _) => {
                     self.set_ack_timeout(Duration::from_millis(ms.min(u64::from(u32::MAX) * 1000)))
@@ -251,11 +248,21 @@ impl Deliveries {
         self.wakes.all_takers |= self.reports.awaits_receipt() || self.has_lapsed(now);
         let Some(sent_at) = self.reports.confirm(number) else { return };
         self.signal_if_lapsed(now);
-        self.call.iter_mut().for_each(|call| call.round_trip = now - sent_at);
+        if let Some(call) = &mut self.call {
+            call.round_trip = now - sent_at;
+            call.transit.renewed(call.round_trip);
+        }
         if let Some(lease) = &mut self.lease {
             // The margin covers a faster clock of the server, and the time from this check to the handler.
             lease.until = lease.until.max(sent_at + lease.duration - lease.duration / 10);
         }
+    }
+
+    /// Counts a piece of the next batch, of which `rest` bytes follow.
+    pub fn receive_piece(&mut self, bytes: u64, rest: u64, now: Instant) {
+        let Some(call) = &mut self.call else { return };
+        (call.piece_bytes, call.awaited_bytes) = (call.piece_bytes + bytes, rest);
+        call.count_bytes(bytes, now);
     }
 
     /// Adds the records of a batch to the buffer, except those that the consumer already has or has acknowledged.
@@ -271,9 +278,9 @@ impl Deliveries {
         let (call, ids) = (self.call.as_mut()?, batch.ids());
         let &RecordId { shard_id, batch_id, .. } = ids.first()?;
         call.batches.count(1);
-        call.bytes.count(batch.buffered_bytes() as u64);
+        call.count_bytes((batch.buffered_bytes() as u64).saturating_sub(call.piece_bytes), now);
+        (call.piece_bytes, call.awaited_bytes) = (0, 0);
         call.records.count(ids.len() as u64);
-        call.received_bytes.count(batch.buffered_bytes() as u64, TRANSIT_PERIOD, now);
         let (is_behind, is_behind_in_call, terms) =
             (self.seen.note(ids), call.seen.note(ids), call.terms.unwrap_or_default());
         self.newest = self.newest.max(NewestBatch::of(&batch));

@@ -3,10 +3,11 @@
 use super::credit::{Credit, Pace, Space};
 use super::redelivery::RedeliveryTracker;
 use super::reports::Bundle;
+use super::transit::Transit;
 use super::{Deliveries, SessionTerms, Support};
 use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::id_runs::{self, Run};
-use hstreamdb_proto::leases::LeaseDirective;
+use hstreamdb_proto::leases::{LEASE_MS, LeaseDirective};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -22,11 +23,12 @@ const HEARTBEATS_PER_LEASE: u32 = 4;
 /// The interval of heartbeats under strict order while the application has records. The server lets an attempt time out
 /// only if it has heard from the consumer recently.
 const BUSY_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
-/// The batches in transit are limited to what the link delivers in this time, plus [`MIN_TRANSIT_BYTES`]. The renewal
-/// of the lease queues behind them.
-pub(super) const TRANSIT_PERIOD: Duration = Duration::from_millis(500);
-const MIN_TRANSIT_BYTES: u64 = 64 << 10;
-/// On a shared subscription, the consumer prefetches the work of this time plus two round trips.
+/// Without `prefetch_batches`, the consumer prefetches the batches that its application takes in this many prefetch
+/// periods. It is also the factor by which the credit grows per round trip.
+const PREFETCHED_PERIODS: u64 = 4;
+/// About the memory use of a buffered batch without its records. It bounds the number of batches.
+const BATCH_OVERHEAD_BYTES: usize = 512;
+/// A prefetch period is this time plus two round trips. On a shared subscription, the consumer prefetches the work of one.
 const PREFETCH_PERIOD: Duration = Duration::from_millis(50);
 
 /// One `StreamingFetch` call.
@@ -44,7 +46,13 @@ pub(super) struct Call {
     pub batches: Credit,
     pub bytes: Credit,
     pub records: Credit,
-    pub received_bytes: Pace,
+    pub transit: Transit,
+    /// The bytes of the next batch that have arrived in pieces, and those that follow.
+    pub piece_bytes: u64,
+    pub awaited_bytes: u64,
+    /// The message size that the server was last told.
+    message_size: u64,
+    pub taken_batches: Pace,
     pub taken_records: Pace,
     pub round_trip: Duration,
     /// When the pending acknowledgements are due, and when the last ones were sent.
@@ -56,6 +64,11 @@ pub(super) struct Call {
 impl Call {
     pub fn prefetch_period(&self) -> Duration {
         PREFETCH_PERIOD + 2 * self.round_trip
+    }
+
+    pub fn count_bytes(&mut self, bytes: u64, now: Instant) {
+        self.bytes.count(bytes);
+        self.transit.received(self.bytes.received(), now);
     }
 }
 
@@ -87,7 +100,11 @@ impl Deliveries {
             batches: Credit::new(batches),
             bytes: Credit::default(),
             records: Credit::default(),
-            received_bytes: Pace::new(now),
+            transit: Transit::new(self.settings.lease.max(Duration::from_millis(*LEASE_MS.start()))),
+            piece_bytes: 0,
+            awaited_bytes: 0,
+            message_size: 0,
+            taken_batches: Pace::new(now),
             taken_records: Pace::new(now),
             round_trip: Duration::ZERO,
             acks_due: None,
@@ -101,16 +118,26 @@ impl Deliveries {
         (message, batches)
     }
 
+    /// Returns the number of batches that keep the application busy however small they are, or 0 if the limit is fixed.
+    fn paced_batches(&self) -> u64 {
+        let Some(Call { taken_batches: pace, .. }) = &self.call else { return 0 };
+        let max = if self.settings.prefetch_batches.is_some() { 0 } else { self.settings.prefetch_bytes };
+        (PREFETCHED_PERIODS * pace.per_period.max(pace.current)).min((max / BATCH_OVERHEAD_BYTES) as u64)
+    }
+
     fn batch_space(&self) -> Space {
-        let limit = self.settings.prefetch_batches as u64;
-        let free = limit.saturating_mul(self.waits.reach as u64).saturating_sub(self.buffer.batches() as u64);
-        Space { free: if self.is_closed { 0 } else { free }, limit }
+        let (least, paced) = (self.settings.min_prefetch_batches() as u64, self.paced_batches());
+        let wanted = least.saturating_mul(self.waits.reach as u64).max(paced);
+        let free = wanted.saturating_sub(self.buffer.batches() as u64);
+        Space { free: if self.is_closed { 0 } else { free }, limit: least.max(paced) }
     }
 
     fn byte_space(&self, call: &Call) -> Space {
-        let in_transit = MIN_TRANSIT_BYTES + call.received_bytes.per_period.max(call.received_bytes.current);
-        let free = self.settings.prefetch_bytes.saturating_sub(self.buffer.bytes()) as u64;
-        Space { free: free.min(in_transit), limit: in_transit.min(self.settings.prefetch_bytes as u64) }
+        let limit = self.settings.prefetch_bytes as u64;
+        let free = limit.saturating_sub(self.buffer.bytes() as u64 + call.piece_bytes);
+        // A batch that has begun to arrive may exceed the buffer.
+        let within_window = |bytes: u64| bytes.max(call.awaited_bytes).min(call.transit.window());
+        Space { free: within_window(free), limit: within_window(limit) }
     }
 
     fn record_space(&self, call: &Call) -> Space {
@@ -125,8 +152,10 @@ impl Deliveries {
         let Some((call, terms)) = self.call.as_ref().and_then(|call| Some((call, call.terms?))) else {
             return false;
         };
+        // A recall follows the rest of a batch.
+        let wants_bytes = !self.is_closed || call.awaited_bytes > 0;
         (terms.counts_batches && call.batches.is_due(self.batch_space()))
-            || (terms.lease.is_some() && !self.is_closed && call.bytes.is_due(self.byte_space(call)))
+            || (terms.lease.is_some() && wants_bytes && call.bytes.is_due(self.byte_space(call)))
             || (terms.lease.is_some() && terms.is_shared && call.records.is_due(self.record_space(call)))
     }
 
@@ -231,7 +260,7 @@ impl Deliveries {
             self.call.iter_mut().for_each(|call| call.heartbeat_at = now);
         }
         if terms.lease.is_some() && is_complete && !(is_resuming && self.reports.has_unsent()) {
-            self.add_lease_credit(&mut message, terms.is_shared);
+            self.add_lease_credit(&mut message, terms, now);
         }
         message
     }
@@ -248,7 +277,7 @@ impl Deliveries {
         }
     }
 
-    fn add_lease_credit(&mut self, message: &mut Message, is_shared: bool) {
+    fn add_lease_credit(&mut self, message: &mut Message, terms: SessionTerms, now: Instant) {
         let Some((bytes, records)) =
             self.call.as_ref().map(|call| (self.byte_space(call), self.record_space(call)))
         else {
@@ -256,11 +285,19 @@ impl Deliveries {
         };
         let Some(call) = &mut self.call else { return };
         let is_first = std::mem::take(&mut call.is_resuming);
-        if is_shared {
+        if terms.is_shared {
             let records = call.records.raise(records).or(is_first.then_some(0));
             message.ids.extend(records.map(|total| LeaseDirective::RecordCredit(total).entry()));
         }
-        let bytes = call.bytes.raise(bytes).or(is_first.then_some(0));
+        let size = call.transit.message_size();
+        if terms.sets_message_size && std::mem::replace(&mut call.message_size, size) != size {
+            message.ids.push(LeaseDirective::MessageSize(size).entry());
+        }
+        let raised = call.bytes.raise(bytes);
+        if let Some(allowed) = raised {
+            call.transit.granted(call.bytes.received(), allowed, now);
+        }
+        let bytes = raised.or(is_first.then_some(0));
         message.ids.extend(bytes.map(|total| LeaseDirective::ByteCredit(total).entry()));
     }
 }

@@ -381,7 +381,7 @@ impl Deliveries {
             }
         }
         self.started.insert(key, job);
-        self.note_taken(taken.ids(), now);
+        self.note_taken(&taken, now);
         Some(Take::Ready(taken))
     }
 
@@ -415,7 +415,8 @@ impl Deliveries {
         }
     }
 
-    fn note_taken(&mut self, ids: &[RecordId], now: Instant) {
+    fn note_taken(&mut self, taken: &Taken, now: Instant) {
+        let ids = taken.ids();
         self.waits.reach = 1;
         self.waits.taken.note(ids);
         self.handed.iter_mut().for_each(|handed| _ = handed.note(ids));
@@ -423,7 +424,9 @@ impl Deliveries {
             self.waits.starved_since = None;
         }
         if let Some(call) = &mut self.call {
-            call.taken_records.count(ids.len() as u64, call.prefetch_period(), now);
+            let period = call.prefetch_period();
+            call.taken_records.count(ids.len() as u64, period, now);
+            call.taken_batches.count(u64::from(taken.positions.start == 0), period, now);
         }
         self.tick_soon(now);
     }

@@ -73,8 +73,8 @@ impl Session {
         while self.deliveries.next_message_at(true, self.now).is_some_and(|due| due <= self.now) {
             let ids = self.deliveries.take_message(true, self.now).ids;
             let receipts = directives::parse(&ids).filter(|(kind, _)| matches!(kind, Directive::Receipt(_)));
-            let mut answer = receipts.map(|(receipt, _)| receipt.entry()).collect();
-            self.deliveries.take_directives(&mut answer, self.now);
+            let answer: Vec<_> = receipts.map(|(receipt, _)| receipt.entry()).collect();
+            self.deliveries.apply_directives(&answer, self.now);
             self.sent.push(ids);
         }
     }
@@ -251,7 +251,7 @@ fn a_recall_returns_the_unstarted_records_and_reports_the_running_ones() {
     let mut session = Session::new(false);
     session.receive(1, "abc");
     let _running = session.start(Order::None, 1);
-    session.deliveries.take_directives(&mut vec![Directive::Revoked.entry(), wire_id((0, 0))], session.now);
+    session.deliveries.apply_directives(&[Directive::Revoked.entry(), wire_id((0, 0))], session.now);
     session.exchange();
     assert_eq!(session.reported(Directive::Returned), [(1, 1), (1, 2)]);
     assert_eq!(session.reported(Directive::Started), [(1, 0)]);
@@ -329,7 +329,7 @@ fn a_recalled_worker_gives_no_credit_until_a_handler_is_idle() {
     session.connect();
     session.receive(1, "abc");
     let _running = session.start(Order::None, 1);
-    session.deliveries.take_directives(&mut vec![Directive::Revoked.entry(), wire_id((0, 0))], session.now);
+    session.deliveries.apply_directives(&[Directive::Revoked.entry(), wire_id((0, 0))], session.now);
     let gives_credit = |session: &mut Session| {
         session.sent.clear();
         session.exchange();

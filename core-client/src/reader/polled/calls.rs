@@ -22,6 +22,9 @@ const MAX_OWNER_ATTEMPTS: u32 = 3;
 /// Maximum number of ids kept for deletion. Only a server that accepts creations but fails deletions causes
 /// more.
 const MAX_ORPHANS: usize = 100;
+/// How much longer a poll may take while its connection receives data. A response of 4 MiB takes 17 s at 2 Mbit/s, and
+/// those of other readers may precede it.
+const MAX_TRANSFER_TIME: Duration = Duration::from_secs(300);
 
 /// Whether the error says that the server has no such reader.
 pub(crate) fn is_gone(error: &Error) -> bool {
@@ -76,20 +79,28 @@ pub(super) async fn poll(
 ) -> Result<Vec<ReceivedRecord>> {
     let limit = wait.saturating_add(cluster.request_timeout());
     let request = ReadShardRequest { reader_id: id.to_owned(), max_records: max_batches };
+    let longest = limit.saturating_add(MAX_TRANSFER_TIME);
     let call = async {
-        let node_client = cluster.channel_with_deadline(node, limit).await?;
+        let node_client =
+            match tokio::time::timeout(limit, cluster.channel_with_deadline(node, longest)).await.ok()? {
+                Ok(node_client) => node_client,
+                Err(error) => return Some(Err(error)),
+            };
         let mut client = node_client.client.clone();
-        let answer = cluster
-            .await_response(node, &node_client, SilencePolicy::FailOver, client.read_shard(request))
-            .await;
-        answer
-            .map_err(|silent| silent.with_operation("read"))?
-            .map_err(|status| Error::from_status("read", &status))
+        let answer =
+            cluster.await_response(node, &node_client, SilencePolicy::FailOver, client.read_shard(request));
+        Some(
+            match node_client.state.download().await_response(wait, cluster.request_timeout(), answer).await?
+            {
+                Ok(answer) => answer.map_err(|status| Error::from_status("read", &status)),
+                Err(silent) => Err(silent.with_operation("read")),
+            },
+        )
     };
-    let error = match tokio::time::timeout(limit, call).await {
-        Ok(Ok(response)) => return Ok(response.into_inner().received_records),
-        Ok(Err(error)) => error,
-        Err(_) => Error::new(ErrorKind::Timeout, "read")
+    let error = match tokio::time::timeout(longest, call).await.ok().flatten() {
+        Some(Ok(response)) => return Ok(response.into_inner().received_records),
+        Some(Err(error)) => error,
+        None => Error::new(ErrorKind::Timeout, "read")
             .with_message(format!("no answer within {limit:?}"))
             .with_transport(true),
     };

@@ -41,6 +41,12 @@ pub(super) fn records(message: &StreamingFetchResponse) -> usize {
     id_runs::count(ids.split_at(directives::start(ids)).0)
 }
 
+/// Returns the size of a message's payload.
+pub(super) fn payload_bytes(message: &StreamingFetchResponse) -> usize {
+    let record = message.received_records.as_ref().and_then(|received| received.record.as_ref());
+    record.map_or(0, |record| record.payload.len())
+}
+
 /// Builds a message from a whole batch, with its append time.
 ///
 /// # Errors

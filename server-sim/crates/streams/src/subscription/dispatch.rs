@@ -8,6 +8,7 @@ use super::live::LiveSubscription;
 use super::part::{WHOLE_BATCH, count};
 use super::shard::NewRecords;
 use super::state::{Job, Redelivery};
+use super::waiting_batches::WaitingBatches;
 use crate::error::{Class, ServerError};
 use futures::FutureExt as _;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -23,8 +24,8 @@ use tokio::time::Instant;
 const DEAD_LETTER_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between two checks for trimmed records, while consumers are attached and records are unsettled.
 const TRIM_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Byte limit of one read for the keys of restored records.
-const MAX_KEY_READ_BYTES: usize = 512 << 10;
+/// Byte limit of one read of several batches that are in the ack window.
+const MAX_REREAD_BYTES: usize = 512 << 10;
 /// Records are extracted on the blocking thread pool if their batch is compressed and larger than this.
 const MAX_INLINE_BYTES: usize = 16 << 10;
 /// The dispatcher runs several jobs of at most this many records before it yields.
@@ -72,6 +73,7 @@ impl LiveSubscription {
         let (mut trims_due, mut small_jobs) = (Instant::now(), 0);
         // The batch that was admitted last. Its records are usually sent next.
         let mut admitted: Option<(ShardId, StoredBatch)> = None;
+        let mut waiting = WaitingBatches::default();
         loop {
             let now = Instant::now();
             if now >= trims_due {
@@ -111,7 +113,7 @@ impl LiveSubscription {
                 Job::Redeliver(plan) => {
                     let stored =
                         last_admitted.filter(is_admitted(plan.shard, plan.lsn)).map(|(_, batch)| batch);
-                    Some((plan.shard, self.redeliver(&plan, stored).await))
+                    Some((plan.shard, self.redeliver(&plan, stored, &mut waiting).await))
                 }
                 Job::Reject { shard, lsn, parts, rejections } => {
                     match self.dead_letter_parts(shard, lsn, parts).await {
@@ -129,6 +131,7 @@ impl LiveSubscription {
                     Some((shard, self.restore_keys(shard, &batches).await))
                 }
                 Job::Wait(until) => {
+                    waiting = WaitingBatches::default();
                     // Without consumers, neither appends nor trims need to wake the dispatcher.
                     let (listened_to, is_settled) = {
                         let state = self.state();
@@ -314,7 +317,7 @@ impl LiveSubscription {
     /// Reads the keys of restored records, in the first of `batches` and in those that follow it closely.
     async fn restore_keys(&self, shard: ShardId, batches: &[Lsn]) -> Result<(), StoreError> {
         let Some(&first) = batches.first() else { return Ok(()) };
-        let limits = ReadLimits { max_batches: batches.len(), max_bytes: MAX_KEY_READ_BYTES };
+        let limits = ReadLimits { max_batches: batches.len(), max_bytes: MAX_REREAD_BYTES };
         let chunk = self.read_again(shard, first, limits).await?;
         if chunk.batches.first().is_none_or(|batch| batch.lsn != first) {
             let records = self.state().keys_gone(shard, first);
@@ -329,7 +332,36 @@ impl LiveSubscription {
         Ok(())
     }
 
-    async fn redeliver(&self, plan: &Redelivery, stored: Option<StoredBatch>) -> Result<(), StoreError> {
+    /// Returns the batch of a redelivery if it was read ahead, or if it is worth reading with the next ones.
+    async fn read_waiting(
+        &self,
+        plan: &Redelivery,
+        waiting: &mut WaitingBatches,
+    ) -> Result<Option<StoredBatch>, StoreError> {
+        let (shard, lsn) = (plan.shard, plan.lsn);
+        if let Some(batch) = waiting.take(shard, lsn) {
+            return Ok((self.log.trim_point(shard)? <= lsn).then_some(batch));
+        }
+        if !waiting.has_room() || self.batch_cache.get(shard, lsn).is_some() {
+            return Ok(None);
+        }
+        let due = self.state().batches_due_with(plan);
+        let Some(&last) = due.last().filter(|last| **last > lsn) else { return Ok(None) };
+        let limits = ReadLimits { max_batches: (last - lsn) as usize + 1, max_bytes: MAX_REREAD_BYTES };
+        let batches = self.read_again(shard, lsn, limits).await?.batches.into_iter();
+        batches
+            .filter(|batch| due.binary_search(&batch.lsn).is_ok())
+            .for_each(|batch| waiting.keep(shard, batch));
+        Ok(waiting.take(shard, lsn))
+    }
+
+    async fn redeliver(
+        &self,
+        plan: &Redelivery,
+        stored: Option<StoredBatch>,
+        waiting: &mut WaitingBatches,
+    ) -> Result<(), StoreError> {
+        let stored = if stored.is_some() { stored } else { self.read_waiting(plan, waiting).await? };
         match self.cut(plan.shard, plan.lsn, plan.open.clone(), stored).await? {
             Cut::Part(outgoing) | Cut::Whole(outgoing, _) => {
                 self.state().again(plan, outgoing, Instant::now())

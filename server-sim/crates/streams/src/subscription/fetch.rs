@@ -8,7 +8,7 @@ use crate::limits::Budget;
 use futures::{Stream, StreamExt as _};
 use hstream_store::background;
 use hstreamdb_proto::api::{RecordId, StreamingFetchRequest, StreamingFetchResponse};
-use hstreamdb_proto::{directives, id_runs};
+use hstreamdb_proto::{directives, id_runs, merged};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -205,10 +205,17 @@ impl Stream for Fetch {
             Poll::Pending => Poll::Pending,
             Poll::Ready(Ok((mut message, wanted))) => {
                 self.live.sent(&message);
+                let (others, has_reopened) = self.outbox.take_mergeable(&message);
+                if !others.is_empty() {
+                    others.iter().for_each(|other| self.live.sent(other));
+                    let batches =
+                        std::iter::once(message).chain(others).filter_map(|one| one.received_records);
+                    message = StreamingFetchResponse { received_records: Some(merged::merge(batches)) };
+                }
                 if let Some(received) = message.received_records.as_mut().filter(|_| !self.short_ids) {
                     received.record_ids = id_runs::expanded(std::mem::take(&mut received.record_ids));
                 }
-                if wanted {
+                if wanted || has_reopened {
                     self.live.room();
                 }
                 Poll::Ready(Some(Ok(message)))

@@ -32,6 +32,7 @@
 //! | `dispatch` | the delivery task |
 //! | `delivery` | conversion of batches to messages |
 //! | `batch_cache` | the cache of decompressed batches |
+//! | `waiting_batches` | the batches that are read ahead for redeliveries |
 //! | `dead_letter` | batches for the dead-letter stream |
 //! | `dead_letter_target` | whether that stream exists and may be written |
 //! | `redrive` | the return of dead letters to their subscription |
@@ -75,6 +76,7 @@ mod shard;
 mod snapshot;
 mod state;
 mod status;
+mod waiting_batches;
 mod window_memory;
 
 pub use create::NewSubscription;

@@ -3,12 +3,15 @@
 //! The dispatcher fills it and the response stream drains it, and neither blocks the other. A message counts
 //! as sent once the response stream takes it. Unsent messages can go to another consumer as soon as this one
 //! leaves.
+//!
+//! A consumer with a lease may set a message size. Its small batches are then merged, and its large ones leave in
+//! pieces as its credit allows, so that the renewal of its lease never waits behind a whole batch on a slow link.
 
-use super::delivery::records;
+use super::delivery::{payload_bytes, records};
 use crate::error::ServerError;
 use crate::limits::{Budget, Charge, hand_over};
 use hstream_store::{Lsn, ShardId};
-use hstreamdb_proto::api::{ReceivedRecord, RecordId, StreamingFetchResponse};
+use hstreamdb_proto::api::{BatchedRecord, ReceivedRecord, RecordId, StreamingFetchResponse};
 use hstreamdb_proto::directives::Directive;
 use hstreamdb_proto::leases::{self, LeaseDirective};
 use parking_lot::{Mutex, MutexGuard};
@@ -18,6 +21,14 @@ use std::task::{Context, Poll, Waker};
 
 /// Maximum number of queued messages.
 const MAX_MESSAGES: usize = 64;
+/// That maximum if they are merged.
+const MAX_MERGEABLE_MESSAGES: usize = 1024;
+/// Maximum size of a merged message.
+const MAX_MERGED_BYTES: usize = 64 << 10;
+/// Merging copies a batch, which costs more than it saves above this size.
+const MAX_MERGEABLE_BYTES: usize = 8 << 10;
+/// A smaller message size is raised to this.
+const MIN_MESSAGE_SIZE: usize = 1 << 10;
 /// The queue is full at this many bytes. The last message can exceed the limit.
 const MAX_BYTES: usize = 2 << 20;
 /// Free delivery memory that the node must have before the dispatcher reads for a consumer.
@@ -45,6 +56,10 @@ struct Inner {
     settings: Vec<LeaseDirective>,
     /// The credit of a consumer with a lease.
     lease_credit: Option<LeaseCredit>,
+    /// The largest payload of a message, if the consumer accepts merged messages and pieces.
+    message_size: Option<usize>,
+    /// Whether pieces of the first message in the queue were taken.
+    is_splitting: bool,
     bytes: usize,
     /// Messages taken so far, which is the number of the first one in the queue.
     taken: u64,
@@ -64,6 +79,8 @@ struct Inner {
 struct LeaseCredit {
     allowed_bytes: u64,
     bytes: u64,
+    /// The part of `bytes` that the response stream has taken.
+    taken_bytes: u64,
     allowed_records: Option<u64>,
     records: u64,
 }
@@ -95,8 +112,56 @@ impl Inner {
             || self.revoked.values().any(|message| *message <= self.taken)
     }
 
+    fn max_messages(&self) -> usize {
+        if self.message_size.is_some() { MAX_MERGEABLE_MESSAGES } else { MAX_MESSAGES }
+    }
+
     fn half_empty(&self) -> bool {
-        self.queue.len() <= MAX_MESSAGES / 2 && self.bytes <= MAX_BYTES / 2
+        self.queue.len() <= self.max_messages() / 2 && self.bytes <= MAX_BYTES / 2
+    }
+
+    /// Returns whether the dispatcher waits for capacity that is now free, and ends that wait.
+    fn reopens(&mut self) -> bool {
+        let reopens = self.wanted && self.half_empty();
+        self.wanted &= !reopens;
+        reopens
+    }
+
+    /// Takes the first message, or its next piece if the consumer has credit for that.
+    fn take_next(&mut self) -> Option<StreamingFetchResponse> {
+        let has_credit = |credit: &LeaseCredit| credit.taken_bytes < credit.allowed_bytes;
+        if self.is_splitting && !self.lease_credit.as_ref().is_some_and(has_credit) {
+            return None;
+        }
+        self.take_piece().or_else(|| self.take_whole())
+    }
+
+    fn take_whole(&mut self) -> Option<StreamingFetchResponse> {
+        let (message, bytes, charge) = self.queue.pop_front()?;
+        charge.into_iter().for_each(hand_over);
+        self.bytes -= bytes;
+        self.taken += 1;
+        self.is_splitting = false;
+        self.lease_credit.iter_mut().for_each(|credit| credit.taken_bytes += cost(&message));
+        Some(message)
+    }
+
+    /// Takes the start of the first message's payload, if that exceeds the message size.
+    fn take_piece(&mut self) -> Option<StreamingFetchResponse> {
+        let (size, (message, bytes, charge)) = (self.message_size?, self.queue.front_mut()?);
+        let record = message.received_records.as_mut()?.record.as_mut()?;
+        let rest = record.payload.len().checked_sub(size).filter(|rest| *rest > 0)?;
+        let piece = BatchedRecord { payload: record.payload.split_to(size), ..BatchedRecord::default() };
+        charge.iter_mut().for_each(|charge| hand_over(charge.split(size)));
+        let freed = size.min(*bytes);
+        *bytes -= freed;
+        self.bytes -= freed;
+        self.is_splitting = true;
+        self.lease_credit.iter_mut().for_each(|credit| credit.taken_bytes += size as u64);
+        let record_ids = vec![LeaseDirective::Piece(rest as u64).entry()];
+        Some(StreamingFetchResponse {
+            received_records: Some(ReceivedRecord { record_ids, record: Some(piece) }),
+        })
     }
 }
 
@@ -113,15 +178,22 @@ impl Outbox {
         self
     }
 
-    /// Raises the total credit of a consumer with a lease.
+    /// Raises the total credit of a consumer with a lease, or sets its message size.
     pub(super) fn grant(&self, directive: LeaseDirective) {
-        let Some(credit) = &mut self.inner.lock().lease_credit else { return };
+        let mut inner = self.inner.lock();
+        let Some(credit) = &mut inner.lease_credit else { return };
         match directive {
             LeaseDirective::ByteCredit(bytes) => credit.allowed_bytes = credit.allowed_bytes.max(bytes),
             LeaseDirective::RecordCredit(records) => {
                 credit.allowed_records = credit.allowed_records.max(Some(records))
             }
+            LeaseDirective::MessageSize(bytes) => {
+                inner.message_size = Some(usize::try_from(bytes).unwrap_or(usize::MAX).max(MIN_MESSAGE_SIZE));
+            }
             _ => {}
+        }
+        if inner.is_splitting {
+            wake(inner);
         }
     }
 
@@ -130,7 +202,7 @@ impl Outbox {
     /// A full outbox reopens only when it is half empty, so that reads stay large.
     pub(super) fn room(&self) -> Option<Room> {
         let mut inner = self.inner.lock();
-        let full = inner.queue.len() >= MAX_MESSAGES || inner.bytes >= MAX_BYTES;
+        let full = inner.queue.len() >= inner.max_messages() || inner.bytes >= MAX_BYTES;
         inner.wanted = full || inner.wanted && !inner.half_empty();
         // The first message may exceed this amount, which only delays the next one.
         inner.short = self.memory.as_ref().is_some_and(|memory| !memory.has_room(MIN_FREE_MEMORY));
@@ -138,7 +210,7 @@ impl Outbox {
         let records = inner.record_credit();
         let room = !inner.closed && !inner.wanted && !inner.short && allowed > 0 && records > 0;
         room.then(|| Room {
-            messages: allowed.min(MAX_MESSAGES - inner.queue.len()),
+            messages: allowed.min(inner.max_messages() - inner.queue.len()),
             bytes: MAX_BYTES - inner.bytes,
             records,
         })
@@ -180,10 +252,8 @@ impl Outbox {
         let number = inner.taken + inner.queue.len() as u64;
         let charge = self.memory.as_ref().and_then(|memory| memory.try_reserve(bytes));
         if let Some(credit) = &mut inner.lease_credit {
-            let batch = message.received_records.as_ref().and_then(|received| received.record.as_ref());
-            let records = records(&message);
-            credit.bytes += leases::cost(batch.map_or(0, |batch| batch.payload.len()), records);
-            credit.records += records as u64;
+            credit.bytes += cost(&message);
+            credit.records += records(&message) as u64;
         }
         inner.queue.push_back((message, bytes, charge));
         inner.bytes += bytes;
@@ -261,13 +331,8 @@ impl Outbox {
         if inner.has_notice() {
             return Poll::Ready(Ok((notice(&mut inner), false)));
         }
-        if let Some((message, bytes, charge)) = inner.queue.pop_front() {
-            charge.into_iter().for_each(hand_over);
-            inner.bytes -= bytes;
-            inner.taken += 1;
-            let wanted = inner.wanted && inner.half_empty();
-            inner.wanted &= !wanted;
-            return Poll::Ready(Ok((message, wanted)));
+        if let Some(message) = inner.take_next() {
+            return Poll::Ready(Ok((message, inner.reopens())));
         }
         match &inner.end {
             Some(end) => Poll::Ready(Err(End(end.clone()))),
@@ -277,6 +342,35 @@ impl Outbox {
             }
         }
     }
+
+    /// Takes the queued messages that can be merged with `first`, which [`Outbox::poll`] has just returned. The flag is
+    /// true if the dispatcher should be woken.
+    pub(super) fn take_mergeable(
+        &self,
+        first: &StreamingFetchResponse,
+    ) -> (Vec<StreamingFetchResponse>, bool) {
+        let mut taken = Vec::new();
+        let is_batch = first.received_records.as_ref().is_some_and(|received| received.record.is_some());
+        if !is_batch || cost(first) > MAX_MERGEABLE_BYTES as u64 {
+            return (taken, false);
+        }
+        let mut inner = self.inner.lock();
+        let size = inner.message_size.filter(|_| !inner.is_splitting).unwrap_or(0);
+        let mut left = size.min(MAX_MERGED_BYTES).saturating_sub(cost(first) as usize);
+        while let Some(&(_, bytes, _)) = inner.queue.front()
+            && bytes < left.min(MAX_MERGEABLE_BYTES)
+            && !inner.has_notice()
+        {
+            left -= bytes;
+            taken.extend(inner.take_whole());
+        }
+        (taken, inner.reopens())
+    }
+}
+
+/// Returns the byte credit that a message with a batch uses.
+fn cost(message: &StreamingFetchResponse) -> u64 {
+    leases::cost(payload_bytes(message), records(message))
 }
 
 /// Builds a message without a batch, whose ids are checkpoints followed by directives. See
@@ -355,6 +449,52 @@ mod tests {
         assert!(!outbox.allow(1) && !outbox.allow(2), "it counts from the first batch");
         assert!(outbox.allow(u64::MAX));
         assert_eq!(outbox.room(), room(MAX_MESSAGES - 1, MAX_BYTES));
+    }
+
+    fn leased(message_size: u64, credit: u64, payloads: &[usize]) -> Outbox {
+        let outbox = Outbox::default().with_lease();
+        outbox.grant(LeaseDirective::MessageSize(message_size));
+        outbox.grant(LeaseDirective::ByteCredit(credit));
+        for &bytes in payloads {
+            let record = Some(BatchedRecord { payload: vec![0; bytes].into(), ..BatchedRecord::default() });
+            let record_ids = vec![RecordId { shard_id: 1, batch_id: 1, batch_index: 0 }];
+            outbox.push(
+                StreamingFetchResponse { received_records: Some(ReceivedRecord { record_ids, record }) },
+                bytes,
+            );
+        }
+        outbox
+    }
+
+    /// Returns the payload sizes of the batches in each message that can be taken now.
+    fn take_all(outbox: &Outbox) -> Vec<Vec<usize>> {
+        let next = || {
+            let Poll::Ready(Ok((first, _))) = poll(outbox) else { return None };
+            let (others, _) = outbox.take_mergeable(&first);
+            Some([first].iter().chain(&others).map(payload_bytes).collect())
+        };
+        std::iter::from_fn(next).collect()
+    }
+
+    #[test]
+    fn small_batches_are_merged_up_to_the_message_size_but_not_across_a_recall() {
+        let outbox = leased(10_000, u64::MAX, &[4000, 4000, 4000, 9000, 1, 2]);
+        assert_eq!(take_all(&outbox), [vec![4000, 4000], vec![4000], vec![9000], vec![1, 2]]);
+        let outbox = leased(10_000, u64::MAX, &[1, 2]);
+        outbox.revoke(1);
+        outbox.push(StreamingFetchResponse::default(), 0);
+        assert_eq!(take_all(&outbox), [vec![1, 2], vec![0], vec![0]]);
+    }
+
+    #[test]
+    fn a_large_batch_leaves_in_pieces_as_the_credit_allows_and_receipts_overtake_them() {
+        let outbox = leased(2000, 3000, &[7000]);
+        assert_eq!(take_all(&outbox), [[2000], [2000]]);
+        assert!(!outbox.took(0));
+        outbox.receipt(1);
+        outbox.grant(LeaseDirective::ByteCredit(7000));
+        assert_eq!(take_all(&outbox), [[0], [2000], [1000]]);
+        assert!(outbox.took(0));
     }
 
     #[test]

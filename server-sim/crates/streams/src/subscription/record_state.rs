@@ -87,6 +87,8 @@ pub(super) struct RecordState {
     has_failed: bool,
     /// They may have crashed a consumer.
     is_suspect: bool,
+    /// How many consumers were lost with them before a report of their start could arrive: 0, 1 or 2.
+    unreported_losses: u8,
     /// Their holder has left, and its application saw them or may have.
     is_abandoned: bool,
     /// The application is processing no other record.
@@ -106,6 +108,7 @@ impl RecordState {
             portion: u32::MAX,
             has_failed: attempts > 0,
             is_suspect: false,
+            unreported_losses: 0,
             is_abandoned: false,
             is_alone: false,
         }
@@ -170,19 +173,41 @@ impl RecordState {
 
     /// Ends a failed attempt. Records that failed without ending their consumer are no longer suspect.
     pub(super) fn failed(self, stage: Stage, deadline: Option<Instant>) -> Self {
-        let is_suspect = self.is_suspect && (self.is_abandoned || self.stage != Stage::Started);
-        RecordState { is_suspect, has_failed: true, ..self.unheld(stage, deadline) }
+        let failed = RecordState { has_failed: true, ..self.unheld(stage, deadline) };
+        match self.is_abandoned || self.stage != Stage::Started {
+            true => failed,
+            false => RecordState { is_suspect: false, unreported_losses: 0, ..failed },
+        }
     }
 
     /// Records that the reporting holder has left. The records stay with it until their deadline.
+    ///
+    /// A suspect costs a round trip, and most consumers are not lost because of a record. Unreported records therefore
+    /// become suspects only with the second loss. That one is counted later, if they are running at a third, so a bad
+    /// record still causes at most one crash more than the delivery limit.
     pub(super) fn departed(self, departure: Departure) -> Self {
-        let abandoned = RecordState { is_abandoned: true, is_suspect: true, ..self };
-        let is_at_fault = self.is_alone || (departure.orderly && departure.single_record);
+        let Departure { orderly, single_record, max_deliveries } = departure;
+        let mut abandoned = RecordState { is_abandoned: true, is_suspect: true, ..self };
         match self.stage {
             // A consumer reports suspects before its application gets them, and other records a moment later.
-            Stage::Sent if departure.orderly || self.is_suspect => self,
-            // Another record may be at fault, so this was not the last attempt.
-            Stage::Started if !is_at_fault => abandoned.with_attempt_left(departure.max_deliveries),
+            Stage::Sent if orderly || self.is_suspect => self,
+            Stage::Sent => {
+                let can_catch_up = self.attempts.saturating_add(2) < max_deliveries;
+                let unreported_losses = (self.unreported_losses + 1).min(2);
+                RecordState {
+                    is_suspect: unreported_losses > 1 || !can_catch_up,
+                    unreported_losses,
+                    ..abandoned
+                }
+            }
+            Stage::Started => {
+                if !orderly && self.unreported_losses > 1 {
+                    (abandoned.attempts, abandoned.unreported_losses) = (self.attempts.saturating_add(1), 0);
+                }
+                // If another record may be at fault, this was not the last attempt.
+                let is_at_fault = self.is_alone || (orderly && single_record);
+                if is_at_fault { abandoned } else { abandoned.with_attempt_left(max_deliveries) }
+            }
             _ => abandoned,
         }
     }

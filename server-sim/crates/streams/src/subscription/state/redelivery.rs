@@ -16,6 +16,9 @@ use tokio::time::Instant;
 /// Under strict order, an attempt does not time out while its consumer has a lease but has been silent for this long.
 /// The consumer may be unable to extend the deadline, and does not know yet that it must stop.
 const MAX_SILENCE: Duration = Duration::from_millis(500);
+/// One read for redeliveries covers at most this many batches, and is planned from at most this many parts.
+const MAX_READ_AHEAD_BATCHES: u64 = 256;
+const MAX_READ_AHEAD_PARTS: usize = 1024;
 
 /// Waiting records of one batch to send to a consumer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -132,6 +135,20 @@ impl State {
             }
         }
         Some(Redelivery { shard: id, lsn, open, to, state })
+    }
+
+    /// Returns the first batches with waiting records, as far as they are close together and the consumer has room.
+    pub(in crate::subscription) fn batches_due_with(&self, plan: &Redelivery) -> Vec<Lsn> {
+        let (Some(shard), Some((_, room))) = (self.shards.get(&plan.shard), self.with_room(plan.to)) else {
+            return Vec::new();
+        };
+        let parts = usize::try_from(room.records).unwrap_or(usize::MAX).min(MAX_READ_AHEAD_PARTS);
+        let near = plan.lsn..plan.lsn.saturating_add(MAX_READ_AHEAD_BATCHES);
+        let waiting = shard.window.waiting().take(parts).map(|(lsn, ..)| lsn);
+        let mut batches: Vec<Lsn> = waiting.take_while(|lsn| near.contains(lsn)).collect();
+        batches.dedup();
+        batches.truncate(room.messages);
+        batches
     }
 
     /// Takes the result of a [`Job::Redeliver`]. A batch that cannot be unpacked arrives whole.

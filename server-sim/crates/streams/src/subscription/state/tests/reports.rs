@@ -139,6 +139,23 @@ fn a_record_that_kills_its_consumer_goes_to_the_dead_letter_stream_alone() {
 }
 
 #[test]
+fn unreported_records_become_suspects_with_the_second_loss_if_attempts_are_left() {
+    for (limit, expected) in [(2, [Some(Directive::Suspect); 2]), (3, [None, Some(Directive::Suspect)])] {
+        let mut sim = Sim::limited(limit, 1);
+        sim.append(1, 1);
+        let mut consumer = sim.attach_reporting("a");
+        sim.receive(consumer);
+        let warnings = [(); 2].map(|()| {
+            sim.detach(consumer);
+            consumer = sim.attach_reporting("a");
+            sim.now += TIMEOUT;
+            sim.receive_all(consumer).0[0].1
+        });
+        assert_eq!(warnings, expected);
+    }
+}
+
+#[test]
 fn lost_connections_count_nothing_and_keep_the_order() {
     let mut sim = Sim::limited(2, 1);
     let mut consumer = sim.attach_reporting("a");
