@@ -26,6 +26,10 @@ hserver:
   max-record-size: 1048576
   # Maximum open connections, across all listeners.
   max-connections: 10000
+  # Memory that queries, caches and buffers share. Default: the lowest limit of the cgroup, the rlimits and the machine.
+  #  memory-limit: 512MiB
+  # Pause the existing queries and views instead of starting them.
+  pause-queries: false
   # SQL dialect of statements that do not choose one: 2 is standard SQL, and 1 is the SQL of release bcdba41e.
   sql-dialect: 2
   # Callers must send one of these as `authorization: Basic <token>`. Without tokens there is no authentication.

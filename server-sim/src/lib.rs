@@ -5,12 +5,14 @@
 pub mod api;
 pub mod backup;
 pub mod config;
+mod disk_space;
 pub mod http;
 pub mod io;
 pub mod local_cluster;
 pub mod log_output;
 mod lower_replicas;
 mod manual;
+mod memory;
 pub mod node;
 pub mod program;
 mod query;

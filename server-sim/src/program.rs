@@ -1,12 +1,12 @@
 //! The `hstream-server` program: command line, logging and signals.
 
 use crate::backup::Location;
-use crate::config::{Arguments, LogFormat};
+use crate::config::{Arguments, LogFormat, ProcessSettings};
 use crate::local_cluster::TestCluster;
 use crate::net::descriptors;
 use crate::node::{Node, NodeConfig};
 use crate::signals::Signals;
-use crate::{backup, log_output, manual, test_server};
+use crate::{backup, log_output, manual, memory, query, test_server};
 use clap::error::ErrorKind;
 use hstream_query::Engine;
 use hstream_query::internal::WithDefaultDialect;
@@ -71,10 +71,16 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     }
     let lowers_replicas = arguments.lowers_replicas();
     let backup_flags = arguments.backup;
-    let (mut settings, log_format) = match arguments.settle_with_log_format() {
-        Ok(settings) => settings,
-        Err(text) => return fail(&text),
-    };
+    let (mut settings, ProcessSettings { log_format, memory_limit, pauses_queries }) =
+        match arguments.settle_process() {
+            Ok(settings) => settings,
+            Err(text) => return fail(&text),
+        };
+    let limit = memory::apply_limit(memory_limit);
+    settings.node.limits = settings.node.limits.scaled();
+    if pauses_queries {
+        query::pause_at_start();
+    }
     // The settings have `--sql-dialect` as the default of their own engine.
     settings.node.sql = match settings.node.sql.as_ref().map(|own| (own.default_dialect(), own.dialect())) {
         Some((default, latest)) if default < latest => {
@@ -105,6 +111,7 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     for warning in settings.warnings {
         tracing::warn!("{warning}");
     }
+    memory::log_limit(limit, memory_limit);
     let logs_error = settings.log.file.is_some() || log_format == LogFormat::Json;
     descriptors::raise_limit();
     let outcome = serve(settings.nodes, settings.node, is_supervised);
@@ -132,8 +139,10 @@ fn forbid_core_dumps() {
 
 /// Serves until a signal arrives.
 fn serve(nodes: Option<u32>, config: NodeConfig, is_supervised: bool) -> Result<(), String> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("cannot start threads: {error}"))?;
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    memory::limit_threads(&mut runtime);
+    let runtime = runtime.enable_all().build().map_err(|error| format!("cannot start threads: {error}"))?;
+    runtime.spawn(memory::keep_releasing());
     let outcome = runtime.block_on(async {
         match nodes {
             None => serve_one(config, is_supervised).await,

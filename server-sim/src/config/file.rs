@@ -1,6 +1,7 @@
 //! Parses the YAML configuration file, which uses the keys of upstream servers.
 
 use super::http::{HostName, HttpPort};
+use super::memory::MemorySize;
 use super::secret::Secret;
 use crate::auth::Token;
 use crate::listener::ExtraListener;
@@ -78,6 +79,8 @@ section! {
         listeners_security_protocol_map: String,
         max_record_size: u32,
         max_connections: u32,
+        memory_limit: MemorySize,
+        pause_queries: bool,
         sql_dialect: u32,
         tokens: Vec<Token>,
         token_path: PathBuf,

@@ -3,6 +3,7 @@
 use super::cluster::ClusterFlags;
 use super::connectors::ConnectorFlags;
 use super::http::{HostName, HttpPort};
+use super::memory::MemorySize;
 use super::store::StoreFlags;
 use crate::auth::Token;
 use crate::backup::{BackupFlags, Command, with_help_of};
@@ -128,6 +129,13 @@ pub struct Arguments {
     /// Maximum open connections; further connections are closed immediately [default: 10000]
     #[arg(long, value_name = "NUMBER")]
     pub(super) max_connections: Option<u32>,
+    /// Memory that queries, caches and buffers share, such as 512MiB or 4GiB; a query that needs more fails
+    /// [default: the lowest limit of the cgroup, the rlimits and the machine]
+    #[arg(long, value_name = "SIZE", env = "HSTREAM_MEMORY_LIMIT")]
+    pub(super) memory_limit: Option<MemorySize>,
+    /// Pause the existing queries and views instead of starting them; RESUME QUERY continues each
+    #[arg(long, env = "HSTREAM_PAUSE_QUERIES", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
+    pub(super) pause_queries: Option<bool>,
     /// SQL dialect of statements without WITH (DIALECT = …): 2 is standard SQL, and 1 is the SQL of release
     /// bcdba41e [default: 2]
     #[arg(long, value_name = "1|2", env = "HSTREAM_SQL_DIALECT")]

@@ -6,6 +6,7 @@ mod connectors;
 mod file;
 mod flags;
 mod http;
+mod memory;
 mod secret;
 mod store;
 mod test_server;
@@ -53,6 +54,15 @@ pub struct Settings {
     pub warnings: Vec<String>,
 }
 
+/// Settings of the whole process. They are separate because the released [`Settings`] cannot gain a field.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ProcessSettings {
+    pub log_format: LogFormat,
+    /// In bytes.
+    pub memory_limit: Option<usize>,
+    pub pauses_queries: bool,
+}
+
 /// Logging settings.
 #[derive(Debug, Clone)]
 pub struct LogSettings {
@@ -88,24 +98,33 @@ impl Arguments {
     /// # Errors
     /// A one-sentence message that names the invalid flag, or the file and line, and the reason.
     pub fn settle(self) -> Result<Settings, String> {
-        self.settle_with_log_format().map(|(settings, _)| settings)
+        self.settle_process().map(|(settings, _)| settings)
     }
 
-    /// Like [`Arguments::settle`]. The format is separate because the released [`LogSettings`] cannot gain a field.
-    pub(crate) fn settle_with_log_format(self) -> Result<(Settings, LogFormat), String> {
+    /// Like [`Arguments::settle`]. It also returns the settings of the process.
+    pub(crate) fn settle_process(self) -> Result<(Settings, ProcessSettings), String> {
         let file = match &self.config_path {
             Some(path) => File::read(path)?,
             None if Path::new(DEFAULT_FILE).exists() => File::read(Path::new(DEFAULT_FILE))?,
             None => File::default(),
         };
-        let format = match self.log_format.as_deref().or(file.hserver.log_format.as_deref()) {
+        let process = self.process(&file)?;
+        Ok((self.over(file)?, process))
+    }
+
+    fn process(&self, file: &File) -> Result<ProcessSettings, String> {
+        let log_format = match self.log_format.as_deref().or(file.hserver.log_format.as_deref()) {
             None | Some("text") => LogFormat::Text,
             Some("json") => LogFormat::Json,
             Some(other) => {
                 return Err(format!("--log-format: {other:?} is not a log format; use text or json"));
             }
         };
-        Ok((self.over(file)?, format))
+        Ok(ProcessSettings {
+            log_format,
+            memory_limit: self.memory_limit.or(file.hserver.memory_limit).map(|size| size.0),
+            pauses_queries: self.pause_queries.or(file.hserver.pause_queries).unwrap_or_default(),
+        })
     }
 
     fn over(self, file: File) -> Result<Settings, String> {

@@ -401,6 +401,21 @@ fn listener_that_bypasses_client_certificates_causes_a_warning() {
 }
 
 #[test]
+fn memory_limit_and_paused_queries_come_from_flags_or_the_file() {
+    let process = |words: &[&str], yaml: &str| {
+        let settings = parse(words)?.process(&File::parse(yaml)?)?;
+        Ok::<_, String>((settings.memory_limit.map(|bytes| bytes >> 20), settings.pauses_queries))
+    };
+    let file = "hserver:\n  memory-limit: 512Mi\n  pause-queries: true\n";
+    assert_eq!(process(&[], ""), Ok((None, false)));
+    assert_eq!(process(&[], file), Ok((Some(512), true)));
+    assert_eq!(process(&[], "hserver:\n  memory-limit: 268435456\n"), Ok((Some(256), false)));
+    assert_eq!(process(&["--memory-limit", "2GiB", "--pause-queries=false"], file), Ok((Some(2048), false)));
+    assert!(process(&["--memory-limit", "512"], "").unwrap_err().contains("at least 128MiB"));
+    assert!(process(&["--memory-limit", "much"], "").unwrap_err().contains("not a size"));
+}
+
+#[test]
 fn sections_may_be_empty() {
     for yaml in ["", "# nothing\n", "hserver:\nhstore:\n", "hserver:\n  tokens:\n  tls-key-path: ~\n"] {
         assert_eq!(settle(&[], yaml).unwrap().node.port, NodeConfig::default().port, "{yaml:?}");

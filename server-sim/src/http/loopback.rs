@@ -4,6 +4,7 @@
 
 use super::caller::Caller;
 use crate::connection::{Connection, Peer};
+use crate::store::memory::scaled;
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
 use hyper_util::rt::TokioIo;
 use std::io;
@@ -16,6 +17,8 @@ use tower::service_fn;
 
 /// Buffer size in each direction.
 const BUFFER_BYTES: usize = 256 * 1024;
+/// The library's default HTTP/2 window of a call. No budget covers the responses in it.
+const STREAM_WINDOW: usize = 2 << 20;
 
 /// A factory of gRPC clients for this node.
 #[derive(Debug, Clone)]
@@ -75,5 +78,7 @@ fn connect(connections: mpsc::Sender<io::Result<Connection>>, from: SocketAddr) 
         }
     });
     // The name is never looked up.
-    Endpoint::from_static("http://this-node").connect_with_connector_lazy(connector)
+    Endpoint::from_static("http://this-node")
+        .initial_stream_window_size(u32::try_from(scaled(STREAM_WINDOW)).ok())
+        .connect_with_connector_lazy(connector)
 }

@@ -1,11 +1,12 @@
-//! Memory budgets for HTTP responses that contain records, shared by all requests.
+//! Memory budgets for HTTP requests and responses that contain records, shared by all requests.
 //!
-//! There are two budgets. A response reserves from the first before it is built, and from the second for each
+//! Appends have one budget, and responses have two. A response reserves from the first before it is built, and from the second for each
 //! large batch that it unpacks. It never waits for the first while it holds any of the second, so responses
 //! cannot deadlock.
 
 use super::problem::Problem;
 use crate::limits::{Budget, Charge, Limits, Usage};
+use crate::store::memory;
 use axum::http::StatusCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,17 +17,20 @@ pub(super) const RESPONSE_BYTES: usize = 8 << 20;
 /// Maximum wait for memory. After it, the client is told to retry.
 const RESERVE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The budgets for responses and for unpacked batches.
+/// The budgets for responses, for unpacked batches and for appends.
 #[derive(Debug, Clone)]
 pub(crate) struct ResponseMemory {
     answers: Arc<Budget>,
     contents: Arc<Budget>,
+    appends: Arc<Budget>,
 }
 
 impl ResponseMemory {
     pub(crate) fn new(limits: &Limits) -> ResponseMemory {
         let budget = || Budget::new(limits.response_memory, limits.stall);
-        ResponseMemory { answers: budget(), contents: budget() }
+        // A slow client holds its charge for long, so a large node allows many.
+        let appends = Budget::new(limits.request_memory.max(memory::limit().bytes / 8), limits.stall);
+        ResponseMemory { answers: budget(), contents: budget(), appends }
     }
 
     /// Reserves `bytes` for a response.
@@ -45,9 +49,29 @@ impl ResponseMemory {
         reserve(&self.contents, bytes).await.map(Arc::new)
     }
 
-    /// Returns the usage of both budgets.
-    pub(super) fn usage(&self) -> [Usage; 2] {
-        [self.answers.usage("http_answer_memory"), self.contents.usage("http_content_memory")]
+    /// Reserves `bytes` for the records of an append.
+    ///
+    /// # Errors
+    /// 429 if no memory becomes free in time.
+    pub(super) async fn append(&self, bytes: usize) -> Result<Charge, Problem> {
+        timeout(RESERVE_TIMEOUT, self.appends.reserve(bytes)).await.map_err(|_| {
+            let text = "other appends are using all of this node's memory for them; send the remaining records later";
+            Problem::new(StatusCode::TOO_MANY_REQUESTS, text)
+        })
+    }
+
+    /// Returns whether appends wait for memory.
+    pub(super) fn has_waiting_appends(&self) -> bool {
+        !self.appends.has_room(1)
+    }
+
+    /// Returns the usage of each budget.
+    pub(super) fn usage(&self) -> [Usage; 3] {
+        [
+            self.answers.usage("http_answer_memory"),
+            self.contents.usage("http_content_memory"),
+            self.appends.usage("http_append_memory"),
+        ]
     }
 }
 

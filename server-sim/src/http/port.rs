@@ -7,7 +7,7 @@ use super::socket::WatchedSocket;
 use super::upload::Upload;
 use crate::limits::LogThrottle;
 use crate::net::{Listener, Socket};
-use crate::store::background;
+use crate::store::{background, memory};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
@@ -35,6 +35,9 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const KEEPALIVE: Duration = Duration::from_secs(30);
 /// Time that running requests get to finish when the node stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
+/// The buffer of an HTTP/1 connection: the library's default size, and the least that holds the longest URL with headers.
+const BUFFER_BYTES: usize = 408 << 10;
+const MIN_BUFFER_BYTES: usize = 128 << 10;
 /// First byte of every TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
 
@@ -152,6 +155,7 @@ async fn answer<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     });
     let mut builder = Builder::new(TokioExecutor::new());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HANDSHAKE_TIMEOUT);
+    builder.http1().max_buf_size(memory::scaled(BUFFER_BYTES).max(MIN_BUFFER_BYTES));
     builder.http2().timer(TokioTimer::new()).keep_alive_interval(KEEPALIVE);
     let connection =
         builder.serve_connection(TokioIo::new(WatchedSocket::new(stream)), TowerToHyperService::new(service));

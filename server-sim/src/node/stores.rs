@@ -6,6 +6,7 @@ use crate::cluster::ownership::end_sessions;
 use crate::store::disk::{Disk, LocalDisk};
 use crate::store::embedded::{EmbeddedOptions, EmbeddedStore};
 use crate::store::jetstream::{JetStreamOptions, JetStreamStore};
+use crate::store::memory::scaled;
 use crate::store::{LogStore, MetaStore, StoreError};
 use std::path::Path;
 use std::sync::Arc;
@@ -96,10 +97,13 @@ pub(crate) async fn open_embedded(
 ) -> Result<EmbeddedStore, StartError> {
     let failed = |source| StartError::Store { path: config.data_dir.clone(), source };
     let disk = open(&config.data_dir).map_err(failed)?;
+    let full = EmbeddedOptions::default();
     let options = EmbeddedOptions {
         serve_damaged: config.serve_damaged_log,
         verify_log: config.verify_log,
-        ..EmbeddedOptions::default()
+        queue_bytes: scaled(full.queue_bytes).max(2 * full.group_bytes),
+        meta_cache_bytes: scaled(full.meta_cache_bytes),
+        ..full
     };
     let store = EmbeddedStore::open(disk, options).await.map_err(failed)?;
     if lacks_metadata(&store).await.map_err(failed)? {

@@ -5,6 +5,7 @@ use super::context::QueryContext;
 use super::definition::{Definition, NEWEST_FORMAT, Source, is_push};
 use super::handle::{QueryHandle, not_found};
 use super::inputs::{Input, flatten};
+use super::paused_start::PausedStart;
 use super::release::StoredRelease;
 use super::report::Report;
 use super::run_loop::flush_results;
@@ -37,6 +38,7 @@ pub struct Queries {
     pub(super) context: Arc<QueryContext>,
     pub(super) manager: Manager<QueryHandle>,
     pub(super) stopped_views: Arc<StoppedViews>,
+    pub(super) paused_start: PausedStart,
     /// The number of answered view reads, by query name.
     pub(super) view_reads: Mutex<HashMap<String, u64>>,
 }
@@ -136,7 +138,8 @@ impl Queries {
         let context = Arc::new(start);
         let manager = Manager::new(context.clone(), context.ownership.clone(), context.catalog.clone());
         let (stopped_views, view_reads) = (Arc::default(), Mutex::default());
-        let queries = Arc::new(Queries { context, manager, stopped_views, view_reads });
+        let paused_start = PausedStart::of(&manager.definitions());
+        let queries = Arc::new(Queries { context, manager, stopped_views, paused_start, view_reads });
         // Publish before other nodes learn that this node is serving.
         if let Err(error) = queries.publish_capabilities().await {
             tracing::warn!(%error, "the other nodes do not know yet whether this one runs queries");
@@ -231,8 +234,8 @@ impl Queries {
     ) -> Result<()> {
         let QueryContext { ownership, meta, .. } = &*self.context;
         ownership.settle(claim).await?;
-        // The rows of a push query are deleted with it.
-        if !definition.is_push() || definition.dead_letters.is_some() {
+        // The rows of a push query or a view are deleted with it.
+        if !(definition.is_push() || definition.is_view) || definition.dead_letters.is_some() {
             let _ = timeout(FLUSH_TIMEOUT, flush_results(&self.context, claim, definition)).await;
         }
         query.forget_runs();

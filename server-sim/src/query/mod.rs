@@ -17,7 +17,7 @@
 //! | `creating`, `replacing`, `changing` | create, replace, pause, resume, terminate and delete |
 //! | `views`, `stopped_views` | reads of views; the cached state of views that do not run |
 //! | `scan`, `scan_memory` | `SELECT` over stored records; the memory budget for it |
-//! | `supervision` | starts the queries that this node owns |
+//! | `supervision`, `paused_start` | starts the queries that this node owns, or pauses them |
 //! | `rights` | authorisation |
 //! | `push` | push queries: hidden queries whose rows go to one client |
 //! | `transient` | push queries over HTTP, which store nothing |
@@ -38,6 +38,7 @@ mod handle;
 mod inputs;
 mod manager;
 mod nodes;
+mod paused_start;
 mod push;
 mod quiesce;
 mod release;
@@ -66,6 +67,7 @@ pub(crate) use context::QueryContext;
 pub(crate) use definition::Definition;
 pub(crate) use dialects::SqlText;
 pub(crate) use manager::{Queries, QueryDetails};
+pub(crate) use paused_start::pause_at_start;
 pub(crate) use push::{PushId, PushResults};
 pub(crate) use quiesce::{QuiesceRequest, journals};
 pub(crate) use report::Report;

@@ -7,8 +7,9 @@ use crate::auth::Tokens;
 use crate::cluster::ownership::Claim;
 use crate::store::{StoreError, now_ms};
 use crate::task::{Activity, Progress, StopSignal, backoff_delay};
-use hstream_query::engine::{Operator, SqlError};
-use hstream_query::{DeadLetters, Failure, QueryStats, Run, RunStart, Shards, SnapshotRead, serve_snapshots};
+use hstream_query::engine::SqlError;
+use hstream_query::internal::flush_journal;
+use hstream_query::{DeadLetters, Failure, QueryStats, RunStart, Shards, SnapshotRead, serve_snapshots};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -143,7 +144,9 @@ impl RunLoop {
         definition: &Definition,
         view_reads: &mut mpsc::Receiver<SnapshotRead>,
     ) -> Result<(), RunError> {
-        let (start, operator) = prepare(&self.context, &self.claim, definition, self.stats.clone()).await?;
+        self.context.engine().map_err(RunError::transient)?;
+        let operator = self.context.plan(definition)?;
+        let start = prepare(&self.context, &self.claim, definition, self.stats.clone()).await?;
         // After a failure, the query shows that failure until the new run is healthy.
         if self.progress.status().activity != Activity::Failed {
             self.set_running();
@@ -231,15 +234,13 @@ fn target(context: &QueryContext, target: &Target) -> Option<Shards> {
     Some(stream.shards.iter().map(|shard| (shard.end, shard.id)).collect())
 }
 
-/// Builds the inputs and the operator of a new run.
+/// Builds the inputs of a new run.
 async fn prepare(
     context: &QueryContext,
     claim: &Claim,
     definition: &Definition,
     stats: QueryStats,
-) -> Result<(RunStart, Box<dyn Operator>), RunError> {
-    context.engine().map_err(RunError::transient)?;
-    let operator = context.plan(definition)?;
+) -> Result<RunStart, RunError> {
     context.streams.catch_up().await.map_err(RunError::transient)?;
     let results = match definition.is_view {
         true => Vec::new(),
@@ -255,14 +256,13 @@ async fn prepare(
     let mut start = context.journal_access(claim, definition, stats).await?;
     let hidden_results = results.iter().map(|(_, shard)| *shard).filter(|_| definition.is_push());
     start.log = context.log(hidden_results.chain([start.journal]).collect());
-    Ok((RunStart { results, dead_letters, ..start }, operator))
+    Ok(RunStart { results, dead_letters, ..start })
 }
 
 /// Writes the results that remain in the journal of a stopped query.
 pub(super) async fn flush_results(context: &QueryContext, claim: &Claim, definition: &Definition) {
     let sent = async {
-        let (start, operator) = prepare(context, claim, definition, QueryStats::default()).await?;
-        Run::begin(start, operator).await?.end().await?;
+        flush_journal(prepare(context, claim, definition, QueryStats::default()).await?).await?;
         Ok::<(), RunError>(())
     };
     if let Err(RunError { why, .. }) = sent.await {

@@ -225,7 +225,7 @@ impl ScanTask {
                 return Ok(update);
             }
             let held = self.scan.query().map_or(0, |query| query.held_bytes());
-            self.memory.resize(held + stored.held_bytes()).await.map_err(status)?;
+            self.memory.resize_with_state(stored.held_bytes(), held).await.map_err(status)?;
             updates.send(Ok(update)).await.map_err(|_| Status::cancelled("the client has disconnected"))?;
         }
     }

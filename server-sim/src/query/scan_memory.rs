@@ -2,6 +2,7 @@
 
 use crate::error::{Class, Result, ServerError};
 use crate::limits::{Budget, Charge, Limits};
+use hstream_query::internal::{Holder, StateMemory};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -33,7 +34,7 @@ impl ScanBudget {
 
     /// Returns an empty reservation.
     pub fn reservation(&self) -> Reservation {
-        Reservation { shared: self.clone(), units: Vec::new() }
+        Reservation { shared: self.clone(), units: Vec::new(), buffers: StateMemory::new(Holder::Statement) }
     }
 }
 
@@ -42,14 +43,23 @@ impl ScanBudget {
 pub struct Reservation {
     shared: ScanBudget,
     units: Vec<Charge>,
+    buffers: StateMemory,
 }
 
 impl Reservation {
-    /// Grows or shrinks the reservation to cover `bytes`.
+    /// Grows or shrinks the reservation to cover buffers of `bytes`.
     ///
     /// # Errors
-    /// [`Class::ResourceExhausted`] if other scans do not release enough memory in time.
+    /// [`Class::ResourceExhausted`] if other scans and queries do not release enough memory in time.
     pub async fn resize(&mut self, bytes: usize) -> Result<()> {
+        self.resize_with_state(bytes, 0).await
+    }
+
+    /// Like [`Reservation::resize`], and also covers the state of the query. The query has checked that against the node's limit.
+    pub async fn resize_with_state(&mut self, buffer_bytes: usize, state_bytes: usize) -> Result<()> {
+        let resized = self.buffers.resize(buffer_bytes).await;
+        resized.map_err(|error| ServerError::new(Class::ResourceExhausted, error.text))?;
+        let bytes = buffer_bytes + state_bytes;
         let ScanBudget { budget, total } = &self.shared;
         let unit = (total / UNITS).max(1);
         let needed = bytes.div_ceil(unit).min(UNITS);

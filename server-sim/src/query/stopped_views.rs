@@ -2,6 +2,7 @@
 
 use super::context::QueryContext;
 use super::definition::Definition;
+use crate::store::memory::scaled;
 use hstream_query::{Failure, StoppedView};
 use hstream_store::{StoreError, background};
 use parking_lot::Mutex;
@@ -78,7 +79,9 @@ impl StoppedViews {
     /// Evicts the least recently read views until the rest fit in the cache.
     fn make_room(&self) {
         let mut views = self.views.lock();
-        while views.values().map(|cached| cached.view.status().held_bytes).sum::<usize>() > MAX_CACHED_BYTES {
+        while views.values().map(|cached| cached.view.status().held_bytes).sum::<usize>()
+            > scaled(MAX_CACHED_BYTES)
+        {
             let oldest = views.values().map(|cached| cached.last_read).min();
             views.retain(|_, cached| Some(cached.last_read) != oldest);
         }

@@ -125,6 +125,15 @@ impl Tasks for Queries {
             self.manager.forget(&query);
             return Ok(());
         }
+        if self.paused_start.applies_to(&definition) {
+            let pause = |definition: &mut Definition| {
+                definition.intent.want(DesiredState::Paused);
+                Ok(())
+            };
+            query.change(&claim, pause).await?;
+            tracing::warn!(query = id, "--pause-queries has paused a query; RESUME QUERY continues it");
+            return Ok(());
+        }
         self.manager.start_when_due(&query, claim, self.report_of(id).task, definition.intent.revision);
         Ok(())
     }

@@ -151,6 +151,9 @@ fn not_copied(view: &Definition, failure: Failure) -> ServerError {
     match failure {
         Failure::Store(error) => error.into(),
         Failure::Lost | Failure::NoJournal => changed_during_copy(name),
+        Failure::Engine(error) => {
+            refused(format!("the rows of view {name} cannot be copied: {}", error.text))
+        }
         _ => {
             let text = format!("the rows of view {name} cannot be copied: {failure}; create the view again");
             ServerError::plain(Code::FailedPrecondition, text)

@@ -26,6 +26,7 @@ const ON_A_DATA_DIRECTORY: &[&str] = &[
     "--io-connector 'source faker /opt/faker/bin/source-faker' --io-tasks-path tasks",
     "--log-format json --log-level debug --file-log-path logs/server.log --file-log-size 1000 --file-log-num 2",
     "--log-with-color --log-flush-immediately",
+    "--memory-limit 256MiB --pause-queries",
     "--nodes 2",
     "--for-tests --log-level warning",
     "--for-tests --nodes 2 --log-level critical",

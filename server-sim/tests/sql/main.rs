@@ -6,6 +6,8 @@ mod dialects;
 mod join_recovery;
 mod large_views;
 mod lifecycle;
+#[cfg(target_os = "linux")]
+mod memory_limit;
 mod push_queries;
 mod refused_statements;
 mod results;

@@ -60,7 +60,7 @@ impl JetStreamStore {
             copies_interval: options.copies_interval,
             max_batch_bytes: options.max_batch_bytes,
             timeout: options.timeout,
-            ..LogSettings::new(connection.name())
+            ..LogSettings::new(connection.name()).scaled()
         };
         step.send_replace("reading the tails of the shards");
         let failed = |error| match error {

@@ -1,13 +1,15 @@
 //! The input of a query: its position in each source shard, and the batches that it has fetched but not processed.
 
-use crate::engine::{Operator, RowError, ShardProgress};
+use crate::engine::{Operator, RowError, ShardProgress, Step};
 use crate::failure::Failure;
 use crate::feed::Feed;
 use crate::state_table::Positions;
+use crate::step_size::StepSize;
 use crate::time_order::Fill;
 use crate::watermark::{IDLE_LAG_MS, Watermark};
 use hstream_records::decoder::Unpacked;
 use hstream_records::tailer::TailEvent;
+use hstream_store::memory::scaled;
 use hstream_store::{Gap, GapKind, LogStore, Lsn, ShardId, StoreError, StoredBatch, now_ms};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -72,6 +74,8 @@ pub(crate) struct Input {
     gap: Option<(ShardId, Gap)>,
     watermark: Watermark,
     max_fetch_bytes: usize,
+    /// Set if the node has little memory.
+    step_size: Option<StepSize>,
     /// Whether the queue is in order of append time.
     is_time_ordered: bool,
     /// In time order, the append time of each shard's first batch after the queue, if it is known.
@@ -90,6 +94,7 @@ impl Input {
             gap: None,
             watermark: Watermark::from(watermark_ms),
             max_fetch_bytes: MAX_FETCH_BYTES,
+            step_size: StepSize::for_this_node(),
             is_time_ordered: false,
             next_times: Vec::new(),
         }
@@ -117,7 +122,7 @@ impl Input {
     pub fn feed(&mut self, operator: &dyn Operator) -> Result<Feed, Failure> {
         self.is_time_ordered = operator.needs_time_order();
         self.max_fetch_bytes =
-            if operator.prefers_large_steps() { MAX_LARGE_FETCH_BYTES } else { MAX_FETCH_BYTES };
+            scaled(if operator.prefers_large_steps() { MAX_LARGE_FETCH_BYTES } else { MAX_FETCH_BYTES });
         let starts = self.positions.iter().map(|(shard, next)| (*shard, next.batch, next.source));
         Feed::open(self.log.clone(), starts, operator).map_err(unreadable)
     }
@@ -149,7 +154,9 @@ impl Input {
             match feed.try_next(fill).await.map_err(unreadable)? {
                 None => return Ok(fill == Fill::Full),
                 Some(TailEvent::Batch { shard, batch, .. }) => {
-                    (rows, bytes) = (rows.saturating_add(batch.records), bytes + batch.bytes.len());
+                    let size =
+                        if self.step_size.is_some() { StepSize::weight(&batch) } else { batch.bytes.len() };
+                    (rows, bytes) = (rows.saturating_add(batch.records), bytes + size);
                     self.push(shard, batch);
                 }
                 Some(TailEvent::Missing { shard, gap }) => {
@@ -182,7 +189,12 @@ impl Input {
 
     /// Takes the input of an operator's next step. A busy operator gets no rows.
     pub fn take(&mut self, operator: &dyn Operator) -> StepInput {
-        let slices = if operator.is_busy() { Vec::new() } else { self.take_slices(operator.max_step_rows()) };
+        let max_rows = self.step_size.as_ref().map_or(usize::MAX, StepSize::max_rows);
+        let slices = if operator.is_busy() {
+            Vec::new()
+        } else {
+            self.take_slices(operator.max_step_rows().min(max_rows))
+        };
         if self.queue.is_empty() {
             // Otherwise a shard whose next batch is much later would hold back the watermark until the merge reaches that batch.
             self.next_times.drain(..).for_each(|(shard, time_ms)| self.watermark.note(shard, time_ms));
@@ -191,6 +203,11 @@ impl Input {
             |shard: &ShardId| ShardProgress { shard: *shard, has_backlog: self.has_backlog(*shard) };
         let shards = self.positions.keys().map(progress).collect();
         StepInput { slices, shards, watermark_ms: self.watermark_ms() }
+    }
+
+    /// Notes the outcome of a step that has read this many rows.
+    pub fn adapt(&mut self, rows: u64, step: &Step) {
+        self.step_size.iter_mut().for_each(|size| size.adapt(rows, step));
     }
 
     /// Splits a batch only if that batch alone has more than `max_rows` records. In time order, the same holds for the batches of

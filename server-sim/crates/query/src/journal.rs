@@ -4,13 +4,14 @@
 //! takes effect. An entry larger than a batch is split into pieces. Replay ignores an entry whose last piece is missing.
 
 use crate::failure::{Failure, engine_failure};
+use crate::memory::wait_for_buffer;
 use crate::status::{QueryStats, Retry};
 use bytes::Bytes;
 use hstream_store::{
     FIRST_LSN, GapKind, LogStore, Lsn, NewBatch, ProducerStamp, ReadLimits, ShardId, StampError, StoreError,
 };
 use hstreamdb_proto::api::CompressionType;
-use hstreamdb_proto::compression::{compress, decompress};
+use hstreamdb_proto::compression::{compress, decompress, stated_len};
 use prost::Message as _;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -90,6 +91,15 @@ struct Piece {
     compressed: bool,
     #[prost(bytes = "bytes", tag = "4")]
     content: Bytes,
+}
+
+/// An entry as it is stored. It can be many times larger when it is unpacked.
+#[derive(Debug)]
+pub(crate) struct PackedEntry {
+    /// The LSN of its first piece.
+    pub lsn: Lsn,
+    pieces: Vec<Bytes>,
+    compressed: bool,
 }
 
 /// The progress of a replay.
@@ -231,18 +241,6 @@ impl Journal {
         }
     }
 
-    /// Replays the entries from the trim point up to `up_to`.
-    ///
-    /// # Errors
-    /// [`Failure::Damaged`] if part of the journal is lost.
-    pub async fn replay(&mut self, up_to: Lsn, mut each: impl FnMut(Lsn, Entry)) -> Result<(), Failure> {
-        let mut replay = self.begin_replay(up_to)?;
-        while !replay.is_complete() {
-            self.continue_replay(&mut replay, &mut each).await?;
-        }
-        Ok(())
-    }
-
     /// Starts a replay at the trim point.
     pub fn begin_replay(&mut self, up_to: Lsn) -> Result<Replay, Failure> {
         let next = self.log.trim_point(self.shard)?;
@@ -251,12 +249,14 @@ impl Journal {
         Ok(Replay { next, up_to, pieces: Vec::new(), begun: next, was_trimmed: false })
     }
 
-    /// Replays the entries that one read from the store completes.
+    /// Returns the entries that one read from the store completes. The caller must [`Journal::unpack`] each of them, in order.
+    ///
+    /// # Errors
+    /// [`Failure::Damaged`] if part of the journal is lost.
     pub async fn continue_replay(
         &mut self,
         Replay { next, up_to, pieces, begun, was_trimmed }: &mut Replay,
-        mut each: impl FnMut(Lsn, Entry),
-    ) -> Result<(), Failure> {
+    ) -> Result<Vec<PackedEntry>, Failure> {
         let chunk = self.log.read(self.shard, *next, READ_LIMITS).await?;
         if chunk.gap.is_some_and(|gap| gap.kind == GapKind::DataLoss) {
             return Err(Failure::Damaged("a part of it is lost".to_owned()));
@@ -266,6 +266,7 @@ impl Journal {
             return Err(Failure::Damaged("it ends before its last entry".to_owned()));
         }
         *next = chunk.next;
+        let mut entries = Vec::new();
         for batch in chunk.batches.into_iter().filter(|batch| batch.lsn <= *up_to) {
             self.lengths.push_back((batch.lsn, batch.bytes.len()));
             self.len += batch.bytes.len();
@@ -280,12 +281,28 @@ impl Journal {
             }
             pieces.push(content);
             if index + 1 == of {
-                let entry = unpack(std::mem::take(pieces), compressed)?;
-                self.count(*begun, &entry);
-                each(*begun, entry);
+                entries.push(PackedEntry { lsn: *begun, pieces: std::mem::take(pieces), compressed });
             }
         }
-        Ok(())
+        Ok(entries)
+    }
+
+    /// Decodes the next entry of a replay.
+    ///
+    /// # Errors
+    /// [`Failure::Damaged`]; [`Failure::Engine`] if the node has too little memory, as after a run on a larger node.
+    pub async fn unpack(
+        &mut self,
+        PackedEntry { lsn, pieces, compressed }: PackedEntry,
+    ) -> Result<Entry, Failure> {
+        let stated =
+            pieces.first().filter(|_| compressed).and_then(|first| stated_len(CompressionType::Zstd, first));
+        let stored: usize = pieces.iter().map(Bytes::len).sum();
+        // The buffer doubles while it is filled, and the decoded changes take about as much again.
+        wait_for_buffer(stored + 3 * stated.unwrap_or(stored).min(MAX_ENTRY_BYTES)).await?;
+        let entry = unpack(pieces, compressed)?;
+        self.count(lsn, &entry);
+        Ok(entry)
     }
 
     /// Removes everything before this LSN.

@@ -40,20 +40,24 @@ async fn copy(start: RunStart, to: ShardId, mut filter: impl FnMut(&mut Entry)) 
     let mut replay = original.begin_replay(opening)?;
     while !replay.is_complete() {
         // Each append waits for the disk, so entries that only add to the previous one are merged with it.
-        let mut entries: Vec<Entry> = Vec::new();
-        let merge = |_, mut entry: Entry| {
+        let mut merged: Option<Entry> = None;
+        for packed in original.continue_replay(&mut replay).await? {
+            let mut entry = original.unpack(packed).await?;
             filter(&mut entry);
-            match entries.last_mut() {
+            match &mut merged {
                 Some(last) if entry.parts.is_empty() && entry.renumbered.is_empty() && last.is_small() => {
                     last.changes.extend(entry.changes);
                     last.results.extend(entry.results);
                 }
-                _ => entries.push(entry),
+                _ => {
+                    if let Some(complete) = merged.replace(entry) {
+                        copy.append(&complete).await?;
+                    }
+                }
             }
-        };
-        original.continue_replay(&mut replay, merge).await?;
-        for entry in entries {
-            copy.append(&entry).await?;
+        }
+        if let Some(last) = merged {
+            copy.append(&last).await?;
         }
     }
     Ok(())

@@ -8,7 +8,7 @@
 //! | `engine` | The interface that an engine implements |
 //! | `serve` | The main loop, which groups source batches into steps |
 //! | `run` | One run: recovery, steps and journal compaction |
-//! | `input` | Source positions; divides fetched batches into steps |
+//! | `input`, `step_size` | Source positions; divides fetched batches into steps |
 //! | `feed`, `time_order` | Read the source shards alternately, or merge them by append time |
 //! | `compute` | Runs steps on the blocking thread pool |
 //! | `dead_letters` | Builds dead-letter records |
@@ -21,6 +21,7 @@
 //! | `state_table` | The key-value state that the journal describes |
 //! | `recovery`, `restore` | Rebuild operator state from the journal |
 //! | `results` | Writes results exactly once |
+//! | `memory` | Keeps the state of all queries within the node's memory limit |
 //! | `quiesce` | Suspends runs during a backup |
 //! | `status`, `counters`, `failure` | Statistics, and errors that end a run |
 #![forbid(unsafe_code)]
@@ -39,6 +40,7 @@ mod input;
 pub mod internal;
 mod journal;
 mod journal_copy;
+mod memory;
 mod quiesce;
 mod recovery;
 mod restore;
@@ -49,6 +51,7 @@ mod seed;
 mod serve;
 mod state_table;
 mod status;
+mod step_size;
 mod stopped_view;
 #[doc(hidden)]
 pub mod test_engine;

@@ -1,24 +1,41 @@
 //! Replays a journal into the state table and an operator.
 
 use crate::compute::run_blocking;
-use crate::engine::Operator;
+use crate::engine::{Operator, SqlError};
 use crate::failure::Failure;
-use crate::journal::{Change, Entry, Journal, ResultBatch};
+use crate::journal::{Change, Entry, Journal};
+use crate::memory::{Holder, StateMemory};
 use crate::restore::RestoreBuffer;
 use crate::state_table::{KeyKind, PARTS, StateTable};
 use bytes::Bytes;
-use hstream_store::{FIRST_LSN, Lsn, ShardId};
+use hstream_store::{FIRST_LSN, Lsn};
+
+/// The size of the restored entries after which the operator's memory is checked.
+const CHECK_INTERVAL_BYTES: usize = 128 << 10;
 
 /// The outcome of the journal entries that have been replayed.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct JournalState {
     pub table: StateTable,
     /// The operator's state.
     pub entries: RestoreBuffer,
+    pub memory: StateMemory,
+    /// The size of `entries` after they were last compacted.
+    compacted_bytes: usize,
 }
 
 impl JournalState {
-    pub fn apply(&mut self, entry: &Entry) {
+    pub fn new() -> JournalState {
+        let (table, entries, memory) =
+            (StateTable::default(), RestoreBuffer::default(), StateMemory::new(Holder::Recovery));
+        JournalState { table, entries, memory, compacted_bytes: 0 }
+    }
+
+    /// Applies the next entry.
+    ///
+    /// # Errors
+    /// [`Failure::Engine`] if the state does not fit in memory.
+    pub async fn apply(&mut self, entry: &Entry) -> Result<(), Failure> {
         self.table.apply(entry);
         entry.parts.iter().for_each(|part| self.entries.clear(*part));
         for Change { key, value } in &entry.changes {
@@ -26,6 +43,48 @@ impl JournalState {
                 self.entries.set(key, value.as_deref());
             }
         }
+        if self.memory.fits(self.entries.bytes()) {
+            return Ok(());
+        }
+        // A journal has about two versions of each entry.
+        if self.entries.bytes() > self.compacted_bytes + self.compacted_bytes / 16 {
+            let mut entries = std::mem::take(&mut self.entries);
+            self.entries = run_blocking(move || {
+                entries.compact();
+                Ok(entries)
+            })
+            .await?;
+            self.compacted_bytes = self.entries.bytes();
+            self.memory.fits(self.compacted_bytes);
+        }
+        Ok(self.memory.wait_for_room().await?)
+    }
+}
+
+/// Passes state entries to an operator, within the memory limit.
+pub(crate) struct Restorer {
+    pub operator: Box<dyn Operator>,
+    pub memory: StateMemory,
+    unchecked_bytes: usize,
+    /// The memory that the caller needs to delete the obsolete entries.
+    obsolete_bytes: usize,
+}
+
+impl Restorer {
+    pub fn new(operator: Box<dyn Operator>, memory: StateMemory) -> Restorer {
+        Restorer { operator, memory, unchecked_bytes: 0, obsolete_bytes: 0 }
+    }
+
+    /// Like [`Operator::restore`]. It blocks.
+    pub fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
+        let is_needed = self.operator.restore(key, state)?;
+        self.obsolete_bytes += if is_needed { 0 } else { key.len() + size_of::<Change>() };
+        self.unchecked_bytes += key.len() + state.len();
+        if self.unchecked_bytes >= CHECK_INTERVAL_BYTES {
+            self.unchecked_bytes = 0;
+            self.memory.resize_blocking(self.operator.held_bytes() + self.obsolete_bytes)?;
+        }
+        Ok(is_needed)
     }
 }
 
@@ -33,6 +92,7 @@ impl JournalState {
 pub(crate) struct Recovered {
     pub table: StateTable,
     pub operator: Box<dyn Operator>,
+    pub memory: StateMemory,
     /// The table keys of the state entries that the operator no longer needs.
     pub obsolete: Vec<Bytes>,
     /// LSN of the latest full rewrite of each table part.
@@ -41,35 +101,40 @@ pub(crate) struct Recovered {
     pub counts: Vec<usize>,
 }
 
-/// Replays the entries up to `up_to`. `results` receives the LSN, the renumbered shards and the results of each entry.
+/// Replays the entries up to `up_to`. `each` then receives every entry with its LSN.
 ///
 /// # Errors
 /// [`Failure::Damaged`], [`Failure::Engine`], or a store error.
 pub(crate) async fn recover(
     journal: &mut Journal,
     up_to: Lsn,
-    mut operator: Box<dyn Operator>,
-    mut results: impl FnMut(Lsn, &[ShardId], Vec<ResultBatch>),
+    operator: Box<dyn Operator>,
+    mut each: impl FnMut(Lsn, Entry),
 ) -> Result<Recovered, Failure> {
-    let (mut state, mut parts) = (JournalState::default(), vec![FIRST_LSN; PARTS as usize]);
-    let replayed = journal.replay(up_to, |lsn, entry| {
-        state.apply(&entry);
-        for part in &entry.parts {
-            parts.get_mut(*part as usize).into_iter().for_each(|at| *at = lsn);
+    let (mut state, mut parts) = (JournalState::new(), vec![FIRST_LSN; PARTS as usize]);
+    let mut replay = journal.begin_replay(up_to)?;
+    while !replay.is_complete() {
+        for packed in journal.continue_replay(&mut replay).await? {
+            let (lsn, entry) = (packed.lsn, journal.unpack(packed).await?);
+            state.apply(&entry).await?;
+            for part in &entry.parts {
+                parts.get_mut(*part as usize).into_iter().for_each(|at| *at = lsn);
+            }
+            each(lsn, entry);
         }
-        results(lsn, &entry.renumbered, entry.results);
-    });
-    replayed.await?;
-    let JournalState { table, entries } = state;
+    }
+    let JournalState { table, entries, memory, .. } = state;
     run_blocking(move || {
-        let mut obsolete = Vec::new();
+        let (mut restorer, mut obsolete) = (Restorer::new(operator, memory), Vec::new());
         let counts = entries.hand_over(|key, state| {
-            if !operator.restore(key, state)? {
+            if !restorer.restore(key, state)? {
                 obsolete.push(KeyKind::State.key(key));
             }
             Ok(())
         })?;
-        Ok(Recovered { table, operator, obsolete, parts, counts })
+        let Restorer { operator, mut memory, .. } = restorer;
+        memory.resize_blocking(operator.held_bytes())?;
+        Ok(Recovered { table, operator, memory, obsolete, parts, counts })
     })
     .await
 }

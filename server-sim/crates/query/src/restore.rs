@@ -1,13 +1,19 @@
 //! Rebuilds operator state from the journal.
 //!
 //! A journal may hold millions of changes. Replay only appends them to one buffer per part. Each part fits in the CPU cache and
-//! is sorted once, at the end.
+//! is sorted once, at the end. The buffers are freed while the operator takes the state, so the state is not in memory twice.
 
 use crate::state_table::{PARTS, part_of};
 use hstream_store::varint;
-use std::cmp::Reverse;
+use std::cmp::Ordering;
+use std::collections::binary_heap::PeekMut;
 use std::collections::{BinaryHeap, HashMap};
 use std::convert::Infallible;
+
+/// Size of the pages in which a sorted part is freed.
+const PAGE_BYTES: usize = if cfg!(test) { 256 } else { 32 << 10 };
+/// The two lengths of an encoded change take at most this much.
+const MAX_LENGTH_BYTES: usize = 20;
 
 /// A key and its state, or `None` for a deletion.
 type Change<'a> = (&'a [u8], Option<&'a [u8]>);
@@ -27,6 +33,11 @@ impl Default for RestoreBuffer {
 impl RestoreBuffer {
     pub fn set(&mut self, key: &[u8], state: Option<&[u8]>) {
         if let Some(part) = self.parts.get_mut(part_of(key) as usize) {
+            let len = encoded_len(key, state.unwrap_or_default());
+            // All parts grow alike, so they would double at the same time.
+            if part.capacity() - part.len() < len {
+                part.reserve_exact(len + part.len() / 4);
+            }
             write(part, (key, state));
         }
     }
@@ -38,21 +49,37 @@ impl RestoreBuffer {
         }
     }
 
+    /// Returns the size of the changes.
+    pub fn bytes(&self) -> usize {
+        self.parts.iter().map(Vec::len).sum()
+    }
+
+    /// Discards the changes that later ones have replaced.
+    pub fn compact(&mut self) {
+        for part in &mut self.parts {
+            let mut live = Vec::with_capacity(part.len());
+            latest(part).into_iter().for_each(|((_, key), state)| write(&mut live, (key, Some(state))));
+            live.shrink_to_fit();
+            *part = live;
+        }
+    }
+
     /// Calls `each` with the latest state of every key, in key order. Returns the number of entries in each part.
     ///
     /// # Errors
     /// The first error from `each`.
     pub fn hand_over<E>(self, mut each: impl FnMut(&[u8], &[u8]) -> Result<(), E>) -> Result<Vec<usize>, E> {
-        let (sorted, counts): (Vec<Vec<u8>>, Vec<usize>) = self.parts.into_iter().map(sort).unzip();
-        let mut parts: Vec<_> = sorted.iter().map(|part| changes(part)).collect();
-        let mut of_part = |part: usize| {
-            let (key, state) = parts.get_mut(part)?.next()?;
-            Some(Reverse((ordered(key), state.unwrap_or_default(), part)))
-        };
-        let mut next: BinaryHeap<_> = (0..sorted.len()).filter_map(&mut of_part).collect();
-        while let Some(Reverse(((_, key), state, part))) = next.pop() {
-            each(key, state)?;
-            next.extend(of_part(part));
+        let (parts, counts): (Vec<Option<SortedPart>>, Vec<usize>) = self.parts.into_iter().map(sort).unzip();
+        let mut parts: BinaryHeap<SortedPart> = parts.into_iter().flatten().collect();
+        while let Some(mut first) = parts.peek_mut() {
+            let mut rest = first.rest();
+            if let Some((key, state)) = take(&mut rest) {
+                each(key, state.unwrap_or_default())?;
+            }
+            let left = rest.len();
+            if !first.advance(left) {
+                PeekMut::pop(first);
+            }
         }
         Ok(counts)
     }
@@ -78,19 +105,85 @@ pub(crate) fn entries(page: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     changes(page).filter_map(|(key, state)| Some((key, state?)))
 }
 
-/// Reduces a part's changes to its live entries in key order, and counts them.
-fn sort(part: Vec<u8>) -> (Vec<u8>, usize) {
+/// The live entries of a part that have not been handed over. In a heap, the part with the lowest key comes first.
+struct SortedPart {
+    /// The [`ordered`] prefix of the next key.
+    prefix: u128,
+    /// In reverse order, so that the current page is the last.
+    pages: Vec<Vec<u8>>,
+    /// The start of the next entry in the current page.
+    offset: usize,
+}
+
+impl SortedPart {
+    fn rest(&self) -> &[u8] {
+        self.pages.last().and_then(|page| page.get(self.offset..)).unwrap_or_default()
+    }
+
+    fn key(&self) -> &[u8] {
+        take(&mut self.rest()).map(|(key, _)| key).unwrap_or_default()
+    }
+
+    /// Moves to the entry that begins `left` bytes before the end of the page. Returns `false` at the end of the part.
+    fn advance(&mut self, left: usize) -> bool {
+        self.offset += self.rest().len() - left;
+        if left == 0 {
+            self.pages.pop();
+            self.offset = 0;
+        }
+        self.prefix = ordered(self.key()).0;
+        !self.pages.is_empty()
+    }
+}
+
+impl Ord for SortedPart {
+    fn cmp(&self, other: &Self) -> Ordering {
+        other.prefix.cmp(&self.prefix).then_with(|| other.key().cmp(self.key()))
+    }
+}
+
+impl PartialOrd for SortedPart {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for SortedPart {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for SortedPart {}
+
+/// An [`ordered`] key and its state.
+type Live<'a> = ((u128, &'a [u8]), &'a [u8]);
+
+/// Reduces a part's changes to its live entries in key order.
+fn latest(part: &[u8]) -> Vec<Live<'_>> {
     let mut last = HashMap::new();
-    for (key, state) in changes(&part) {
+    for (key, state) in changes(part) {
         last.insert(key, state);
     }
     let mut states: Vec<_> =
         last.into_iter().filter_map(|(key, state)| Some((ordered(key), state?))).collect();
     states.sort_unstable();
-    let mut sorted = Vec::new();
-    states.iter().for_each(|((_, key), state)| write(&mut sorted, (key, Some(state))));
-    sorted.shrink_to_fit();
-    (sorted, states.len())
+    states
+}
+
+/// Returns the live entries of a part, if it has any, and their number.
+fn sort(part: Vec<u8>) -> (Option<SortedPart>, usize) {
+    let (states, mut pages) = (latest(&part), Vec::<Vec<u8>>::new());
+    for ((_, key), state) in &states {
+        let len = encoded_len(key, state);
+        if pages.last().is_none_or(|page| page.capacity() - page.len() < len) {
+            pages.last_mut().into_iter().for_each(Vec::shrink_to_fit);
+            pages.push(Vec::with_capacity(len.max(PAGE_BYTES.min(part.len()))));
+        }
+        pages.last_mut().into_iter().for_each(|page| write(page, (key, Some(state))));
+    }
+    pages.reverse();
+    (states.first().map(|((prefix, _), _)| SortedPart { prefix: *prefix, pages, offset: 0 }), states.len())
 }
 
 /// Pairs a key with its prefix as an integer, which sorts the same way and avoids most `memcmp` calls.
@@ -108,13 +201,20 @@ fn write(out: &mut Vec<u8>, (key, state): Change<'_>) {
     out.extend_from_slice(state.unwrap_or_default());
 }
 
+/// Returns an upper bound for the size of an encoded change.
+fn encoded_len(key: &[u8], state: &[u8]) -> usize {
+    key.len() + state.len() + MAX_LENGTH_BYTES
+}
+
+fn take<'a>(rest: &mut &'a [u8]) -> Option<Change<'a>> {
+    let length = varint::take(rest)? as usize;
+    let key = rest.split_off(..length)?;
+    let length = (varint::take(rest)? as usize).checked_sub(1);
+    Some((key, length.and_then(|length| rest.split_off(..length))))
+}
+
 fn changes(mut rest: &[u8]) -> impl Iterator<Item = Change<'_>> {
-    std::iter::from_fn(move || {
-        let length = varint::take(&mut rest)? as usize;
-        let key = rest.split_off(..length)?;
-        let length = (varint::take(&mut rest)? as usize).checked_sub(1);
-        Some((key, length.and_then(|length| rest.split_off(..length))))
-    })
+    std::iter::from_fn(move || take(&mut rest))
 }
 
 #[cfg(test)]
@@ -139,6 +239,7 @@ mod tests {
                         states.clear(part_of(&key));
                         expected.retain(|other, _| part_of(other) != part_of(&key));
                     }
+                    1 if seed % 2 == 0 => states.compact(),
                     1..30 => {
                         states.set(&key, None);
                         expected.remove(&key);

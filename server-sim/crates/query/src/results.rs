@@ -42,6 +42,13 @@ struct Sent {
     last: Lsn,
 }
 
+impl Sent {
+    /// Whether the store may not have this batch.
+    fn may_lack(&self, batch: &ResultBatch) -> bool {
+        (batch.epoch, batch.sequence) >= (self.epoch, self.stored)
+    }
+}
+
 /// A batch of results that the store has not acknowledged.
 #[derive(Debug)]
 struct Open {
@@ -170,11 +177,19 @@ impl Results {
     }
 
     /// Applies a journal entry from an earlier run.
-    pub fn replay(&mut self, entry: Lsn, renumbered: &[ShardId], batches: Vec<ResultBatch>) {
-        for shard in renumbered {
+    pub fn replay(&mut self, lsn: Lsn, entry: Entry) {
+        for shard in &entry.renumbered {
             self.lanes.entry(*shard).or_default().open.clear();
         }
-        self.add(entry, batches);
+        self.add(lsn, entry.results);
+        // A journal can hold far more results than fit in memory, but only the last ones are unacknowledged.
+        for Change { key, value } in entry.changes {
+            if let Some(lane) = KeyKind::Results.shard_of(&key).and_then(|shard| self.lanes.get_mut(&shard))
+                && let Some(Ok(sent)) = value.map(Sent::decode)
+            {
+                lane.open.retain(|open| sent.may_lack(&open.batch));
+            }
+        }
     }
 
     /// Restores the journalled producer state of each shard.
@@ -192,7 +207,7 @@ impl Results {
             self.shards.iter().chain(&self.dead_letters).map(|(_, shard)| *shard).collect();
         self.lanes.retain(|shard, _| there.contains(shard));
         for ResultWriter { sent, open } in self.lanes.values_mut() {
-            open.retain(|open| (open.batch.epoch, open.batch.sequence) >= (sent.epoch, sent.stored));
+            open.retain(|open| sent.may_lack(&open.batch));
             open.iter_mut().for_each(|open| open.tried = true);
         }
         Ok(())

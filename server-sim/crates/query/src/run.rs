@@ -7,6 +7,7 @@ use crate::failure::Failure;
 use crate::feed::Feed;
 use crate::input::Input;
 use crate::journal::{Change, Entry, Journal};
+use crate::memory::StateMemory;
 use crate::quiesce::QuiesceGate;
 use crate::recovery::{Recovered, recover};
 use crate::results::{Kind, Results, Shards};
@@ -14,6 +15,7 @@ use crate::state_table::{KeyKind, OFFSET_GUARD, StateTable, stored_number};
 use crate::status::QueryStats;
 use bytes::Bytes;
 use futures::future::join;
+use hstream_store::memory::scaled;
 use hstream_store::{FIRST_LSN, LogStore, Lsn, ShardId, StoredBatch};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,6 +28,8 @@ const SLACK_BYTES: usize = if cfg!(test) { 512 } else { 1 << 20 };
 const SLACK_CHANGES: usize = if cfg!(test) { 64 } else { 1 << 18 };
 /// Bytes that one compaction round rewrites. It rewrites more if the preceding step changed more entries than that covers.
 const REWRITE_BYTES: usize = 256 << 10;
+/// A round that has rewritten this much begins no further part.
+const MAX_REWRITE_BYTES: usize = 64 << 20;
 /// Minimum interval between trims, unless the journal has too many changes.
 const TRIM_INTERVAL: Duration = if cfg!(test) { Duration::from_millis(3) } else { Duration::from_secs(10) };
 /// Delay before journalling positions that produced no results. Reading those rows again is harmless.
@@ -77,6 +81,7 @@ pub struct Run {
     table: StateTable,
     /// `None` while a step is being computed.
     operator: Option<Box<dyn Operator>>,
+    memory: StateMemory,
     input: Input,
     stats: QueryStats,
     errors: Arc<ErrorPolicy>,
@@ -104,19 +109,12 @@ impl Run {
     /// # Errors
     /// See [`Failure`].
     pub async fn begin(start: RunStart, operator: Box<dyn Operator>) -> Result<Run, Failure> {
-        let RunStart { log, query, number, journal, sources, results, .. } = start;
-        let RunStart { dead_letters, max_batch_bytes, figures: stats, standstill: quiesce, .. } = start;
-        let (dead_letter_query, dead_letters) =
-            dead_letters.map(|DeadLetters { query, shards }| (query, shards)).unzip();
-        let mut journal = Journal::new(log.clone(), journal, query, number, max_batch_bytes, stats.clone());
-        let into = (results, dead_letters.unwrap_or_default());
-        let mut results = Results::new(log.clone(), query, into, max_batch_bytes, stats.clone());
-        let opening = journal.append(&Entry { opening: true, ..Entry::default() }).await?;
-        let replay = |lsn, renumbered: &[ShardId], batches| results.replay(lsn, renumbered, batches);
-        let Recovered { table, operator, obsolete, parts, counts } =
-            recover(&mut journal, opening, operator, replay).await?;
-        let guard = KeyKind::Results.shard(OFFSET_GUARD.0);
-        results.restore(table.about(KeyKind::Results).filter(|(key, _)| **key != guard))?;
+        let (mut journal, mut results, opening) = open(&start).await?;
+        let RunStart { log, sources, dead_letters, figures: stats, standstill: quiesce, .. } = start;
+        let dead_letter_query = dead_letters.map(|dead_letters| dead_letters.query);
+        let Recovered { table, operator, memory, obsolete, parts, counts } =
+            recover(&mut journal, opening, operator, |lsn, entry| results.replay(lsn, entry)).await?;
+        restore_results(&mut results, &table)?;
         let since = (!obsolete.is_empty()).then(Instant::now);
         let pending = (obsolete.into_iter().map(|key| (key, None)).collect(), since);
         let mut input = Input::new(log, sources, table.number(&KeyKind::Clock.key(&[])).unwrap_or(0));
@@ -133,6 +131,7 @@ impl Run {
             results,
             table,
             operator: Some(operator),
+            memory: memory.into_running(),
             input,
             stats,
             errors,
@@ -224,7 +223,7 @@ impl Run {
         let mut entry = Entry::default();
         let mut bytes = self.add_step(&mut entry).await?;
         while self.input.is_within_batch()
-            && bytes < MAX_SHARED_ENTRY_BYTES
+            && bytes < scaled(MAX_SHARED_ENTRY_BYTES)
             && !self.is_busy()
             && !self.is_finished()
         {
@@ -243,6 +242,9 @@ impl Run {
         let shards: BTreeSet<ShardId> = input.slices.iter().map(|slice| slice.fetched.shard).collect();
         let watermark_ms = input.watermark_ms;
         let computed = compute(operator, input, self.errors.clone()).await?;
+        self.input.adapt(computed.read, &computed.step);
+        // This comes before the journal, which therefore holds only state that has fitted.
+        self.memory.resize(computed.operator.held_bytes()).await?;
         let Computed { operator, read, step: Step { results, changes, mut dropped }, dead_letters } =
             computed;
         self.operator = Some(operator);
@@ -363,17 +365,8 @@ impl Run {
         }
     }
 
-    async fn renumber(&mut self, mut forgotten: Vec<ShardId>) -> Result<(), Failure> {
-        while let Some(shard) = forgotten.pop() {
-            let entry = self.results.renumber(shard).await?;
-            let lsn = self.journal.append(&entry).await?;
-            self.take_in(&entry);
-            self.results.renumbered(shard, lsn);
-            if forgotten.is_empty() {
-                forgotten = self.results.send().await?;
-            }
-        }
-        Ok(())
+    async fn renumber(&mut self, forgotten: Vec<ShardId>) -> Result<(), Failure> {
+        renumber(&mut self.journal, &mut self.results, &mut self.table, forgotten).await
     }
 
     /// Compacts the journal: rewrites the oldest table parts and trims the entries before them. The amount of work scales with
@@ -395,7 +388,8 @@ impl Run {
         oldest.sort_unstable();
         let (mut entry, mut bytes) = (Entry::default(), 0);
         for &(_, part) in &oldest {
-            if bytes > REWRITE_BYTES && entry.changes.len() >= changed {
+            if bytes > REWRITE_BYTES && (entry.changes.len() >= changed || bytes > scaled(MAX_REWRITE_BYTES))
+            {
                 break;
             }
             entry.parts.push(part);
@@ -423,6 +417,60 @@ impl Run {
         }
         Ok(())
     }
+}
+
+/// Fences earlier runs and writes the results that are left in the journal, without restoring the operator's state.
+///
+/// # Errors
+/// See [`Failure`].
+pub async fn flush_journal(start: RunStart) -> Result<(), Failure> {
+    let (mut journal, mut results, opening) = open(&start).await?;
+    let (mut table, mut replay) = (StateTable::default(), journal.begin_replay(opening)?);
+    while !replay.is_complete() {
+        for packed in journal.continue_replay(&mut replay).await? {
+            let (lsn, entry) = (packed.lsn, journal.unpack(packed).await?);
+            table.apply(&entry);
+            results.replay(lsn, entry);
+        }
+    }
+    restore_results(&mut results, &table)?;
+    let forgotten = results.send().await?;
+    renumber(&mut journal, &mut results, &mut table, forgotten).await
+}
+
+/// Fences earlier runs. Returns the journal, an empty writer of results, and the LSN of the run's first entry.
+async fn open(start: &RunStart) -> Result<(Journal, Results, Lsn), Failure> {
+    let RunStart { log, query, number, max_batch_bytes: max_bytes, figures: stats, .. } = start;
+    let mut journal = Journal::new(log.clone(), start.journal, *query, *number, *max_bytes, stats.clone());
+    let dead_letters = start.dead_letters.as_ref().map(|stream| stream.shards.clone());
+    let into = (start.results.clone(), dead_letters.unwrap_or_default());
+    let results = Results::new(log.clone(), *query, into, *max_bytes, stats.clone());
+    let opening = journal.append(&Entry { opening: true, ..Entry::default() }).await?;
+    Ok((journal, results, opening))
+}
+
+fn restore_results(results: &mut Results, table: &StateTable) -> Result<(), Failure> {
+    let guard = KeyKind::Results.shard(OFFSET_GUARD.0);
+    results.restore(table.about(KeyKind::Results).filter(|(key, _)| **key != guard))
+}
+
+/// Sends again, in a new epoch, the results of the shards for which the store has lost the query's producer state.
+async fn renumber(
+    journal: &mut Journal,
+    results: &mut Results,
+    table: &mut StateTable,
+    mut forgotten: Vec<ShardId>,
+) -> Result<(), Failure> {
+    while let Some(shard) = forgotten.pop() {
+        let entry = results.renumber(shard).await?;
+        let lsn = journal.append(&entry).await?;
+        table.apply(&entry);
+        results.renumbered(shard, lsn);
+        if forgotten.is_empty() {
+            forgotten = results.send().await?;
+        }
+    }
+    Ok(())
 }
 
 fn too_large_result(output: &Output) -> RowError {

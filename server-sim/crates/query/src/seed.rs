@@ -1,8 +1,9 @@
 //! The initial state of a query: copies of the views that it reads, and the matching positions.
 
-use crate::engine::{Operator, SqlError};
+use crate::engine::SqlError;
 use crate::failure::Failure;
 use crate::journal::{Change, Entry, Journal};
+use crate::recovery::Restorer;
 use crate::restore::entries;
 use crate::run::RunStart;
 use crate::state_table::{KeyKind, Positions, state_prefix, stored_number, stored_position};
@@ -61,12 +62,12 @@ impl Seed {
     }
 
     /// Restores the state entries into an operator.
-    pub(crate) fn restore(self, operator: &mut dyn Operator) -> Result<(), SqlError> {
+    pub(crate) fn restore(self, restorer: &mut Restorer) -> Result<(), SqlError> {
         for (slot, view) in self.views {
             let prefix = state_prefix(self.generation, slot);
             for page in view.pages {
                 for (key, state) in entries(&page) {
-                    operator.restore(&[&prefix, key].concat(), state)?;
+                    restorer.restore(&[&prefix, key].concat(), state)?;
                 }
             }
         }

@@ -5,6 +5,7 @@ use crate::counters;
 use crate::engine::{Context, Operator, Query, RowSet};
 use crate::failure::Failure;
 use crate::journal::Journal;
+use crate::memory::{StateMemory, snapshot_limit};
 use crate::recovery::{Recovered, recover};
 use crate::status::Status;
 use hstream_store::{LogStore, Lsn, ShardId, StoreError};
@@ -17,6 +18,7 @@ pub struct StoppedView {
     operator: Arc<Mutex<Box<dyn Operator>>>,
     status: Status,
     journal_tail: Lsn,
+    _memory: StateMemory,
 }
 
 impl fmt::Debug for StoppedView {
@@ -43,15 +45,15 @@ impl StoppedView {
         let start = log.trim_point(journal).map_err(missing)?;
         let journal_tail = log.tail(journal).map_err(missing)?;
         let mut reader = Journal::read_only(log.clone(), journal);
-        let recovered = recover(&mut reader, journal_tail, operator, |_, _, _| ()).await;
+        let recovered = recover(&mut reader, journal_tail, operator, |_, _| ()).await;
         log.catch_up(&[journal]).await?;
         if log.trim_point(journal).map_err(missing)? != start {
             return Err(Failure::Lost);
         }
-        let Recovered { table, operator, .. } = recovered?;
+        let Recovered { table, operator, memory, .. } = recovered?;
         let mut status = Status { held_bytes: table.bytes() + operator.held_bytes(), ..Status::default() };
         counters::restore(&mut status, &table);
-        Ok(StoppedView { operator: Arc::new(Mutex::new(operator)), status, journal_tail })
+        Ok(StoppedView { operator: Arc::new(Mutex::new(operator)), status, journal_tail, _memory: memory })
     }
 
     /// Returns the counters of the view and the size of its state.
@@ -75,6 +77,6 @@ impl StoppedView {
         max_bytes: usize,
     ) -> Result<Box<dyn RowSet>, Failure> {
         let operator = self.operator.clone().lock_owned().await;
-        run_blocking(move || operator.snapshot(&select, &context, max_bytes)).await
+        run_blocking(move || operator.snapshot(&select, &context, snapshot_limit(max_bytes))).await
     }
 }

@@ -6,6 +6,7 @@
 use futures::future::select_all;
 use hstream_records::cursor::{Cursor, Step};
 use hstream_records::tailer::{BULK_READ_LIMITS, TailEvent};
+use hstream_store::memory::scaled;
 use hstream_store::{Gap, LogStore, Lsn, ReadLimits, Result, Retry, ShardId, StoreError, StoredBatch};
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -59,8 +60,8 @@ impl TimeMerge {
             Ok(MergedShard { cursor, batches: VecDeque::new(), confirmed: 0 })
         };
         let shards: Vec<MergedShard> = starts.iter().map(open).collect::<Result<_>>()?;
-        let max_bytes =
-            (MAX_READ_AHEAD_BYTES / shards.len().max(1)).clamp(MIN_READ_BYTES, BULK_READ_LIMITS.max_bytes);
+        let max_bytes = (scaled(MAX_READ_AHEAD_BYTES) / shards.len().max(1))
+            .clamp(MIN_READ_BYTES, BULK_READ_LIMITS.max_bytes);
         Ok(TimeMerge {
             log,
             limits: ReadLimits { max_bytes, ..BULK_READ_LIMITS },

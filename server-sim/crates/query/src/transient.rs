@@ -6,6 +6,8 @@ use crate::engine::{Operator, Output};
 use crate::failure::Failure;
 use crate::feed::Feed;
 use crate::input::{Input, unreadable};
+use crate::memory::{Holder, StateMemory};
+use crate::recovery::Restorer;
 use crate::seed::Seed;
 use crate::status::QueryStats;
 use futures::future::BoxFuture;
@@ -22,6 +24,7 @@ pub struct TransientQuery {
     input: Input,
     /// `None` while a step is being computed.
     operator: Option<Box<dyn Operator>>,
+    memory: StateMemory,
     stats: QueryStats,
     /// When the next step may begin.
     next_step: Instant,
@@ -46,7 +49,7 @@ impl TransientQuery {
         sources: BTreeMap<ShardId, (Lsn, usize)>,
         operator: Box<dyn Operator>,
     ) -> Result<TransientQuery, Failure> {
-        TransientQuery::start(Input::new(log, sources, 0), operator)
+        TransientQuery::start(Input::new(log, sources, 0), operator, StateMemory::new(Holder::Query))
     }
 
     /// Like [`TransientQuery::open`], for a query that begins with the state and the positions of `seed`.
@@ -56,22 +59,28 @@ impl TransientQuery {
     pub async fn open_seeded(
         log: Arc<dyn LogStore>,
         sources: BTreeMap<ShardId, (Lsn, usize)>,
-        mut operator: Box<dyn Operator>,
+        operator: Box<dyn Operator>,
         seed: Seed,
     ) -> Result<TransientQuery, Failure> {
         let mut input = Input::new(log, sources, 0);
         input.seek(&seed.positions);
+        let mut restorer = Restorer::new(operator, StateMemory::new(Holder::Query));
         if !seed.views.is_empty() {
-            operator = run_blocking(move || seed.restore(&mut *operator).map(|()| operator)).await?;
+            restorer = run_blocking(move || seed.restore(&mut restorer).map(|()| restorer)).await?;
         }
-        TransientQuery::start(input, operator)
+        TransientQuery::start(input, restorer.operator, restorer.memory)
     }
 
-    fn start(mut input: Input, operator: Box<dyn Operator>) -> Result<TransientQuery, Failure> {
+    fn start(
+        mut input: Input,
+        operator: Box<dyn Operator>,
+        memory: StateMemory,
+    ) -> Result<TransientQuery, Failure> {
         Ok(TransientQuery {
             feed: input.feed(&*operator)?,
             input,
             operator: Some(operator),
+            memory,
             stats: QueryStats::default(),
             next_step: Instant::now(),
             deleted_source: Box::pin(pending()),
@@ -151,6 +160,8 @@ impl TransientQuery {
         let operator = self.operator.take().ok_or_else(step_cancelled)?;
         let input = self.input.take(&*operator);
         let Computed { operator, read, mut step, .. } = compute(operator, input, Arc::default()).await?;
+        self.input.adapt(read, &step);
+        self.memory.resize(operator.held_bytes()).await?;
         let pace = operator.pace();
         self.operator = Some(operator);
         if let Some((shard, gap)) = self.input.take_gap() {

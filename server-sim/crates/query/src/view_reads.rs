@@ -2,6 +2,7 @@
 
 use crate::engine::{Context, Operator, Query, RowSet, SqlError};
 use crate::failure::Failure;
+use crate::memory::snapshot_limit;
 use crate::run::Run;
 use bytes::Bytes;
 use hstream_store::{Lsn, ShardId};
@@ -25,7 +26,7 @@ pub struct SnapshotRead {
     pub select: Query,
     /// Its dialect and parameters.
     pub context: Context,
-    /// Maximum size of the snapshot in bytes.
+    /// Maximum size of the snapshot in bytes. The limit is lower while the node is short of memory.
     pub max_bytes: usize,
     /// Batches that the view must process before it answers.
     pub read: Vec<(ShardId, Lsn)>,
@@ -68,7 +69,8 @@ impl Read for SnapshotRead {
     }
 
     fn answer(self, operator: &dyn Operator) {
-        let _ = self.answer.send(operator.snapshot(&self.select, &self.context, self.max_bytes));
+        let _ =
+            self.answer.send(operator.snapshot(&self.select, &self.context, snapshot_limit(self.max_bytes)));
     }
 }
 

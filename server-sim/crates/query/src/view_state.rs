@@ -2,9 +2,11 @@
 
 use crate::compute::run_blocking;
 use crate::failure::Failure;
-use crate::journal::Journal;
+use crate::journal::{Journal, Replay};
+use crate::memory::StateMemory;
 use crate::recovery::JournalState;
 use crate::state_table::Positions;
+use hstream_store::memory::scaled;
 use hstream_store::{LogStore, Lsn, ShardId, StoreError};
 use std::fmt;
 use std::sync::Arc;
@@ -18,6 +20,7 @@ pub struct ViewState {
     /// The entries in key order, in the encoding of [`crate::restore::entries`].
     pub(crate) pages: Vec<Vec<u8>>,
     positions: Positions,
+    _memory: StateMemory,
 }
 
 impl fmt::Debug for ViewState {
@@ -43,9 +46,9 @@ impl ViewState {
             Err(Failure::Store(StoreError::ShardNotFound(_))) => return Err(Failure::NoJournal),
             state => state?,
         };
-        let positions = state.table.positions();
-        let pages = run_blocking(move || Ok(state.entries.into_pages(MAX_PAGE_BYTES))).await?;
-        Ok(ViewState { pages, positions })
+        let JournalState { table, entries, memory, .. } = state;
+        let pages = run_blocking(move || Ok(entries.into_pages(scaled(MAX_PAGE_BYTES)))).await?;
+        Ok(ViewState { pages, positions: table.positions(), _memory: memory })
     }
 
     /// Returns the next record to process in each shard. A shard is absent if the view has not read from it.
@@ -61,7 +64,7 @@ async fn follow(
     deadline: Instant,
 ) -> Result<JournalState, Failure> {
     log.catch_up(&[shard]).await?;
-    let (mut journal, mut state) = (Journal::read_only(log.clone(), shard), JournalState::default());
+    let (mut journal, mut state) = (Journal::read_only(log.clone(), shard), JournalState::new());
     // The tail is read after the trim point, so the replay includes the rewrites that made the trim possible.
     let mut replay = journal.begin_replay(Lsn::MAX)?;
     let mut tail = log.watch_tail(shard)?;
@@ -69,7 +72,7 @@ async fn follow(
         let last = tail.latest();
         while replay.next() <= last {
             let from = replay.next();
-            let replayed = journal.continue_replay(&mut replay, |_, entry| state.apply(&entry)).await;
+            let replayed = replay_next(&mut journal, &mut replay, &mut state).await;
             if replayed.is_err() {
                 // A trim that this node has not observed yet looks like damage.
                 log.catch_up(&[shard]).await?;
@@ -88,4 +91,15 @@ async fn follow(
             moved.map_err(|_| Failure::NoJournal)?;
         }
     }
+}
+
+async fn replay_next(
+    journal: &mut Journal,
+    replay: &mut Replay,
+    state: &mut JournalState,
+) -> Result<(), Failure> {
+    for packed in journal.continue_replay(replay).await? {
+        state.apply(&journal.unpack(packed).await?).await?;
+    }
+    Ok(())
 }

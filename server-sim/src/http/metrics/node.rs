@@ -4,6 +4,7 @@ use super::page::Page;
 use super::snapshot::Snapshot;
 use crate::cluster::Phase;
 use crate::limits::Usage;
+use hstream_query::internal::MemoryUsage;
 use std::fmt;
 
 pub(super) const PHASES: [(Phase, &str); 4] = [
@@ -31,7 +32,29 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         PHASES.map(|(one, name)| ([("phase", name)], i64::from(phase == Some(one)))),
     )?;
     limits(snapshot, page)?;
+    memory(page)?;
     certificates(snapshot, page)
+}
+
+fn memory(page: &mut Page<'_>) -> fmt::Result {
+    let usage = MemoryUsage::now();
+    let limit = if usage.limit.bytes == usize::MAX { f64::INFINITY } else { usage.limit.bytes as f64 };
+    page.gauge("hstream_memory_limit_bytes", "The memory limit of the node.", limit)?;
+    page.gauge(
+        "hstream_memory_used_bytes",
+        "Memory that counts towards the limit, including the room that is kept for the growth of query state.",
+        usage.used_bytes as u64,
+    )?;
+    page.gauge(
+        "hstream_memory_pressure",
+        "1 while large statements are refused for lack of memory, or are about to be.",
+        i64::from(usage.is_under_pressure()),
+    )?;
+    page.counter(
+        "hstream_memory_refusals_total",
+        "Statements and runs of queries that failed because the node had too little memory.",
+        usage.refusals,
+    )
 }
 
 fn certificates(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {

@@ -343,7 +343,8 @@ async fn journal_replay_is_bounded_by_the_state_size() {
         let mut journal = Journal::new(harness.log.clone(), JOURNAL, 77, 1, 1 << 20, QueryStats::default());
         let mut changes = 0;
         let count = |_, entry: journal::Entry| changes += entry.changes.len();
-        journal.replay(harness.log.tail(JOURNAL).unwrap(), count).await.unwrap();
+        let tail = harness.log.tail(JOURNAL).unwrap();
+        recovery::recover(&mut journal, tail, Box::new(Groups::default()), count).await.unwrap();
         assert!(changes < 5 * Groups::COUNT as usize, "{changes} changes after step {step}");
     }
     Run::begin(harness.start(2, &harness.log), Box::new(after.clone())).await.unwrap();

@@ -88,7 +88,7 @@ impl Harness {
     async fn stops_the_first_release(&self) -> bool {
         let (mut journal, tail) =
             (Journal::read_only(self.log.clone(), JOURNAL), self.log.tail(JOURNAL).unwrap());
-        let table = recovery::recover(&mut journal, tail, Limited::to(1), |_, _, _| ()).await.unwrap().table;
+        let table = recovery::recover(&mut journal, tail, Limited::to(1), |_, _| ()).await.unwrap().table;
         let mut results =
             results::Results::new(self.log.clone(), 77, Default::default(), 0, Default::default());
         let is_refused = results.restore(table.about(KeyKind::Results)).is_err();

@@ -3,7 +3,9 @@
 use crate::expressions::Expression;
 use crate::values::Value;
 use chrono::{SubsecRound as _, Utc};
+use hstream_query::internal::step_limit;
 use std::ops::Range;
+use std::sync::LazyLock;
 
 /// Limits of one chunk. They bound the memory of a step, whatever the width of the query, and keep the values in the CPU cache.
 const MAX_CHUNK_VALUES: usize = 1 << 11;
@@ -11,7 +13,7 @@ pub(crate) const MAX_CHUNK_ROWS: usize = 8192;
 /// A chunk ends once its rows have about this many bytes.
 pub(crate) const MAX_CHUNK_BYTES: usize = 1 << 20;
 /// Bytes that the computed values of one chunk may take.
-const MAX_RESULT_BYTES: usize = 256 << 20;
+static MAX_RESULT_BYTES: LazyLock<usize> = LazyLock::new(|| step_limit(256 << 20));
 
 /// Rows with one value for each column of a query.
 #[derive(Debug)]
@@ -190,7 +192,7 @@ impl Evaluator {
                     Value::Null
                 });
                 bytes += value.text_bytes();
-                if bytes > MAX_RESULT_BYTES {
+                if bytes > *MAX_RESULT_BYTES {
                     return Err(format!("the values of {} rows take too much memory", rows.len()));
                 }
                 computed.push(value);

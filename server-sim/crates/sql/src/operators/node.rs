@@ -6,9 +6,12 @@ use crate::operators::view_rows::Source;
 use crate::state::changes::Changes;
 use crate::state::watermark::Watermark;
 use hstream_query::engine::{ShardProgress, SqlError};
+use hstream_query::internal::scaled;
+use std::sync::LazyLock;
 
 /// An operator stops producing rows at about this size, and continues in the next step.
-pub(crate) const MAX_OUTPUT_BYTES: usize = if cfg!(test) { 4 << 10 } else { 16 << 20 };
+pub(crate) static MAX_OUTPUT_BYTES: LazyLock<usize> =
+    LazyLock::new(|| if cfg!(test) { 4 << 10 } else { scaled(16 << 20) });
 
 /// How long a query runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,11 +5,13 @@ use crate::values::record::{self, RecordPosition};
 use crate::values::struct_codec;
 use bytes::Bytes;
 use hstream_query::engine::{Output, RowError, SqlError, Step};
+use hstream_query::internal::step_limit;
+use std::sync::LazyLock;
 
 /// Maximum size of a result: the server's default record limit, minus room for the batch overhead.
 const MAX_RESULT_BYTES: usize = (1 << 20) - 1024;
 /// Maximum total size of one step's results.
-const MAX_STEP_BYTES: usize = 256 << 20;
+static MAX_STEP_BYTES: LazyLock<usize> = LazyLock::new(|| step_limit(256 << 20));
 
 /// Reasons under which rows are counted.
 pub(crate) const NO_ROW: &str = "no JSON object";
@@ -93,9 +95,9 @@ impl Results {
 /// # Errors
 /// Results of this size are too many for one step.
 pub(crate) fn check_step_bytes(bytes: usize) -> Result<(), SqlError> {
-    match bytes {
-        ..=MAX_STEP_BYTES => Ok(()),
-        _ => Err(refused("the results of one step take too much memory: select fewer columns")),
+    match bytes <= *MAX_STEP_BYTES {
+        true => Ok(()),
+        false => Err(refused("the results of one step take too much memory: select fewer columns")),
     }
 }
 

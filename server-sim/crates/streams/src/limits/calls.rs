@@ -8,6 +8,7 @@ use crate::error::{Class, ServerError};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use hstream_cluster::net::Peer;
+use hstream_store::memory::scaled;
 use http_body::Body as HttpBody;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -174,7 +175,7 @@ where
         Box::pin(async move {
             // The handler has not run yet, because its future has not been polled.
             let list = match lists {
-                Some(lists) => Some(lists.reserve(LIST_BYTES).await),
+                Some(lists) => Some(lists.reserve(scaled(LIST_BYTES)).await),
                 None => None,
             };
             let mut response = answer.await?;

@@ -13,6 +13,7 @@ pub use usage::{PermitPool, Usage};
 
 pub use hstream_store::LogThrottle;
 
+use hstream_store::memory::scaled;
 use std::time::Duration;
 
 /// The limits of a node. [`Default`] suits a machine of a few gigabytes.
@@ -44,6 +45,19 @@ pub struct Limits {
     /// How long a response can stay unread while memory is short, before its connection is closed. Default 60
     /// s.
     pub stall: Duration,
+}
+
+impl Limits {
+    /// Shrinks the memory budgets in proportion to a small memory limit of the process.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn scaled(self) -> Limits {
+        Limits {
+            request_memory: scaled(self.request_memory),
+            response_memory: scaled(self.response_memory),
+            ..self
+        }
+    }
 }
 
 impl Default for Limits {

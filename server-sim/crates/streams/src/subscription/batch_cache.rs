@@ -1,6 +1,7 @@
 //! Caches decompressed batches while they are delivered in parts.
 
 use hstream_records::decoder::Unpacked;
+use hstream_store::memory::scaled;
 use hstream_store::{Lsn, ShardId};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -50,7 +51,7 @@ impl BatchCache {
         kept.bytes += unpacked.bytes();
         kept.batches.push_back((shard, lsn, unpacked));
         while kept.batches.len() > 1
-            && (kept.bytes > MAX_CACHED_BYTES || kept.batches.len() > MAX_CACHED_BATCHES)
+            && (kept.bytes > scaled(MAX_CACHED_BYTES) || kept.batches.len() > MAX_CACHED_BATCHES)
         {
             let Some((_, _, oldest)) = kept.batches.pop_front() else { return };
             kept.bytes -= oldest.bytes();

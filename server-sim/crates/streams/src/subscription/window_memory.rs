@@ -2,15 +2,16 @@
 //!
 //! Delayed and held-back records do not count towards `maxUnackedRecords`, so only these limits bound them.
 
-use std::sync::Arc;
+use hstream_store::memory::{limit, scaled};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
 
 /// The memory that a subscription may use whatever the others do.
-const GUARANTEED_BYTES: usize = 16 << 20;
+static GUARANTEED_BYTES: LazyLock<usize> = LazyLock::new(|| scaled(16 << 20));
 /// A subscription reads no further records beyond this.
-const MAX_SUBSCRIPTION_BYTES: usize = 384 << 20;
+static MAX_SUBSCRIPTION_BYTES: LazyLock<usize> = LazyLock::new(|| (*MAX_NODE_BYTES / 4 * 3).min(384 << 20));
 /// Beyond this, subscriptions read no further records unless they are below their guaranteed memory.
-const MAX_NODE_BYTES: usize = 1 << 30;
+static MAX_NODE_BYTES: LazyLock<usize> = LazyLock::new(|| (limit().bytes / 4).min(1 << 30));
 
 /// The memory of all ack windows of a node.
 #[derive(Debug, Clone, Default)]
@@ -37,9 +38,9 @@ impl WindowMemory {
     }
 
     fn is_below(&self, percent: usize) -> bool {
-        self.bytes < GUARANTEED_BYTES / 100 * percent
-            || (self.bytes < MAX_SUBSCRIPTION_BYTES / 100 * percent
-                && self.node.0.load(Ordering::Relaxed) < MAX_NODE_BYTES / 100 * percent)
+        self.bytes < *GUARANTEED_BYTES / 100 * percent
+            || (self.bytes < *MAX_SUBSCRIPTION_BYTES / 100 * percent
+                && self.node.0.load(Ordering::Relaxed) < *MAX_NODE_BYTES / 100 * percent)
     }
 
     /// Whether new records may enter a window.
@@ -54,7 +55,7 @@ impl WindowMemory {
 
     /// Whether consumers may split parts. Acknowledging every second record of huge windows could exhaust the memory.
     pub(super) fn has_room_to_split(&self) -> bool {
-        self.bytes < MAX_SUBSCRIPTION_BYTES / 2 * 3
+        self.bytes < *MAX_SUBSCRIPTION_BYTES / 2 * 3
     }
 }
 

@@ -12,6 +12,7 @@ use crate::http::rest::grpc_status::status_to_problem;
 use crate::node::access::Access;
 use crate::node::append::append;
 use crate::records::lanes::{ReadyBatch, ShardBatcher, ShardQueueId};
+use crate::store::memory::scaled;
 use crate::store::{Appended, ShardId, background};
 use crate::stream::Stream;
 use futures::stream::FuturesUnordered;
@@ -19,14 +20,14 @@ use futures::{FutureExt as _, StreamExt as _};
 use hstream_streams::status::status;
 use hstreamdb_proto::api::{HStreamRecord, RecordId};
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::timeout;
 use tonic::Code;
 
 /// Maximum bytes of records that were read but are not yet durable.
-const MAX_PENDING_BYTES: usize = 8 << 20;
+pub(super) static MAX_PENDING_BYTES: LazyLock<usize> = LazyLock::new(|| scaled(8 << 20));
 /// Batches are sent after this many bytes were read without a delay.
 const FLUSH_BYTES: usize = 512 * 1024;
 /// Maximum concurrent appends.
@@ -116,7 +117,7 @@ impl Batches {
             }
             self.send_ready();
         }
-        while self.batcher.pending_bytes() > MAX_PENDING_BYTES {
+        while self.batcher.pending_bytes() > *MAX_PENDING_BYTES {
             self.wait().await?;
         }
         Ok(())

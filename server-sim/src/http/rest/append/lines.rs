@@ -1,38 +1,47 @@
 //! Appends newline-delimited JSON records while the request body streams in.
 
-use super::batches::Batches;
+use super::batches::{Batches, MAX_PENDING_BYTES};
 use super::outcome::{AppendFailure, Stored};
+use crate::http::context::HttpContext;
 use crate::http::rest::input::{BODY_IDLE_TIMEOUT, bad_request, read, stalled};
 use crate::http::rest::record::NewRecord;
+use crate::limits::Charge;
 use axum::body::Body;
 use bytes::BytesMut;
 use encoding_rs::UTF_8;
 use futures::StreamExt as _;
 use hstreamdb_proto::parse::{encoding, lines};
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// Pending records are stored once the body has been idle this long.
 const FLUSH_DELAY: Duration = Duration::from_millis(50);
 /// Timeout between lines. A program that streams events may be idle for a while.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Appends one record per line, skipping empty lines. A line has at most `max_bytes` bytes, and `key` is the
-/// default key.
+/// A request that has held its memory this long gives it to waiting requests, and queues behind them.
+const MAX_TURN: Duration = Duration::from_millis(500);
+/// Memory for a line and its copies, and for the spare capacity of batches.
+const LINE_BYTES: usize = 3 << 20;
+
+/// Appends one record per line, skipping empty lines. `key` is the default key.
 pub(super) async fn append(
     batches: Batches,
     body: Body,
     key: &str,
-    max_bytes: usize,
+    context: &HttpContext,
 ) -> Result<Stored, AppendFailure> {
     let mut batches = batches.without_ids();
     let mut body = body.into_data_stream();
-    let mut lines = Lines::default();
+    let (mut lines, max_bytes) = (Lines::default(), context.max_body);
+    // An idle request holds no memory.
+    let mut turn: Option<(Charge, Instant)> = None;
     loop {
         let next = match timeout(FLUSH_DELAY, body.next()).await {
             Ok(next) => next,
             Err(_) => {
                 batches.settle().await?;
+                turn = None;
                 let within = if lines.text.is_empty() { IDLE_TIMEOUT } else { BODY_IDLE_TIMEOUT };
                 match timeout(within, body.next()).await {
                     Ok(next) => next,
@@ -40,6 +49,18 @@ pub(super) async fn append(
                 }
             }
         };
+        if turn.as_ref().is_some_and(|(_, since)| since.elapsed() >= MAX_TURN)
+            && context.memory.has_waiting_appends()
+        {
+            batches.settle().await?;
+            turn = None;
+        }
+        if turn.is_none() {
+            match context.memory.append(*MAX_PENDING_BYTES + LINE_BYTES).await {
+                Ok(charge) => turn = Some((charge, Instant::now())),
+                Err(problem) => return Err(batches.stop(lines.given + 1, problem).await),
+            }
+        }
         match next {
             Some(Ok(bytes)) => lines.text.extend_from_slice(&bytes),
             Some(Err(_)) => {

@@ -11,15 +11,22 @@ use super::input::{
 use super::record::{NewRecord, raw};
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
+use crate::limits::Charge;
 use axum::Json;
-use axum::extract::{Request, State};
+use axum::extract::{FromRequest as _, Request, State};
 use batches::Batches;
 use hstreamdb_proto::api::RecordId;
+use http_body::Body as _;
 use outcome::{AppendFailure, AppendProblem, Stored};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
+
+/// A body is in memory as text, as records and as batches, and its buffer has spare capacity.
+const BODY_COPIES: usize = 4;
+/// A body up to this size does not queue behind large ones.
+const MAX_UNCHARGED_BYTES: usize = 16 << 10;
 
 pub(super) fn routes() -> OpenApiRouter<HttpContext> {
     OpenApiRouter::new().routes(routes!(append_record)).routes(routes!(append))
@@ -46,10 +53,13 @@ struct Rid {
 #[utoipa::path(post, path = "/v1/streams/{stream}", tag = "Records", params(("stream" = String, Path)),
     request_body = NewRecord, responses((status = OK, body = Appended)))]
 async fn append_record(
+    State(context): State<HttpContext>,
     calls: Calls,
     PathParams(stream): PathParams<String>,
-    JsonBody(record): JsonBody<NewRecord>,
+    request: Request,
 ) -> Result<Json<Appended>, Problem> {
+    let _charge = charge_body(&context, request.body().size_hint().upper()).await?;
+    let JsonBody(record) = JsonBody::<NewRecord>::from_request(request, &context).await?;
     let mut batches = Batches::open(&calls, &stream).await?;
     batches
         .push(1, record.into_wire("").map_err(|reason| bad_request(&reason))?)
@@ -100,19 +110,16 @@ async fn append(
 ) -> Result<Json<Stored>, AppendFailure> {
     check_encoding(request.headers())?;
     let kind = content_type(request.headers());
-    let bytes = match kind.as_str() {
+    let (_charge, bytes) = match kind.as_str() {
         "application/x-ndjson" | "application/ndjson" | "application/jsonl" | "application/x-jsonlines" => {
-            let max_bytes = context.max_body;
-            return lines::append(
-                Batches::open(&calls, &stream).await?,
-                request.into_body(),
-                &key,
-                max_bytes,
-            )
-            .await
-            .map(Json);
+            return lines::append(Batches::open(&calls, &stream).await?, request.into_body(), &key, &context)
+                .await
+                .map(Json);
         }
-        _ => bytes(request, &context).await?,
+        _ => (
+            charge_body(&context, request.body().size_hint().upper()).await?,
+            bytes(request, &context).await?,
+        ),
     };
     let records = match kind.as_str() {
         "application/octet-stream" => vec![raw(key, bytes.to_vec())],
@@ -140,4 +147,13 @@ async fn append(
     let (mut stored, ids) = batches.finish().await?;
     stored.ids = ids.iter().map(ToString::to_string).collect();
     Ok(Json(stored))
+}
+
+/// Reserves the memory for a body that is read whole. `length` is its size, if the client has stated it.
+async fn charge_body(context: &HttpContext, length: Option<u64>) -> Result<Option<Charge>, Problem> {
+    let length = length.and_then(|length| usize::try_from(length).ok()).unwrap_or(usize::MAX);
+    match length.min(context.max_body) {
+        ..=MAX_UNCHARGED_BYTES => Ok(None),
+        bytes => context.memory.append(BODY_COPIES * bytes).await.map(Some),
+    }
 }

@@ -77,8 +77,9 @@ async fn read_records(
         return Ok(([(CONTENT_TYPE, NDJSON)], body).into_response());
     }
     let limit = limit.unwrap_or(DEFAULT_PAGE_RECORDS).min(MAX_PAGE_RECORDS);
-    let mut source = Source::open(&calls, &stream, &wanted, Some(limit), false).await?;
+    // An open read buffers records, so it begins only when the page has its memory.
     let charge = calls.context.memory.answer(RESPONSE_BYTES).await?;
+    let mut source = Source::open(&calls, &stream, &wanted, Some(limit), false).await?;
     let (mut page, mut gaps, mut records) = (Text::default(), Vec::new(), 0);
     page.push(PAGE_PREFIX);
     while records < limit && page.len() < MAX_PAGE_BYTES {

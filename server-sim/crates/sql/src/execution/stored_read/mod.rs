@@ -21,6 +21,7 @@ use backlog::Backlog;
 use bytes::{Buf as _, Bytes};
 use header::Header;
 use hstream_query::engine::{Context, FiniteQuery, Query, Rows, ScanRange, SqlError};
+use hstream_query::internal::{Holder, StateMemory};
 use queue::RowQueue;
 use range::Candidates;
 use std::collections::{HashSet, VecDeque};
@@ -30,7 +31,8 @@ const MAX_STEP_ROWS: usize = if cfg!(test) { 64 } else { 2048 };
 /// Once the results have this size, further records wait until the caller has taken them.
 const MAX_QUEUED_BYTES: usize = 4 << 20;
 
-/// Plans a `SELECT` that reads the current contents of its sources. It fails once its state exceeds `max_bytes`.
+/// Plans a `SELECT` that reads the current contents of its sources. It fails once its state exceeds `max_bytes`, or the memory
+/// that the node has left.
 ///
 /// # Errors
 /// The statement is invalid.
@@ -46,6 +48,7 @@ pub(crate) fn query(
         pipeline,
         filters,
         max_bytes,
+        memory: StateMemory::new(Holder::Statement),
         progress: Progress { ordered, watermark: 0, ended: Vec::new() },
         pushed_watermark: 0,
         pushed_ends: Vec::new(),
@@ -80,6 +83,7 @@ struct StoredQuery {
     pipeline: Pipeline,
     filters: Vec<SourceFilter>,
     max_bytes: usize,
+    memory: StateMemory,
     progress: Progress,
     /// These two become part of `progress` once the backlog is empty.
     pushed_watermark: i64,
@@ -125,9 +129,10 @@ impl StoredQuery {
     }
 
     /// The limit applies to state. The rows of one step have a fixed bound.
-    fn check_memory(&self) -> Result<(), SqlError> {
+    fn check_memory(&mut self) -> Result<(), SqlError> {
         let (operators, header) = (self.pipeline.held_bytes(), self.header.held_bytes());
-        if operators + header <= self.max_bytes {
+        let shortage = self.memory.resize_blocking(operators + header).err();
+        if operators + header <= self.max_bytes && shortage.is_none() {
             return Ok(());
         }
         let advice = match header > operators {
@@ -136,7 +141,11 @@ impl StoredQuery {
             }
             false => self.pipeline.memory_advice(),
         };
-        Err(memory_error(self.max_bytes, &advice))
+        Err(match shortage {
+            Some(error) if advice.is_empty() => error,
+            Some(error) => SqlError { text: format!("{}; or {advice}", error.text), ..error },
+            None => memory_error(self.max_bytes, &advice),
+        })
     }
 
     /// Runs a step that needs no further input. Returns `false` if there is none.

@@ -133,7 +133,7 @@ impl ContinuousGroups {
 
         if is_final {
             expired.sort_by_key(|group| groups.table.span(*group).last);
-            groups.emit_final(&mut expired, sink, MAX_OUTPUT_BYTES)?;
+            groups.emit_final(&mut expired, sink, *MAX_OUTPUT_BYTES)?;
         } else {
             let is_new_only = groups.emit == Emit::Created || self.is_constant;
             let mut shown = if is_new_only { &progress.created } else { &progress.changed }.clone();

@@ -11,6 +11,7 @@ use crate::logical::select::Select;
 use crate::operators::flow::{END, Input};
 use crate::operators::node::{MAX_OUTPUT_BYTES, Node, Outcome};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::scaled;
 
 /// A step aims to keep its new groups below this size, because the pipeline checks memory between steps.
 const MAX_NEW_GROUP_BYTES: usize = 32 << 20;
@@ -86,7 +87,7 @@ impl Node for FiniteGroups {
             self.pending = Some(self.waiting_groups().into_iter());
         }
         if let Some(pending) = &mut self.pending {
-            while pending.len() > 0 && sink.result_bytes() < MAX_OUTPUT_BYTES {
+            while pending.len() > 0 && sink.result_bytes() < *MAX_OUTPUT_BYTES {
                 let groups: Vec<u32> = pending.take(FINAL_RESULTS_PER_CHECK).collect();
                 self.output.write(&self.table, &groups, sink)?;
             }
@@ -107,7 +108,7 @@ impl Node for FiniteGroups {
     }
 
     fn max_step_rows(&self) -> usize {
-        (MAX_NEW_GROUP_BYTES / self.table.slot_bytes() / self.windows.per_row() as usize).max(1)
+        (scaled(MAX_NEW_GROUP_BYTES) / self.table.slot_bytes() / self.windows.per_row() as usize).max(1)
     }
 
     fn held_bytes(&self) -> usize {

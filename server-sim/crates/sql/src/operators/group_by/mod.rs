@@ -34,6 +34,7 @@ use clock::Clock;
 use closed_windows::ClosedWindows;
 use eviction::Retention;
 use hstream_query::engine::{self, Context, Dialect, Operator, Query, RowSet, ShardProgress, SqlError, Step};
+use hstream_query::internal::scaled;
 use hstream_query::{part_of, split_state_prefix};
 use identity::IdentityOf;
 use input::{Input, Target};
@@ -398,7 +399,7 @@ impl Operator for GroupBy {
 
     fn max_step_rows(&self) -> usize {
         let group_bytes = self.table.slot_bytes().max(self.output.result_bytes());
-        (self.max_held_bytes / STEPS_PER_LIMIT / group_bytes / self.windows.per_row() as usize).max(1)
+        (scaled(self.max_held_bytes / STEPS_PER_LIMIT) / group_bytes / self.windows.per_row() as usize).max(1)
     }
 
     fn step(&mut self, batches: &[engine::Rows<'_>], watermark_ms: u64) -> Result<Step, SqlError> {
@@ -411,7 +412,7 @@ impl Operator for GroupBy {
         }
         let mut expired = self.expire(&progress, &mut results);
         if self.emit == Emit::Closed {
-            self.emit_final(&mut expired, &mut results, self.max_held_bytes / STEPS_PER_LIMIT)?;
+            self.emit_final(&mut expired, &mut results, scaled(self.max_held_bytes / STEPS_PER_LIMIT))?;
         }
         let mut changes = self.retire_and_evict(&expired, &progress);
         self.store(&progress, &mut changes)?;

@@ -167,7 +167,7 @@ impl Node for LookupJoin {
     }
 
     fn max_step_rows(&self) -> usize {
-        (MAX_OUTPUT_BYTES / self.table.bytes_per_key().max(1)).max(MIN_STEP_ROWS)
+        (*MAX_OUTPUT_BYTES / self.table.bytes_per_key().max(1)).max(MIN_STEP_ROWS)
     }
 
     fn held_bytes(&self) -> usize {

@@ -21,7 +21,7 @@ impl Budget {
     #[inline]
     pub(super) fn take(&mut self, output_bytes: usize) -> bool {
         self.used += 1;
-        self.used <= MAX_STEP_WORK && output_bytes < MAX_OUTPUT_BYTES
+        self.used <= MAX_STEP_WORK && output_bytes < *MAX_OUTPUT_BYTES
     }
 
     pub(super) fn add(&mut self, rows: usize) {

@@ -12,9 +12,10 @@ use crate::values::record::{HIDDEN, read_member};
 use crate::values::struct_codec;
 use hashbrown::{HashMap, HashSet};
 use hstream_query::engine::SqlError;
+use std::sync::LazyLock;
 
 /// Maximum number of rows that one step evicts.
-const MAX_EVICTED: usize = MAX_OUTPUT_BYTES / 64;
+static MAX_EVICTED: LazyLock<usize> = LazyLock::new(|| *MAX_OUTPUT_BYTES / 64);
 
 pub(super) struct View {
     columns: Vec<String>,
@@ -53,7 +54,7 @@ impl Node for View {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
         let Some(input) = inputs.first() else { return Ok(END) };
         self.now = self.now.max(wall_clock()).max(if input.watermark == END { 0 } else { input.watermark });
-        for _ in 0..MAX_EVICTED {
+        for _ in 0..*MAX_EVICTED {
             if !self.is_busy() {
                 break;
             }

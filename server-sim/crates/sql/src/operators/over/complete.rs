@@ -129,7 +129,7 @@ impl Complete {
                 if top.is_some_and(|top| !top.includes(&ranks)) {
                     break;
                 }
-                if outcome.rows.bytes() >= MAX_OUTPUT_BYTES || *mode == Mode::Finite && work >= MAX_STEP_WORK
+                if outcome.rows.bytes() >= *MAX_OUTPUT_BYTES || *mode == Mode::Finite && work >= MAX_STEP_WORK
                 {
                     self.cursor = Some(cursor);
                     return true;

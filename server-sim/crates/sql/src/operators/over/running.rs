@@ -162,7 +162,7 @@ impl Running {
         // A delayed row must not be behind the watermark of the output.
         let now = if is_finite { 0 } else { self.now };
         let (mut slots, mut expired, mut work) = (Vec::new(), 0, 0);
-        while outcome.rows.bytes() < MAX_OUTPUT_BYTES && expired < MAX_EXPIRED && work < MAX_STEP_WORK {
+        while outcome.rows.bytes() < *MAX_OUTPUT_BYTES && expired < MAX_EXPIRED && work < MAX_STEP_WORK {
             if let Some(partition) = self.ready.pop_front() {
                 self.emit(partition, now, outcome);
                 work += if is_finite { self.functions.take_work() } else { 0 };

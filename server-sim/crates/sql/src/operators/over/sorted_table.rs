@@ -219,7 +219,7 @@ impl SortedTable {
         let latest = self.ttl.filter(|_| watermark < END).and_then(|ttl| watermark.checked_sub(ttl));
         let mut count = 0;
         while let Some(partition) = latest.and_then(|latest| self.store.oldest(latest)) {
-            if count == MAX_EXPIRED || count > 0 && output.bytes() >= MAX_OUTPUT_BYTES {
+            if count == MAX_EXPIRED || count > 0 && output.bytes() >= *MAX_OUTPUT_BYTES {
                 return true;
             }
             self.truncate(partition, 0, output);

@@ -27,7 +27,7 @@ impl Node for ViewCopy {
         let watermark = self.view.step(inputs, outcome)?;
         // A step must not have an id twice, so the current rows wait for one without changes.
         if self.next_part < PARTS && outcome.rows.bytes() == 0 {
-            while self.next_part < PARTS && outcome.rows.bytes() < MAX_OUTPUT_BYTES {
+            while self.next_part < PARTS && outcome.rows.bytes() < *MAX_OUTPUT_BYTES {
                 self.view.emit_current(self.next_part, watermark, outcome)?;
                 self.next_part += 1;
             }

@@ -11,10 +11,12 @@ use crate::operators::scan::Scan;
 use crate::values::record::{HIDDEN, Records};
 use bytes::Bytes;
 use hstream_query::engine::{Operator, Rows, SqlError, Step};
+use hstream_query::internal::step_limit;
 use shape::{Scratch, Shape};
+use std::sync::LazyLock;
 
 /// Maximum size of the rows of one step in a pipeline.
-const MAX_STEP_BYTES: usize = 512 << 20;
+static MAX_STEP_BYTES: LazyLock<usize> = LazyLock::new(|| step_limit(512 << 20));
 
 /// A stateless operator that processes each row independently. Its output is updating if its input is.
 #[derive(Debug)]
@@ -113,7 +115,7 @@ impl Node for Projection {
                     Ok(()) => is_kept.get_mut(row).into_iter().for_each(|is_kept| *is_kept = true),
                     Err((reason, why)) => errors.leave_out(reason, origin.position, why),
                 }
-                if output.bytes() > MAX_STEP_BYTES {
+                if output.bytes() > *MAX_STEP_BYTES {
                     return Err(refused("the rows of one step take too much memory: select fewer columns"));
                 }
             }

@@ -121,7 +121,7 @@ fn emit_page(sorter: Sorter, mut next: u64, output: &mut Output) -> Result<Stage
     for row in sorter.rows(next) {
         emit(row, output).ok_or_else(|| refused("a sorted row is corrupt"))?;
         next += 1;
-        if output.bytes() >= MAX_OUTPUT_BYTES {
+        if output.bytes() >= *MAX_OUTPUT_BYTES {
             break;
         }
     }

@@ -89,7 +89,7 @@ impl Expander {
         let absent = (self.is_outer && elements.peek().is_none()).then_some(None);
         let mut index = emitted;
         for element in elements.map(Some).chain(absent).skip(emitted as usize) {
-            if sink.rows.bytes() >= MAX_OUTPUT_BYTES {
+            if sink.rows.bytes() >= *MAX_OUTPUT_BYTES {
                 return Err(index);
             }
             if self.is_updating {

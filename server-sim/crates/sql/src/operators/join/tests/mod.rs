@@ -228,7 +228,7 @@ impl Run {
         self.node.observe_shards(&shards.collect::<Vec<_>>());
         let mut outcome = Outcome::default();
         let output = self.node.step(&inputs, &mut outcome).unwrap();
-        assert!(outcome.rows.bytes() < 3 * MAX_OUTPUT_BYTES);
+        assert!(outcome.rows.bytes() < 3 * *MAX_OUTPUT_BYTES);
         self.collect(&outcome.rows.finish());
         assert!(output >= self.output && (output < END || !self.node.is_busy()));
         self.output = output;

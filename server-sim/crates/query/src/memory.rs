@@ -1,0 +1,250 @@
+//! Decides whether the state of a query or statement may grow. Decision 0006 has the reasons.
+//!
+//! Estimates of state are too low, so the decision uses the measured usage of the process. Estimates only say when to measure,
+//! and how much to keep free for tables that double.
+
+use crate::engine::SqlError;
+use hstream_store::memory::{self, MemoryLimit};
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// A change of less than this is neither counted nor checked.
+const UNIT_BYTES: usize = 256 << 10;
+/// Maximum wait for memory that is being freed, or that a burst of requests holds.
+const SHORT_WAIT: Duration = Duration::from_secs(2);
+/// Maximum wait of a continuous query for statements to end.
+const LONG_WAIT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Reads of views share a measurement for this long.
+const SAMPLE_LIFETIME: Duration = Duration::from_millis(100);
+
+/// The estimated state of all holders, and of the statements among them.
+static HELD_BYTES: AtomicUsize = AtomicUsize::new(0);
+static STATEMENT_BYTES: AtomicUsize = AtomicUsize::new(0);
+static RELEASED_BYTES: AtomicU64 = AtomicU64::new(0);
+static REFUSALS: AtomicU64 = AtomicU64::new(0);
+
+/// The kinds of state, in the order in which they are refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Holder {
+    /// A `SELECT` that ends.
+    Statement,
+    /// A continuous query or a view.
+    Query,
+    /// State that is read from a journal. It gets more room, so that a query that ran can run again.
+    Recovery,
+}
+
+/// The memory of the process at one instant.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct MemoryUsage {
+    /// The limit.
+    pub limit: MemoryLimit,
+    /// The measured usage, plus the room that is kept for the growth of state.
+    pub used_bytes: usize,
+    /// The estimated state that has been freed since the process started.
+    pub released_bytes: u64,
+    /// The number of times that a query or statement has failed for lack of memory.
+    pub refusals: u64,
+}
+
+impl MemoryUsage {
+    /// Measures the process.
+    pub fn now() -> MemoryUsage {
+        let (limit, held) = (memory::limit(), HELD_BYTES.load(Ordering::Relaxed));
+        let measured = memory::used_bytes(limit.counts_mappings).unwrap_or(held + held / 2);
+        // An rlimit counts a doubled table at once. Otherwise only rehashing needs both copies, and no query exceeds 2 GiB.
+        let growth = if limit.counts_mappings { held } else { (held / 2).min(2 << 30) };
+        MemoryUsage {
+            limit,
+            used_bytes: measured + growth,
+            released_bytes: RELEASED_BYTES.load(Ordering::Relaxed),
+            refusals: REFUSALS.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Returns whether large statements are refused, or are about to be.
+    pub fn is_under_pressure(&self) -> bool {
+        self.used_bytes > ceiling(self.limit.bytes, Holder::Statement, usize::MAX) / 10 * 9
+    }
+
+    /// Returns the memory that is left for short-lived buffers.
+    fn spare_bytes(&self) -> usize {
+        ceiling(self.limit.bytes, Holder::Query, 0).saturating_sub(self.used_bytes)
+    }
+
+    fn refuse(&self, holder: Holder, bytes: usize) -> SqlError {
+        REFUSALS.fetch_add(1, Ordering::Relaxed);
+        let (subject, retry) = match holder {
+            Holder::Statement => ("this SELECT", "try again"),
+            Holder::Query => ("the query", "resume the query"),
+            Holder::Recovery => ("restoring the state", "resume the query"),
+        };
+        let text = format!(
+            "{subject} needs more memory than the node has left: it has reached {} MiB, and the node's memory limit is {}. Raise \
+             the limit or drop other queries, and {retry}",
+            bytes.div_ceil(1 << 20),
+            self.limit,
+        );
+        SqlError { class: "Codegen", at: None, text }
+    }
+}
+
+/// Returns the usage of the process up to which a state of this size may grow.
+///
+/// The reserve above it is for requests, responses and the rows of running steps. Small states may use half of it, so that they
+/// continue when a large one has taken all that it can.
+fn ceiling(limit: usize, holder: Holder, bytes: usize) -> usize {
+    let reserve = ((32 << 20) + limit / 8).min(1 << 30);
+    let quarters = match holder {
+        _ if bytes <= (limit / 32).clamp(12 << 20, 64 << 20) => 2,
+        Holder::Recovery => 3,
+        Holder::Query => 4,
+        Holder::Statement => 5,
+    };
+    limit.saturating_sub(reserve / 4 * quarters)
+}
+
+/// The share of the node's memory that one state has. Dropping it releases the share.
+#[derive(Debug)]
+pub struct StateMemory {
+    holder: Holder,
+    bytes: usize,
+}
+
+impl StateMemory {
+    /// Returns an empty share.
+    pub fn new(holder: Holder) -> StateMemory {
+        StateMemory { holder, bytes: 0 }
+    }
+
+    /// Turns the share of a recovered state into that of a running query.
+    pub(crate) fn into_running(mut self) -> StateMemory {
+        debug_assert_eq!(self.holder, Holder::Recovery);
+        self.holder = Holder::Query;
+        self
+    }
+
+    /// Records the estimated size of the state. Returns `false` if it has grown, and the node has no room for more growth.
+    pub(crate) fn fits(&mut self, bytes: usize) -> bool {
+        if bytes.abs_diff(self.bytes) < UNIT_BYTES {
+            return true;
+        }
+        let has_shrunk = bytes < self.bytes;
+        self.set(bytes);
+        has_shrunk || self.has_room()
+    }
+
+    /// Records the estimated size of the state. It may block, so it is for the blocking thread pool.
+    ///
+    /// # Errors
+    /// The state has grown, and the node has no room for more growth. The caller must free the state.
+    pub fn resize_blocking(&mut self, bytes: usize) -> Result<(), SqlError> {
+        if self.fits(bytes) {
+            return Ok(());
+        }
+        memory::release_free_memory();
+        if self.has_room() { Ok(()) } else { Err(MemoryUsage::now().refuse(self.holder, bytes)) }
+    }
+
+    /// Like [`StateMemory::resize_blocking`], but first waits for others to free memory.
+    ///
+    /// # Errors
+    /// As [`StateMemory::resize_blocking`].
+    pub async fn resize(&mut self, bytes: usize) -> Result<(), SqlError> {
+        if self.fits(bytes) { Ok(()) } else { self.wait_for_room().await }
+    }
+
+    /// Waits until the node has room for the recorded size to grow.
+    pub(crate) async fn wait_for_room(&self) -> Result<(), SqlError> {
+        wait_until(self.holder, self.bytes, || self.has_room()).await
+    }
+
+    fn has_room(&self) -> bool {
+        let usage = MemoryUsage::now();
+        usage.used_bytes <= ceiling(usage.limit.bytes, self.holder, self.bytes)
+    }
+
+    fn set(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        HELD_BYTES.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+        if self.holder == Holder::Statement {
+            STATEMENT_BYTES.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+        }
+        RELEASED_BYTES.fetch_add(before.saturating_sub(bytes) as u64, Ordering::Relaxed);
+    }
+}
+
+impl Drop for StateMemory {
+    fn drop(&mut self) {
+        if self.bytes > 0 {
+            self.set(0);
+        }
+    }
+}
+
+async fn wait_until(holder: Holder, bytes: usize, has_room: impl Fn() -> bool) -> Result<(), SqlError> {
+    let began = Instant::now();
+    loop {
+        // It cannot panic, and the runtime cancels it only when it shuts down.
+        let _ = tokio::task::spawn_blocking(memory::release_free_memory).await;
+        if has_room() {
+            return Ok(());
+        }
+        let outlasts = holder != Holder::Statement && STATEMENT_BYTES.load(Ordering::Relaxed) > 0;
+        if began.elapsed() >= if outlasts { LONG_WAIT } else { SHORT_WAIT } {
+            return Err(MemoryUsage::now().refuse(holder, bytes));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Waits until a recovery can allocate `bytes` for a short time.
+///
+/// # Errors
+/// The node does not have that much memory left.
+pub(crate) async fn wait_for_buffer(bytes: usize) -> Result<(), SqlError> {
+    let has_room = || bytes < 4 * UNIT_BYTES || bytes <= MemoryUsage::now().spare_bytes();
+    if has_room() { Ok(()) } else { wait_until(Holder::Recovery, bytes, has_room).await }
+}
+
+/// Lowers the size limit of a view's snapshot to the memory that the node has left.
+pub(crate) fn snapshot_limit(max_bytes: usize) -> usize {
+    static SAMPLE: Mutex<Option<(std::time::Instant, usize)>> = Mutex::new(None);
+    let mut sample = SAMPLE.lock();
+    sample.take_if(|(taken, _)| taken.elapsed() >= SAMPLE_LIFETIME);
+    let (_, spare) =
+        *sample.get_or_insert_with(|| (std::time::Instant::now(), MemoryUsage::now().spare_bytes()));
+    max_bytes.min((spare / 2).max(1 << 20))
+}
+
+/// Lowers a bound on the rows or values of one step to an eighth of the memory limit.
+pub fn step_limit(full_bytes: usize) -> usize {
+    full_bytes.min(memory::limit().bytes / 8)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_statements_are_refused_first_and_small_states_last() {
+        let ceilings = |limit: usize| {
+            let (large, small) = (100 << 20, 1 << 20);
+            [
+                (Holder::Statement, large),
+                (Holder::Query, large),
+                (Holder::Recovery, large),
+                (Holder::Statement, small),
+            ]
+            .map(|(holder, bytes)| ceiling(limit << 20, holder, bytes) >> 20)
+        };
+        assert_eq!(ceilings(256), [176, 192, 208, 224]);
+        assert_eq!(ceilings(768), [608, 640, 672, 704]);
+        assert_eq!(ceilings(24 << 10), [23_296, 23_552, 23_808, 24_064]);
+    }
+}
