@@ -397,3 +397,19 @@ tests:
             exp_annotations:
               summary: "Subscription refused has reached its memory limit, or cannot write its dead letters"
               description: "`hstream subscription status` gives the reason and the blocking record."
+
+  - name: lasting memory pressure is an alert, and one large statement is not
+    interval: 1m
+    input_series:
+      - series: hstream_memory_pressure{instance="a"}
+        values: "1x30"
+      - series: hstream_memory_pressure{instance="b"}
+        values: "0x17 1x12"
+    alert_rule_test:
+      - alertname: HStreamMemoryPressure
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations:
+              summary: "Node a is short of memory: large statements and growing queries may fail"
+              description: "Raise its memory limit, or pause or drop the largest queries (hstream_query_held_bytes)."

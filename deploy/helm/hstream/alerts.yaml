@@ -70,6 +70,14 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the disk of node {{ $labels.instance }} is free"
           description: "Appends are refused when it is full. Trim or delete the largest streams (hstream_stream_bytes), shorten the retention, or enlarge the disk."
 
+      - alert: HStreamMemoryPressure
+        expr: hstream_memory_pressure == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.instance }} is short of memory: large statements and growing queries may fail"
+          description: "Raise its memory limit, or pause or drop the largest queries (hstream_query_held_bytes)."
+
       - alert: HStreamNoRoomSoon
         expr: predict_linear(hstream_log_free_bytes[6h], 24 * 3600) < 0 and hstream_log_free_bytes < +Inf
         for: 30m

@@ -169,8 +169,16 @@ monitoring:
 # Additional server configuration (see server-sim/config.example.yaml). It overrides what the chart generates.
 config: {}
 
+# A node keeps its queries, caches and buffers within limits.memory, if that is set.
 resources:
   requests: { cpu: 250m, memory: 512Mi }
+
+# A lower memory limit for each node, such as 512Mi: to keep it within its request, or to leave room for connector programs.
+# Default: resources.limits.memory, or else the machine's memory. Nodes of release ecff041c do not start with this or pauseQueries.
+memoryLimit: ""
+
+# The nodes pause all queries when they start. RESUME QUERY continues each.
+pauseQueries: false
 
 # Pod anti-affinity, for both the nodes and the NATS peers.
 antiAffinity:

@@ -191,13 +191,16 @@ def test_hosts_of_an_ingress_get_into_the_configuration() -> None:
     assert "http-hosts" not in server({}), "nodes of an earlier release take the file, too"
 
 
-def test_json_logs_and_the_sql_dialect_get_into_the_configuration() -> None:
+def test_optional_server_settings_get_into_the_configuration() -> None:
     def server(given: Object) -> Object:
         return json.loads(Release(given).find("ConfigMap", "hstream")["data"]["config.yaml"])["hserver"]
 
     assert server({"logFormat": "json"})["log-format"] == "json"
     assert server({"sqlDialect": 1})["sql-dialect"] == 1
-    assert not {"log-format", "sql-dialect"} & set(server({})), "nodes of an earlier release do not know the keys"
+    assert server({"memoryLimit": "512Mi"})["memory-limit"] == "512Mi"
+    assert server({"pauseQueries": True})["pause-queries"] is True
+    optional = {"log-format", "sql-dialect", "memory-limit", "pause-queries"}
+    assert not optional & set(server({})), "nodes of an earlier release do not know the keys"
 
 
 def test_copies_of_new_streams_get_into_the_configuration() -> None:

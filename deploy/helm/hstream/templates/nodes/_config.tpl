@@ -13,6 +13,12 @@
 {{- if eq (toString .Values.sqlDialect) "1" -}}
 {{- $_ := set $server "sql-dialect" 1 -}}
 {{- end -}}
+{{- with .Values.memoryLimit -}}
+{{- $_ := set $server "memory-limit" . -}}
+{{- end -}}
+{{- if .Values.pauseQueries -}}
+{{- $_ := set $server "pause-queries" true -}}
+{{- end -}}
 {{- if .Values.tokens.secret -}}
 {{- $_ := set $server "token-path" "/etc/hstream/tokens" -}}
 {{- end -}}
