@@ -255,6 +255,11 @@ impl Access {
         Err(self.caller.refused(Right::Describe, "this cluster"))
     }
 
+    /// Returns whether the caller may see every stream.
+    pub(crate) fn sees_all_streams(&self) -> bool {
+        self.caller.rights().allow_everywhere(Right::Describe)
+    }
+
     /// Returns whether the caller may see a stream.
     pub(crate) fn can_see(&self, stream: &str) -> bool {
         self.caller.rights().allow_one(Right::Describe, stream)

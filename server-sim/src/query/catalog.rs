@@ -220,7 +220,13 @@ impl Catalog {
 
     /// Returns a query that keeps a stream from being deleted. A terminated query has released its sources.
     fn reader_of(&self, stream: StreamId) -> Option<&Arc<Definition>> {
-        self.definitions().find(|one| !one.terminated && one.sources.iter().any(|from| from.stream == stream))
+        self.readers_of(stream).next()
+    }
+
+    /// Returns the queries that keep a source stream from being deleted without force.
+    pub fn readers_of(&self, stream: StreamId) -> impl Iterator<Item = &Arc<Definition>> {
+        self.definitions()
+            .filter(move |one| !one.terminated && one.sources.iter().any(|from| from.stream == stream))
     }
 
     /// Returns the queries that have this dead-letter stream, except terminated ones, in name order.

@@ -82,6 +82,17 @@ async fn a_search_returns_each_match_once_in_order_of_time() {
     let other = create(&mut node.client, "other", 1).await[0];
     let forged = json!({"next": [format!("{other}-0-0")]});
     assert_eq!(call(address, "", "POST /console/streams/s/search", forged).await.0, 400);
+    let chosen = [&all[0], &all[1], &all[409]];
+    let by_id = post(
+        address,
+        "/console/streams/s/records-by-id",
+        chosen.map(|one| one["id"].clone()).to_vec().into(),
+    )
+    .await;
+    assert_eq!(by_id, json!(chosen));
+    for ids in [json!([format!("{other}-1-0")]), json!(vec![&all[0]["id"]; 51])] {
+        assert_eq!(call(address, "", "POST /console/streams/s/records-by-id", ids).await.0, 400);
+    }
     node.stop().await;
 }
 
@@ -173,6 +184,12 @@ async fn charts_and_rights_follow_the_token_on_every_node() {
     assert_eq!(["can_read", "can_write", "can_manage"].map(|can| open[can] == true), [true, false, false]);
     for (token, can_create) in [("admin", true), ("guest", false)] {
         assert_eq!(read(token, "streams").await.1["can_create"], can_create);
+        for list in ["overview", "streams", "subscriptions", "queries", "connectors"] {
+            assert_eq!(read(token, list).await.1["is_restricted"], token == "guest", "{list}");
+        }
+    }
+    for (token, path) in [("guest", "records/1-1-0"), ("admin", "connectors/missing/log")] {
+        assert_eq!(read(token, path).await.0, 404, "{path}");
     }
     for path in ["streams/s/charts", "subscriptions/sub/charts", "streams/open/trim-preview?before=latest"] {
         assert_eq!(read("guest", path).await.0, 403, "{path}");
@@ -183,4 +200,26 @@ async fn charts_and_rights_follow_the_token_on_every_node() {
     let largest = read("admin", "streams?sort=bytes&descending=true").await.1;
     assert!(largest["rows"][0]["name"] == "s" && largest["rows"][0]["bytes"].as_u64() > Some(0), "{largest}");
     cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn rest_errors_name_the_fields_of_the_route() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = TestNode::start_with(with_http(dir.path())).await;
+    let address = node.node.http_address().unwrap();
+    create(&mut node.client, "s", 1).await;
+    subscribe(&mut node.client, "sub", "s").await;
+    let new = json!({"subscription_id": "new", "stream_name": "s"});
+    for (request, mut body, field, value) in [
+        ("PATCH /v1/subscriptions/sub", json!({}), "ack_timeout_seconds", 0),
+        ("POST /v1/subscriptions", new.clone(), "ack_timeout_seconds", -1),
+        ("POST /v1/subscriptions", new, "max_unacked_records", -1),
+        ("POST /v1/streams", json!({"stream_name": "new"}), "shard_count", 1_000_000),
+    ] {
+        body[field] = value.into();
+        let (status, problem) = call(address, "", request, body).await;
+        let names_field = problem["message"].as_str().unwrap().contains(&format!(" {field} is {value}"));
+        assert!(status == 400 && names_field, "{request}: {problem}");
+    }
+    node.stop().await;
 }

@@ -83,7 +83,8 @@ pub(super) async fn list(
         .filter(|shown| matches(&shown.definition.name) || matches(&shown.definition.target))
         .map(|shown| row(shown, &seen))
         .collect();
-    Ok(Json(listing.cut(rows, |rows| sort(rows, listing.sort))))
+    let is_restricted = !node.caller().rights().are_all();
+    Ok(Json(Page { is_restricted, ..listing.cut(rows, |rows| sort(rows, listing.sort)) }))
 }
 
 fn sort(rows: &mut [Row], by: Sort) {

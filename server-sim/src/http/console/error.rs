@@ -2,7 +2,9 @@
 
 use crate::error::{Class, ServerError};
 use crate::http::problem::Problem;
+use crate::http::rest::status_to_problem;
 use axum::http::StatusCode;
+use hstream_streams::status::status;
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -30,13 +32,24 @@ pub(super) fn problem(error: &ServerError) -> Problem {
         ServerError::Classified { class: Class::SubscriptionNotFound, .. } => gone("subscription"),
         ServerError::Classified { class: Class::ConnectorNotFound, .. } => gone("connector"),
         ServerError::Classified { class: Class::QueryNotFound, .. } => gone("query"),
+        ServerError::Classified { class: Class::ShardNotFound, .. } => Problem::not_found(
+            "No stream has this shard. Its stream may have been deleted. A redriven record has no page.",
+        ),
         ServerError::Classified { class: Class::PermissionDenied, extra: Value::String(text) } => {
             Problem::new(StatusCode::FORBIDDEN, text)
         }
         // A full sentence needs no error class in front.
         ServerError::Classified { extra: Value::String(text), .. } if text.contains(' ') => {
-            Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
+            Problem::new(http_status(error), text)
         }
-        error => Problem::new(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()),
+        error => Problem::new(http_status(error), &error.to_string()),
+    }
+}
+
+/// Returns the status that the REST API has for an invalid request. Other failures are 503, which the page retries.
+fn http_status(error: &ServerError) -> StatusCode {
+    match status_to_problem(status(error.clone())).status {
+        status if status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS => status,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
     }
 }

@@ -27,6 +27,8 @@ pub(super) struct Page<R> {
     pub(super) page: usize,
     pub(super) pages: usize,
     pub(super) rows: Vec<R>,
+    /// Whether the caller's token may hide further rows.
+    pub(super) is_restricted: bool,
 }
 
 impl<S> Listing<S> {
@@ -55,13 +57,19 @@ pub(super) fn cut<R>(rows: Vec<R>, page: usize) -> Page<R> {
     let total = rows.len();
     let pages = total.div_ceil(PAGE_ROWS).max(1);
     let page = page.clamp(1, pages);
-    Page { total, page, pages, rows: rows.into_iter().skip((page - 1) * PAGE_ROWS).take(PAGE_ROWS).collect() }
+    Page {
+        total,
+        page,
+        pages,
+        rows: rows.into_iter().skip((page - 1) * PAGE_ROWS).take(PAGE_ROWS).collect(),
+        is_restricted: false,
+    }
 }
 
 impl<R> Page<R> {
     pub(super) fn map<T>(self, row: impl FnMut(R) -> T) -> Page<T> {
-        let Page { total, page, pages, rows } = self;
-        Page { total, page, pages, rows: rows.into_iter().map(row).collect() }
+        let Page { total, page, pages, rows, is_restricted } = self;
+        Page { total, page, pages, rows: rows.into_iter().map(row).collect(), is_restricted }
     }
 }
 
@@ -81,7 +89,7 @@ mod tests {
             assert_eq!((cut.total, cut.pages, cut.page), (120, 3, page));
             assert_eq!((cut.rows[0], cut.rows.len()), (first, count));
         }
-        let none = Page { total: 0, page: 1, pages: 1, rows: vec![] };
+        let none = Page { total: 0, page: 1, pages: 1, rows: vec![], is_restricted: false };
         assert_eq!(listing(7, false).cut::<u8>(vec![], |_| {}), none);
     }
 

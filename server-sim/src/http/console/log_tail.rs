@@ -3,12 +3,11 @@
 //! The API reads from a line number and does not report the log's length, so this module searches for the
 //! last line.
 
-use super::error::problem;
-use crate::error::ServerError;
 use crate::http::caller::Caller;
 use crate::http::context::HttpContext;
 use crate::http::loopback::Loopback;
 use crate::http::problem::Problem;
+use crate::http::rest::status_to_problem;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
@@ -67,8 +66,7 @@ async fn read(
 ) -> Result<String, Problem> {
     let request = GetConnectorLogsRequest { name: name.to_owned(), begin, count };
     let read = context.loopback.calls().get_connector_logs(Loopback::request(caller, request)).await;
-    let failed = |status: tonic::Status| problem(&ServerError::plain(status.code(), status.message()));
-    read.map(|answer| answer.into_inner().logs).map_err(failed)
+    read.map(|answer| answer.into_inner().logs).map_err(status_to_problem)
 }
 
 /// Exponential search for the last line: doubles the step until a line is missing, then halves it.

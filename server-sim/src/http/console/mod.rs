@@ -69,6 +69,7 @@ pub(super) fn routes(context: &HttpContext) -> Router<HttpContext> {
         .route("/console/streams", get(streams::list))
         .route("/console/streams/{name}", get(streams::show))
         .route("/console/streams/{name}/records", get(records::newest))
+        .route("/console/streams/{name}/records-by-id", post(records::by_id))
         .route("/console/streams/{name}/search", post(search::find))
         .route("/console/streams/{name}/charts", get(charts::stream))
         .route("/console/streams/{name}/trim-preview", get(previews::trim))

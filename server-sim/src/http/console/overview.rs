@@ -34,6 +34,8 @@ pub(super) struct Overview {
     is_founded: bool,
     /// The name of the caller's token, if the server uses tokens.
     token: Option<String>,
+    /// Whether that token may hide streams.
+    is_restricted: bool,
     nodes: Vec<Node>,
     streams: usize,
     subscriptions: usize,
@@ -153,6 +155,7 @@ pub(super) async fn show(View { node, console, seen }: View) -> Result<Json<Over
         address: node.advertised.main.to_string(),
         is_founded: node.bootstrap.is_founded(),
         token: (!node.config.tokens.are_none()).then(|| node.caller().name().to_owned()),
+        is_restricted: !node.sees_all_streams(),
         nodes: members.nodes.values().map(describe).collect(),
         streams: streams.len(),
         subscriptions: subscriptions.len(),

@@ -87,7 +87,8 @@ pub(super) async fn list(
         matches(&definition.id) || streams.into_iter().any(|name| matches(name))
     });
     let rows: Vec<Row> = found.map(|shown| Row::of(shown, &seen)).collect();
-    Ok(Json(listing.cut(rows, |rows| sort(rows, listing.sort))))
+    let is_restricted = !node.sees_all_streams();
+    Ok(Json(Page { is_restricted, ..listing.cut(rows, |rows| sort(rows, listing.sort)) }))
 }
 
 fn sort(rows: &mut [Row], by: Sort) {

@@ -1,8 +1,8 @@
-//! Console endpoints for records: the newest records of a stream, and a single record.
+//! Console endpoints for records: the newest records of a stream, and records by their id.
 
 use super::error::{problem, with_store_timeout};
 use super::state::Console;
-use super::view::find_stream;
+use super::view::{Viewer, find_stream};
 use crate::auth::Right;
 use crate::http::caller::Caller;
 use crate::http::context::HttpContext;
@@ -12,7 +12,7 @@ use crate::node::shard_tail::{largest, newest as newest_batches};
 use crate::records::content::Content;
 use crate::records::decoder::Unpacked;
 use crate::records::labels::write_plain;
-use crate::store::{ReadLimits, ShardId, StoreError, StoredBatch};
+use crate::store::{LogStore, ReadLimits, ShardId, StoreError, StoredBatch};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
@@ -169,31 +169,71 @@ pub(super) async fn show(
     })?;
     let resources = node.shard(Right::Read, id.shard_id).map_err(|error| problem(&error))?;
     let Resources { streams, uncounted_log: log, .. } = resources;
-    let gone = || Problem::not_found("this record is gone: trimmed, past its stream's retention, or deleted");
     let _guard = console.reads.acquire().await.ok();
+    let record = of_batch(&context, &**log, vec![id], MAX_DETAIL_BYTES).await?.pop();
+    let gone = || Problem::not_found("this record is gone: trimmed, past its stream's retention, or deleted");
+    let stream = streams.by_shard(id.shard_id).filter(|stream| !stream.archived);
+    let stream = stream.map(|stream| stream.name.clone());
+    Ok(Json(Detail { record: record.ok_or_else(gone)?, stream }))
+}
+
+/// Returns the records with these ids, as in a list. Records that are gone are omitted.
+pub(super) async fn by_id(
+    State(context): State<HttpContext>,
+    viewer: Viewer,
+    Path(name): Path<String>,
+    Json(ids): Json<Vec<String>>,
+) -> Result<Json<Vec<Record>>, Problem> {
+    let of = viewer.stream(Right::Read, &name).await?;
+    // The caller's right covers only the shards of this stream.
+    let is_own = |id: &RecordId| of.shards.iter().any(|shard| shard.id == id.shard_id);
+    let parsed =
+        || ids.iter().map(|text| text.parse().ok().filter(is_own)).collect::<Option<Vec<RecordId>>>();
+    let Some(ids) = (ids.len() <= MAX_RECORDS).then(parsed).flatten() else {
+        let text = format!("expected at most {MAX_RECORDS} ids of records in this stream");
+        return Err(Problem::new(StatusCode::BAD_REQUEST, &text));
+    };
+    let _guard = viewer.console.reads.acquire().await.ok();
+    let (context, log) = (&context, &*viewer.node.as_server().uncounted_log);
+    let batches = ids.chunk_by(|one, next| (one.shard_id, one.batch_id) == (next.shard_id, next.batch_id));
+    let batches: Vec<Vec<RecordId>> = batches.map(<[RecordId]>::to_vec).collect();
+    let reads = stream::iter(batches).map(|ids| of_batch(context, log, ids, MAX_PREVIEW_BYTES));
+    Ok(Json(reads.buffered(MAX_CONCURRENT_SHARDS).try_concat().await?))
+}
+
+/// Reads records of one batch, with at most `limit` bytes of each payload. Records that are gone are omitted.
+async fn of_batch(
+    context: &HttpContext,
+    log: &dyn LogStore,
+    ids: Vec<RecordId>,
+    limit: usize,
+) -> Result<Vec<Record>, Problem> {
+    let Some(&first) = ids.first() else { return Ok(Vec::new()) };
     let limits = ReadLimits { max_batches: 1, max_bytes: 1 };
     let read = async {
-        match log.read(id.shard_id, id.batch_id, limits).await {
+        match log.read(first.shard_id, first.batch_id, limits).await {
             Ok(chunk) => Ok(chunk.batches),
             Err(StoreError::ShardNotFound(_)) => Ok(Vec::new()),
             Err(error) => Err(error.into()),
         }
     };
     let batches = with_store_timeout(read).await?;
-    let batch = batches.into_iter().find(|batch| batch.lsn == id.batch_id).ok_or_else(gone)?;
+    let Some(batch) = batches.into_iter().find(|batch| batch.lsn == first.batch_id) else {
+        return Ok(Vec::new());
+    };
     let charge = context.memory.content(largest([&batch])).await?;
-    let record = open(move || {
+    let records = open(move || {
         let _charge = charge;
         let unpacked = match Unpacked::open(&batch) {
             Ok(unpacked) => unpacked,
-            Err(why) => return Some(damaged(id, &batch, why)),
+            Err(why) => return vec![damaged(first, &batch, why)],
         };
-        let record = unpacked.records().get(id.batch_index as usize)?;
-        Some(describe(id, batch.time_ms, record, MAX_DETAIL_BYTES))
+        let record = |id: RecordId| {
+            Some(describe(id, batch.time_ms, unpacked.records().get(id.batch_index as usize)?, limit))
+        };
+        ids.into_iter().filter_map(record).collect()
     });
-    let stream = streams.by_shard(id.shard_id).filter(|stream| !stream.archived);
-    let stream = stream.map(|stream| stream.name.clone());
-    Ok(Json(Detail { record: record.await?.ok_or_else(gone)?, stream }))
+    records.await
 }
 
 /// Unpacks batches on the blocking thread pool, because one may have megabytes.

@@ -4,6 +4,7 @@ use super::listing::{Listing, Page, cut};
 use super::view::{View, find_stream};
 use crate::auth::Right;
 use crate::http::problem::Problem;
+use crate::node::access::Access;
 use crate::node::dead_letter_users::DeadLetterUsers;
 use crate::store::{LogStore, Measured, ShardId};
 use crate::stream::{Shard, Stream, StreamId};
@@ -128,6 +129,7 @@ pub(super) async fn list(
         is_estimate: sizes.of_stream(&stream).is_estimate,
         traffic: traffic(&stream),
     });
+    let page = Page { is_restricted: !node.sees_all_streams(), ..page };
     Ok(Json(List { page, can_create: node.somewhere(Right::Manage).is_ok() }))
 }
 
@@ -173,6 +175,8 @@ pub(super) struct Detail {
     can_manage: bool,
     traffic: Traffic,
     subscriptions: Vec<String>,
+    /// The queries that read the stream. `None` stands for a push query, or one that the caller may not see.
+    queries: Vec<Option<String>>,
     dead_letter_users: DeadLetterUsers,
     shards: Page<ShardRow>,
 }
@@ -236,9 +240,18 @@ pub(super) async fn show(
         can_manage: can(Right::Manage),
         traffic: seen.streams.get(&stream.id.0).map(Traffic::of).unwrap_or_default(),
         subscriptions: readers.map(|subscription| subscription.id.clone()).collect(),
+        queries: reading_queries(&node, stream.id),
         dead_letter_users: DeadLetterUsers::of(&node, &stream.name, stream.id),
         shards,
     }))
+}
+
+fn reading_queries(node: &Access, stream: StreamId) -> Vec<Option<String>> {
+    let catalog = node.as_server().queries.context().catalog.read();
+    let readers = catalog.readers_of(stream);
+    readers
+        .map(|one| (!one.is_push() && one.check_see(node.caller()).is_ok()).then(|| one.id.clone()))
+        .collect()
 }
 
 #[cfg(test)]

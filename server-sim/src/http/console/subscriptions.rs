@@ -86,7 +86,8 @@ pub(super) async fn list(
     let all = all.filter(|row| only.stream.is_none() || row.stream == only.stream);
     let rows: Vec<Row> =
         all.filter(|row| matches(&row.id) || row.stream.as_deref().is_some_and(&matches)).collect();
-    Ok(Json(listing.cut(rows, |rows| sort(rows, listing.sort))))
+    let is_restricted = !node.sees_all_streams();
+    Ok(Json(Page { is_restricted, ..listing.cut(rows, |rows| sort(rows, listing.sort)) }))
 }
 
 fn sort(rows: &mut [Row], by: Sort) {

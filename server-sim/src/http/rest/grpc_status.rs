@@ -7,14 +7,24 @@ use hstreamdb_proto::error_body::ErrorBody;
 use serde_json::Value;
 use tonic::{Code, Status};
 
+/// The fields of gRPC requests that have another name in the REST API.
+const REST_FIELDS: [(&str, &str); 6] = [
+    ("ackTimeoutSeconds", "ack_timeout_seconds"),
+    ("ack_timeout_secs", "ack_timeout_seconds"),
+    ("backlogDuration", "backlog_duration"),
+    ("maxUnackedRecords", "max_unacked_records"),
+    ("replicationFactor", "replication_factor"),
+    ("shardCount", "shard_count"),
+];
+
 /// Converts a gRPC status to an HTTP status, an error code and a message.
-pub(super) fn status_to_problem(status: Status) -> Problem {
+pub(in crate::http) fn status_to_problem(status: Status) -> Problem {
     let Some(body) = ErrorBody::parse(status.message()) else {
         return Problem::new(http_status(status.code()), status.message());
     };
     let message = match &body.extra {
         Value::Null => body.message.clone(),
-        Value::String(extra) => format!("{}: {extra}", body.message),
+        Value::String(extra) => format!("{}: {}", body.message, with_rest_field(extra)),
         extra => format!("{}: {extra}", body.message),
     };
     let http = match body.code() {
@@ -31,6 +41,15 @@ pub(super) fn status_to_problem(status: Status) -> Problem {
         Ok(code) if code != 0 => Problem { code, ..problem },
         _ => problem,
     }
+}
+
+/// Renames the field in a message of the form `FIELD is VALUE…`.
+fn with_rest_field(text: &str) -> String {
+    let renamed = text.split_once(" is ").and_then(|(field, rest)| {
+        let (_, name) = REST_FIELDS.iter().find(|(grpc, _)| *grpc == field)?;
+        Some(format!("{name} is {rest}"))
+    });
+    renamed.unwrap_or_else(|| text.to_owned())
 }
 
 fn http_status(code: Code) -> StatusCode {

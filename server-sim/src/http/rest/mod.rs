@@ -48,6 +48,7 @@ mod table;
 mod text;
 mod unpacked;
 
+pub(super) use grpc_status::status_to_problem;
 pub(super) use offset::Position;
 
 use super::caller::Caller;

@@ -297,6 +297,62 @@ test('the SQL editor shows exact values and live rows, and asks before it drops'
   await until('the stream is dropped', async () => (await call('GET', 'streams/doomed')) === 404)
 })
 
+test('the SQL editor shows resources as tables', async () => {
+  await page.goto(url('#/sql'))
+  const results = page.getByRole('table', { name: 'Results' })
+  const cells = (name) =>
+    results
+      .getByRole('row')
+      .filter({ has: page.getByRole('cell', { name, exact: true }) })
+      .getByRole('cell')
+  for (const [statement, title, name, expected] of [
+    ['SHOW STREAMS', 'Shards', 'orders', ['orders', '1', 'unlimited', '2']],
+    ['show queries;', 'Statement', 'copied', ['copied', 'RUNNING']],
+    ['SHOW CONNECTORS', 'System', 'feed', ['feed', 'SOURCE', 'fixture']],
+    ['DESCRIBE orders', 'Property', 'shardCount', ['shardCount', '2']],
+  ]) {
+    await runSql(statement)
+    await results.locator('thead').getByText(title).waitFor()
+    assert.deepEqual((await cells(name).allInnerTexts()).slice(0, expected.length), expected)
+  }
+  await cells('field note').first().waitFor()
+})
+
+test('a search by condition shows the stored digits, and deleting a source names its queries', async () => {
+  const text = '{"n":23958446825181076828,"tag":"x"}'
+  await call('POST', 'streams', { stream_name: 'exact' })
+  await call('POST', 'streams/exact/records', [{ data: text }, { data: '{"tag":"y"}' }])
+  await page.goto(url(`#/streams/exact/find?${new URLSearchParams({ where: "tag = 'x'" })}`))
+  await page.getByText('Search complete: 1 record found').waitFor()
+  assert.equal(await found().innerText(), text)
+
+  await call('POST', 'sql', { sql: 'CREATE VIEW tags AS SELECT tag, COUNT(*) AS n FROM exact GROUP BY tag' })
+  await page.goto(url('#/streams/exact'))
+  await page.getByRole('heading', { level: 1, name: 'exact' }).waitFor()
+  await click('Delete')
+  await page.getByRole('dialog').getByText('These queries read it: tags.').waitFor()
+  await page.getByLabel('to confirm').fill('exact')
+  await page.getByLabel('although it is the source of a query').check()
+  await confirm('Delete')
+  await page.getByText('Deleted the stream exact.').waitFor()
+  await call('POST', 'sql', { sql: 'DROP VIEW tags' })
+})
+
+test('a list that the token hides is not called empty, and a refusal has its own status', async () => {
+  const viewer = await open('viewer')
+  await viewer.goto(url('#/connectors'))
+  await viewer.getByText('No connectors that your token may see.').waitFor()
+  await viewer.context().close()
+  for (const [token, path, status] of [
+    ['viewer', 'connectors/feed/log', 403],
+    ['admin', 'connectors/missing/log', 404],
+    ['reader', 'records/1-1-0', 404],
+  ]) {
+    const response = await fetch(url(`console/${path}`), { headers: { authorization: `Bearer ${token}` } })
+    assert.equal(response.status, status, path)
+  }
+})
+
 test('the page offers only the actions that the token allows', async () => {
   for (const [token, offered] of [
     ['reader', [[], ['Find records', 'Query'], ['Seek', 'Delete'], ['Query']]],

@@ -221,6 +221,10 @@ export type Overview = {
    * The name of the caller's token, if the server uses tokens.
    */
   token: string | null
+  /**
+   * Whether that token may hide streams.
+   */
+  is_restricted: boolean
   nodes: Array<Node>
   streams: number
   subscriptions: number
@@ -251,6 +255,10 @@ export type Page<R> = {
   page: number
   pages: number
   rows: Array<R>
+  /**
+   * Whether the caller's token may hide further rows.
+   */
+  is_restricted: boolean
 }
 
 export type Peer = {
@@ -456,6 +464,10 @@ export type StreamDetail = {
   can_manage: boolean
   traffic: Traffic
   subscriptions: Array<string>
+  /**
+   * The queries that read the stream. `None` stands for a push query, or one that the caller may not see.
+   */
+  queries: Array<string | null>
   dead_letter_users: DeadLetterUsers
   shards: Page<StreamShard>
 }
@@ -472,6 +484,10 @@ export type StreamList = {
   page: number
   pages: number
   rows: Array<Stream>
+  /**
+   * Whether the caller's token may hide further rows.
+   */
+  is_restricted: boolean
 }
 
 export type StreamShard = {

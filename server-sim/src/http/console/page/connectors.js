@@ -5,7 +5,7 @@ import { act, dialog, notify } from './dialog.js'
 import { button, element, facts, fill, heading, slot, tag } from './elements.js'
 import { field, select } from './fields.js'
 import { ask, call } from './server.js'
-import { filter, pager, table } from './table.js'
+import { filter, noneYet, pager, table } from './table.js'
 import { bytes, count, counted, moment, stored } from './text.js'
 
 /** @import { Connector, ConnectorDetail, LogTail, Page } from './answers.js' */
@@ -54,7 +54,11 @@ function show(container, page) {
   const given = address().query.get('filter') ?? ''
   const empty =
     given === ''
-      ? ['No connectors yet. To create one, see ', element('code', {}, 'hstream connector create --help'), '.']
+      ? noneYet(page, 'connectors', [
+          ' To create one, see ',
+          element('code', {}, 'hstream connector create --help'),
+          '.',
+        ])
       : ['No connector name or target contains ', stored(given), '.']
   fill(
     container,

@@ -53,7 +53,7 @@ export function overview() {
  */
 function show(container, seen, history, storage) {
   const { traffic } = seen
-  const isEmpty = seen.streams === 0
+  const isEmpty = seen.streams === 0 && !seen.is_restricted
   fill(
     container,
     element('h1', { tabindex: '-1' }, 'Overview'),

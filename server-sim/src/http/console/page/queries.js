@@ -5,7 +5,7 @@ import { act } from './dialog.js'
 import { button, element, facts, fill, heading, tag } from './elements.js'
 import { call } from './server.js'
 import { identifier } from './statement.js'
-import { filter, pager, table } from './table.js'
+import { filter, noneYet, pager, table } from './table.js'
 import { about, age, bytes, count, counted, moment, rate, stored } from './text.js'
 
 /** @import { Page, Query, QueryDetail } from './answers.js' */
@@ -40,7 +40,7 @@ function show(container, page) {
   const given = address().query.get('filter') ?? ''
   const empty =
     given === ''
-      ? ['No queries yet. Create one in the ', element('a', { href: link(['sql']) }, 'SQL editor'), '.']
+      ? noneYet(page, 'queries', [' Create one in the ', element('a', { href: link(['sql']) }, 'SQL editor'), '.'])
       : ['No query or stream name contains ', stored(given), '.']
   fill(
     container,

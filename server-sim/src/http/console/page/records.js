@@ -10,12 +10,6 @@ import { bytes, moment, stored } from './text.js'
 /** @import { Content } from './content.js' */
 
 /**
- * A record in a list.
- *
- * @typedef {Pick<Record, 'id' | 'time_ms' | 'key' | 'kind' | 'text'> & Partial<Record>} Listed
- */
-
-/**
  * The list of a stream's newest records.
  *
  * @param {string} path of the stream
@@ -56,17 +50,17 @@ function show(container, newest) {
 
 /**
  * @param {string} label
- * @param {Listed[]} listed
+ * @param {Record[]} listed
  */
 export function recordList(label, listed) {
-  const row = (/** @type {Listed} */ record) =>
+  const row = (/** @type {Record} */ record) =>
     element(
       'li',
       { 'data-key': record.id },
       element('a', { href: link(['records', record.id]) }, moment(record.time_ms)),
       record.key === '' ? null : element('span', { class: 'key', title: 'Key' }, stored(record.key)),
       element('code', { class: record.kind }, record.text === '' ? '(empty)' : stored(record.text)),
-      record.is_cut ? element('span', { class: 'more' }, bytes(record.size ?? 0)) : null,
+      record.is_cut ? element('span', { class: 'more' }, bytes(record.size)) : null,
     )
   return element('ol', { tabindex: '0', 'aria-label': label }, listed.map(row))
 }

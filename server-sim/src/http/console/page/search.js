@@ -8,14 +8,13 @@ import { ask, reason } from './server.js'
 import { identifier, literal, run } from './statement.js'
 import { counted, stored } from './text.js'
 
-/** @import { Found } from './answers.js' */
-/** @import { Listed } from './records.js' */
+/** @import { Found, Record } from './answers.js' */
 
 /** @typedef {{ from: number, until: number, key: string, where: string }} Search times are NaN if not given */
 
 /**
  * @typedef {object} Results
- * @property {Listed[]} records
+ * @property {Record[]} records
  * @property {string[]} warnings
  * @property {number | null} scanned
  * @property {boolean} hasMore
@@ -25,8 +24,6 @@ import { counted, stored } from './text.js'
 const PAGE_RECORDS = 50
 /** Maximum records on the page. */
 const MAX_RECORDS = 1000
-/** Maximum characters shown of a match of a condition. */
-const MAX_PREVIEW_CHARS = 1024
 
 /**
  * @param {string} name
@@ -112,7 +109,7 @@ function byKey(name, { from, until, key }) {
 }
 
 /**
- * Searches with a `SELECT`, which sees only JSON objects.
+ * Searches with a `SELECT`, which sees only JSON objects. It selects only ids, because SQL rounds very long numbers.
  * @param {string} name
  * @param {Search} wanted
  * @returns {Step}
@@ -126,35 +123,20 @@ function byCondition(name, { from, until, key, where }) {
     // A link can supply the condition. It comes last and the line break ends its comments, so it cannot hide the `LIMIT`.
     `(\n${where}\n)`,
   ]
-  const columns = '@id AS "@@id", @time AS "@@time", @key AS "@@key", *'
-  const select = `SELECT ${columns} FROM ${identifier(name)} WHERE ${conditions.filter(Boolean).join(' AND ')}`
+  const select = `SELECT @id AS "@@id" FROM ${identifier(name)} WHERE ${conditions.filter(Boolean).join(' AND ')}`
   return async (results, signal) => {
-    /** @type {Listed[]} */
+    /** @type {string[]} */
     const found = []
     const page = `LIMIT ${PAGE_RECORDS + 1} OFFSET ${results.records.length}`
     // The server's default may be the first dialect, which cannot read stored records.
     await run(`${select} ${page} WITH (DIALECT = 2)`, signal, {
-      row: (row) => found.push(listed(row)) <= PAGE_RECORDS,
+      row: (row) => found.push(JSON.parse(row.get('@@id') ?? 'null')) <= PAGE_RECORDS,
       warnings: (messages) => (results.warnings = messages),
     })
-    results.records.push(...found.slice(0, PAGE_RECORDS))
+    const path = `streams/${encodeURIComponent(name)}/records-by-id`
+    results.records.push(...(await ask(path, signal, found.slice(0, PAGE_RECORDS))))
     results.hasMore = found.length > PAGE_RECORDS
   }
-}
-
-/**
- * @param {import('./statement.js').Row} row
- * @returns {Listed}
- */
-function listed(row) {
-  const [id, time, key] = ['@@id', '@@time', '@@key'].map((name) => {
-    const value = JSON.parse(row.get(name) ?? 'null')
-    row.delete(name)
-    return String(value ?? '')
-  })
-  const text = `{${[...row].map(([name, value]) => `${JSON.stringify(name)}:${value}`).join()}}`
-  const shown = text.length > MAX_PREVIEW_CHARS ? text.slice(0, MAX_PREVIEW_CHARS) + '…' : text
-  return { id, time_ms: Date.parse(time), key, kind: 'json', text: shown }
 }
 
 /**

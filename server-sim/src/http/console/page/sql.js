@@ -3,8 +3,9 @@
 import { address, link } from './address.js'
 import { dialog } from './dialog.js'
 import { element, fill } from './elements.js'
+import { unnested } from './listing.js'
 import { reason } from './server.js'
-import { isDestructive, run } from './statement.js'
+import { isAboutResources, isDestructive, run } from './statement.js'
 import { table } from './table.js'
 import { count, counted, stored } from './text.js'
 
@@ -103,6 +104,17 @@ async function follow(statement, signal, report) {
   const outcome = { rows: [], received: 0, warnings: [], isLive: false, state: 'running', failure: '' }
   let timer = 0
   const changed = () => (timer ||= setTimeout(() => ((timer = 0), report(outcome)), RENDER_MS))
+  /** @param {Row} row */
+  function add(row) {
+    if (outcome.rows.length === MAX_ROWS) {
+      if (!outcome.isLive) outcome.state = 'limited'
+      if (!outcome.isLive) return false
+      outcome.rows.shift()
+    }
+    outcome.rows.push({ number: ++outcome.received, row })
+    changed()
+    return true
+  }
   report(outcome)
   try {
     await run(statement, signal, {
@@ -110,16 +122,7 @@ async function follow(statement, signal, report) {
         outcome.isLive = isLive
         changed()
       },
-      row(row) {
-        if (outcome.rows.length === MAX_ROWS) {
-          if (!outcome.isLive) outcome.state = 'limited'
-          if (!outcome.isLive) return false
-          outcome.rows.shift()
-        }
-        outcome.rows.push({ number: ++outcome.received, row })
-        changed()
-        return true
-      },
+      row: isAboutResources(statement) ? (row) => unnested(row).every(add) : add,
       warnings(messages) {
         outcome.warnings = messages
         changed()

@@ -53,8 +53,20 @@ function hasFields(value, names) {
  * @param {string} sql
  */
 export function isDestructive(sql) {
-  const words = sql.replace(/(--|\/\/)[^\r\n]*|\/\*.*?\*\//gs, ' ')
-  return /^\W*(DROP|TERMINATE|ALTER|CREATE\s+OR\s+REPLACE)\b/i.test(words)
+  return /^\W*(DROP|TERMINATE|ALTER|CREATE\s+OR\s+REPLACE)\b/i.test(withoutComments(sql))
+}
+
+/**
+ * Returns whether the result of a statement describes resources.
+ * @param {string} sql
+ */
+export function isAboutResources(sql) {
+  return /^\W*(SHOW|DESC|DESCRIBE|CREATE|ALTER)\b/i.test(withoutComments(sql))
+}
+
+/** @param {string} sql */
+function withoutComments(sql) {
+  return sql.replace(/(--|\/\/)[^\r\n]*|\/\*.*?\*\//gs, ' ')
 }
 
 /**

@@ -110,14 +110,21 @@ export function deleteStream(stream) {
   const held = about(stream, counted(stream.records, 'record'))
   const { named, hidden } = stream.dead_letter_users
   const users = hidden === 0 ? named : [...named, `${hidden} that your token cannot list`]
+  const unnamed = stream.queries.filter((query) => query === null).length
+  const readers = [
+    ...stream.queries.filter((query) => query !== null),
+    ...(unnamed === 0 ? [] : [`${unnamed} without a name that your token can list`]),
+  ]
   const obstacles = [
     ...(subscriptions.length === 0 ? [] : [`has ${counted(subscriptions.length, 'subscription')}`]),
+    ...(readers.length === 0 ? [] : ['is the source of a query']),
     ...(users.length === 0 ? [] : ['is a dead-letter stream']),
   ]
   dialog({
     title: ['Delete ', stored(name)],
     content: [
       element('p', {}, `Permanently deletes the stream with ${held}. Queries and connectors that use it stop.`),
+      readers.length === 0 ? null : element('p', {}, 'These queries read it: ', stored(readers.join(', ')), '.'),
       users.length === 0
         ? null
         : element(

@@ -6,7 +6,7 @@ import { button, element, facts, fill, heading, slot } from './elements.js'
 import { records } from './records.js'
 import { identifier } from './statement.js'
 import { appendRecord, changeRetention, createStream, deleteStream, trimStream } from './stream_actions.js'
-import { filter, pager, table } from './table.js'
+import { filter, noneYet, pager, table } from './table.js'
 import { about, bytes, count, counted, moment, percent, period, rate, stored } from './text.js'
 
 /** @import { Stream, StreamDetail, StreamList, StreamShard } from './answers.js' */
@@ -25,7 +25,7 @@ export function streams() {
  */
 function show(container, page) {
   const given = address().query.get('filter') ?? ''
-  const empty = given === '' ? 'No streams yet.' : ['No stream name contains ', stored(given), '.']
+  const empty = given === '' ? noneYet(page, 'streams') : ['No stream name contains ', stored(given), '.']
   fill(
     container,
     heading(null, 'Streams', page.can_create ? button('Create stream', createStream, 'primary') : null),

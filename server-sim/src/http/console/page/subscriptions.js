@@ -4,7 +4,7 @@ import { address, link } from './address.js'
 import { charts } from './charts.js'
 import { button, element, facts, fill, heading, slot, tag } from './elements.js'
 import { deleteSubscription, redriveSubscription, seekSubscription } from './subscription_actions.js'
-import { filter, pager, table } from './table.js'
+import { filter, noneYet, pager, table } from './table.js'
 import { about, age, compact, count, counted, duration, moment, rate, stored } from './text.js'
 
 /** @import { Page, Subscription, SubscriptionBlocker, SubscriptionDetail, SubscriptionStatus } from './answers.js' */
@@ -52,7 +52,7 @@ function streamLink(name) {
 function show(container, page) {
   const given = address().query.get('filter') ?? ''
   const empty =
-    given === '' ? 'No subscriptions yet.' : ['No subscription or stream name contains ', stored(given), '.']
+    given === '' ? noneYet(page, 'subscriptions') : ['No subscription or stream name contains ', stored(given), '.']
   const known = (/** @type {Subscription} */ row, /** @type {string} */ text) =>
     row.node === null ? '?' : about(row, text)
   const stream = address().query.get('stream')
@@ -237,7 +237,12 @@ function detail(container, seen, history) {
             },
             { title: 'Lag', isNumber: true, cell: (shard) => about(shard, count(shard.records_behind)) },
             { title: 'Oldest pending', isNumber: true, cell: (shard) => about(shard, age(shard.oldest_ms)) },
-            { title: 'In flight', isNumber: true, needs: 'wide', cell: (shard) => count(shard.unacked) },
+            {
+              title: 'Delivered, unacknowledged',
+              isNumber: true,
+              needs: 'wide',
+              cell: (shard) => count(shard.unacked),
+            },
           ],
           shards.rows,
           (shard) => shard.id,

@@ -126,3 +126,14 @@ export function pager({ total, page, pages, rows }, one, many) {
     to(page + 1, 'Next →'),
   )
 }
+
+/**
+ * The text of an empty list. It does not claim that the list is empty if the token may hide rows.
+ * @param {{ is_restricted: boolean }} page
+ * @param {string} things
+ * @param {Content} [advice] how to create the first one
+ * @returns {Content}
+ */
+export function noneYet(page, things, advice = null) {
+  return page.is_restricted ? `No ${things} that your token may see.` : [`No ${things} yet.`, advice]
+}
