@@ -24,10 +24,14 @@ pub(crate) fn flag_of(option: &str) -> Option<&'static str> {
 /// Advice for an address at which [`speaks_http`] is true.
 pub(crate) const HTTP_PORT: &str = "this is the HTTP port of a node, or another web server: clients use the server's --port, 6570 by default";
 
-/// Whether the error shows that a web server responded with JSON or HTML. A 5xx status does not count, because a proxy may get
-/// its backend soon.
+/// Returns the HTTP status if the error is about a response that is not gRPC.
+pub(crate) fn http_status(error: &str) -> Option<u16> {
+    error.split_once("the response is not gRPC but HTTP ")?.1.get(..3)?.parse().ok()
+}
+
+/// Whether the error shows that a web server responded. The statuses of a gateway that may soon reach a node do not count.
 pub(crate) fn speaks_http(error: &str) -> bool {
-    error.contains("invalid compression flag") && !error.contains("status: 5")
+    http_status(error).is_some_and(|status| status < 500 && status != 429)
 }
 
 /// Whether the client rejected an option before contacting a server.
@@ -135,8 +139,7 @@ mod tests {
 
     #[test]
     fn http_server_is_distinguished_from_a_proxy_without_backend() {
-        let answer =
-            "received message with invalid compression flag: 123 while receiving response with status: ";
+        let answer = "connect: the response is not gRPC but HTTP ";
         assert!(speaks_http(&format!("{answer}404 Not Found")));
         assert!(!speaks_http(&format!("{answer}503 Service Unavailable")));
         assert!(!speaks_http("connection refused"));

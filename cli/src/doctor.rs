@@ -1,6 +1,7 @@
-//! `hstream doctor`: checks each step of a connection separately.
+//! `hstream doctor`: checks each step of a connection separately, and then asks the nodes for their problems.
 
-use crate::access::{Access, HTTP_PORT, is_about_option, speaks_http, with_options};
+use crate::access::{Access, HTTP_PORT, http_status, is_about_option, speaks_http, with_options};
+use crate::node_problems::{self, NodeProblem};
 use crate::show::Show;
 use crate::table::table;
 use crate::text::{self, plain};
@@ -20,7 +21,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The result of one step.
 struct Finding {
-    step: &'static str,
+    step: String,
     is_ok: bool,
     saw: String,
     /// The suggested fix.
@@ -31,12 +32,12 @@ struct Finding {
 struct Findings(Vec<Finding>);
 
 impl Findings {
-    fn ok(&mut self, step: &'static str, saw: impl Into<String>) {
-        self.0.push(Finding { step, is_ok: true, saw: saw.into(), advice: String::new() });
+    fn ok(&mut self, step: &str, saw: impl Into<String>) {
+        self.0.push(Finding { step: step.to_owned(), is_ok: true, saw: saw.into(), advice: String::new() });
     }
 
-    fn problem(&mut self, step: &'static str, saw: impl Into<String>, advice: impl Into<String>) {
-        self.0.push(Finding { step, is_ok: false, saw: saw.into(), advice: advice.into() });
+    fn problem(&mut self, step: &str, saw: impl Into<String>, advice: impl Into<String>) {
+        self.0.push(Finding { step: step.to_owned(), is_ok: false, saw: saw.into(), advice: advice.into() });
     }
 
     fn show(self, show: Show) -> Result<ExitCode> {
@@ -49,7 +50,7 @@ impl Findings {
         show.either(json, || {
             let word = |is_ok| if is_ok { "ok" } else { "PROBLEM" };
             let rows = self.0.iter().map(|found| {
-                [found.step.to_owned(), word(found.is_ok).to_owned(), plain(&found.saw), plain(&found.advice)]
+                [plain(&found.step), word(found.is_ok).to_owned(), plain(&found.saw), plain(&found.advice)]
             });
             table(["Step", "Result", "Seen", "What to do"], rows)
         })?;
@@ -70,7 +71,12 @@ pub(crate) async fn run(access: &Access, show: Show) -> Result<ExitCode> {
         reached |= check_address(&address, &mut findings).await;
     }
     if reached && let Some(client) = check_credentials(access, &mut findings).await? {
-        check_advertised_addresses(&client, &mut findings).await;
+        let reachable = check_advertised_addresses(&client, &mut findings).await;
+        for NodeProblem { node, resource, notice, advice } in
+            node_problems::of_nodes(&client, &reachable).await
+        {
+            findings.problem(&resource, format!("node {node}: {notice}"), advice);
+        }
         let _ = client.close(STEP_TIMEOUT).await;
     }
     findings.show(show)
@@ -151,7 +157,8 @@ async fn check_credentials(access: &Access, findings: &mut Findings) -> Result<O
         Err(error) if is_about_option(&error) => return Err(with_options(error).into()),
         Err(error) => error,
     };
-    if error.kind() == ErrorKind::Unauthenticated {
+    let text = whole_text(&error);
+    if error.kind() == ErrorKind::Unauthenticated && !speaks_http(&text) {
         findings.ok("TLS", if access.is_secure() { "the certificate is trusted" } else { "not used" });
         let (saw, advice) = match access.token {
             None => ("the server requires a token", "give it with --token or HSTREAM_TOKEN"),
@@ -163,9 +170,10 @@ async fn check_credentials(access: &Access, findings: &mut Findings) -> Result<O
         findings.problem("token", saw, advice);
         return Ok(None);
     }
-    let text = whole_text(&error);
     if speaks_http(&text) {
         findings.problem("server", "a web server answers", HTTP_PORT);
+    } else if http_status(&text).is_some() {
+        findings.problem("gateway", text, "check that the nodes run, and read the gateway's error log");
     } else if let Some(advice) = certificate_advice(&text) {
         findings.problem("TLS", text, advice);
     } else if has_tls_mismatch(access).await {
@@ -264,8 +272,8 @@ fn advice_for(node: &Node) -> String {
     }
 }
 
-/// Checks the advertised addresses, all of which the client must be able to reach.
-async fn check_advertised_addresses(client: &Client, findings: &mut Findings) {
+/// Checks the advertised addresses, all of which the client must be able to reach. Returns the reachable nodes.
+async fn check_advertised_addresses(client: &Client, findings: &mut Findings) -> Vec<Node> {
     let nodes = match client.describe_cluster().await {
         Ok(description) => description.nodes,
         Err(error) => {
@@ -274,9 +282,10 @@ async fn check_advertised_addresses(client: &Client, findings: &mut Findings) {
                 error.to_string(),
                 "the node answers, but does not know its cluster yet",
             );
-            return;
+            return Vec::new();
         }
     };
+    let mut reachable = Vec::new();
     for node in nodes {
         let name = format!("node {} at {}", node.id, node.address);
         if node.state != NodeState::Running {
@@ -290,7 +299,10 @@ async fn check_advertised_addresses(client: &Client, findings: &mut Findings) {
             Err(_) => Err("its name has no address".to_owned()),
         };
         match reached {
-            Ok(()) => findings.ok("advertised address", name),
+            Ok(()) => {
+findings.ok("advertised address", name);
+reachable.push(node);
+}
             Err(saw) => findings.problem(
                 "advertised address",
                 format!("{name}: {saw}"),
@@ -298,6 +310,7 @@ async fn check_advertised_addresses(client: &Client, findings: &mut Findings) {
             ),
         }
     }
+    reachable
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ mod init;
 mod interrupt;
 mod lookup;
 mod node;
+mod node_problems;
 mod pipe;
 mod progress;
 mod read;

@@ -1,13 +1,14 @@
 //! `hstream node`: inspects and manages cluster nodes.
 
 use crate::admin::Admin;
+use crate::node_problems::{self, NodeProblem};
 use crate::show::Show;
 use crate::table::table;
 use crate::text::plain;
 use anyhow::{Result, bail};
 use clap::Subcommand;
 use hstreamdb::{Client, Node as Member, NodeState, bindings::Value};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -19,7 +20,7 @@ const NOTICES_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) enum Node {
     /// List the id and address of every live node
     List,
-    /// Show the state, address and version of one node or all nodes, including dead ones
+    /// Show the state, address, version and problems of one node or all nodes, including dead ones
     Status {
         /// Id of the node
         #[arg(conflicts_with = "id")]
@@ -59,9 +60,13 @@ impl Node {
                 let id = node.or(*id);
                 let mut text = status(&nodes, id)?;
                 nodes.retain(|node| id.is_none_or(|id| node.id == id));
-                let missing = missing_replicas(client).await;
+                let (missing, problems) =
+                    tokio::join!(missing_replicas(client), node_problems::of_nodes(client, &nodes));
+                for NodeProblem { node, notice, advice, .. } in &problems {
+                    text = format!("{text}\n\nNode {node}: {}; {}.", plain(notice), plain(advice));
+                }
                 missing.iter().for_each(|notice| text = format!("{text}\n\n{}", plain(notice)));
-                show.either(with_notices(Value::from(nodes).into(), &missing), || text)
+                show.either(with_notices(Value::from(nodes).into(), &missing, &problems), || text)
             }
             Node::CheckRunning { minimum_running } => match check_running(&nodes, *minimum_running) {
                 Ok(text) => show.either(Value::from(nodes), || plain(&text)),
@@ -78,11 +83,15 @@ async fn missing_replicas(client: &Client) -> Vec<String> {
     timeout(NOTICES_TIMEOUT, client.replica_notices()).await.ok().and_then(Result::ok).unwrap_or_default()
 }
 
-/// Adds the cluster-wide replication warnings to each node.
-fn with_notices(mut nodes: Json, under_replicated: &[String]) -> Json {
+/// Adds the cluster-wide replication warnings and its own problems to each node.
+fn with_notices(mut nodes: Json, under_replicated: &[String], problems: &[NodeProblem]) -> Json {
     let nodes_of = nodes.as_array_mut().into_iter().flatten().filter_map(Json::as_object_mut);
     nodes_of.for_each(|node| {
         node.insert("missing_copies".to_owned(), under_replicated.into());
+        let id = node.get("id").and_then(Json::as_u64);
+        let own: Vec<&NodeProblem> =
+            problems.iter().filter(|problem| Some(problem.node.into()) == id).collect();
+        node.insert("problems".to_owned(), json!(own));
     });
     nodes
 }
@@ -166,6 +175,16 @@ mod tests {
         let text =
             check_running(&[node(1, NodeState::Starting), node(2, NodeState::Starting)], 1).unwrap_err();
         assert!(text.starts_with("0 of 2 nodes are running: ") && text.ends_with("`hstream init`"), "{text}");
+    }
+
+    #[test]
+    fn each_node_has_its_own_problems_in_json() {
+        let nodes = Value::from(vec![node(1, NodeState::Running), node(2, NodeState::Running)]);
+        let full =
+            NodeProblem { node: 2, resource: "disk".into(), notice: "full".into(), advice: "trim".into() };
+        let shown = with_notices(nodes.into(), &[], &[full]);
+        assert_eq!(shown[0]["problems"], json!([]));
+        assert_eq!(shown[1]["problems"], json!([{"resource": "disk", "notice": "full", "advice": "trim"}]));
     }
 
     #[test]

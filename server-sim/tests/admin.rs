@@ -194,11 +194,16 @@ async fn query_view_and_connector_commands_report_empty_lists_and_not_found() {
         assert!(rows.is_empty());
     }
     assert!(error(client, "server query status -i q").await.contains("query q"));
-    for command in ["query describe -i q", "query resume --id q"] {
+    for command in ["query describe -i q", "query resume --id q", "query describe q", "query resume q"] {
         assert_eq!(failure(client, &format!("server {command}")).await, (Code::NotFound, 400));
     }
-    for command in ["connector describe -i c", "connector resume -i c", "connector delete --id=c"] {
-        assert_eq!(failure(client, &format!("server {command}")).await, (Code::NotFound, 600));
+    for command in ["describe", "resume", "delete"] {
+        for name in ["c", "-i c", "--id=c"] {
+            assert_eq!(
+                failure(client, &format!("server connector {command} {name}")).await,
+                (Code::NotFound, 600)
+            );
+        }
     }
     fixture.node.stop().await;
 }

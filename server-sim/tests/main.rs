@@ -15,6 +15,7 @@ mod clock_skew;
 mod connections;
 mod data_loss;
 mod deleted_streams;
+mod full_disk;
 mod http;
 mod lifecycle;
 mod listeners;

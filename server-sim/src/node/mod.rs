@@ -16,6 +16,7 @@ mod lease_expiry;
 mod listeners;
 mod membership;
 pub(crate) mod named_producer;
+pub(crate) mod problems;
 pub(crate) mod progress;
 mod reflection;
 pub(crate) mod resources;

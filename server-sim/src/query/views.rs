@@ -4,6 +4,7 @@ use super::definition::{Definition, Source};
 use super::manager::Queries;
 use super::report::{Dropped, dropped_rows};
 use crate::cluster::ownership::Kind;
+use crate::disk_space::DiskSpace;
 use crate::error::{Class, Result, ServerError};
 use crate::store::{Lsn, ShardId, background};
 use crate::task::DesiredState;
@@ -21,6 +22,8 @@ use tonic::Code;
 pub(crate) const VIEW_READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// Poll interval while a view's query is not running yet.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Interval at which a waiting read checks whether a full disk has stalled the view's query.
+const STALL_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The result of a `SELECT` from a view, with the facts that qualify it.
 #[derive(Debug)]
@@ -29,9 +32,9 @@ pub struct ViewRows {
     pub rows: Box<dyn RowSet>,
     /// The source rows that the view's query has dropped, by reason.
     pub dropped: BTreeMap<String, Dropped>,
-    /// Paused, terminated or aborted, if the view's query does not run.
+    /// The state of the view's query, if it is stopped or waits for disk space.
     pub state: Option<TaskStatusPb>,
-    /// The reason why the query was aborted.
+    /// The reason why the query was aborted, or waits.
     pub trouble: Option<String>,
 }
 
@@ -76,7 +79,11 @@ impl Queries {
             loop {
                 let rows = match self.stopped_state(&definition).await? {
                     Some(state) => self.read_stopped(&definition, state, read).await?,
-                    None => self.read_running(&definition, read).await?,
+                    None => tokio::select! {
+                        biased;
+                        rows = self.read_running(&definition, read) => rows?,
+                        () = self.stall_on_full_disk(&definition) => None,
+                    },
                 };
                 if let Some(rows) = rows {
                     return Ok(rows);
@@ -109,7 +116,23 @@ impl Queries {
         }
         let state = self.report_of(&definition.id).state(definition.intent, definition.terminated);
         let stopped = [TaskStatusPb::TaskPaused, TaskStatusPb::TaskTerminated, TaskStatusPb::TaskAborted];
-        Ok(stopped.contains(&state).then_some(state))
+        Ok((stopped.contains(&state) || self.waits_for_disk_space(definition)).then_some(state))
+    }
+
+    /// Whether the query cannot continue until there is space for its journal. It answers no reads meanwhile.
+    fn waits_for_disk_space(&self, definition: &Definition) -> bool {
+        self.report_of(&definition.id).trouble().is_some()
+            && DiskSpace::of(&self.context.journals.figures()) != DiskSpace::Enough
+    }
+
+    /// Resolves once the query waits for disk space.
+    async fn stall_on_full_disk(&self, definition: &Definition) {
+        loop {
+            sleep(STALL_POLL_INTERVAL).await;
+            if self.waits_for_disk_space(definition) {
+                return;
+            }
+        }
     }
 
     /// Returns `None` if no run is active, or if the runs end before they answer.
@@ -155,7 +178,8 @@ impl Queries {
             Err(Failure::Engine(error)) => return Err(self.sql_error(&error)),
             rows => rows.map_err(|failure| unreadable(definition, state, failure))?,
         };
-        let trouble = self.report_of(&definition.id).trouble().filter(|_| state == TaskStatusPb::TaskAborted);
+        let is_intended = [TaskStatusPb::TaskPaused, TaskStatusPb::TaskTerminated].contains(&state);
+        let trouble = self.report_of(&definition.id).trouble().filter(|_| !is_intended);
         Ok(Some(ViewRows { rows, dropped: dropped_rows(view.status()), state: Some(state), trouble }))
     }
 

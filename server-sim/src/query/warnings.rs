@@ -51,13 +51,15 @@ pub(crate) fn about_view(view: &Definition, read: &ViewRows) -> Vec<QueryWarning
         let reason = match state {
             TaskStatusPb::TaskPaused => "paused",
             TaskStatusPb::TaskTerminated => "terminated",
-            _ => "aborted",
+            TaskStatusPb::TaskAborted => "aborted",
+            _ => "stalled",
+        };
+        let remedy = match reason {
+            "stalled" => "it continues when the disk has space".to_owned(),
+            _ => format!("RESUME QUERY {} continues it", view.id),
         };
         let cause = read.trouble.as_deref().map(|cause| format!(" ({})", quoted(cause))).unwrap_or_default();
-        let message = format!(
-            "{subject} is {reason}{cause}, so its rows may be out of date; RESUME QUERY {} continues it",
-            view.id
-        );
+        let message = format!("{subject} is {reason}{cause}, so its rows may be out of date; {remedy}");
         QueryWarning { reason: reason.to_owned(), rows: 0, message }
     });
     let dropped =

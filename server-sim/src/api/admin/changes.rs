@@ -39,7 +39,7 @@ fn effect(command: &str) -> Option<Effect> {
         "connector resume" => Changes("resume_connector"),
         "connector delete" => Changes("delete_connector"),
         "meta clean-connectors" => Changes("clean_connectors"),
-        "stats" | "lookup" | "status" | "ready" => Reads,
+        "stats" | "lookup" | "status" | "check" | "ready" => Reads,
         "stream list" | "stream describe" | "stream storage" | "stream check" => Reads,
         "sub list" | "sub describe" | "sub check" | "sub policies" | "sub lag" => Reads,
         "query list" | "query status" | "query describe" | "query progress" | "view list" => Reads,

@@ -1,6 +1,7 @@
 //! The `connector` admin commands.
 
 use super::super::placement;
+use super::name::Name;
 use super::output::CommandOutput;
 use crate::cluster::ownership::Kind;
 use crate::error::Result;
@@ -9,25 +10,18 @@ use crate::node::access::Access;
 use crate::node::resources::Resources;
 use crate::store::now_ms;
 use chrono::{DateTime, SecondsFormat, Utc};
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Connector {
     /// List all connectors
     List,
     /// Show one connector
-    Describe(ConnectorArg),
+    Describe(Name),
     /// Resume a connector
-    Resume(ConnectorArg),
+    Resume(Name),
     /// Delete a connector
-    Delete(ConnectorArg),
-}
-
-#[derive(Debug, Args)]
-pub(super) struct ConnectorArg {
-    /// Connector name
-    #[arg(short, long)]
-    id: String,
+    Delete(Name),
 }
 
 const HEADERS: [&str; 7] = ["Connector Name", "Type", "Target", "Task ID", "Status", "CreatedTime", "Node"];
@@ -36,7 +30,7 @@ impl Connector {
     /// Returns the connector whose owner must run the command.
     pub(super) fn owned(&self) -> Option<&str> {
         match self {
-            Connector::Resume(ConnectorArg { id }) | Connector::Delete(ConnectorArg { id }) => Some(id),
+            Connector::Resume(name) | Connector::Delete(name) => Some(name.as_str()),
             Connector::List | Connector::Describe(_) => None,
         }
     }
@@ -46,8 +40,9 @@ impl Connector {
             Connector::List => {
                 Ok(CommandOutput::table(HEADERS, node.visible_connectors().await?.iter().map(row)))
             }
-            Connector::Describe(ConnectorArg { id }) => {
-                let shown = node.connector(&id).await?.connectors.get(&id).await?;
+            Connector::Describe(name) => {
+                let id = name.as_str();
+                let shown = node.connector(id).await?.connectors.get(id).await?;
                 let [name, kind, target, task, status, created, node] = row(&shown);
                 let config = shown.definition.shown().to_string();
                 let row =
@@ -56,18 +51,20 @@ impl Connector {
                 let headers = [name, kind, target, task, status, created, node, "Progress", "Config"];
                 Ok(CommandOutput::table(headers, [row]))
             }
-            Connector::Resume(ConnectorArg { id }) => {
-                let Resources { connectors, .. } = node.connector(&id).await?;
-                connectors.get(&id).await?;
-                placement::here(node, Kind::Connector, &id).await?;
-                connectors.resume(&id).await?;
+            Connector::Resume(name) => {
+                let id = name.as_str();
+                let Resources { connectors, .. } = node.connector(id).await?;
+                connectors.get(id).await?;
+                placement::here(node, Kind::Connector, id).await?;
+                connectors.resume(id).await?;
                 Ok(CommandOutput::ok())
             }
-            Connector::Delete(ConnectorArg { id }) => {
-                let Resources { connectors, .. } = node.connector(&id).await?;
-                connectors.get(&id).await?;
-                placement::here(node, Kind::Connector, &id).await?;
-                connectors.delete(&id).await?;
+            Connector::Delete(name) => {
+                let id = name.as_str();
+                let Resources { connectors, .. } = node.connector(id).await?;
+                connectors.get(id).await?;
+                placement::here(node, Kind::Connector, id).await?;
+                connectors.delete(id).await?;
                 Ok(CommandOutput::ok())
             }
         }

@@ -9,6 +9,7 @@ mod connector;
 mod interval;
 mod lookup;
 mod meta;
+mod name;
 mod node;
 mod output;
 mod query;
@@ -75,6 +76,8 @@ enum Command {
     Meta(meta::Meta),
     /// Show the state of each node in the cluster
     Status,
+    /// Show the problems of this node, such as a full disk
+    Check,
     /// Remove a dead node from the member list; it is listed again if it restarts
     Forget {
         /// Node id
@@ -135,6 +138,7 @@ async fn run(node: &Access, through: Option<ListenerKey>, command: Command) -> R
         Command::Connector(command) => command.run(node).await,
         Command::Meta(command) => command.run(node).await,
         Command::Status => Ok(node::status(node, through.as_deref())),
+        Command::Check => Ok(node::check(node)),
         Command::Forget { id } => node::forget(node, NodeId(id)).await,
         Command::Init => node::init(node).await,
         Command::Ready => Ok(node::ready(node)),
@@ -199,6 +203,7 @@ mod tests {
         let policy = Change::new("alter_subscription", "s").with("max_deliveries", 0);
         assert_eq!(change("server sub policy s --max-deliveries 0"), Some(policy));
         assert_eq!(change("server connector delete --id c"), Some(Change::new("delete_connector", "c")));
+        assert_eq!(change("server connector delete c"), Some(Change::new("delete_connector", "c")));
         for line in ["server sub policy s", "server sub queue s", "server stream list"] {
             assert_eq!(change(line), None, "{line}");
         }
@@ -215,6 +220,8 @@ mod tests {
             ("server stream create", "<NAME>"),
             ("server stream create s -s many", "invalid value 'many'"),
             ("server sub create s", "--stream"),
+            ("server connector resume", "<NAME|--id <ID>>"),
+            ("server connector resume a --id b", "cannot be used with"),
             ("server stats nothing appends", "possible values"),
             ("server stream describe 'open", "inside a quotation"),
         ] {

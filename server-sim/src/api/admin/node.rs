@@ -1,4 +1,4 @@
-//! The `status`, `forget`, `init` and `ready` admin commands.
+//! The `status`, `check`, `forget`, `init` and `ready` admin commands.
 
 use super::output::CommandOutput;
 use crate::api::cluster;
@@ -7,6 +7,7 @@ use crate::cluster::bootstrap::BootstrapError;
 use crate::cluster::{MemberState, NodeId};
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
+use crate::node::problems::problems;
 use hstreamdb_proto::api::NodeState;
 use tonic::Code;
 
@@ -25,6 +26,13 @@ fn state_name(state: NodeState) -> &'static str {
         NodeState::Unavailable => "Unavailable",
         NodeState::Dead => "Dead",
     }
+}
+
+pub(super) fn check(node: &Access) -> CommandOutput {
+    let rows = problems(node)
+        .into_iter()
+        .map(|problem| [problem.resource.to_owned(), problem.notice, problem.advice.to_owned()]);
+    CommandOutput::table(["Resource", "Notice", "Advice"], rows)
 }
 
 /// Removes a dead node from the member list of all nodes.

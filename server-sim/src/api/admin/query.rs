@@ -1,12 +1,13 @@
 //! The `query` admin commands.
 
+use super::name::Name;
 use super::output::CommandOutput;
 use crate::api::query::{self, state};
 use crate::api::query_progress::as_text;
 use crate::error::{Class, Result};
 use crate::node::access::Access;
 use crate::query::QueryDetails;
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use hstreamdb_proto::api::{ResumeQueryRequest, TaskStatusPb};
 
 #[derive(Debug, Subcommand)]
@@ -14,11 +15,11 @@ pub(super) enum Query {
     /// List all queries
     List,
     /// Show whether a query is running
-    Status(QueryArg),
+    Status(Name),
     /// Show one query
-    Describe(QueryArg),
+    Describe(Name),
     /// Resume a query
-    Resume(QueryArg),
+    Resume(Name),
     /// Report the progress of this node's queries as JSON, for nodes before 0.7
     #[command(hide = true)]
     Progress {
@@ -27,18 +28,11 @@ pub(super) enum Query {
     },
 }
 
-#[derive(Debug, Args)]
-pub(super) struct QueryArg {
-    /// Query id
-    #[arg(short, long)]
-    id: String,
-}
-
 impl Query {
     /// Returns the query whose owner must run the command.
     pub(super) fn owned(&self) -> Option<&str> {
         match self {
-            Query::Resume(QueryArg { id }) => Some(id),
+            Query::Resume(name) => Some(name.as_str()),
             _ => None,
         }
     }
@@ -52,7 +46,7 @@ impl Query {
                     .map(|shown| [id(shown), kind(shown), state_name(shown), created(shown), sql(shown)]);
                 Ok(CommandOutput::table(["Query ID", "Type", "Status", "CreatedTime", "SQL"], rows))
             }
-            Query::Status(QueryArg { id: name }) => match find(node, &name).await {
+            Query::Status(name) => match find(node, &name).await {
                 Ok(shown) => {
                     let runs = state(&shown) == TaskStatusPb::TaskRunning;
                     let consumer = if runs { "Running" } else { "Closed" }.to_owned();
@@ -60,11 +54,11 @@ impl Query {
                     Ok(CommandOutput::table(["Query ID", "Thread Status", "Consumer Status"], [row]))
                 }
                 Err(error) if error.class() == Some(Class::QueryNotFound) => {
-                    Ok(CommandOutput::Error(format!("query {name} is not found")))
+                    Ok(CommandOutput::Error(format!("query {} is not found", name.as_str())))
                 }
                 Err(error) => Err(error),
             },
-            Query::Describe(QueryArg { id: name }) => {
+            Query::Describe(name) => {
                 let shown = find(node, &name).await?;
                 let definition = &shown.definition;
                 let sources: Vec<&str> =
@@ -85,9 +79,9 @@ impl Query {
                 Ok(CommandOutput::table(headers, [row]))
             }
             Query::Progress { id } => as_text(node, id.as_deref()).await.map(CommandOutput::Plain),
-            Query::Resume(QueryArg { id: name }) => {
+            Query::Resume(name) => {
                 find(node, &name).await?;
-                query::resume(node, ResumeQueryRequest { id: name.clone() }).await?;
+                query::resume(node, ResumeQueryRequest { id: name.as_str().to_owned() }).await?;
                 let shown = find(node, &name).await?;
                 Ok(CommandOutput::table(
                     ["Query ID", "Status", "Node"],
@@ -98,8 +92,8 @@ impl Query {
     }
 }
 
-async fn find(node: &Access, id: &str) -> Result<QueryDetails> {
-    node.visible_query(id).await
+async fn find(node: &Access, name: &Name) -> Result<QueryDetails> {
+    node.visible_query(name.as_str()).await
 }
 
 fn id(shown: &QueryDetails) -> String {

@@ -1,0 +1,55 @@
+//! Finds the conditions under which a running node refuses work. `hstream doctor` and `hstream node status` show them.
+
+use super::context::NodeContext;
+use crate::disk_space::DiskSpace;
+use crate::store::LogStats;
+use hstream_query::internal::MemoryUsage;
+
+/// A condition that an operator has to correct.
+#[derive(Debug)]
+pub(crate) struct NodeProblem {
+    /// One word for the affected resource, such as `disk`.
+    pub(crate) resource: &'static str,
+    /// The condition and its effect, as a clause.
+    pub(crate) notice: String,
+    /// The remedy, as a clause.
+    pub(crate) advice: &'static str,
+}
+
+/// Returns the current problems of this node, without a call to the store.
+pub(crate) fn problems(node: &NodeContext) -> Vec<NodeProblem> {
+    let log = node.as_server().log.figures();
+    [disk(&log), store(&log), memory(&MemoryUsage::now())].into_iter().flatten().collect()
+}
+
+fn disk(log: &LogStats) -> Option<NodeProblem> {
+    let notice = match DiskSpace::of(log) {
+        DiskSpace::Enough => return None,
+        DiskSpace::Low { free_bytes } => {
+            format!("the disk is almost full: {} MiB are left for records", free_bytes >> 20)
+        }
+        DiskSpace::Full => "the disk is full, so appends fail and queries wait".to_owned(),
+    };
+    let advice = "run `hstream stream trim` or `hstream stream delete`, or give the store more space";
+    Some(NodeProblem { resource: "disk", notice, advice })
+}
+
+fn store(log: &LogStats) -> Option<NodeProblem> {
+    (!log.is_writable).then(|| NodeProblem {
+        resource: "store",
+        notice: "the store accepts no appends".to_owned(),
+        advice: "the node's log has the cause; after a failed write to the data directory, restart the node",
+    })
+}
+
+fn memory(usage: &MemoryUsage) -> Option<NodeProblem> {
+    usage.is_under_pressure().then(|| NodeProblem {
+        resource: "memory",
+        notice: format!(
+            "memory is short, so large statements and growing queries may fail: {} MiB are used or reserved, and the limit is {}",
+            usage.used_bytes >> 20,
+            usage.limit
+        ),
+        advice: "raise the limit, or pause or drop the largest queries (the metric hstream_query_held_bytes names them)",
+    })
+}
