@@ -204,6 +204,7 @@ part_conformance() {
     suite examples examples/test.sh
     suite conformance target/debug/conformance --broken --languages "$all_languages"
     suite conformance-jetstream env HSTREAM_TEST_STORE=nats target/debug/conformance --languages "$(size raw,rust "$all_languages")"
+    suite conformance-nginx target/debug/conformance --nginx --languages "$(size raw,rust "$all_languages")"
 }
 
 part_http() {

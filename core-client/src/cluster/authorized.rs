@@ -1,14 +1,15 @@
 //! A gRPC channel that adds the client's headers and current token to every call.
 
 use super::{
+    gateway::only_grpc,
     headers::CallHeaders,
     token::{Token, TokenSource},
     zero_copy_body::ZeroCopyBody,
 };
 use crate::error::{Error, ErrorKind};
-use futures::future::{BoxFuture, Either, OrElse, TryFutureExt as _};
+use futures::future::{BoxFuture, Either, FutureExt as _, Map, OrElse, TryFutureExt as _};
 use hstreamdb_proto::{api::ErrorCode, error_body::ErrorBody};
-use http::header::AUTHORIZATION;
+use http::{StatusCode, header::AUTHORIZATION};
 use std::{
     error::Error as StdError,
     sync::Arc,
@@ -24,6 +25,7 @@ type Response = http::Response<Body>;
 type Sent = <Channel as Service<Request>>::Future;
 type Answered = BoxFuture<'static, Result<Response, BoxError>>;
 type Failed = fn(tonic::transport::Error) -> Answered;
+type Checked = fn(Result<Response, BoxError>) -> Result<Response, BoxError>;
 
 /// Delay of the channel's timeout error, so that the caller's own, more descriptive timeout fires first.
 const CALLER_TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
@@ -52,7 +54,7 @@ impl Authorized {
 impl Service<Request> for Authorized {
     type Response = Response;
     type Error = BoxError;
-    type Future = Either<OrElse<Sent, Answered, Failed>, Answered>;
+    type Future = Either<Map<OrElse<Sent, Answered, Failed>, Checked>, Answered>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
         self.channel.poll_ready(cx).map_err(Into::into)
@@ -65,7 +67,8 @@ impl Service<Request> for Authorized {
         }
         let Some(tokens) = self.headers.tokens() else {
             let failed: Failed = |error| Box::pin(fail(error));
-            return Either::Left(self.channel.call(request).or_else(failed));
+            let checked: Checked = |response| Ok(only_grpc(response?)?);
+            return Either::Left(self.channel.call(request).or_else(failed).map(checked));
         };
         // Move the ready channel into the future and keep the clone.
         let clone = self.channel.clone();
@@ -74,7 +77,7 @@ impl Service<Request> for Authorized {
             let token = tokens.token().await.map_err(no_token)?;
             request.headers_mut().insert(AUTHORIZATION, token.header.clone());
             let response = channel.call(request).or_else(fail).await?;
-            Ok(check_token_status(&tokens, &token, response))
+            Ok(only_grpc(check_token_status(&tokens, &token, response))?)
         }))
     }
 }
@@ -86,10 +89,10 @@ async fn fail(error: tonic::transport::Error) -> Result<Response, BoxError> {
     Err(error.into())
 }
 
-/// Checks a trailers-only response, the form that rejections take, for a rejected token.
+/// Checks a trailers-only response, the form that rejections take, for a token that a node or a gateway has rejected.
 fn check_token_status(tokens: &TokenSource, token: &Token, response: Response) -> Response {
     let status = response.headers().get("grpc-status").map(|status| Code::from_bytes(status.as_bytes()));
-    if status != Some(Code::Unauthenticated) {
+    if status != Some(Code::Unauthenticated) && response.status() != StatusCode::UNAUTHORIZED {
         tokens.accepted(token);
         return response;
     }

@@ -1,11 +1,13 @@
 //! The crate's error type.
 
 mod advice;
+mod http_response;
 mod kind;
 mod status;
 mod transport;
 mod unseen;
 
+pub(crate) use http_response::HttpResponse;
 pub use kind::ErrorKind;
 pub(crate) use unseen::UnseenRecords;
 

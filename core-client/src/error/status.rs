@@ -1,6 +1,10 @@
 //! Maps a gRPC status to an error: its kind, whether it is retryable, and whether the call may have been applied.
 
-use super::{Error, ErrorKind, transport::is_unprocessed};
+use super::{
+    Error, ErrorKind,
+    http_response::HttpResponse,
+    transport::{is_truncated, is_unprocessed},
+};
 use crate::spelling;
 use hstreamdb_proto::{
     api::ErrorCode,
@@ -38,8 +42,13 @@ impl Error {
         }
         // An error from this client, such as a token provider failure. The request was never sent.
         let own = status.source().and_then(|source| source.downcast_ref::<Error>());
-        // A status from a server has no source. A transport failure has one, and its status code varies.
-        let transport = status.source().is_some() && own.is_none();
+        let http = status.source().and_then(|source| source.downcast_ref::<HttpResponse>());
+        let transport = match http {
+            // A gateway that cannot reach a node stands for a failed connection.
+            Some(_) => status.code() == Code::Unavailable,
+            // A status from a server has no source. A transport failure has one, and its status code varies.
+            None => (status.source().is_some() && own.is_none()) || is_truncated(status),
+        };
         let kind = match kind_of(status.code(), body.as_ref()) {
             ErrorKind::Timeout => ErrorKind::Timeout,
             _ if transport => ErrorKind::Unavailable,
@@ -51,8 +60,11 @@ impl Error {
         inner.transport = transport;
         inner.source = own.map(|error| Arc::new(error.clone()) as _);
         inner.retryable = transport || is_retryable(status.code(), body.as_ref());
-        inner.may_have_been_applied =
-            if transport { !is_unprocessed(status) } else { is_unclear(status.code(), body.as_ref()) };
+        inner.may_have_been_applied = match http {
+            Some(response) => response.may_have_been_applied(),
+            None if transport => !is_unprocessed(status),
+            None => is_unclear(status.code(), body.as_ref()),
+        };
         match body {
             Some(body) => {
                 inner.code = Some(body.error);

@@ -21,6 +21,13 @@ pub(super) fn is_unprocessed(status: &tonic::Status) -> bool {
     false
 }
 
+/// Whether the response ended without a status, because a gateway cut the call. `tonic` reports this without a source.
+pub(super) fn is_truncated(status: &tonic::Status) -> bool {
+    ["protocol error: missing grpc-status trailer", "Unexpected EOF decoding stream"]
+        .iter()
+        .any(|start| status.message().starts_with(start))
+}
+
 /// `h2` reports a `GOAWAY` only on the streams above its last stream id.
 fn is_refusal(error: &h2::Error) -> bool {
     error.is_remote() && (error.is_go_away() || error.reason() == Some(h2::Reason::REFUSED_STREAM))

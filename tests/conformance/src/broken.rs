@@ -21,6 +21,10 @@ pub const BROKEN: &[(Fault, &str)] = &[
     (Fault::ForgetAppends, "broken connections neither lose nor double an append"),
     (Fault::ForgetAppends, "a killed server loses nothing that was acknowledged"),
     (Fault::ForgetAppends, "a consumer goes on after the server was killed"),
+    (
+        Fault::ForgetAppends,
+        "an append, a consumer, a reader and a push query outlast a restart of the server",
+    ),
     (Fault::ForgetAppends, "an append against a server that hangs ends and says what is unknown"),
     (Fault::WrongCompression, "only unacknowledged records come again, compressed as before"),
     (Fault::DropAcks, "only unacknowledged records come again, compressed as before"),

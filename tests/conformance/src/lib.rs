@@ -10,6 +10,7 @@ pub mod broken;
 pub mod calls;
 pub mod expect;
 pub mod failover;
+pub mod gateway;
 pub mod history;
 pub mod language;
 pub mod runner;

@@ -8,6 +8,7 @@ use hstream_conformance::{
     adapter::AdapterCommand,
     broken::BROKEN,
     calls,
+    gateway::{Gateway, cuts},
     language::Language,
     runner,
     scenario::{self, Scenario},
@@ -38,6 +39,9 @@ struct Arguments {
     /// Also run against deliberately broken servers, and check that the scenarios detect each fault.
     #[arg(long)]
     broken: bool,
+    /// Run the scenarios that have one server behind nginx, with the configuration from the manual.
+    #[arg(long)]
+    nginx: bool,
     /// Number of scenarios to run in parallel, each with its own server and adapter. They mostly wait and use little CPU.
     #[arg(long, default_value_t = 10)]
     jobs: usize,
@@ -61,9 +65,22 @@ type Case<'a> = (String, BoxFuture<'a, Result<()>>);
 async fn run(arguments: &Arguments) -> Result<usize> {
     let scenarios = scenario::load(&arguments.folder.join("scenarios"))?;
     let chosen = |name: &str| name.contains(&arguments.only);
+    let gateway = arguments.nginx.then(|| Gateway::of_manual(&arguments.folder)).transpose()?;
     let mut cases: Vec<Case<'_>> = Vec::new();
+    if let Some(gateway) = &gateway {
+        for limit in cuts::LIMITS {
+            let name = format!("calls outlast a small {}", limit.directive);
+            cases.extend(chosen(&name).then(|| (name, cuts::run(gateway, limit).boxed())));
+        }
+    }
     for language in &arguments.languages {
         let adapter = language.adapter(arguments.folder.clone())?;
+        let scenarios = scenarios.iter().filter(|scenario| chosen(&scenario.name));
+        if let Some(gateway) = &gateway {
+            let single = scenarios.filter(|scenario| scenario.nodes == 1);
+            cases.extend(single.map(|scenario| case(scenario, adapter.clone(), Some(gateway))));
+            continue;
+        }
         for set in vectors::SETS.into_iter().filter(|set| chosen(set)) {
             // Error kinds are assigned by clients. The protocol has only a status and a body.
             if matches!(language, Language::Raw) && set == "errors" {
@@ -78,9 +95,7 @@ async fn run(arguments: &Arguments) -> Result<usize> {
             let name = format!("{}: {}", adapter.language, calls::NAME);
             cases.push((name, async move { calls::run(&adapter, &rust).await }.boxed()));
         }
-        for scenario in scenarios.iter().filter(|scenario| chosen(&scenario.name)) {
-            cases.push(case(scenario, adapter.clone()));
-        }
+        cases.extend(scenarios.map(|scenario| case(scenario, adapter.clone(), None)));
     }
     for scenario in &scenarios {
         let covered = BROKEN.iter().any(|(_, name)| *name == scenario.name);
@@ -94,7 +109,7 @@ async fn run(arguments: &Arguments) -> Result<usize> {
             cases.push(broken_case(scenario, [adapter(Language::Rust)?, adapter(Language::Raw)?], *fault));
         }
     }
-    let mut times = Times::open()?;
+    let mut times = Times::open(arguments.nginx)?;
     let (mut passed, mut failed) = (0, 0);
     let mut results = futures::stream::iter(cases)
         .map(|(name, case)| async move {
@@ -128,13 +143,17 @@ struct Times {
 }
 
 impl Times {
-    fn open() -> Result<Self> {
+    fn open(is_behind_nginx: bool) -> Result<Self> {
         let path = std::env::var_os("HSTREAM_TEST_TIMES").filter(|path| !path.is_empty());
         let file = path.map(|path| File::options().append(true).create(true).open(path)).transpose();
         let replicated = std::env::var("HSTREAM_TEST_STORE").is_ok_and(|store| store == "nats");
         Ok(Times {
             file: file.context("HSTREAM_TEST_TIMES")?,
-            suite: if replicated { "conformance-jetstream" } else { "conformance" },
+            suite: match (is_behind_nginx, replicated) {
+                (true, _) => "conformance-nginx",
+                (false, true) => "conformance-jetstream",
+                (false, false) => "conformance",
+            },
         })
     }
 
@@ -148,14 +167,14 @@ impl Times {
     }
 }
 
-fn case(scenario: &Scenario, adapter: AdapterCommand) -> Case<'_> {
+fn case<'a>(scenario: &'a Scenario, adapter: AdapterCommand, gateway: Option<&'a Gateway>) -> Case<'a> {
     let reason = scenario.except.get(&adapter.language);
     let name = match reason {
         None => format!("{}: {}", adapter.language, scenario.name),
         Some(reason) => format!("{}: {} (cannot: {reason})", adapter.language, scenario.name),
     };
     let run = async move {
-        match (runner::run(scenario, &adapter, None).await, reason) {
+        match (runner::run(scenario, &adapter, None, gateway).await, reason) {
             (result, None) => result,
             (Err(_), Some(_)) => Ok(()),
             (Ok(()), Some(reason)) => bail!("it passes, so the reason {reason:?} no longer holds"),
@@ -170,7 +189,7 @@ fn broken_case(scenario: &Scenario, adapters: [AdapterCommand; 2], fault: Fault)
     let run = async move {
         // An adapter that is expected to fail this scenario proves nothing about the server.
         for adapter in adapters.iter().filter(|adapter| !scenario.except.contains_key(&adapter.language)) {
-            if runner::run(scenario, adapter, Some(fault)).await.is_err() {
+            if runner::run(scenario, adapter, Some(fault), None).await.is_err() {
                 return Ok(());
             }
         }

@@ -50,6 +50,16 @@ pub struct Scenario {
     pub steps: Vec<Step>,
 }
 
+impl Scenario {
+    /// Whether a step injects a fault through the proxy.
+    pub(crate) fn needs_proxy(&self) -> bool {
+        let is_fault = |step: &Step| {
+            matches!(step, Step::Fault { .. } | Step::CutConnections {} | Step::AnnounceStranger { .. })
+        };
+        self.steps.iter().any(is_fault)
+    }
+}
+
 fn one() -> u32 {
     1
 }
@@ -238,6 +248,11 @@ pub enum Step {
     },
     /// Kills the server with SIGKILL and restarts it on the same directory.
     KillServer {},
+    /// Stops the server with SIGTERM, appends a record while it is down, and restarts it.
+    RestartServer {
+        /// The time for which the server is down, in milliseconds.
+        down_ms: u64,
+    },
     /// Crashes a cluster node. Its sockets stay open and send nothing.
     KillNode {
         /// The node to crash.

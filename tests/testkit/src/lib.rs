@@ -1,6 +1,6 @@
 //! Test support shared by all crates.
 //!
-//! - Real servers on free ports, killed on drop: [`ServerProcess`], [`nats`] and [`Postgres`].
+//! - Real servers on free ports, killed on drop: [`ServerProcess`], [`nats`], [`Postgres`] and [`Nginx`].
 //! - Polling with a deadline instead of sleeping.
 //! - Fault injection for the network ([`Link`]) and for gRPC calls ([`RpcProxy`]).
 //! - A checker that compares a recorded run with the delivery contract ([`history`]).
@@ -13,6 +13,7 @@ pub mod history;
 mod link;
 mod messages;
 pub mod nats;
+mod nginx;
 mod poll;
 mod port;
 mod postgres;
@@ -25,6 +26,7 @@ mod store;
 
 pub use faults::Fault;
 pub use link::{Ending, Flow, Link, LinkStats, Way};
+pub use nginx::Nginx;
 pub use poll::{Checked, eventually, eventually_blocking, eventually_mut};
 pub use port::{Port, free_port};
 pub use postgres::Postgres;

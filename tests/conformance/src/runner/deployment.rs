@@ -1,12 +1,15 @@
 //! Starts the server or cluster for a scenario, on the store that `HSTREAM_TEST_STORE` selects.
 
-use crate::scenario::{Scenario, Victim};
+use crate::{
+    gateway::Gateway,
+    scenario::{Scenario, Victim},
+};
 use anyhow::{Context as _, Result, ensure};
 use hstream_server::{
     local_cluster::{NodeStatus, TestCluster},
     store::jetstream::JetStreamOptions,
 };
-use hstream_testkit::{Fault, RpcProxy, ServerOptions, ServerProcess, Store};
+use hstream_testkit::{Fault, Nginx, Port, RpcProxy, ServerOptions, ServerProcess, Store};
 use hstreamdb_proto::api::{LookupSubscriptionRequest, h_stream_api_client::HStreamApiClient};
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -15,11 +18,14 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The servers that a scenario runs against.
 pub(super) enum Deployment {
-    /// One server process behind a proxy, which keeps the address stable across restarts.
+    /// One server process behind a proxy, nginx or both. It keeps its port across restarts.
     Server {
         options: Box<ServerOptions>,
         server: Option<ServerProcess>,
+        _port: Port,
         proxy: RpcProxy,
+        /// The gateway that clients connect to, and its URL.
+        nginx: Option<(Nginx, String)>,
         /// A separate cluster at the address that this one advertises.
         foreign_server: Option<ServerProcess>,
         folder: tempfile::TempDir,
@@ -42,6 +48,7 @@ impl Deployment {
         scenario: &Scenario,
         fixtures: Option<&Path>,
         broken: Option<Fault>,
+        gateway: Option<&Gateway>,
     ) -> Result<Deployment> {
         if scenario.nodes > 1 {
             let folder = tempfile::tempdir()?;
@@ -58,13 +65,21 @@ impl Deployment {
             return Ok(Deployment::Cluster { cluster: Arc::new(Nodes { cluster, _folder: folder, proxy }) });
         }
         let folder = tempfile::tempdir()?;
-        let mut options = ServerOptions::new(folder.path().join("data"));
+        let port = Port::keep();
+        let mut options =
+            ServerOptions { port: port.number(), ..ServerOptions::new(folder.path().join("data")) };
         if let Some(fixtures) = fixtures {
             options.flags = connectors(&fixtures.canonicalize()?, folder.path());
         }
+        options.flags.extend(gateway.into_iter().flat_map(|_| Gateway::server_flags()));
         let server = ServerProcess::start(&options)?;
         let proxy = RpcProxy::start_broken(server.port(), broken.unwrap_or(Fault::None)).await?;
+        // The proxy would hide a stopped server from nginx, so only scenarios with its faults use it.
+        let upstream = if scenario.needs_proxy() { proxy.port() } else { server.port() };
+        let nginx = gateway.map(|gateway| gateway.start(upstream)).transpose()?;
         Ok(Deployment::Server {
+            _port: port,
+            nginx: nginx.map(|nginx| (nginx, Gateway::url(upstream))),
             options: Box::new(options),
             server: Some(server),
             proxy,
@@ -76,6 +91,7 @@ impl Deployment {
     /// Returns the URL for clients.
     pub(super) fn url(&self) -> String {
         match self {
+            Deployment::Server { nginx: Some((_, url)), .. } => url.clone(),
             Deployment::Server { proxy, .. } => proxy.url(),
             Deployment::Cluster { cluster } => {
                 cluster.proxy.as_ref().map_or_else(|| cluster.cluster.url(), RpcProxy::url)
@@ -99,19 +115,21 @@ impl Deployment {
         }
     }
 
-    /// Kills the server with SIGKILL and restarts it on the same directory.
-    pub(super) fn kill_server(&mut self) -> Result<()> {
-        let Deployment::Server { options, server, proxy, .. } = self else {
-            anyhow::bail!("a cluster has no server process; kill a node")
-        };
-        if let Some(server) = server.take() {
-            server.kill()?;
+    /// Takes the server's process, for the caller to end.
+    pub(super) fn take_server(&mut self) -> Result<ServerProcess> {
+        match self {
+            Deployment::Server { server, .. } => server.take().context("the server is down"),
+            Deployment::Cluster { .. } => anyhow::bail!("a cluster has no server process; kill a node"),
         }
-        // The old port may be taken by now. The proxy hides the change.
-        let started = ServerProcess::start(options)?;
-        proxy.point_at(started.port())?;
-        *server = Some(started);
-        Ok(())
+    }
+
+    /// Starts the server again on the same directory.
+    pub(super) fn start_server(&mut self) -> Result<()> {
+        let Deployment::Server { options, server, proxy, .. } = self else {
+            anyhow::bail!("a cluster has no server process; start a node")
+        };
+        // This also discards the proxy's broken connection.
+        proxy.point_at(server.insert(ServerProcess::start(options)?).port())
     }
 
     /// Starts another cluster and returns its port.

@@ -3,6 +3,7 @@
 use crate::{
     adapter::{Adapter, AdapterCommand, managing},
     expect,
+    gateway::Gateway,
     history::History,
     scenario::{Scenario, Step},
 };
@@ -36,13 +37,18 @@ const BROKEN_RECEIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Runs `scenario`. `broken` injects a server fault, to check that the scenario detects it.
+/// Runs `scenario`. `broken` injects a server fault, to check that the scenario detects it. A single server runs behind `gateway`.
 ///
 /// # Errors
 /// Describes the expectation that failed.
-pub async fn run(scenario: &Scenario, command: &AdapterCommand, broken: Option<Fault>) -> Result<()> {
+pub async fn run(
+    scenario: &Scenario,
+    command: &AdapterCommand,
+    broken: Option<Fault>,
+    gateway: Option<&Gateway>,
+) -> Result<()> {
     let fixtures = scenario.connectors.then(|| command.folder.join(FIXTURES));
-    let deployment = Deployment::start(scenario, fixtures.as_deref(), broken).await?;
+    let deployment = Deployment::start(scenario, fixtures.as_deref(), broken, gateway).await?;
     let hopeless = broken.is_some() || scenario.except.contains_key(&command.language);
     let mut run = Run {
         adapter: Adapter::start(command)?,
@@ -141,7 +147,19 @@ impl Run {
             }
             Step::CutConnections {} => self.deployment.proxy()?.cut_connections(),
             Step::AnnounceStranger { records } => self.announce_other_cluster(*records).await?,
-            Step::KillServer {} => self.deployment.kill_server()?,
+            Step::KillServer {} => {
+                self.deployment.take_server()?.kill()?;
+                self.deployment.start_server()?;
+            }
+            Step::RestartServer { down_ms } => {
+                let server = self.deployment.take_server()?;
+                tokio::task::spawn_blocking(|| server.stop()).await??;
+                let records = self.numbered(1, 1, 0);
+                self.start_append(records).await?;
+                tokio::time::sleep(Duration::from_millis(*down_ms)).await;
+                self.deployment.start_server()?;
+                self.finish_append(false).await?;
+            }
             Step::KillNode { which, append } => {
                 let (nodes, which) = (self.deployment.nodes()?, *which);
                 self.append_while(*append, async move { nodes.kill(which, SUBSCRIPTION).await }).await?;
