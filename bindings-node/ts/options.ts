@@ -109,7 +109,7 @@ export interface SubscriptionOptions {
 export interface ProducerOptions {
   /** Maximum number of records in a batch. The producer sends a batch when it is full. Unit: records. Default: 5000. */
   batchMaxRecords?: number | undefined
-  /** Maximum encoded size of a batch. The producer sends a batch when it is full. By default, servers reject batches above 1 MiB. Unit: bytes. Default: 524288. */
+  /** Maximum encoded size of a batch. The producer sends a batch when it is full. By default, servers reject batches above 1 MiB. Unless the option is set, batches are smaller on a slow link. Unit: bytes. Default: 524288. */
   batchMaxBytes?: number | undefined
   /** Linger time: the producer sends a batch when its first record is this old. 0: as soon as the shard is below its in-flight limit. Default: not set; a record is then sent immediately if its shard has no batch in flight, and is otherwise batched with the records appended until the response arrives. Unit: milliseconds. */
   batchMaxAgeMs?: number | undefined
@@ -125,9 +125,9 @@ export interface ProducerOptions {
   whenFull?: 'wait' | 'fail' | undefined
   /** Maximum time that an append waits for capacity before it fails with an overloaded error. 0: no limit. Unit: milliseconds. Default: 0. */
   whenFullTimeoutMs?: number | undefined
-  /** Maximum number of in-flight batches per shard. The client uses 1 if the server cannot keep batches in order. Unit: batches. Default: 5. */
+  /** Maximum number of in-flight batches per shard. The client uses 1 if the server cannot keep batches in order. Unless the option is set, a long link gets as many full batches as it needs. Unit: batches. Default: 5. */
   maxInflightPerShard?: number | undefined
-  /** Maximum time from an append to its result, including retries. Unit: milliseconds. Default: 120000. */
+  /** Maximum time from an append to its result, including retries. Unless the option is set, the wait behind earlier batches that pass a slow link does not count. Unit: milliseconds. Default: 120000. */
   deliveryTimeoutMs?: number | undefined
   /** Makes this a named producer, which skips the records that an earlier instance with this name has stored in the stream. Each record then needs an increasing sequence number. 1 to 128 bytes, no control characters. */
   name?: string | undefined
@@ -153,7 +153,7 @@ export interface ConsumerOptions {
   ackMaxRecords?: number | undefined
   /** Maximum time that an acknowledgement waits to be batched with others. 0: it is sent immediately, unless others were sent within the last few milliseconds. Unit: milliseconds. Default: 0. */
   ackMaxAgeMs?: number | undefined
-  /** Maximum size of the batches that the consumer prefetches. Memory use can exceed this by one batch and up to 2 MiB in transit. Unit: bytes. Default: 16777216. */
+  /** Maximum size of the batches that the consumer prefetches. Memory use can exceed this by one batch and the data in transit: up to 2 MiB, or 16 MiB on a long link. Unit: bytes. Default: 16777216. */
   prefetchBytes?: number | undefined
   /** Maximum number of batches that the consumer prefetches. 0: 100, and more if the application takes them faster than a round trip can replace them. Without a lease, a prefetched batch is not given to another consumer, so use a small number for slow jobs. Unit: batches. Default: 0. */
   prefetchBatches?: number | undefined

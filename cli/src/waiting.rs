@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep};
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time without progress after which the reason is printed.
 const STALL_THRESHOLD: Duration = Duration::from_secs(3);
-/// Records fail after waiting this long.
-pub(crate) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
+/// The producer's default. Records fail after waiting this long.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Time after an interrupt within which most commands finish.
 const INTERRUPT_GRACE: Duration = Duration::from_secs(1);
 /// Time without a response after which an interrupted command gives up.

@@ -194,6 +194,11 @@ pub const PRODUCER_REPEAT: &str = "x-hstream-producer-repeat";
 /// one. A client keeps at most this many batches per shard in flight.
 pub const PRODUCER_WINDOW: u64 = 64;
 
+/// The value of the HTTP/2 setting `MAX_FRAME_SIZE` with which a client asks for a large flow-control window for its
+/// requests. The value is odd, so that no other client or proxy asks by accident.
+#[doc(hidden)]
+pub const LARGE_WINDOW_FRAME_BYTES: u32 = 128 * 1024 + 1;
+
 /// The `message` fields of the error bodies for rejected producer sequences. All have code 0.
 pub mod producer_error {
     /// ABORTED. The previous batch has not arrived, and nothing was stored. Send the missing batches first.

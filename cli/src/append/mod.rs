@@ -167,7 +167,6 @@ impl Append {
         let mut producer = client
             .producer(&self.stream)
             .flow_control_bytes(IN_FLIGHT_BYTES)
-            .delivery_timeout(waiting::DELIVERY_TIMEOUT)
             .set("compression", self.compression.as_str())?;
         if let Some((delay, tries)) = self.retry {
             producer = producer.retry_pauses(delay, delay).retry_max_attempts(tries);

@@ -67,7 +67,7 @@ impl Copy {
         // Shards that deliver no records keep their start position.
         checkpoint.begin(reader.position());
         let producer = target.producer(&self.to_stream).flow_control_bytes(IN_FLIGHT_BYTES);
-        let producer = producer.delivery_timeout(waiting::DELIVERY_TIMEOUT).build().await?;
+        let producer = producer.build().await?;
         let progress = Progress::new(None, false);
         let (copied, outcome) = copy(&reader, &producer, &mut checkpoint, &progress).await;
         progress.clear();

@@ -119,6 +119,7 @@ impl Cluster {
     fn restart_background_tasks(&self) {
         self.0.pool.retain(|_| false);
         self.0.coalescing.clear();
+        self.0.uplinks.retain(|_| false);
         self.start_discovery();
         for (address, suspicion) in self.0.members.suspicions() {
             self.start_probing(address, suspicion);

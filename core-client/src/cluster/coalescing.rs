@@ -235,7 +235,7 @@ impl Cluster {
         reply: &mut [Option<oneshot::Sender<Option<Result<AppendOutcome>>>>],
     ) -> Result<()> {
         let _permit = self.admission_permit(node, AdmissionKind::Append).await?;
-        let node_client = self.channel_with_deadline(node, limit).await?;
+        let node_client = self.channel_for_append(node, limit).await?;
         let mut calls = tonic::client::Grpc::new(node_client.channel.clone());
         let call = async {
             calls.ready().await.map_err(Status::from_error)?;

@@ -20,7 +20,10 @@ use std::{
     task::{Context, Poll},
     time::Duration,
 };
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    time::Instant,
+};
 
 /// Counts the established connections per node, and emits an event when one opens or closes.
 #[derive(Debug)]
@@ -28,12 +31,23 @@ pub(crate) struct ConnectionTracker {
     answered: Mutex<HashMap<NodeAddress, usize>>,
     /// When each node was last heard on any of its connections.
     nodes: Mutex<HashMap<NodeAddress, Weak<LastHeard>>>,
+    round_trips: RoundTrips,
     events: EventSender,
 }
 
 impl ConnectionTracker {
     pub(crate) fn new(events: EventSender) -> Self {
-        ConnectionTracker { answered: Mutex::default(), nodes: Mutex::default(), events }
+        ConnectionTracker {
+            answered: Mutex::default(),
+            nodes: Mutex::default(),
+            round_trips: RoundTrips::default(),
+            events,
+        }
+    }
+
+    /// Returns the time of the fastest call on any connection, or zero if none has been answered.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.round_trips.estimate()
     }
 
     fn last_heard_of(&self, address: &NodeAddress) -> Arc<LastHeard> {
@@ -123,9 +137,29 @@ impl ConnectionState {
         &self.node
     }
 
-    /// Returns the measurements of the round-trip time.
-    pub(crate) fn round_trips(&self) -> &RoundTrips {
-        &self.round_trips
+    pub(crate) fn record_connecting(&self, time: Duration) {
+        self.round_trips.record_connecting(time);
+    }
+
+    /// Records a call that has ended. One that failed inside the client says nothing about the distance.
+    pub(crate) fn record_call(&self, started: Instant) {
+        if self.last_heard.received_at() >= started {
+            self.round_trips.record_call(started.elapsed());
+            self.tracker.round_trips.record_call(started.elapsed());
+        }
+    }
+
+    /// Records a call that the node has answered without any work.
+    pub(crate) fn record_probe(&self, time: Duration) {
+        self.round_trips.record_probe(time);
+        self.tracker.round_trips.record_probe(time);
+    }
+
+    /// Returns the estimated round-trip time. A new connection through a nearby proxy starts with what probes on earlier
+    /// ones have shown. Otherwise each would be taken for silent, and be replaced, before its first response.
+    pub(crate) fn round_trip(&self) -> Duration {
+        let known = &self.tracker.round_trips;
+        self.round_trips.estimate().max(if known.has_probed() { known.estimate() } else { Duration::ZERO })
     }
 
     pub(crate) fn download(&self) -> &Download {

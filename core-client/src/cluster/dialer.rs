@@ -14,6 +14,7 @@ use crate::{
     metrics::Metrics,
 };
 use futures::future::BoxFuture;
+use hstreamdb_proto::metadata::LARGE_WINDOW_FRAME_BYTES;
 use http::Uri;
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use std::{
@@ -43,6 +44,20 @@ const CHANNEL_MARGIN: Duration = Duration::from_millis(250);
 const HTTP2_PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// Largest HTTP/2 frame that a node may send. Each frame costs a system call, and the default is 16 KiB.
 const MAX_FRAME_BYTES: u32 = 128 * 1024;
+/// The default and the largest HTTP/2 window for a call's responses, in bytes.
+pub(super) const STREAM_WINDOW: usize = 2 << 20;
+pub(super) const MAX_STREAM_WINDOW: usize = 16 << 20;
+/// The window of a connection exceeds that of a call by this much, so that one unread call does not block the others.
+const CONNECTION_WINDOW_MARGIN: u32 = 3 << 20;
+
+/// The HTTP/2 flow-control windows of a connection.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Windows {
+    /// The window for each call's responses, in bytes. Default: [`STREAM_WINDOW`].
+    pub responses: Option<u32>,
+    /// Whether to ask the node for a large window for requests.
+    pub large_for_requests: bool,
+}
 
 /// Opens an in-memory connection to a port.
 pub(crate) type InMemoryConnector =
@@ -95,19 +110,7 @@ impl Dialer {
     ///
     /// # Errors
     /// `Unavailable`, within the connect timeout. Nothing was sent.
-    pub(crate) async fn connect(&self, address: &NodeAddress) -> Result<Connection> {
-        self.connect_with_window(address, None).await
-    }
-
-    /// Like [`connect`](Self::connect), with an HTTP/2 stream window in bytes instead of the default 2 MiB.
-    ///
-    /// # Errors
-    /// As [`connect`](Self::connect).
-    pub(crate) async fn connect_with_window(
-        &self,
-        address: &NodeAddress,
-        window: Option<u32>,
-    ) -> Result<Connection> {
+    pub(super) async fn connect(&self, address: &NodeAddress, windows: Windows) -> Result<Connection> {
         let unavailable = |reason: String| {
             Error::new(ErrorKind::Unavailable, "connect")
                 .with_node(address)
@@ -124,14 +127,25 @@ impl Dialer {
                 Some(certificates) => Some(certificates.current().await),
                 None => None,
             };
-            let endpoint = self.endpoint(address, tls)?.initial_stream_window_size(window);
+            let window = windows.responses.unwrap_or(STREAM_WINDOW as u32);
+            let endpoint = self
+                .endpoint(address, tls)?
+                .initial_stream_window_size(window)
+                .initial_connection_window_size(
+                    window.max(STREAM_WINDOW as u32).saturating_add(CONNECTION_WINDOW_MARGIN),
+                )
+                .max_frame_size(if windows.large_for_requests {
+                    LARGE_WINDOW_FRAME_BYTES
+                } else {
+                    MAX_FRAME_BYTES
+                });
             endpoint.connect_with_connector(connector).await
         };
         let result = tokio::time::timeout(limit, connecting).await;
         let error = match result {
             Ok(Ok(channel)) => {
                 state.trust();
-                state.round_trips().record_connecting(started.elapsed());
+                state.record_connecting(started.elapsed());
                 self.metrics.connects.add(1);
                 return Ok(Connection { channel, state, made: Instant::now() });
             }
@@ -156,7 +170,6 @@ impl Dialer {
         // A URI cannot hold an IPv6 zone, so such hosts fail here.
         let mut endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))?
             .user_agent(settings.user_agent.clone())?
-            .max_frame_size(MAX_FRAME_BYTES)
             // For the channel's own reconnects. The first connect times out earlier, with a better message.
             .connect_timeout(settings.connect_timeout.saturating_add(CHANNEL_MARGIN));
         if let Some(every) = settings.http2_keepalive {

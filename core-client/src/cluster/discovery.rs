@@ -297,7 +297,9 @@ impl Cluster {
             self.events().send(ClientEvent::NodeAdded(node));
         }
         let bootstrap = self.0.members.bootstrap();
-        self.0.pool.retain(|address| known.contains(address) || bootstrap.contains(address));
+        let is_known = |address: &NodeAddress| known.contains(address) || bootstrap.contains(address);
+        self.0.pool.retain(is_known);
+        self.0.uplinks.retain(is_known);
     }
 }
 

@@ -3,13 +3,16 @@
 //! A dead machine, a frozen process and a broken network path all send nothing, not even a reset. A node that
 //! is merely slow still answers a cheap probe on the same connection.
 
-use super::{Cluster, NodeAddress, connection_state::ConnectionState, pool::NodeClient};
+use super::{
+    Cluster, NodeAddress, connection_state::ConnectionState, pool::NodeClient,
+    uplink_monitor::MAX_UPLOAD_TIME,
+};
 use crate::error::{Error, ErrorKind, Result};
 use crate::retry::ExactBackoff;
 use crate::stall::sleep_excluding_stalls;
 use hstreamdb_proto::api::EchoRequest;
 use std::{pin::pin, time::Duration};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::Status;
 
 /// Multiplier of the silence timeout for consumer sessions. Abandoning a session causes redeliveries, and the
@@ -75,7 +78,7 @@ impl Cluster {
             tokio::select! {
                 biased;
                 answer = &mut call => {
-                    node_client.state.round_trips().record_call(started.elapsed());
+                    node_client.state.record_call(started);
                     return Ok(answer);
                 }
                 () = self.wait_for_silence(node_client, since, limit) => {}
@@ -110,7 +113,7 @@ impl Cluster {
     }
 
     /// Like [`await_response`](Self::await_response) for an append, which also ends after `limit` or when the client
-    /// closes.
+    /// closes. The limit does not count while appends queue in a slow link.
     ///
     /// # Errors
     /// The node's error, `Unavailable`, `Timeout` or `Closed`. Each says whether the append may have been
@@ -126,18 +129,33 @@ impl Cluster {
         let sent = tokio::select! {
             biased;
             () = self.closed() => return Err(self.closed_error("append").with_may_have_been_applied(true)),
-            sent = timeout(limit, self.await_response(node, node_client, policy, call)) => sent,
+            sent = self.await_response(node, node_client, policy, call) => Ok(sent),
+            waited = self.append_timeout(node, limit) => Err(waited),
         };
         match sent {
             Ok(Ok(Ok(answer))) => Ok(answer),
             Ok(Ok(Err(status))) => Err(Error::from_status("append", &status).with_node(node)),
             Ok(Err(silent)) => Err(silent.with_operation("append")),
-            Err(_) => Err(Error::new(ErrorKind::Timeout, "append")
+            Err(waited) => Err(Error::new(ErrorKind::Timeout, "append")
                 .with_node(node)
-                .with_message(format!("no answer within {limit:?}"))
+                .with_message(format!("no answer within {waited:?}"))
                 .with_may_have_been_applied(true)
                 .with_retryable(true)
                 .with_transport(true)),
+        }
+    }
+
+    /// Waits for `limit`, counted from the last time that the link to the node was congested. Returns the total wait.
+    async fn append_timeout(&self, node: &NodeAddress, limit: Duration) -> Duration {
+        let (started, mut extra) = (Instant::now(), Duration::ZERO);
+        loop {
+            sleep(limit.saturating_add(extra).saturating_sub(started.elapsed())).await;
+            let congested_at = self.uplink(node).load().congested_at.unwrap_or(started);
+            let uploading = congested_at.saturating_duration_since(started).min(MAX_UPLOAD_TIME);
+            if uploading <= extra {
+                return limit.saturating_add(Duration::from_secs(extra.as_secs()));
+            }
+            extra = uploading;
         }
     }
 
@@ -189,7 +207,7 @@ impl Cluster {
         let (state, started) = (node_client.state.clone(), Instant::now());
         self.0.background.spawn(async move {
             if let Ok(Ok(_)) = timeout(limit, client.echo(EchoRequest { msg: String::new() })).await {
-                state.round_trips().record_probe(started.elapsed());
+                state.record_probe(started.elapsed());
             }
         });
     }
@@ -296,6 +314,6 @@ fn silence_error(node: &NodeAddress, limit: Duration) -> Error {
 impl ConnectionState {
     /// Returns `limit`, raised for a connection with a long round-trip time.
     fn adjusted_limit(&self, limit: Duration) -> Duration {
-        limit.max(self.round_trips().estimate().saturating_mul(MIN_ROUND_TRIPS))
+        limit.max(self.round_trip().saturating_mul(MIN_ROUND_TRIPS))
     }
 }

@@ -13,10 +13,12 @@ mod discovery;
 mod dns;
 mod download;
 mod event;
+mod gateway;
 mod headers;
 mod hedging;
 mod identity;
 mod last_heard;
+mod link_estimate;
 mod liveness;
 mod members;
 mod outage_log;
@@ -28,6 +30,8 @@ mod route;
 mod settings;
 mod tls;
 mod token;
+mod uplink;
+mod uplink_monitor;
 mod url;
 mod write_barrier;
 mod zero_copy_body;
@@ -44,6 +48,7 @@ pub(crate) use call::{ForNode, unary, unresponsive_error};
 pub(crate) use coalescing::{CoalesceOutcome, MAX_COALESCED_BATCH_BYTES};
 pub(crate) use dns::Resolver;
 pub(crate) use event::EventSender;
+pub(crate) use link_estimate::BATCHES_PER_WINDOW;
 pub(crate) use liveness::{ProbeAction, SilencePolicy};
 pub(crate) use members::nodes_of;
 pub(crate) use outage_log::{OutageCause, SessionOutageGuard};
@@ -52,6 +57,7 @@ pub(crate) use pool::{ApiClient, NodeClient};
 pub(crate) use route::Target;
 pub(crate) use settings::{RawSettings, Settings};
 pub(crate) use token::TokenProvider;
+pub(crate) use uplink::{Sending, UplinkPermit};
 pub(crate) use zero_copy_body::ZeroCopyBody;
 
 use crate::{
@@ -92,6 +98,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
+use uplink::Uplinks;
 use write_barrier::WriteBarriers;
 
 /// Extra time that `close` allows beyond its timeout, which each component enforces itself.
@@ -191,6 +198,7 @@ pub(crate) struct Inner {
     refresh: Arc<Notify>,
     admission: Admission,
     coalescing: Coalescing,
+    uplinks: Uplinks,
     write_barriers: WriteBarriers,
     outages: OutageLog,
     outage_cause: Arc<OutageCause>,
@@ -228,6 +236,7 @@ impl Cluster {
             refresh: Arc::new(Notify::new()),
             admission: Admission::default(),
             coalescing: Coalescing::default(),
+            uplinks: Uplinks::default(),
             write_barriers: WriteBarriers::default(),
             outages: OutageLog::default(),
             outage_cause: Arc::default(),
@@ -330,7 +339,13 @@ impl Cluster {
     /// As [`channel_with_deadline`](Self::channel_with_deadline).
     pub(crate) async fn dedicated(&self, address: &NodeAddress) -> Result<NodeClient> {
         let _permit = self.admission_permit(address, AdmissionKind::Session).await?;
-        self.dedicated_with_window(address, None).await
+        self.dedicated_with_window(address, u32::try_from(self.receive_window()).ok()).await
+    }
+
+    /// Returns the HTTP/2 stream window that lets a node fill the link to this client, in bytes.
+    pub(crate) fn receive_window(&self) -> usize {
+        link_estimate::bandwidth_delay_product(self.0.pool.round_trip())
+            .clamp(dialer::STREAM_WINDOW, dialer::MAX_STREAM_WINDOW)
     }
 
     /// Waits for an admission permit for the node.

@@ -5,7 +5,7 @@ use super::{
     authorized::Authorized,
     background_runtime::BackgroundRuntime,
     connection_state::ConnectionState,
-    dialer::{Connection, Dialer},
+    dialer::{Connection, Dialer, Windows},
 };
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
@@ -36,7 +36,7 @@ type Opening = Shared<BoxFuture<'static, Result<Connection>>>;
 pub(crate) struct Pool {
     dialer: Arc<Dialer>,
     background: Arc<BackgroundRuntime>,
-    nodes: Mutex<HashMap<NodeAddress, Channels>>,
+    nodes: Arc<Mutex<HashMap<NodeAddress, Channels>>>,
 }
 
 /// The connections to one node, used round-robin.
@@ -44,6 +44,7 @@ pub(crate) struct Pool {
 struct Channels {
     slots: Vec<Slot>,
     next: usize,
+    windows: Windows,
 }
 
 enum Slot {
@@ -54,7 +55,7 @@ enum Slot {
 
 impl Pool {
     pub(crate) fn new(dialer: Dialer, background: Arc<BackgroundRuntime>) -> Self {
-        Pool { dialer: Arc::new(dialer), background, nodes: Mutex::default() }
+        Pool { dialer: Arc::new(dialer), background, nodes: Arc::default() }
     }
 
     /// Returns a client on one of the node's connections, connecting first if necessary.
@@ -84,7 +85,8 @@ impl Pool {
         }
         let index = channels.next % count;
         channels.next = channels.next.wrapping_add(1);
-        let Some(slot) = channels.slots.get_mut(index) else { return Err(self.open(address)) };
+        let windows = channels.windows;
+        let Some(slot) = channels.slots.get_mut(index) else { return Err(self.open(address, windows)) };
         match slot {
             // Replace a connection that broke while idle, before a call fails on it.
             Slot::Open(connection) if !connection.state.is_broken() => return Ok(connection.clone()),
@@ -92,16 +94,16 @@ impl Pool {
             Slot::Opening(opening) if !matches!(opening.peek(), Some(Err(_))) => return Err(opening.clone()),
             _ => {}
         }
-        let opening = self.open(address);
+        let opening = self.open(address, windows);
         *slot = Slot::Opening(opening.clone());
         Err(opening)
     }
 
     /// Starts a connection attempt. Call it with `nodes` locked, so that a move to another runtime discards
     /// the attempt.
-    fn open(&self, address: &NodeAddress) -> Opening {
+    fn open(&self, address: &NodeAddress, windows: Windows) -> Opening {
         let (dialer, address) = (self.dialer.clone(), address.clone());
-        let task = self.background.spawn(async move { dialer.connect(&address).await });
+        let task = self.background.spawn(async move { dialer.connect(&address, windows).await });
         async move {
             task.await.unwrap_or_else(|_| {
                 Err(Error::new(ErrorKind::Unavailable, "connect")
@@ -131,7 +133,52 @@ impl Pool {
     /// # Errors
     /// As [`client`](Self::client).
     pub(crate) async fn dedicated(&self, address: &NodeAddress, window: Option<u32>) -> Result<NodeClient> {
-        Ok(self.over(self.dialer.connect_with_window(address, window).await?, None))
+        let windows = Windows { responses: window, large_for_requests: false };
+        Ok(self.over(self.dialer.connect(address, windows).await?, None))
+    }
+
+    /// Returns a client without a deadline on one of the node's connections, if one is open.
+    pub(super) fn open_client(&self, address: &NodeAddress) -> Option<NodeClient> {
+        let connection = self.nodes.lock().get(address)?.slots.iter().find_map(|slot| match slot {
+            Slot::Open(connection) if !connection.state.is_broken() => Some(connection.clone()),
+            _ => None,
+        });
+        Some(self.over(connection?, None))
+    }
+
+    /// Makes new connections ask the node for a large window, unless they do already. The returned future replaces each
+    /// current connection once its successor is open. Calls in progress keep theirs.
+    pub(super) fn use_large_windows(
+        &self,
+        address: &NodeAddress,
+    ) -> Option<impl Future<Output = ()> + use<>> {
+        let mut nodes = self.nodes.lock();
+        let channels = nodes.get_mut(address).filter(|channels| !channels.windows.large_for_requests)?;
+        channels.windows.large_for_requests = true;
+        let openings: Vec<Opening> =
+            channels.slots.iter().map(|_| self.open(address, channels.windows)).collect();
+        let (nodes, address) = (Arc::downgrade(&self.nodes), address.clone());
+        Some(async move {
+            for (index, opening) in openings.into_iter().enumerate() {
+                // After a failure, the current connection stays.
+                if let Ok(connection) = opening.await
+                    && let Some(nodes) = nodes.upgrade()
+                    && let Some(channels) = nodes.lock().get_mut(&address)
+                    && let Some(Slot::Open(current)) = channels.slots.get_mut(index)
+                {
+                    *current = connection;
+                }
+            }
+        })
+    }
+
+    /// Drops the node's connections if they have a large window. Calls in progress keep theirs.
+    pub(super) fn use_standard_windows(&self, address: &NodeAddress) {
+        if let Some(channels) =
+            self.nodes.lock().get_mut(address).filter(|channels| channels.windows.large_for_requests)
+        {
+            *channels = Channels::default();
+        }
     }
 
     fn over(&self, connection: Connection, timeout: Option<Duration>) -> NodeClient {
@@ -140,6 +187,11 @@ impl Pool {
             .max_decoding_message_size(self.dialer.settings.max_receive_bytes)
             .max_encoding_message_size(usize::MAX);
         NodeClient { client, channel, state: connection.state }
+    }
+
+    /// Returns the time of the client's fastest call, or zero if none has been answered.
+    pub(super) fn round_trip(&self) -> Duration {
+        self.dialer.tracker.round_trip()
     }
 
     /// Records a transport failure; see [`ConnectionTracker::mark_unconfirmed`].

@@ -1,4 +1,4 @@
-//! Estimates the round-trip time of a connection.
+//! Estimates the round-trip time of a connection, or of all connections of a client.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -33,6 +33,11 @@ impl RoundTrips {
     pub fn record_probe(&self, time: Duration) {
         self.record_call(time);
         self.has_probed.store(true, Relaxed);
+    }
+
+    /// Whether a probe has been answered.
+    pub fn has_probed(&self) -> bool {
+        self.has_probed.load(Relaxed)
     }
 
     /// Returns the estimate, or zero if there is none.

@@ -30,8 +30,8 @@ const MAX_QUEUED_REQUESTS: usize = 4;
 /// Number of consecutive name conflicts before a suffix is added. Earlier conflicts are probably with this
 /// consumer's previous session, which the server has not yet seen end.
 const MAX_NAME_CONFLICTS: u32 = 3;
-/// Range of the HTTP/2 flow-control window, in bytes.
-const WINDOW: std::ops::RangeInclusive<usize> = 65_535..=2 << 20;
+/// The smallest HTTP/2 flow-control window for a server with batch credit, in bytes.
+const MIN_WINDOW: usize = 65_535;
 /// Minimum window, and window size per prefetched batch, for servers without batch credit.
 const WINDOW_PER_BATCH: usize = 16 << 10;
 /// Maximum delay between lookups while the named owner is stale or unresponsive. The cluster will soon name
@@ -209,7 +209,11 @@ impl Worker {
             .await
             .inspect_err(|_| self.passed_over = true)?;
         let able = self.cluster.likely_capabilities(&node);
-        let window = window(&shared.settings, able.is_none_or(|able| able.batch_credit));
+        let window = window(
+            &shared.settings,
+            able.is_none_or(|able| able.batch_credit),
+            self.cluster.receive_window(),
+        );
         let node_client = self.cluster.dedicated_with_window(&node, u32::try_from(window).ok()).await?;
         let owner = Owner {
             cluster: self.cluster.clone(),
@@ -315,15 +319,14 @@ impl Worker {
     }
 }
 
-/// Returns the HTTP/2 window in bytes. For a server without batch credit, a smaller window limits the number
+/// Returns the HTTP/2 window in bytes, up to `most`. For a server without batch credit, a smaller window limits the number
 /// of small batches, at the cost of more round trips for large ones.
-fn window(settings: &Settings, counts_batches: bool) -> usize {
-    let (least, most) = (*WINDOW.start(), *WINDOW.end());
+fn window(settings: &Settings, counts_batches: bool, most: usize) -> usize {
     if counts_batches {
-        return settings.prefetch_bytes.clamp(least, most);
+        return settings.prefetch_bytes.clamp(MIN_WINDOW, most);
     }
     let batches = settings.min_prefetch_batches().saturating_mul(WINDOW_PER_BATCH);
-    settings.prefetch_bytes.max(least).min(batches).clamp(WINDOW_PER_BATCH, most)
+    settings.prefetch_bytes.max(MIN_WINDOW).min(batches).clamp(WINDOW_PER_BATCH, most)
 }
 
 /// Resolves when no session is needed any more: a stop has nothing left to send, or has timed out.
@@ -420,13 +423,15 @@ mod tests {
             prefetch_bytes,
             ..Settings::default()
         };
-        assert_eq!(window(&Settings::default(), true), 2 << 20);
-        assert_eq!(window(&with(1, 16 << 20), true), 2 << 20);
-        assert_eq!(window(&with(100, 1), true), 65_535);
-        assert_eq!(window(&with(1, 16 << 20), false), 16 << 10);
-        assert_eq!(window(&with(8, 16 << 20), false), 128 << 10);
-        assert_eq!(window(&with(8, 1), false), 65_535);
-        assert_eq!(window(&with(1000, 16 << 20), false), 2 << 20);
+        assert_eq!(window(&with(1, 4 << 20), true, 12 << 20), 4 << 20);
+        let window = |settings, counts_batches| window(&settings, counts_batches, 2 << 20);
+        assert_eq!(window(Settings::default(), true), 2 << 20);
+        assert_eq!(window(with(1, 16 << 20), true), 2 << 20);
+        assert_eq!(window(with(100, 1), true), 65_535);
+        assert_eq!(window(with(1, 16 << 20), false), 16 << 10);
+        assert_eq!(window(with(8, 16 << 20), false), 128 << 10);
+        assert_eq!(window(with(8, 1), false), 65_535);
+        assert_eq!(window(with(1000, 16 << 20), false), 2 << 20);
     }
 
     #[test]

@@ -25,8 +25,8 @@ pub(super) struct Batch {
     pub records: usize,
     /// Content length in bytes. After packing, the length that is sent.
     pub bytes: usize,
-    /// For a named producer, the sequence number of the last record.
-    pub last_sequence: u64,
+    /// For a named producer, the sequence number of each record.
+    pub sequences: Vec<u64>,
     /// When the first record was added.
     pub opened: Instant,
     pub waiters: Waiters,
@@ -53,7 +53,7 @@ impl Batch {
             encoder,
             records: 0,
             bytes: 0,
-            last_sequence: 0,
+            sequences: Vec::new(),
             opened: Instant::now(),
             waiters,
             permit,
@@ -64,10 +64,38 @@ impl Batch {
         }
     }
 
-    /// Prefetches the memory that the next record is written to.
-    pub fn touch(&self) -> usize {
-        let last = self.encoder.last_byte().map_or(0, usize::from);
-        last.wrapping_add(self.waiters.touch()).wrapping_add(usize::from(self.resolved))
+    /// Counts the record that was just encoded, and takes over its flow-control capacity.
+    #[inline]
+    pub fn count_record(&mut self, permit: &mut Permit, flow_bytes: usize) {
+        self.permit.absorb(permit, 1, flow_bytes);
+        self.records += 1;
+        self.bytes = self.encoder.content_len();
+    }
+
+    /// For a named producer, the sequence number of the last record. Otherwise 0.
+    pub fn last_sequence(&self) -> u64 {
+        self.sequences.last().copied().unwrap_or_default()
+    }
+
+    /// Keeps the first records that fit into `bytes`, at least one. Returns the others, if there are any.
+    pub fn split_off(&mut self, bytes: usize) -> Option<Batch> {
+        let encoder = self.encoder.split_off(bytes)?;
+        let records = encoder.records() as usize;
+        (self.records, self.bytes) = (self.records - records, self.encoder.content_len());
+        Some(Batch {
+            shard_id: self.shard_id,
+            records,
+            bytes: encoder.content_len(),
+            encoder,
+            sequences: self.sequences.split_off(self.records.min(self.sequences.len())),
+            opened: self.opened,
+            waiters: self.waiters.split_off(self.records),
+            permit: self.permit.split_share(records),
+            observer: self.observer.clone(),
+            unseen: self.unseen.clone(),
+            generation: self.generation.clone(),
+            resolved: false,
+        })
     }
 
     /// Releases the flow-control permit and notifies the waiters. Runs application code, so the caller must

@@ -1,5 +1,6 @@
 //! Tracks whether an in-flight batch may have been stored, and its last error.
 
+use crate::cluster::UplinkPermit;
 use crate::error::Error;
 use crate::lock::Mutex;
 use std::sync::{
@@ -28,11 +29,22 @@ pub(super) struct BatchProgress {
     /// The error of the last failed attempt.
     last: Mutex<Option<Error>>,
     of_producer: LastFailure,
+    /// The permit for the first attempt.
+    permit: Mutex<Option<UplinkPermit>>,
 }
 
 impl BatchProgress {
-    pub fn new(of_producer: &LastFailure) -> Self {
-        BatchProgress { of_producer: of_producer.clone(), ..BatchProgress::default() }
+    pub fn new(of_producer: &LastFailure, permit: Option<UplinkPermit>) -> Self {
+        BatchProgress {
+            of_producer: of_producer.clone(),
+            permit: Mutex::new(permit),
+            ..BatchProgress::default()
+        }
+    }
+
+    /// Returns the permit that the pipeline obtained for the first attempt.
+    pub fn take_permit(&self) -> Option<UplinkPermit> {
+        self.permit.lock().take()
     }
 
     /// Marks the batch as possibly stored. Called once an attempt has a node, a call permit and a connection.

@@ -89,6 +89,7 @@ impl ProducerBuilder {
     /// Sets the maximum encoded size of a batch in bytes. A larger record is sent alone. Default: 512 KiB.
     pub fn batch_max_bytes(mut self, bytes: usize) -> Self {
         self.settings.batch_max_bytes = bytes;
+        self.settings.adapts.batch_size = false;
         self
     }
 
@@ -131,17 +132,21 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sets the maximum number of in-flight batches per shard, from 1 to 64. Default: 5.
+    /// Sets the maximum number of in-flight batches per shard, from 1 to 64. Default: 5, and more if full batches
+    /// cannot fill a long link otherwise.
     ///
     /// The limit is 1 for servers that cannot order concurrent batches.
     pub fn max_inflight_per_shard(mut self, batches: usize) -> Self {
         self.settings.max_inflight_per_shard = batches;
+        self.settings.adapts.max_inflight = false;
         self
     }
 
-    /// Sets the maximum time from an append to its result, including retries. Default: 120 s.
+    /// Sets the maximum time from an append to its result, including retries. Default: 120 s, not counting the wait
+    /// behind earlier batches that pass a slow link.
     pub fn delivery_timeout(mut self, timeout: Duration) -> Self {
         self.settings.delivery_timeout = timeout;
+        self.settings.adapts.delivery_timeout = false;
         self
     }
 

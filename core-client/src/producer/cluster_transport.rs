@@ -8,7 +8,7 @@ use super::{
 use crate::{
     cluster::{
         AdmissionKind, Capabilities, Cluster, CoalesceOutcome, MAX_COALESCED_BATCH_BYTES, NodeAddress,
-        Resource, SilencePolicy, Target,
+        Resource, Sending, SilencePolicy, Target, UplinkPermit,
     },
     error::{Error, ErrorKind, Result},
     metrics::Metrics,
@@ -25,6 +25,7 @@ use hstreamdb_proto::{
 };
 use prost::Message as _;
 use std::time::Duration;
+use tokio::time::Instant;
 use tonic::{Code, Request, Status, metadata::MetadataValue};
 
 const LIST_SHARDS: Operation = Operation::read("list shards");
@@ -63,6 +64,15 @@ impl ClusterTransport {
         Ok((node, map))
     }
 
+    async fn permit(&self, shard: u64, bytes: usize, sending: Sending) -> Result<UplinkPermit> {
+        loop {
+            let node = self.cluster.node_for_shard(shard).await?;
+            if let Some(permit) = self.cluster.reserve_uplink(&node, bytes, sending).await? {
+                return Ok(permit);
+            }
+        }
+    }
+
     async fn append_once(
         &self,
         request: AppendRequest,
@@ -71,7 +81,14 @@ impl ClusterTransport {
         batch_progress: &BatchProgress,
     ) -> Result<AppendAck> {
         let shard = request.shard_id;
-        let node = self.cluster.node_for_shard(shard).await?;
+        let bytes = request.records.as_ref().map_or(0, |records| records.payload.len());
+        let mut permit =
+            match batch_progress.take_permit().filter(|permit| !self.cluster.is_suspect(permit.node())) {
+                Some(permit) => permit,
+                None => self.permit(shard, bytes, Sending::Again).await?,
+            };
+        permit.shrink_to(bytes);
+        let (node, started) = (permit.node().clone(), Instant::now());
         tracing::Span::current().record("node", tracing::field::display(&node));
         let answer = match stamp.filter(|_| repeatable) {
             Some(stamp) => self.append_maybe_coalesced(&node, request, stamp, batch_progress).await,
@@ -81,9 +98,13 @@ impl ClusterTransport {
                 self.append_alone(&node, request, stamp, policy, batch_progress).await
             }
         };
-        let Err(error) = &answer else { return answer };
+        let Err(error) = &answer else {
+            permit.acknowledged(started.elapsed());
+            return answer;
+        };
         if error.is_transport() {
             self.cluster.mark_suspect(&node, error);
+            permit.failed();
         } else if error.kind() == ErrorKind::Unavailable {
             // The node is reachable but cannot store the batch. Another node may be able to.
             self.cluster.reroute(&node, &Resource::Shard(shard));
@@ -130,7 +151,7 @@ impl ClusterTransport {
         batch_progress: &BatchProgress,
     ) -> Result<AppendAck> {
         let _permit = self.cluster.admission_permit(node, AdmissionKind::Append).await?;
-        let node_client = self.cluster.channel_with_deadline(node, self.request_timeout).await?;
+        let node_client = self.cluster.channel_for_append(node, self.request_timeout).await?;
         let mut client = node_client.client.clone();
         // The zero-copy body replaces the message.
         let body = append_body(request);
@@ -169,6 +190,11 @@ impl ClusterTransport {
 }
 
 impl Transport for ClusterTransport {
+    fn reserve(&self, shard_id: u64, bytes: usize, sending: Sending) -> BoxFuture<'_, Option<UplinkPermit>> {
+        // The first attempt meets the same error, and reports it.
+        Box::pin(async move { self.permit(shard_id, bytes, sending).await.ok() })
+    }
+
     fn append<'a>(
         &'a self,
         request: AppendRequest,

@@ -147,6 +147,8 @@ impl Delivery {
         self.deadline = self.callers_end.map_or(self.deadline, |end| end.min(self.deadline));
         let mut tries = 0;
         let delivered = self.attempt(&mut tries).await;
+        // A batch that has run out of time before its first attempt must not hold its part of the link.
+        drop(self.batch_progress.take_permit());
         tracing::Span::current().record("tries", tries);
         delivered
     }

@@ -8,10 +8,12 @@ use super::{
     batch_progress::BatchProgress,
     batcher::{InFlight, NewShardQueue, Next},
     delivery::{Delivered, Delivery},
+    pacing::Pacing,
     shared::ProducerShared,
     transport::{AppendAck, SequenceStamp, Transport},
 };
 use crate::{
+    cluster::UplinkPermit,
     error::{Error, ErrorKind},
     record::{RecordId, codec::MAX_BATCH_BYTES},
 };
@@ -27,6 +29,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    task::Poll,
 };
 use tokio::{
     sync::{Notify, watch},
@@ -97,6 +100,9 @@ struct Pipeline {
     launched: u64,
     /// Batches to resend before any new batch.
     to_resend: VecDeque<ReadyBatch>,
+    /// A batch that has left the intake and waits for the link.
+    unsent: Option<Batch>,
+    pacing: Pacing,
     in_flight_batches: VecDeque<InFlightBatch>,
     tries: FuturesUnordered<BoxFuture<'static, (u64, Delivered)>>,
     progress: watch::Sender<u64>,
@@ -117,6 +123,8 @@ impl Pipeline {
             next_sequence: 0,
             launched: 0,
             to_resend: VecDeque::new(),
+            unsent: None,
+            pacing: Pacing::default(),
             in_flight_batches: VecDeque::new(),
             tries: FuturesUnordered::new(),
             progress: watch::Sender::new(0),
@@ -154,6 +162,7 @@ impl Pipeline {
                         in_flight_batch.outcome = Some(outcome);
                     }
                 }
+                () = self.pacing.wait() => {}
                 () = self.wake.notified() => {}
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
             }
@@ -164,6 +173,12 @@ impl Pipeline {
         if self.stamps.load(Ordering::Acquire) { self.shared.settings.max_inflight_per_shard } else { 1 }
     }
 
+    fn has_free_place(&self) -> bool {
+        let adapts = self.shared.settings.adapts.max_inflight && self.stamps.load(Ordering::Acquire);
+        let for_link = if adapts { self.pacing.batches_to_fill_link() } else { 0 };
+        self.in_flight_batches.len() < self.in_flight_limit().max(for_link)
+    }
+
     /// Sends batches up to the in-flight limit, and returns the event to wait for.
     fn launch_what_is_ready(&mut self) -> Next {
         // After a failed batch, nothing can be stored under this epoch.
@@ -171,13 +186,19 @@ impl Pipeline {
             in_flight_batch.outcome.as_ref().is_some_and(|outcome| !matches!(outcome, Delivered::Stored(_)))
         };
         let was_idle = self.in_flight_batches.is_empty();
-        while self.in_flight_batches.len() < self.in_flight_limit()
+        while self.has_free_place()
             && !self.in_flight_batches.iter().any(failed)
             && !self.awaits_size_verdict()
         {
             if let Some(ready_batch) = self.to_resend.pop_front() {
-                self.launch(ready_batch);
+                self.launch(ready_batch, None);
                 continue;
+            }
+            if let Some(batch) = self.unsent.take() {
+                match self.send_or_hold(batch) {
+                    Some(deadline) => return Next::At(deadline),
+                    None => continue,
+                }
             }
             let in_flight = match self.in_flight_batches.is_empty() {
                 true => InFlight::Nothing,
@@ -190,15 +211,41 @@ impl Pipeline {
                 intake.next(self.shard_id, in_flight, Instant::now())
             };
             match next {
-                Next::Batch(batch) => {
-                    if let Some(ready_batch) = self.needs_sending(batch).and_then(|batch| self.pack(batch)) {
-                        self.launch(ready_batch);
-                    }
-                }
+                Next::Batch(batch) => self.unsent = Some(batch),
                 other => return other,
             }
         }
+        self.pacing.cancel();
         Next::Idle
+    }
+
+    /// Sends as much of the batch as the link takes now, and holds the rest. Returns the batch's deadline if it has to wait.
+    fn send_or_hold(&mut self, batch: Batch) -> Option<Instant> {
+        let Some(mut batch) = self.needs_sending(batch) else {
+            self.pacing.cancel();
+            return None;
+        };
+        let limit = self.in_flight_limit();
+        let permit = match self.pacing.permit(&self.shared, &batch, limit) {
+            Poll::Ready(permit) => permit,
+            Poll::Pending => {
+                let deadline = self.pacing.deadline(&self.shared, &batch);
+                let deadline = batch.waiters.end().map_or(deadline, |end| end.min(deadline));
+                if deadline > Instant::now() {
+                    self.unsent = Some(batch);
+                    return Some(deadline);
+                }
+                // The delivery reports the timeout.
+                self.pacing.cancel();
+                None
+            }
+        };
+        self.unsent =
+            permit.as_ref().and_then(|permit| self.pacing.split(&self.shared, &mut batch, permit, limit));
+        if let Some(ready_batch) = self.pack(batch) {
+            self.launch(ready_batch, permit);
+        }
+        None
     }
 
     /// Whether a named producer has just sent a record that the server may refuse for its size. Only the server knows
@@ -223,7 +270,7 @@ impl Pipeline {
     /// Resolves a batch of a named producer that is a duplicate or follows a failure. Returns any other batch.
     fn needs_sending(&mut self, batch: Batch) -> Option<Batch> {
         let Some(instance) = &self.shared.instance else { return Some(batch) };
-        if instance.is_duplicate(self.shard_id, batch.last_sequence) {
+        if instance.is_duplicate(self.shard_id, batch.last_sequence()) {
             self.shared.count_duplicates(batch.records);
             let ids = vec![RecordId::duplicate(self.shard_id); batch.records];
             batch.resolve(Ok(&ids));
@@ -239,6 +286,7 @@ impl Pipeline {
         let encoder = std::mem::take(&mut batch.encoder);
         match encoder.finish(settings.compression.to_wire(), settings.compression_level) {
             Ok(encoded) => {
+                self.pacing.packed(batch.bytes, encoded.payload.len());
                 batch.bytes = encoded.payload.len();
                 Some(ReadyBatch { batch, encoded, restarts: 0 })
             }
@@ -249,11 +297,11 @@ impl Pipeline {
         }
     }
 
-    fn launch(&mut self, ready_batch: ReadyBatch) {
+    fn launch(&mut self, ready_batch: ReadyBatch, permit: Option<UplinkPermit>) {
         let shared = &self.shared;
         let stamp = self.stamps.load(Ordering::Acquire).then(|| SequenceStamp {
             // The id of a named producer ends with the batch's last sequence number.
-            producer: shared.producer_id | u128::from(ready_batch.batch.last_sequence),
+            producer: shared.producer_id | u128::from(ready_batch.batch.last_sequence()),
             epoch: self.epoch,
             sequence: self.next_sequence,
         });
@@ -261,7 +309,7 @@ impl Pipeline {
             self.next_sequence += 1;
         }
         let since = ready_batch.batch.opened;
-        let batch_progress = Arc::new(BatchProgress::new(&shared.last_failure));
+        let batch_progress = Arc::new(BatchProgress::new(&shared.last_failure, permit));
         let delivery = Delivery {
             transport: shared.transport.clone(),
             lookup: shared.lookup.clone(),
@@ -274,7 +322,7 @@ impl Pipeline {
             allow_duplicates: shared.settings.allow_duplicates,
             retry: shared.retry,
             max_tries: shared.settings.retry_max_attempts,
-            deadline: saturating_deadline(since, shared.settings.delivery_timeout),
+            deadline: self.pacing.deadline(shared, &ready_batch.batch),
             callers_end: ready_batch.batch.waiters.end(),
             since,
             batch_progress: batch_progress.clone(),
@@ -317,6 +365,7 @@ impl Pipeline {
                 return;
             };
             self.progress.send_modify(|settled| *settled += 1);
+            self.pacing.settled(&self.shared, matches!(outcome, Delivered::Stored(_)));
             match outcome {
                 Delivered::Stored(answer) => self.stored(ready_batch, &answer),
                 Delivered::Forgotten(error) if self.shared.instance.is_some() => {
@@ -487,7 +536,7 @@ impl Drop for Pipeline {
                 }
             }
         }
-        let unsent = self.to_resend.drain(..).map(|ready_batch| ready_batch.batch);
+        let unsent = self.to_resend.drain(..).map(|ready_batch| ready_batch.batch).chain(self.unsent.take());
         // Release the lock before notifying: completions may call the producer again.
         let queued = {
             let mut intake = self.shared.intake();
@@ -520,9 +569,4 @@ fn mark_outcome_unknown(error: Error) -> Error {
 /// Marks the error as that of a batch that is definitely not stored.
 fn mark_not_applied(error: Error) -> Error {
     error.with_may_have_been_applied(false)
-}
-
-/// Adds `timeout` to `since`, or one year if that overflows.
-fn saturating_deadline(since: Instant, timeout: std::time::Duration) -> Instant {
-    since.checked_add(timeout).unwrap_or_else(|| since + std::time::Duration::from_secs(86_400 * 365))
 }

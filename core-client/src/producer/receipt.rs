@@ -9,7 +9,8 @@ use crate::{
 use std::{
     collections::BTreeMap,
     future::Future,
-    mem,
+    iter::successors,
+    ops::Range,
     pin::Pin,
     sync::{Arc, OnceLock},
     task::{Context, Poll, Waker},
@@ -53,33 +54,60 @@ pub(super) fn closed() -> Error {
     Error::new(ErrorKind::Closed, "append").with_message("the producer is closed")
 }
 
-/// The result of consecutive records, and the tasks that wait for it.
+/// The results of consecutive records, and the tasks that wait for them.
 #[derive(Debug, Default)]
 struct SharedResult {
-    ids: OnceLock<Result<Box<[RecordId]>>>,
+    first: OnceLock<BatchResult>,
     /// By the index of the receipt.
     wakers: Mutex<BTreeMap<usize, Waker>>,
     /// The spans of traced records, with the index of their receipt.
     spans: Mutex<Vec<(usize, SendSpan)>>,
 }
 
-impl SharedResult {
-    /// Sets the result, unless it is set. Spans end first, because a program may exit as soon as it has the result.
-    fn set(&self, result: impl FnOnce() -> Result<Box<[RecordId]>>) {
-        if self.ids.get().is_some() {
-            return;
-        }
-        let (result, mut spans) = (result(), self.spans.lock());
-        for (index, span) in spans.drain(..) {
-            span.end(id_at(&result, index).as_ref());
-        }
-        let _ = self.ids.set(result);
+/// The result of the receipts that were sent in one batch. There are several if a slow link made the producer split the batch.
+#[derive(Debug)]
+struct BatchResult {
+    receipts: Range<usize>,
+    ids: Result<Box<[RecordId]>>,
+    next: OnceLock<Box<BatchResult>>,
+}
+
+impl BatchResult {
+    #[inline]
+    fn id_of(&self, receipt: usize) -> Result<RecordId> {
+        let ids = self.ids.as_ref().map_err(Error::clone)?;
+        ids.get(receipt - self.receipts.start).copied().ok_or_else(closed)
     }
 }
 
-#[inline]
-fn id_at(ids: &Result<Box<[RecordId]>>, index: usize) -> Result<RecordId> {
-    ids.as_ref().map_err(Error::clone)?.get(index).copied().ok_or_else(closed)
+impl SharedResult {
+    #[inline]
+    fn results(&self) -> impl Iterator<Item = &BatchResult> {
+        successors(self.first.get(), |result| result.next.get().map(Box::as_ref))
+    }
+
+    /// Resolves these receipts. Spans end first, because a program may exit as soon as it has the result.
+    fn set(&self, receipts: Range<usize>, ids: Result<Box<[RecordId]>>) {
+        let result = BatchResult { receipts: receipts.clone(), ids, next: OnceLock::new() };
+        {
+            // The lock also orders the results.
+            let mut spans = self.spans.lock();
+            for (index, span) in spans.extract_if(.., |(index, _)| receipts.contains(index)) {
+                span.end(result.id_of(index).as_ref());
+            }
+            match self.results().last() {
+                None => drop(self.first.set(result)),
+                Some(last) => drop(last.next.set(Box::new(result))),
+            }
+        }
+        let woken = {
+            let mut wakers = self.wakers.lock();
+            let mut woken = wakers.split_off(&receipts.start);
+            wakers.append(&mut woken.split_off(&receipts.end));
+            woken
+        };
+        woken.into_values().for_each(Waker::wake);
+    }
 }
 
 /// Ends the span of a traced append when its result is known.
@@ -102,7 +130,8 @@ pub(super) fn ending(span: Option<SendSpan>, receipt: Result<Receipt>) -> Result
 impl Receipt {
     /// Returns the result if the record is resolved. Takes no lock.
     pub(crate) fn result(&self) -> Option<Result<RecordId>> {
-        self.shared.ids.get().map(|ids| id_at(ids, self.index))
+        let result = self.shared.results().find(|result| result.receipts.contains(&self.index))?;
+        Some(result.id_of(self.index))
     }
 
     /// Like [`Future::poll`]. Only the most recent waker is woken.
@@ -130,32 +159,40 @@ impl Future for Receipt {
 #[derive(Debug, Default)]
 pub(super) struct ReceiptGroup {
     shared: Arc<SharedResult>,
-    records: usize,
+    /// The unresolved receipts.
+    receipts: Range<usize>,
 }
 
 impl ReceiptGroup {
     /// Returns the receipt for the next record.
     pub fn issue(&mut self) -> Receipt {
-        self.records += 1;
-        Receipt { shared: self.shared.clone(), index: self.records - 1 }
+        self.receipts.end += 1;
+        Receipt { shared: self.shared.clone(), index: self.receipts.end - 1 }
     }
 
     /// The number of receipts issued.
     pub fn records(&self) -> usize {
-        self.records
+        self.receipts.len()
+    }
+
+    /// Keeps the first `records` receipts, and returns the others. Neither group may issue more.
+    pub fn split_off(&mut self, records: usize) -> ReceiptGroup {
+        let others = self.receipts.start + records..self.receipts.end;
+        self.receipts.end = others.start;
+        ReceiptGroup { shared: self.shared.clone(), receipts: others }
     }
 
     /// Resolves all receipts. `result` holds one id for each, in order.
-    pub fn resolve(self, result: Result<&[RecordId], &Error>) {
-        self.shared.set(|| result.map(Box::from).map_err(Error::clone));
+    pub fn resolve(mut self, result: Result<&[RecordId], &Error>) {
+        self.shared.set(std::mem::take(&mut self.receipts), result.map(Box::from).map_err(Error::clone));
     }
 }
 
 impl Drop for ReceiptGroup {
     fn drop(&mut self) {
-        self.shared.set(|| Err(closed()));
-        let wakers = mem::take(&mut *self.shared.wakers.lock());
-        wakers.into_values().for_each(Waker::wake);
+        if !self.receipts.is_empty() {
+            self.shared.set(self.receipts.clone(), Err(closed()));
+        }
     }
 }
 
@@ -163,6 +200,25 @@ impl Drop for ReceiptGroup {
 mod tests {
     use super::*;
     use std::time::Duration;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_parts_of_a_split_group_resolve_separately_and_in_any_order() {
+        let mut first = ReceiptGroup::default();
+        let tasks: Vec<_> = (0..3).map(|_| tokio::spawn(first.issue())).collect();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let mut second = first.split_off(1);
+        let third = second.split_off(1);
+        let id = |batch_id| RecordId { shard_id: 1, batch_id, batch_index: 0 };
+        third.resolve(Ok(&[id(3)]));
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(tasks.iter().map(|task| task.is_finished()).collect::<Vec<_>>(), [false, false, true]);
+        first.resolve(Ok(&[id(1)]));
+        drop(second);
+        let results = futures::future::join_all(tasks).await;
+        let results: Vec<_> =
+            results.into_iter().map(|task| task.unwrap().map_err(|error| error.kind())).collect();
+        assert_eq!(results, [Ok(id(1)), Err(ErrorKind::Closed), Ok(id(3))]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn each_waiting_task_gets_the_id_of_its_record() {

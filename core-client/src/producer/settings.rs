@@ -69,6 +69,17 @@ impl fmt::Debug for OnBatch {
     }
 }
 
+/// The limits that follow the measured link, because the application has not set them.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Adapts {
+    /// Batches are split on a slow link.
+    pub batch_size: bool,
+    /// A shard has more batches in flight on a long link.
+    pub max_inflight: bool,
+    /// The delivery timeout does not count while earlier batches pass a slow link.
+    pub delivery_timeout: bool,
+}
+
 /// The settings of a producer. Timeout and retry settings that are `None` default to the client's.
 #[derive(Debug, Clone)]
 pub(super) struct ProducerSettings {
@@ -84,6 +95,7 @@ pub(super) struct ProducerSettings {
     pub when_full: WhenFull,
     pub max_inflight_per_shard: usize,
     pub delivery_timeout: Duration,
+    pub adapts: Adapts,
     pub allow_duplicates: bool,
     pub request_timeout: Option<Duration>,
     pub retry_max_attempts: Option<u32>,
@@ -107,6 +119,7 @@ impl Default for ProducerSettings {
             when_full: WhenFull::Wait,
             max_inflight_per_shard: 5,
             delivery_timeout: Duration::from_secs(120),
+            adapts: Adapts { batch_size: true, max_inflight: true, delivery_timeout: true },
             allow_duplicates: false,
             request_timeout: None,
             retry_max_attempts: None,
@@ -125,7 +138,7 @@ impl ProducerSettings {
         match setting.name() {
             "name" => self.name = Some(setting.text()?),
             "batch_max_records" => self.batch_max_records = setting.integer()?,
-            "batch_max_bytes" => self.batch_max_bytes = setting.integer()?,
+            "batch_max_bytes" => (self.batch_max_bytes, self.adapts.batch_size) = (setting.integer()?, false),
             "batch_max_age_ms" => self.batch_max_age = Some(setting.millis()?),
             "compression" => self.compression = Compression::from_name(&setting.text()?),
             "compression_level" => self.compression_level = Some(setting.integer()?),
@@ -146,8 +159,12 @@ impl ProducerSettings {
                     _ => self.when_full = WhenFull::WaitTimeout(timeout),
                 }
             }
-            "max_inflight_per_shard" => self.max_inflight_per_shard = setting.integer()?,
-            "delivery_timeout_ms" => self.delivery_timeout = setting.millis()?,
+            "max_inflight_per_shard" => {
+                (self.max_inflight_per_shard, self.adapts.max_inflight) = (setting.integer()?, false)
+            }
+            "delivery_timeout_ms" => {
+                (self.delivery_timeout, self.adapts.delivery_timeout) = (setting.millis()?, false)
+            }
             "allow_duplicates" => self.allow_duplicates = setting.bool()?,
             "request_timeout_ms" => self.request_timeout = Some(setting.millis()?),
             "retry_max_attempts" => self.retry_max_attempts = Some(setting.integer()?),
@@ -241,6 +258,9 @@ mod tests {
                 settings.set(row.name, OptionValue::from(row.default)).unwrap();
             }
         }
+        let Adapts { batch_size, max_inflight, delivery_timeout } = settings.adapts;
+        assert!(!batch_size && !max_inflight && !delivery_timeout, "a limit that was set is fixed");
+        settings.adapts = ProducerSettings::default().adapts;
         assert_eq!(format!("{settings:?}"), format!("{:?}", ProducerSettings::default()));
         settings.set("compression_level", OptionValue::from(3)).unwrap();
         assert_eq!(settings.compression_level, Some(3));

@@ -73,6 +73,8 @@ pub(super) struct ProducerShared {
     pub totals: Totals,
     pub unseen: UnseenFailures,
     pub last_failure: LastFailure,
+    /// When a batch last passed a slow link.
+    pub slow_progress: Mutex<Option<Instant>>,
     /// Aborts all pipelines.
     pub abort: CancellationToken,
     pub runtime: Handle,
@@ -116,6 +118,7 @@ impl ProducerShared {
             totals: Totals::default(),
             unseen,
             last_failure: LastFailure::default(),
+            slow_progress: Mutex::default(),
             abort: CancellationToken::new(),
             runtime,
             intake: parking_lot::Mutex::new(intake.of_instance(identity.instance.clone())),

@@ -1,7 +1,13 @@
 //! The pipeline's interface to the cluster: single append attempts and shard lookups.
 
 use super::batch_progress::BatchProgress;
-use crate::{error::Result, metrics::Metrics, record::RecordId, routing::ShardMap};
+use crate::{
+    cluster::{Sending, UplinkPermit},
+    error::Result,
+    metrics::Metrics,
+    record::RecordId,
+    routing::ShardMap,
+};
 use futures::future::BoxFuture;
 use hstreamdb_proto::api::AppendRequest;
 
@@ -28,6 +34,16 @@ pub(super) struct AppendAck {
 /// Access to the cluster. Each call is one attempt with its own deadline. The transport chooses another node
 /// after a failure.
 pub(super) trait Transport: Send + Sync + 'static {
+    /// Waits until the link to the shard's node can take a batch of `bytes`. Without a permit, the first attempt waits instead.
+    fn reserve(
+        &self,
+        _shard_id: u64,
+        _bytes: usize,
+        _sending: Sending,
+    ) -> BoxFuture<'_, Option<UplinkPermit>> {
+        Box::pin(std::future::ready(None))
+    }
+
     /// Sends a batch once, and marks it as sent in `batch_progress`. A `repeatable` attempt may be abandoned
     /// if its node is unresponsive.
     fn append<'a>(

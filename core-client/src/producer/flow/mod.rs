@@ -325,6 +325,11 @@ impl Permit {
         part
     }
 
+    /// Splits off the share of `records` records, at their average size.
+    pub fn split_share(&mut self, records: usize) -> Permit {
+        self.split(records, (self.bytes as u128 * records as u128 / self.records.max(1) as u128) as usize)
+    }
+
     /// Releases all capacity.
     pub fn release(&mut self) {
         let (records, bytes) = (mem::take(&mut self.records), mem::take(&mut self.bytes));

@@ -4,7 +4,7 @@ use super::{BatchContent, PayloadKind, RecordId, RecordView};
 use crate::error::{Error, ErrorKind, Result};
 use bytes::Bytes;
 use hstreamdb_proto::{api, compression};
-use prost::encoding::{WireType, encode_varint, encoded_len_varint, key_len};
+use prost::encoding::{WireType, decode_varint, encode_varint, encoded_len_varint, key_len};
 
 /// Largest encoded batch that servers accept, in bytes.
 pub(crate) const MAX_BATCH_BYTES: usize = 1_048_576;
@@ -87,14 +87,42 @@ impl BatchEncoder {
         self.content.len()
     }
 
-    /// The last byte of the content.
-    pub fn last_byte(&self) -> Option<u8> {
-        self.content.last().copied()
+    /// The records so far, as they are sent.
+    pub fn content(&self) -> &[u8] {
+        &self.content
     }
 
     /// Exact length of the encoded, uncompressed `BatchedRecord` if a record of this layout were added.
     pub fn encoded_len_with(&self, layout: RecordLayout) -> usize {
-        batched_record_len(self.records + 1, self.content.len() + layout.len_in_batch())
+        self.encoded_len_plus(layout.len_in_batch())
+    }
+
+    /// Like [`encoded_len_with`](Self::encoded_len_with), for a record that adds `bytes` to the content.
+    pub fn encoded_len_plus(&self, bytes: usize) -> usize {
+        batched_record_len(self.records + 1, self.content.len() + bytes)
+    }
+
+    /// Appends one record from the [content](Self::content) of another encoder.
+    pub fn push_encoded(&mut self, record: &[u8]) {
+        self.content.extend_from_slice(record);
+        self.records += 1;
+    }
+
+    /// Keeps the first records that fit into `bytes`, at least one. Returns the others, if there are any.
+    pub fn split_off(&mut self, bytes: usize) -> Option<BatchEncoder> {
+        let (mut kept, mut end) = (0, 0);
+        while let Some(mut rest) = self.content.get(end + 1..) {
+            let next = end + nested_len(BATCH_RECORDS, decode_varint(&mut rest).ok()? as usize);
+            if next > bytes && kept > 0 {
+                let others =
+                    BatchEncoder { content: self.content.split_off(end), records: self.records - kept };
+                self.content.shrink_to_fit();
+                self.records = kept;
+                return Some(others);
+            }
+            (kept, end) = (kept + 1, next);
+        }
+        None
     }
 
     /// Exact length of the encoded, uncompressed `BatchedRecord`.

@@ -4,7 +4,10 @@
 //! within a deadline. Otherwise it is closed. Each connection opens in its own task, so a slow peer does not
 //! delay others.
 
+use crate::heartbeat::Heartbeats;
 use crate::limits::{Limits, LogThrottle, PermitPool};
+use crate::preface::Preface;
+use bytes::Bytes;
 use hstream_cluster::listener::ListenerKey;
 pub use hstream_cluster::net::Peer;
 use hstream_cluster::net::{Listener, Socket};
@@ -15,15 +18,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, DuplexStream, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
-
-/// What every HTTP/2 client sends first (RFC 9113, 3.4).
-const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// A listening socket and its TLS settings.
 pub struct ListenSocket {
@@ -121,15 +121,14 @@ async fn open(
             None => Transport::Plain(socket),
             Some(acceptor) => Transport::Tls(Box::new(acceptor.accept(socket).await?)),
         };
-        expect_preface(&mut transport).await?;
-        Ok::<_, io::Error>(transport)
+        let preface = Preface::read(&mut transport).await?;
+        Ok::<_, io::Error>((transport, preface))
     };
     let refusal = tokio::select! {
         () = threshold.opened.closed() => return,
         outcome = tokio::time::timeout(threshold.opening, handshake) => match outcome {
-            Ok(Ok(transport)) => {
-                let closed = Box::pin(peer.close.clone().cancelled_owned());
-                let connection = Connection { transport, replayed: 0, peer, closed, _room: Some(room) };
+            Ok(Ok((transport, preface))) => {
+                let connection = Connection::new(transport, preface, peer, Some(room));
                 // Fails only when the node is stopping.
                 let _ = threshold.opened.send(Ok(connection)).await;
                 return;
@@ -141,23 +140,6 @@ async fn open(
     if let Some(times) = threshold.refused.due() {
         tracing::info!("connection from {address} closed: {refusal}{times}");
     }
-}
-
-/// Reads the HTTP/2 preface, and fails at the first byte that differs.
-async fn expect_preface(transport: &mut Transport) -> io::Result<()> {
-    let mut buffer = [0; PREFACE.len()];
-    let mut filled = 0;
-    while let Some(rest) = buffer.get_mut(filled..).filter(|rest| !rest.is_empty()) {
-        let read = transport.read(rest).await?;
-        if read == 0 {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it ended before it spoke HTTP/2"));
-        }
-        filled += read;
-        if buffer.get(..filled) != PREFACE.get(..filled) {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "it does not speak HTTP/2"));
-        }
-    }
-    Ok(())
 }
 
 #[derive(Debug)]
@@ -197,12 +179,44 @@ impl AsyncRead for Transport {
     }
 }
 
+impl AsyncWrite for Transport {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        on_transport!(self.get_mut(), stream => stream.poll_write(context, bytes))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        on_transport!(self.get_mut(), stream => stream.poll_write_vectored(context, slices))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        match self {
+            Transport::Plain(stream) => stream.is_write_vectored(),
+            Transport::Inside(stream) => stream.is_write_vectored(),
+            Transport::Tls(stream) => stream.is_write_vectored(),
+        }
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        on_transport!(self.get_mut(), stream => stream.poll_flush(context))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        on_transport!(self.get_mut(), stream => stream.poll_shutdown(context))
+    }
+}
+
 /// An open connection. Reads first replay the preface that validation consumed.
 #[derive(Debug)]
 pub struct Connection {
-    transport: Transport,
-    /// Number of preface bytes replayed so far.
-    replayed: usize,
+    transport: Heartbeats<Transport>,
+    /// The part of the preface that has not been replayed yet.
+    unread: Bytes,
+    wants_large_window: bool,
+    large_window: Option<OwnedSemaphorePermit>,
     peer: Peer,
     closed: Pin<Box<WaitForCancellationFutureOwned>>,
     /// `None` for an in-process connection.
@@ -212,14 +226,30 @@ pub struct Connection {
 impl Connection {
     /// Wraps an in-process stream. Its preface has not been consumed, so none is replayed.
     pub fn inside(stream: DuplexStream, peer: Peer) -> Connection {
-        let closed = Box::pin(peer.close.clone().cancelled_owned());
+        Connection::new(Transport::Inside(stream), Preface::default(), peer, None)
+    }
+
+    fn new(
+        transport: Transport,
+        preface: Preface,
+        peer: Peer,
+        room: Option<OwnedSemaphorePermit>,
+    ) -> Connection {
         Connection {
-            transport: Transport::Inside(stream),
-            replayed: PREFACE.len(),
+            transport: Heartbeats::new(transport),
+            unread: preface.bytes,
+            wants_large_window: preface.wants_large_window,
+            large_window: None,
+            closed: Box::pin(peer.close.clone().cancelled_owned()),
             peer,
-            closed,
-            _room: None,
+            _room: room,
         }
+    }
+
+    /// Takes one of the node's large flow-control windows, if the client has asked for one and one is free.
+    pub(crate) fn take_large_window(&mut self, windows: &PermitPool) -> bool {
+        self.large_window = self.wants_large_window.then(|| windows.take()).flatten();
+        self.large_window.is_some()
     }
 
     /// Fails if the connection was told to close. Otherwise registers the waker for that event.
@@ -249,10 +279,8 @@ impl AsyncRead for Connection {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         this.check(context)?;
-        if let Some(rest) = PREFACE.get(this.replayed..).filter(|rest| !rest.is_empty()) {
-            let length = rest.len().min(buffer.remaining());
-            buffer.put_slice(rest.get(..length).unwrap_or_default());
-            this.replayed += length;
+        if !this.unread.is_empty() {
+            buffer.put_slice(&this.unread.split_to(this.unread.len().min(buffer.remaining())));
             return Poll::Ready(Ok(()));
         }
         Pin::new(&mut this.transport).poll_read(context, buffer)
@@ -263,7 +291,7 @@ impl AsyncWrite for Connection {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         this.check(context)?;
-        on_transport!(&mut this.transport, stream => stream.poll_write(context, bytes))
+        Pin::new(&mut this.transport).poll_write(context, bytes)
     }
 
     fn poll_write_vectored(
@@ -273,25 +301,21 @@ impl AsyncWrite for Connection {
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         this.check(context)?;
-        on_transport!(&mut this.transport, stream => stream.poll_write_vectored(context, slices))
+        Pin::new(&mut this.transport).poll_write_vectored(context, slices)
     }
 
     fn is_write_vectored(&self) -> bool {
-        match &self.transport {
-            Transport::Plain(stream) => stream.is_write_vectored(),
-            Transport::Inside(stream) => stream.is_write_vectored(),
-            Transport::Tls(stream) => stream.is_write_vectored(),
-        }
+        self.transport.is_write_vectored()
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         this.check(context)?;
-        on_transport!(&mut this.transport, stream => stream.poll_flush(context))
+        Pin::new(&mut this.transport).poll_flush(context)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        on_transport!(&mut self.get_mut().transport, stream => stream.poll_shutdown(context))
+        Pin::new(&mut self.get_mut().transport).poll_shutdown(context)
     }
 }
 

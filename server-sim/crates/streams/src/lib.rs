@@ -8,8 +8,10 @@
 pub mod auth;
 pub mod connection;
 pub mod error;
+mod heartbeat;
 pub mod limits;
 pub mod named_producer;
+mod preface;
 pub mod reader;
 pub mod stats;
 pub mod status;

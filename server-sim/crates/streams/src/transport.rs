@@ -1,7 +1,8 @@
 //! The HTTP/2 server, with the same settings for clients and for other nodes.
 
 use crate::connection::Connection;
-use hstream_store::background;
+use crate::limits::PermitPool;
+use hstream_store::{background, memory};
 use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
@@ -24,6 +25,11 @@ const MAX_CANCELLED_UNSEEN: usize = 1024;
 /// HTTP/2 flow-control windows per call and per connection, in bytes.
 const STREAM_WINDOW: u32 = 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 2 * 1024 * 1024;
+/// The window of a connection whose client has measured a large bandwidth-delay product.
+const LARGE_CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
+/// A node grants one large window for this many bytes of its memory limit, within [`LARGE_WINDOWS`].
+const MEMORY_PER_LARGE_WINDOW: usize = 512 << 20;
+const LARGE_WINDOWS: std::ops::RangeInclusive<usize> = 1..=32;
 /// Largest HTTP/2 frame that a peer may send. Each frame costs a system call, and the default is 16 KiB.
 const MAX_FRAME_BYTES: u32 = 128 * 1024;
 
@@ -49,14 +55,43 @@ pub fn serve(
     keepalive: Keepalive,
     stop: CancellationToken,
 ) -> Serving {
-    let server = Server::builder()
-        .max_concurrent_streams(MAX_CALLS_PER_CONNECTION)
-        .http2_max_pending_accept_reset_streams(Some(MAX_CANCELLED_UNSEEN))
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .max_frame_size(MAX_FRAME_BYTES)
-        .http2_keepalive_interval(Some(keepalive.interval))
-        .http2_keepalive_timeout(Some(keepalive.timeout));
-    let connections = ReceiverStream::new(connections);
-    background::spawn(server.serve_with_incoming_shutdown(services, connections, stop.cancelled_owned()))
+    // The library sets windows per server, so each size has its own.
+    let serve_with_window = |window: u32| {
+        let (sender, connections) = mpsc::channel(1);
+        let server = Server::builder()
+            .max_concurrent_streams(MAX_CALLS_PER_CONNECTION)
+            .http2_max_pending_accept_reset_streams(Some(MAX_CANCELLED_UNSEEN))
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(window)
+            .max_frame_size(MAX_FRAME_BYTES)
+            .http2_keepalive_interval(Some(keepalive.interval))
+            .http2_keepalive_timeout(Some(keepalive.timeout));
+        let (connections, stop) = (ReceiverStream::new(connections), stop.clone().cancelled_owned());
+        (sender, server.serve_with_incoming_shutdown(services.clone(), connections, stop))
+    };
+    let (standard, serve_standard) = serve_with_window(CONNECTION_WINDOW);
+    let (large, serve_large) = serve_with_window(LARGE_CONNECTION_WINDOW);
+    background::spawn(async move {
+        let distributing = stop.run_until_cancelled(distribute(connections, standard, large));
+        let (_, standard, large) = tokio::join!(distributing, serve_standard, serve_large);
+        standard.and(large)
+    })
+}
+
+/// Passes each connection to the server with the right window.
+async fn distribute(
+    mut connections: mpsc::Receiver<io::Result<Connection>>,
+    standard: mpsc::Sender<io::Result<Connection>>,
+    large: mpsc::Sender<io::Result<Connection>>,
+) {
+    let windows =
+        (memory::limit().bytes / MEMORY_PER_LARGE_WINDOW).clamp(*LARGE_WINDOWS.start(), *LARGE_WINDOWS.end());
+    let windows = PermitPool::new("large windows", windows as u32);
+    while let Some(mut connection) = connections.recv().await {
+        let is_large = connection.as_mut().is_ok_and(|connection| connection.take_large_window(&windows));
+        let server = if is_large { &large } else { &standard };
+        if server.send(connection).await.is_err() {
+            return;
+        }
+    }
 }
