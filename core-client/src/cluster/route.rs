@@ -287,6 +287,14 @@ impl Cluster {
     /// # Errors
     /// As [`call`](Self::call).
     pub(crate) async fn node_for_shard(&self, shard: u64) -> Result<NodeAddress> {
+        match self.0.owners.get(&Resource::Shard(shard)) {
+            Some(owner) if !self.should_avoid(&owner) && !self.0.closed.is_cancelled() => Ok(owner),
+            // Boxed, because each pending batch would otherwise carry the large state of a lookup.
+            _ => Box::pin(self.look_up_node_for_shard(shard)).await,
+        }
+    }
+
+    async fn look_up_node_for_shard(&self, shard: u64) -> Result<NodeAddress> {
         let progress = Progress::default();
         let limit = self.settings().request_timeout;
         let target = Target::Shard(shard);

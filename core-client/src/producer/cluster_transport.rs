@@ -141,39 +141,41 @@ impl ClusterTransport {
         answer
     }
 
-    /// Appends a batch in its own call.
-    async fn append_alone(
-        &self,
-        node: &NodeAddress,
+    /// Appends a batch in its own call. The future is boxed, because coalesced batches do not need its large state.
+    fn append_alone<'a>(
+        &'a self,
+        node: &'a NodeAddress,
         request: AppendRequest,
         stamp: Option<SequenceStamp>,
         policy: SilencePolicy,
-        batch_progress: &BatchProgress,
-    ) -> Result<AppendAck> {
-        let _permit = self.cluster.admission_permit(node, AdmissionKind::Append).await?;
-        let node_client = self.cluster.channel_for_append(node, self.request_timeout).await?;
-        let mut client = node_client.client.clone();
-        // The zero-copy body replaces the message.
-        let body = append_body(request);
-        let mut request = Request::new(AppendRequest::default());
-        request.extensions_mut().insert(body);
-        request.metadata_mut().insert(metadata::ID_RUNS, MetadataValue::from_static("1"));
-        if let Some(stamp) = stamp {
-            put_stamp(&mut request, stamp)?;
-        }
-        batch_progress.mark_sent();
-        let call = client.append(request);
-        let response =
-            self.cluster.await_append(node, &node_client, policy, self.request_timeout, call).await?;
-        self.cluster.note_capabilities(node, response.metadata());
-        let honours_stamps = Capabilities::from_metadata(response.metadata())
-            .is_some_and(|capabilities| capabilities.producer_sequence);
-        if response.metadata().contains_key(metadata::PRODUCER_REPEAT) {
-            self.cluster.metrics().append_repeats.add(1);
-        }
-        let ids =
-            id_runs::expanded(response.into_inner().record_ids).into_iter().map(RecordId::from).collect();
-        Ok(AppendAck { ids, honours_stamps })
+        batch_progress: &'a BatchProgress,
+    ) -> BoxFuture<'a, Result<AppendAck>> {
+        Box::pin(async move {
+            let _permit = self.cluster.admission_permit(node, AdmissionKind::Append).await?;
+            let node_client = self.cluster.channel_for_append(node, self.request_timeout).await?;
+            let mut client = node_client.client.clone();
+            // The zero-copy body replaces the message.
+            let body = append_body(request);
+            let mut request = Request::new(AppendRequest::default());
+            request.extensions_mut().insert(body);
+            request.metadata_mut().insert(metadata::ID_RUNS, MetadataValue::from_static("1"));
+            if let Some(stamp) = stamp {
+                put_stamp(&mut request, stamp)?;
+            }
+            batch_progress.mark_sent();
+            let call = client.append(request);
+            let response =
+                self.cluster.await_append(node, &node_client, policy, self.request_timeout, call).await?;
+            self.cluster.note_capabilities(node, response.metadata());
+            let honours_stamps = Capabilities::from_metadata(response.metadata())
+                .is_some_and(|capabilities| capabilities.producer_sequence);
+            if response.metadata().contains_key(metadata::PRODUCER_REPEAT) {
+                self.cluster.metrics().append_repeats.add(1);
+            }
+            let ids =
+                id_runs::expanded(response.into_inner().record_ids).into_iter().map(RecordId::from).collect();
+            Ok(AppendAck { ids, honours_stamps })
+        })
     }
 
     fn answer_of(&self, request: &AppendRequest, outcome: &AppendOutcome) -> AppendAck {

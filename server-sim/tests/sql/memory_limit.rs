@@ -292,6 +292,33 @@ async fn concurrent_http_appends_wait_for_memory() {
     server.assert_serves().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stalled_http_reads_wait_for_memory() {
+    let folder = TempDir::new().unwrap();
+    let server = Server::create(&folder, Cap::Data(192)).await;
+    server.append(0..400, 50_000).await;
+    let open = async |limit: u64| {
+        let mut socket = TcpStream::connect(("127.0.0.1", server.http.number())).await.unwrap();
+        let head = format!(
+            "GET /v1/streams/big/records?limit={limit} HTTP/1.0\r\naccept: application/x-ndjson\r\n\r\n"
+        );
+        socket.write_all(head.as_bytes()).await.unwrap();
+        let mut status = [0; 12];
+        socket.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.0 200");
+        socket
+    };
+    let mut stalled = Vec::new();
+    for _ in 0..100 {
+        stalled.push(open(400).await);
+    }
+    server.assert_serves().await;
+    drop(stalled);
+    let mut response = String::new();
+    open(50).await.read_to_string(&mut response).await.unwrap();
+    assert_eq!(response.split_once("\r\n\r\n").unwrap().1.lines().count(), 50);
+}
+
 /// Takes minutes in a debug build, so it runs only in `make test-all`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_million_groups_never_end_the_server() {

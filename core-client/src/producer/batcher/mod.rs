@@ -303,12 +303,13 @@ impl Intake {
     /// Moves the staged records into the batches of their shards.
     #[inline]
     fn group_staged(&mut self) {
-        if let Some(staging) = self.staging.take() {
-            self.group(staging);
+        if self.staging.is_some() {
+            self.group();
         }
     }
 
-    fn group(&mut self, staging: Staging) {
+    fn group(&mut self) {
+        let Some(staging) = self.staging.take() else { return };
         let arrived = staging.first_arrival();
         staging.group(self.queues.len(), |index, records, permit| {
             let mut bytes: usize = records.iter().map(|record| record.encoded.len()).sum();

@@ -24,6 +24,8 @@ use hstreamdb_proto::metadata::{GAP_TRIMMED, READ_GAPS};
 use prost::Message as _;
 use std::collections::VecDeque;
 use std::fmt;
+use std::time::Duration;
+use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
 use tonic::{Response, Status};
 
@@ -37,6 +39,10 @@ pub(super) enum ReadItem {
 
 /// Messages up to this size are not charged to the memory budget.
 const MAX_UNCHARGED_BYTES: usize = 64 * 1024;
+/// A read that is behind reserves this much before it receives a message, which covers any batch of the default size.
+const EXPECTED_BYTES: usize = 2 << 20;
+/// The read has reached the tail if no message comes in this time.
+const TAIL_WAIT: Duration = Duration::from_millis(100);
 /// The task yields after encoding this many bytes of records.
 const YIELD_AFTER_BYTES: usize = 64 * 1024;
 
@@ -57,6 +63,8 @@ pub(super) struct Source {
     memory: ResponseMemory,
     /// Whether this is a long-running read, whose messages are charged individually.
     is_long: bool,
+    /// Whether the next message is probably large and ready.
+    is_behind: bool,
     /// The memory charge of the current message.
     charge: Option<Charge>,
     /// Bytes encoded since the task last yielded.
@@ -182,6 +190,7 @@ impl Source {
             next,
             memory,
             is_long,
+            is_behind: is_long,
             charge: None,
             written: 0,
         })
@@ -242,16 +251,37 @@ impl Source {
                     reason,
                 })));
             }
-            self.charge = None;
-            let Some(batches) = self.messages.try_next().await.map_err(status_to_problem)? else {
-                return Ok(None);
-            };
-            let bytes = batches.iter().filter_map(|batch| Some(batch.record.as_ref()?.payload.len())).sum();
-            if self.is_long && bytes > MAX_UNCHARGED_BYTES {
-                self.charge = Some(self.memory.answer(bytes).await?);
-            }
+            let Some(batches) = self.receive().await? else { return Ok(None) };
             self.batches.extend(batches);
         }
+    }
+
+    /// Receives the next message, and charges it in a long read.
+    async fn receive(&mut self) -> Result<Option<Vec<ReceivedRecord>>, Problem> {
+        self.charge = None;
+        let (mut reserved, mut received) = (None, None);
+        if self.is_behind {
+            // Otherwise each read that waits for memory would hold a message already.
+            let charge = self.memory.answer(EXPECTED_BYTES).await?;
+            received = timeout(TAIL_WAIT, self.messages.try_next()).await.ok();
+            reserved = received.is_some().then_some(charge);
+        }
+        let received = match received {
+            Some(received) => received,
+            None => self.messages.try_next().await,
+        };
+        let Some(batches) = received.map_err(status_to_problem)? else { return Ok(None) };
+        let bytes = batches.iter().filter_map(|batch| Some(batch.record.as_ref()?.payload.len())).sum();
+        self.is_behind = self.is_long && bytes > MAX_UNCHARGED_BYTES;
+        if self.is_behind {
+            let mut charge = match reserved.filter(|charge| charge.bytes() >= bytes) {
+                Some(charge) => charge,
+                None => self.memory.answer(bytes).await?,
+            };
+            charge.shrink(bytes);
+            self.charge = Some(charge);
+        }
+        Ok(Some(batches))
     }
 
     /// Returns whether more records are already buffered. The filter may still skip them.
