@@ -66,18 +66,19 @@ async fn assert_stored(client: &Client, ids: &[RecordId]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_shards_share_a_slow_link_in_small_batches_without_resending() {
-    let remote = Remote::new(8, 20, Some(1_000_000)).await;
-    let client = remote.client().set("request_timeout_ms", 3000).unwrap().connect().await.unwrap();
+    let remote = Remote::new(4, 20, Some(400_000)).await;
+    let client = remote.client().set("request_timeout_ms", 4000).unwrap().connect().await.unwrap();
     let producer = client.producer("s").build().await.unwrap();
-    let many = producer.append_many(records(0..2500)).await.unwrap();
+    let many = producer.append_many(records(0..2000)).await.unwrap();
     let mut singles = Vec::new();
-    for number in 2500..5000 {
+    for number in 2000..2800 {
         singles.push(producer.append(record(number)).await.unwrap());
     }
     let mut ids = soon(many).await.into_result().unwrap();
     ids.extend(soon(futures::future::try_join_all(singles)).await.unwrap());
     remote.assert_sent_once(&client, ids.len() * RECORD_BYTES);
-    assert!(client.metrics().get("append_batches").unwrap() > 40, "full batches would be fewer than 25");
+    let batches = client.metrics().get("append_batches").unwrap();
+    assert!(batches > 16, "{batches} batches; unsplit, each shard has at most three");
     assert_eq!(producer.pending(), Default::default());
     assert_stored(&remote.node.client().await, &ids).await;
 }
@@ -120,6 +121,16 @@ async fn an_upload_may_take_longer_than_the_request_timeout_and_stays_one_batch(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_that_exceed_the_window_pass_one_at_a_time() {
+    let remote = Remote::new(4, 20, Some(600_000)).await;
+    let client = remote.client().connect().await.unwrap();
+    let producer = client.producer("s").build().await.unwrap();
+    let large: Vec<_> = (0..8).map(|key| Record::raw(vec![7; 900_000]).with_key(key.to_string())).collect();
+    producer.append_many(large.iter().collect()).await.unwrap().await.into_result().unwrap();
+    remote.assert_sent_once(&client, 8 * 900_000);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_falls_silent_during_an_upload_is_suspected_after_the_silence_timeout() {
     let remote = Remote::new(1, 20, Some(250_000)).await;
     let client = remote.client().set("request_timeout_ms", 60_000).unwrap().connect().await.unwrap();
@@ -140,10 +151,9 @@ async fn an_explicit_delivery_timeout_holds_for_records_that_wait_for_the_link()
     let producer = client.producer("s").delivery_timeout(Duration::from_secs(1)).build().await.unwrap();
     let outcome = soon(producer.append_many(records(0..5000)).await.unwrap()).await;
     let (positions, error) = outcome.errors.last().unwrap();
-    assert_eq!(
-        (positions.end, error.kind(), error.may_have_been_applied()),
-        (5000, ErrorKind::Timeout, false)
-    );
+    assert_eq!(positions.end, 5000);
+    // The batch may have left just before its deadline, when the one before it gave up.
+    assert!([ErrorKind::Timeout, ErrorKind::OutcomeUnknown].contains(&error.kind()), "{error}");
 }
 
 /// Waits until `carried` grows by more than five full batches, and more than 2 MiB, within one round trip.

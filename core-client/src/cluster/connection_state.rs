@@ -99,6 +99,7 @@ pub(crate) struct ConnectionState {
     tracker: Arc<ConnectionTracker>,
     open: AtomicUsize,
     opened: AtomicUsize,
+    appends: AtomicUsize,
     trusted: AtomicBool,
     last_heard: LastHeard,
     download: Download,
@@ -118,8 +119,13 @@ impl ConnectionState {
             tracker,
             open: AtomicUsize::new(0),
             opened: AtomicUsize::new(0),
+            appends: AtomicUsize::new(0),
             trusted: AtomicBool::new(!tls),
         })
+    }
+
+    pub(crate) fn address(&self) -> &NodeAddress {
+        &self.address
     }
 
     /// Records that the TLS handshake has authenticated the node.
@@ -166,6 +172,16 @@ impl ConnectionState {
         &self.download
     }
 
+    /// Counts an append as in flight until the guard is dropped.
+    pub(crate) fn count_append(&self) -> AppendGuard<'_> {
+        self.appends.fetch_add(1, Ordering::Relaxed);
+        AppendGuard(&self.appends)
+    }
+
+    pub(crate) fn has_appends(&self) -> bool {
+        self.appends.load(Ordering::Relaxed) > 0 && !self.is_broken()
+    }
+
     /// Whether the socket has closed and no new one is open.
     pub(crate) fn is_broken(&self) -> bool {
         self.opened.load(Ordering::Acquire) > 0 && self.open.load(Ordering::Acquire) == 0
@@ -176,6 +192,16 @@ impl ConnectionState {
         self.open.fetch_add(1, Ordering::AcqRel);
         let first = self.opened.fetch_add(1, Ordering::AcqRel) == 0;
         (MonitoredSocket { socket, state: self.clone(), answered: false }, first)
+    }
+}
+
+/// An append that is in flight on a connection.
+#[derive(Debug)]
+pub(crate) struct AppendGuard<'a>(&'a AtomicUsize);
+
+impl Drop for AppendGuard<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

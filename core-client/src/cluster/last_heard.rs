@@ -55,6 +55,11 @@ impl LastHeard {
         self.at(self.received_micros.load(Ordering::Acquire))
     }
 
+    /// Returns when the last probe was sent.
+    pub(crate) fn probed_at(&self) -> Option<Instant> {
+        self.probed_at.load(Ordering::Acquire).checked_sub(1).map(|micros| self.at(micros))
+    }
+
     /// Elects one caller to send the first probe after `since`. Returns the probe's time and whether this
     /// caller was elected.
     pub(crate) fn claim_probe(&self, since: Instant) -> (Instant, bool) {

@@ -15,8 +15,14 @@ pub(super) const MIN_WINDOW: usize = 32 << 10;
 pub(crate) const BATCHES_PER_WINDOW: usize = 4;
 /// A link with this window is not slow.
 const FAST_WINDOW: usize = 4 << 20;
-/// Maximum growth of the window in one step.
+/// Maximum growth of the window after a quick acknowledgement.
 const MAX_GROWTH: usize = 8;
+/// The same after a timely probe, which proves less: a large batch may have arrived just before it.
+const MAX_PROBE_GROWTH: usize = 2;
+/// This many timely measurements in a row outweigh earlier late probes.
+const TIMELY_TO_RECOVER: u32 = 3;
+/// A probe that is this late while the node is receiving needs no second measurement.
+const CERTAINLY_SLOW: Duration = Duration::from_secs(1);
 /// The rate for which distant links are provisioned, in bytes per second.
 const PROVISIONED_RATE: f64 = 160e6;
 
@@ -29,17 +35,29 @@ pub(super) fn bandwidth_delay_product(round_trip: Duration) -> usize {
 #[derive(Debug)]
 pub(super) struct LinkEstimate {
     window: usize,
-    /// The window that the previous measurement allowed. One late probe does not shrink the window below it.
+    /// The window that earlier measurements allowed. One late probe does not shrink the window below it.
     previous: usize,
     /// The round-trip time of the idle link.
     round_trip: Duration,
+    /// The delay that other traffic or a longer route adds to it.
+    foreign_delay: Duration,
+    /// The late probes since the link was last found fast enough, and the timely measurements since the last of them.
     late_probes: u32,
+    timely: u32,
     is_slow: bool,
 }
 
 impl LinkEstimate {
     pub fn new(round_trip: Duration) -> Self {
-        LinkEstimate { window: INITIAL_WINDOW, previous: 0, round_trip, late_probes: 0, is_slow: false }
+        LinkEstimate {
+            window: INITIAL_WINDOW,
+            previous: 0,
+            round_trip,
+            foreign_delay: Duration::ZERO,
+            late_probes: 0,
+            timely: 0,
+            is_slow: false,
+        }
     }
 
     /// A batch may be sent while fewer bytes than this are in flight.
@@ -56,9 +74,14 @@ impl LinkEstimate {
         self.is_slow.then_some(self.window / BATCHES_PER_WINDOW)
     }
 
-    /// Whether a probe that has waited this long is behind a longer queue than the window aims at.
-    pub fn is_congested(&self, waited: Duration) -> bool {
-        waited > self.round_trip + 2 * self.queue_time()
+    /// Records that a probe behind `ahead` bytes is still unanswered, although the node is receiving. Returns whether the queue is
+    /// longer than the window aims at.
+    pub fn probe_waits(&mut self, ahead: usize, waited: Duration) -> bool {
+        if waited > self.target() + CERTAINLY_SLOW {
+            self.previous = 0;
+            self.shrink(self.fitting(ahead, waited), true);
+        }
+        waited > self.target() + self.queue_time()
     }
 
     /// Records an acknowledged batch. `is_limiting` says that other batches wait for the window.
@@ -66,25 +89,26 @@ impl LinkEstimate {
         self.round_trip = self.round_trip.min(took);
         let sending = took.saturating_sub(self.round_trip);
         if is_limiting && sending <= self.queue_time() / 2 {
-            self.grow(self.fitting(bytes, sending).max(self.window + bytes));
+            self.grow(self.fitting(bytes, sending).max(self.window + bytes), MAX_GROWTH);
         }
     }
 
-    /// Records a probe that was sent while `ahead` bytes were in flight.
-    pub fn probed(&mut self, ahead: usize, took: Duration, is_limiting: bool) {
-        // With so little in flight, the delay comes from other traffic or a longer route. Yielding to it would starve the appends.
+    /// Records a probe that was sent while `ahead` bytes were in the link. Returns whether it was timely.
+    pub fn probed(&mut self, ahead: usize, took: Duration, is_limiting: bool) -> bool {
+        self.round_trip = self.round_trip.min(took);
+        // With so little in flight, the delay is not ours, and yielding to it would starve the appends. It is accepted in steps,
+        // because it may be a passing queue for another node.
         let is_minimal = self.window == MIN_WINDOW && ahead <= 2 * MIN_WINDOW;
-        self.round_trip = if is_minimal { took } else { self.round_trip.min(took) };
+        let step = if is_minimal { self.foreign_delay.max(MIN_QUEUE_TIME) } else { Duration::ZERO };
+        self.foreign_delay = (self.foreign_delay + step).min(took - self.round_trip);
         let fitting = self.fitting(ahead, took);
-        if took <= self.round_trip + self.queue_time() {
-            self.grow(if is_limiting { fitting } else { 0 });
-            return;
+        let is_timely = took <= self.target();
+        if is_timely {
+            self.grow(if is_limiting { fitting } else { 0 }, MAX_PROBE_GROWTH);
+        } else {
+            self.shrink(fitting, self.late_probes > 0);
         }
-        self.late_probes += 1;
-        self.is_slow |= self.late_probes > 1;
-        self.window = self.window.min(fitting.max(self.previous)).max(MIN_WINDOW);
-        self.is_slow &= self.window < FAST_WINDOW;
-        self.previous = fitting;
+        is_timely
     }
 
     /// Records a transport failure. The link may have changed, so it is measured again.
@@ -97,16 +121,29 @@ impl LinkEstimate {
         self.round_trip.max(MIN_QUEUE_TIME)
     }
 
-    /// Returns the window for a link that carries `bytes` in `time`.
-    fn fitting(&self, bytes: usize, time: Duration) -> usize {
-        let time = time.max(Duration::from_millis(1));
-        (bytes as f64 * (self.round_trip + self.queue_time()).div_duration_f64(time)) as usize
+    /// Returns the time that a probe takes behind a window of the right size.
+    fn target(&self) -> Duration {
+        self.round_trip + self.foreign_delay + self.queue_time()
     }
 
-    fn grow(&mut self, wanted: usize) {
-        self.window = wanted.clamp(self.window, self.window.saturating_mul(MAX_GROWTH));
-        (self.previous, self.late_probes) = (self.window, 0);
+    /// Returns the window for a link that carries `bytes` in `time`.
+    fn fitting(&self, bytes: usize, time: Duration) -> usize {
+        (bytes as f64 * self.target().div_duration_f64(time.max(Duration::from_millis(1)))) as usize
+    }
+
+    fn grow(&mut self, wanted: usize, max_factor: usize) {
+        self.window = wanted.clamp(self.window, self.window.saturating_mul(max_factor));
+        self.timely = self.timely.saturating_add(1);
+        if self.late_probes == 0 || self.timely >= TIMELY_TO_RECOVER {
+            (self.previous, self.late_probes) = (self.window, 0);
+        }
         self.is_slow &= self.window < FAST_WINDOW;
+    }
+
+    fn shrink(&mut self, fitting: usize, is_confirmed: bool) {
+        self.window = self.window.min(fitting.max(self.previous)).max(MIN_WINDOW);
+        (self.previous, self.late_probes, self.timely) = (fitting, self.late_probes.saturating_add(1), 0);
+        self.is_slow = (self.is_slow || is_confirmed) && self.window < FAST_WINDOW;
     }
 }
 
@@ -160,6 +197,26 @@ mod tests {
         link.acknowledged(BATCH, ms(2000), true);
         link.probed(BATCH, ms(2000), true);
         assert_eq!((link.window(), link.max_batch_bytes()), (8 * INITIAL_WINDOW, None));
+    }
+
+    #[test]
+    fn timely_probes_between_large_records_do_not_add_up() {
+        let mut link = LinkEstimate::new(ms(20));
+        for _ in 0..10 {
+            link.probed(900_000, ms(3600), true);
+            link.probed(900_000, ms(20), true);
+            assert!(link.window() <= 2 * MIN_WINDOW, "{link:?}");
+        }
+    }
+
+    #[test]
+    fn a_passing_queue_for_another_node_is_not_taken_for_the_round_trip() {
+        let mut link = LinkEstimate::new(ms(20));
+        assert!(link.probe_waits(BATCH, ms(6000)));
+        assert_eq!(link.max_batch_bytes(), Some(MIN_WINDOW / 4));
+        link.probed(MIN_WINDOW, ms(6000), true);
+        settle(&mut link, 250e3, ms(20));
+        assert!(link.window() < 100_000, "{link:?}");
     }
 
     #[test]

@@ -126,6 +126,7 @@ impl Cluster {
         limit: Duration,
         call: impl Future<Output = Result<T, Status>>,
     ) -> Result<T> {
+        let _in_flight = node_client.state.count_append();
         let sent = tokio::select! {
             biased;
             () = self.closed() => return Err(self.closed_error("append").with_may_have_been_applied(true)),
@@ -205,8 +206,12 @@ impl Cluster {
         self.metrics().line_checks.add(1);
         let (mut client, limit) = (node_client.client.clone(), self.request_timeout());
         let (state, started) = (node_client.state.clone(), Instant::now());
+        // Behind bulk appends, the probe measures their queue instead.
+        let is_behind_appends = state.has_appends() && self.uplink(state.address()).load().is_loaded();
         self.0.background.spawn(async move {
-            if let Ok(Ok(_)) = timeout(limit, client.echo(EchoRequest { msg: String::new() })).await {
+            if let Ok(Ok(_)) = timeout(limit, client.echo(EchoRequest { msg: String::new() })).await
+                && !is_behind_appends
+            {
                 state.record_probe(started.elapsed());
             }
         });

@@ -137,10 +137,10 @@ impl Pool {
         Ok(self.over(self.dialer.connect(address, windows).await?, None))
     }
 
-    /// Returns a client without a deadline on one of the node's connections, if one is open.
-    pub(super) fn open_client(&self, address: &NodeAddress) -> Option<NodeClient> {
+    /// Returns a client without a deadline on one of the node's connections, if one has appends in flight.
+    pub(super) fn client_with_appends(&self, address: &NodeAddress) -> Option<NodeClient> {
         let connection = self.nodes.lock().get(address)?.slots.iter().find_map(|slot| match slot {
-            Slot::Open(connection) if !connection.state.is_broken() => Some(connection.clone()),
+            Slot::Open(connection) if connection.state.has_appends() => Some(connection.clone()),
             _ => None,
         });
         Some(self.over(connection?, None))

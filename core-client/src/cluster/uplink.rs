@@ -40,8 +40,8 @@ impl Uplinks {
 /// The kind of batch that asks for a part of the window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sending {
-    /// A new batch that can be split.
-    Divisible,
+    /// A new batch that can be split after its first record.
+    Divisible { first_record_bytes: usize },
     /// A new batch that must be sent whole.
     Whole,
     /// A batch that already has its stamp. It precedes new batches, which the server would hold back until it arrives.
@@ -59,6 +59,9 @@ pub(super) struct Uplink {
 struct UplinkState {
     estimate: LinkEstimate,
     in_flight: usize,
+    /// Total bytes granted, and how many of them a probe has shown to have arrived.
+    granted: u64,
+    arrived: u64,
     resends: VecDeque<Waiter>,
     new_batches: VecDeque<Waiter>,
     acknowledged: u64,
@@ -81,13 +84,17 @@ struct Waiter {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct UplinkLoad {
     pub in_flight: usize,
+    /// The part of them that may still be in the link.
+    pub in_link: usize,
+    granted: u64,
+    pub window: usize,
     /// Whether batches wait for the window.
     pub is_limiting: bool,
     /// Total bytes acknowledged.
     pub acknowledged: u64,
     /// Total transport failures.
     pub failures: u64,
-    pub bandwidth_delay_product: usize,
+    pub round_trip: Duration,
     pub congested_at: Option<Instant>,
 }
 
@@ -99,9 +106,14 @@ impl UplinkLoad {
 }
 
 impl UplinkState {
+    /// Returns the bytes in flight, without those that wait for the node's store.
+    fn in_link(&self) -> usize {
+        self.in_flight.min(usize::try_from(self.granted - self.arrived).unwrap_or(usize::MAX))
+    }
+
     fn has_room(&self) -> bool {
-        self.in_flight < self.estimate.window()
-            && !(self.is_reconnecting && self.in_flight >= STANDARD_WINDOW)
+        let most = if self.is_reconnecting { STANDARD_WINDOW } else { usize::MAX };
+        self.in_link() < self.estimate.window().min(most)
     }
 
     fn is_limiting(&self) -> bool {
@@ -110,9 +122,14 @@ impl UplinkState {
 
     fn grant(&mut self, uplink: &Arc<Uplink>, bytes: usize, sending: Sending) -> UplinkPermit {
         let max_batch_bytes = self.estimate.max_batch_bytes();
-        let bytes =
-            max_batch_bytes.filter(|_| sending == Sending::Divisible).map_or(bytes, |most| most.min(bytes));
+        let bytes = match (sending, max_batch_bytes) {
+            (Sending::Divisible { first_record_bytes }, Some(most)) => {
+                most.max(first_record_bytes).min(bytes)
+            }
+            _ => bytes,
+        };
         self.in_flight += bytes;
+        self.granted += bytes as u64;
         let bandwidth_delay_product = bandwidth_delay_product(self.estimate.round_trip());
         UplinkPermit { uplink: uplink.clone(), bytes, max_batch_bytes, bandwidth_delay_product }
     }
@@ -123,6 +140,8 @@ impl Uplink {
         let state = UplinkState {
             estimate: LinkEstimate::new(round_trip),
             in_flight: 0,
+            granted: 0,
+            arrived: 0,
             resends: VecDeque::new(),
             new_batches: VecDeque::new(),
             acknowledged: 0,
@@ -178,10 +197,13 @@ impl Uplink {
         let state = self.state.lock();
         UplinkLoad {
             in_flight: state.in_flight,
+            in_link: state.in_link(),
+            granted: state.granted,
+            window: state.estimate.window(),
             is_limiting: state.is_limiting(),
             acknowledged: state.acknowledged,
             failures: state.failures,
-            bandwidth_delay_product: bandwidth_delay_product(state.estimate.round_trip()),
+            round_trip: state.estimate.round_trip(),
             congested_at: state.congested_at,
         }
     }
@@ -191,16 +213,21 @@ impl Uplink {
     }
 
     /// Records that a probe is still unanswered although the node is receiving.
-    pub fn probe_waits(&self, waited: Duration) {
+    pub fn probe_waits(&self, before: &UplinkLoad, waited: Duration) {
         let mut state = self.state.lock();
-        if state.estimate.is_congested(waited) {
+        if state.estimate.probe_waits(before.in_link, waited) {
             state.congested_at = Some(Instant::now());
         }
     }
 
     /// Records an answered probe, and the load when it was sent.
     pub fn probed(self: &Arc<Self>, before: &UplinkLoad, took: Duration) {
-        self.change(|state| state.estimate.probed(before.in_flight, took, before.is_limiting));
+        self.change(|state| {
+            // A late probe may have overtaken data that was still queued in the client.
+            if state.estimate.probed(before.in_link, took, before.is_limiting) {
+                state.arrived = before.granted;
+            }
+        });
     }
 }
 
@@ -284,9 +311,31 @@ mod tests {
     const BATCH: usize = 512 << 10;
 
     #[test]
+    fn a_timely_probe_admits_one_more_batch_while_the_store_is_slow() {
+        let uplink = Uplinks::default().of(&NodeAddress::new("a", 1), Duration::ZERO);
+        let _first = uplink.reserve(2 * BATCH, Sending::Whole).0.unwrap();
+        let mut waiting = [(); 2].map(|()| uplink.reserve(2 * BATCH, Sending::Whole).0.unwrap_err());
+        uplink.probed(&uplink.load(), Duration::from_millis(1));
+        assert_eq!(
+            waiting.each_mut().map(|permit| permit.try_recv().ok()).map(|permit| permit.is_some()),
+            [true, false]
+        );
+    }
+
+    #[test]
+    fn a_split_batch_takes_at_least_the_size_of_its_first_record() {
+        let uplink = Uplinks::default().of(&NodeAddress::new("a", 1), Duration::ZERO);
+        uplink.probe_waits(&uplink.load(), Duration::from_secs(10));
+        for (first_record_bytes, taken) in [(100, MIN_WINDOW / 4), (300_000, 300_000)] {
+            let _permit = uplink.reserve(BATCH, Sending::Divisible { first_record_bytes }).0.unwrap();
+            assert_eq!(uplink.load().in_flight, taken);
+        }
+    }
+
+    #[test]
     fn waiting_batches_are_admitted_in_order_with_resends_first() {
         let uplink = Uplinks::default().of(&NodeAddress::new("a", 1), Duration::ZERO);
-        let (first, monitor) = uplink.reserve(BATCH, Sending::Divisible);
+        let (first, monitor) = uplink.reserve(BATCH, Sending::Whole);
         assert!(monitor.is_some());
         let wait = |sending| uplink.reserve(BATCH, sending).0.unwrap_err();
         let (cancelled, mut second, mut resend) =

@@ -2,6 +2,7 @@
 
 use super::{
     Cluster, Inner, NodeAddress, NodeClient,
+    link_estimate::bandwidth_delay_product,
     uplink::{MonitorGuard, Sending, Uplink, UplinkLoad, UplinkPermit},
 };
 use crate::error::Result;
@@ -81,6 +82,7 @@ impl Cluster {
 /// Probes the link until it is idle.
 async fn monitor(client: Weak<Inner>, uplink: Arc<Uplink>, mut guard: MonitorGuard) {
     let mut progress = (uplink.load().acknowledged, Instant::now());
+    let mut busy: Option<NodeClient> = None;
     loop {
         sleep(TICK).await;
         if guard.end_if_idle() {
@@ -91,17 +93,20 @@ async fn monitor(client: Weak<Inner>, uplink: Arc<Uplink>, mut guard: MonitorGua
         if load.acknowledged != progress.0 {
             progress = (load.acknowledged, Instant::now());
         }
-        let is_long = load.in_flight.min(load.bandwidth_delay_product) >= LARGE_WINDOW_THRESHOLD;
+        // A connection that the pool has replaced is probed until its appends have ended. Its successor does not have their queue.
+        busy = busy
+            .filter(|busy| busy.state.has_appends())
+            .or_else(|| cluster.0.pool.client_with_appends(&uplink.node));
+        let is_long = load.in_flight.min(load.window).min(bandwidth_delay_product(load.round_trip))
+            >= LARGE_WINDOW_THRESHOLD;
         if is_long && let Some(opening) = cluster.0.pool.use_large_windows(&uplink.node) {
             cluster.spawn_until_closed(keep_large_windows(client.clone(), uplink.clone(), opening));
         }
         if !load.is_limiting && progress.1.elapsed() < OVERDUE {
             continue;
         }
-        // The appends open connections and report their failures.
-        let node_client = cluster.0.pool.open_client(&uplink.node);
         drop(cluster);
-        if let Some(node_client) = node_client {
+        if let Some(node_client) = busy.clone() {
             let _ = timeout(MAX_UPLOAD_TIME, probe(&uplink, node_client, load)).await;
         }
     }
@@ -122,9 +127,11 @@ async fn probe(uplink: &Arc<Uplink>, NodeClient { mut client, state, .. }: NodeC
         if uplink.load().failures != before.failures {
             return;
         }
+        // A gateway reacts to each new call with a frame of its own, even if its node is frozen.
+        let last_call = state.last_heard().probed_at().map_or(started, |probed_at| probed_at.max(started));
         let heard = state.last_heard().received_at();
-        if heard > started && heard.elapsed() < RECEIVING {
-            uplink.probe_waits(started.elapsed());
+        if heard > last_call + 2 * before.round_trip + OVERDUE && heard.elapsed() < RECEIVING {
+            uplink.probe_waits(&before, started.elapsed());
         }
     }
 }

@@ -37,6 +37,7 @@ impl fmt::Display for HttpResponse {
             413 => "raise the gateway's limit on the size of a request body",
             429 => "a gateway limits the rate of calls",
             502..=504 => "a gateway has no node that responds",
+            500.. => "read the error log of the gateway",
             _ => "check that the address leads to the client port of a node",
         };
         write!(f, "the response is not gRPC but HTTP {}; {advice}", self.0)

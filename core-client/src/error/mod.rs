@@ -265,6 +265,8 @@ impl Error {
 
 /// The phrase that servers use when a failed call may have taken effect.
 const APPLIED: &str = "may have been applied";
+/// The advice for an error with an unknown outcome.
+const CHECK: &str = "check before repeating it";
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -295,8 +297,11 @@ impl fmt::Display for Error {
         if inner.may_have_been_applied {
             // The server's message may already say so.
             let is_said = inner.message.contains(APPLIED);
-            f.write_str(if is_said { "; " } else { "; it may have been applied, " })?;
-            f.write_str("check before repeating it")?;
+            // So may an earlier error that the message ends with.
+            if !inner.message.ends_with(CHECK) {
+                f.write_str(if is_said { "; " } else { "; it may have been applied, " })?;
+                f.write_str(CHECK)?;
+            }
         } else if let Some(advice) = advice::advice(inner.kind, inner.code, inner.status.is_some(), detail) {
             write!(f, "; {advice}")?;
         }

@@ -83,6 +83,8 @@ fn display_is_one_line_with_resource_node_tries_and_advice() {
         said.to_string().ends_with("; the change may have been applied; check before repeating it"),
         "{said}"
     );
+    let quoting = open.clone().with_message(format!("the last failure was {open}"));
+    assert_eq!(quoting.to_string().matches("check before repeating it").count(), 1);
     assert!(!open.is_retryable());
 }
 

@@ -37,7 +37,10 @@ impl Pacing {
         if self.waiting.is_some() {
             return Poll::Pending;
         }
-        let sending = if splits(shared, max_in_flight) { Sending::Divisible } else { Sending::Whole };
+        let sending = match batch.encoder.record_end(0).filter(|_| splits(shared, max_in_flight)) {
+            Some(first_record_bytes) => Sending::Divisible { first_record_bytes },
+            None => Sending::Whole,
+        };
         let (transport, shard_id, bytes) = (shared.transport.clone(), batch.shard_id, batch.bytes);
         let mut waiting = async move { transport.reserve(shard_id, bytes, sending).await }.boxed();
         if let Some(permit) = (&mut waiting).now_or_never() {

@@ -108,11 +108,16 @@ impl BatchEncoder {
         self.records += 1;
     }
 
+    /// Returns the end of the record that starts at this offset of the content, if there is one.
+    pub fn record_end(&self, start: usize) -> Option<usize> {
+        let length = decode_varint(&mut self.content.get(start + 1..)?).ok()?;
+        Some(start + nested_len(BATCH_RECORDS, length as usize))
+    }
+
     /// Keeps the first records that fit into `bytes`, at least one. Returns the others, if there are any.
     pub fn split_off(&mut self, bytes: usize) -> Option<BatchEncoder> {
         let (mut kept, mut end) = (0, 0);
-        while let Some(mut rest) = self.content.get(end + 1..) {
-            let next = end + nested_len(BATCH_RECORDS, decode_varint(&mut rest).ok()? as usize);
+        while let Some(next) = self.record_end(end) {
             if next > bytes && kept > 0 {
                 let others =
                     BatchEncoder { content: self.content.split_off(end), records: self.records - kept };
