@@ -71,10 +71,8 @@ pub(crate) async fn run(access: &Access, show: Show) -> Result<ExitCode> {
         reached |= check_address(&address, &mut findings).await;
     }
     if reached && let Some(client) = check_credentials(access, &mut findings).await? {
-        let reachable = check_advertised_addresses(&client, &mut findings).await;
-        for NodeProblem { node, resource, notice, advice } in
-            node_problems::of_nodes(&client, &reachable).await
-        {
+        let nodes = check_advertised_addresses(&client, &mut findings).await;
+        for NodeProblem { node, resource, notice, advice } in node_problems::of_nodes(&client, &nodes).await {
             findings.problem(&resource, format!("node {node}: {notice}"), advice);
         }
         let _ = client.close(STEP_TIMEOUT).await;
@@ -272,7 +270,8 @@ fn advice_for(node: &Node) -> String {
     }
 }
 
-/// Checks the advertised addresses, all of which the client must be able to reach. Returns the reachable nodes.
+/// Checks the advertised addresses, all of which the client must be able to reach. Returns the nodes to ask for
+/// their problems.
 async fn check_advertised_addresses(client: &Client, findings: &mut Findings) -> Vec<Node> {
     let nodes = match client.describe_cluster().await {
         Ok(description) => description.nodes,
@@ -285,11 +284,13 @@ async fn check_advertised_addresses(client: &Client, findings: &mut Findings) ->
             return Vec::new();
         }
     };
-    let mut reachable = Vec::new();
+    let mut to_ask = Vec::new();
     for node in nodes {
         let name = format!("node {} at {}", node.id, node.address);
         if node.state != NodeState::Running {
             findings.problem("cluster", format!("{name} is {}", node.state.name()), advice_for(&node));
+            // A node whose store is full loses its lease, and can still report the cause.
+            to_ask.push(node);
             continue;
         }
         let found = timeout(STEP_TIMEOUT, lookup_host(node.address.to_string())).await;
@@ -300,9 +301,9 @@ async fn check_advertised_addresses(client: &Client, findings: &mut Findings) ->
         };
         match reached {
             Ok(()) => {
-findings.ok("advertised address", name);
-reachable.push(node);
-}
+                findings.ok("advertised address", name);
+                to_ask.push(node);
+            }
             Err(saw) => findings.problem(
                 "advertised address",
                 format!("{name}: {saw}"),
@@ -310,7 +311,7 @@ reachable.push(node);
             ),
         }
     }
-    reachable
+    to_ask
 }
 
 #[cfg(test)]

@@ -5,6 +5,9 @@ use crate::disk_space::DiskSpace;
 use crate::store::LogStats;
 use hstream_query::internal::MemoryUsage;
 
+/// With less space, the disk is almost full however little is stored.
+const MIN_FREE_BYTES: u64 = 16 << 20;
+
 /// A condition that an operator has to correct.
 #[derive(Debug)]
 pub(crate) struct NodeProblem {
@@ -25,6 +28,8 @@ pub(crate) fn problems(node: &NodeContext) -> Vec<NodeProblem> {
 fn disk(log: &LogStats) -> Option<NodeProblem> {
     let notice = match DiskSpace::of(log) {
         DiskSpace::Enough => return None,
+        // A small store is not almost full while more is free than used.
+        DiskSpace::Low { free_bytes } if free_bytes >= log.bytes.max(MIN_FREE_BYTES) => return None,
         DiskSpace::Low { free_bytes } => {
             format!("the disk is almost full: {} MiB are left for records", free_bytes >> 20)
         }
@@ -52,4 +57,20 @@ fn memory(usage: &MemoryUsage) -> Option<NodeProblem> {
         ),
         advice: "raise the limit, or pause or drop the largest queries (the metric hstream_query_held_bytes names them)",
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn low_space_is_relative_to_what_is_stored() {
+        for (stored_mib, free_mib, is_low) in
+            [(0, 55, false), (30, 25, true), (0, 10, true), (900, 64, false)]
+        {
+            let log =
+                LogStats { bytes: stored_mib << 20, free_bytes: Some(free_mib << 20), ..LogStats::default() };
+            assert_eq!(disk(&log).is_some(), is_low, "{stored_mib} MiB stored, {free_mib} MiB free");
+        }
+    }
 }

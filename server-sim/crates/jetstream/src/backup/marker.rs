@@ -79,7 +79,7 @@ impl Marker {
         tokio::spawn(end.run_until_cancelled_owned(async move {
             loop {
                 // `Marker::check` reports servers that accept no messages.
-                let _ = jetstream.publish_unacked(&subject, HeaderMap::new()).await;
+                let _ = jetstream.publish_unacked(&subject, HeaderMap::new(), Bytes::new()).await;
                 sleep(HEARTBEAT_INTERVAL).await;
             }
         }));

@@ -213,9 +213,14 @@ impl JetStreamApi {
         timeout_at(deadline, self.publish(subject, headers, payload)).await.unwrap_or_else(late)
     }
 
-    /// Sends an empty message without waiting for an acknowledgement.
-    pub async fn publish_unacked(&self, subject: &str, headers: HeaderMap) -> Result<(), PublishError> {
-        let sent = self.client.publish_with_headers(subject.to_owned(), headers, Bytes::new());
+    /// Sends a message without waiting for an acknowledgement.
+    pub async fn publish_unacked(
+        &self,
+        subject: &str,
+        headers: HeaderMap,
+        payload: Bytes,
+    ) -> Result<(), PublishError> {
+        let sent = self.client.publish_with_headers(subject.to_owned(), headers, payload);
         let stuck = |_| PublishError::Unclear("the connection to the servers is stuck".into());
         let sent = timeout(QUEUED_ATTEMPT_TIMEOUT, sent).await.map_err(stuck)?;
         sent.map_err(|error| PublishError::Unclear(error.to_string()))

@@ -1,6 +1,7 @@
 //! Lanes: the JetStream streams that hold the shards. Many shards share a lane, because each stream is a Raft group.
 
-use super::api::{BATCHES_DISABLED, JetStreamApi, PublishError};
+use super::api::{ATTEMPT_TIMEOUT, BATCHES_DISABLED, JetStreamApi, PublishError};
+use super::atomic_batches::{AtomicBatches, BatchMessage, BatchResponse, Sharing};
 use super::barrier::Barrier;
 use super::fences::{Fence, Fences};
 use super::frame_header::{FrameHeader, HEADER};
@@ -16,7 +17,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use tokio::sync::{OnceCell, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 /// Last subject token of a barrier message.
 const BARRIER: &str = "barrier";
@@ -49,6 +50,9 @@ pub struct Lane {
     made: OnceCell<()>,
     /// Whether atomic batches are known to be enabled on the stream.
     takes_batches: AtomicBool,
+    /// Held while they are being enabled.
+    enabling_batches: tokio::sync::Mutex<()>,
+    batches: Arc<AtomicBatches>,
     /// The replica count to which an operator has raised it, or 0.
     pub raised_replicas: AtomicU32,
     /// Whether its origin message has been observed.
@@ -93,6 +97,8 @@ impl Lane {
             id,
             stream: format!("{namespace}_log_r{replicas}_{number}"),
             prefix: format!("{namespace}.log.{replicas}.{number}."),
+            batches: AtomicBatches::new(jetstream.clone(), replicas),
+            enabling_batches: tokio::sync::Mutex::default(),
             jetstream,
             position: watch::Sender::new(0),
             barrier: Barrier::default(),
@@ -261,7 +267,7 @@ impl Lane {
     pub async fn pass_over(&self, count: u64) -> Result<u64, PublishError> {
         let (subject, headers) = self.barrier_message();
         for _ in 1..count {
-            self.jetstream.publish_unacked(&subject, headers.clone()).await?;
+            self.jetstream.publish_unacked(&subject, headers.clone(), Bytes::new()).await?;
         }
         self.publish_barrier().await
     }
@@ -269,19 +275,60 @@ impl Lane {
     /// Stores a shard's message on condition that `fences` are still current, and returns its sequence.
     ///
     /// The servers check only one subject per message. The call therefore sends an atomic batch with one barrier
-    /// message per fence.
+    /// message per fence. The response to a shared batch does not tell the outcome of one frame, so it counts as
+    /// unclear. The caller then observes the frame, or sends it again alone.
     pub async fn publish_behind(
         &self,
         fences: &[Fence],
         shard: ShardId,
-        mut headers: HeaderMap,
+        headers: HeaderMap,
         payload: Bytes,
+        sharing: Sharing,
         deadline: Instant,
     ) -> Result<u64, PublishError> {
         let subject = self.subject(shard);
         if fences.is_empty() {
             return self.jetstream.publish_until(&subject, headers, payload, deadline).await;
         }
+        self.enable_batches(deadline).await?;
+        let check = |fence: &Fence| {
+            let (subject, mut headers) = self.barrier_message();
+            headers.insert(LAST_SUBJECT_SEQUENCE, fence.seq.to_string());
+            headers.insert(EXPECTED_SUBJECT, self.fence_subject(shard, fence.producer));
+            BatchMessage { subject, headers, payload: Bytes::new() }
+        };
+        let messages = fences.iter().map(check).chain([BatchMessage { subject, headers, payload }]).collect();
+        let BatchResponse { stored, was_shared } = self.batches.publish(messages, sharing, deadline).await;
+        // Only this error leads to another check, which takes a round trip and can outlast the frame's deadline.
+        if matches!(&stored, Err(PublishError::NotSent(reason)) if reason == BATCHES_DISABLED) {
+            // An operator has changed the setting.
+            self.takes_batches.store(false, Ordering::Relaxed);
+        }
+        match stored {
+            Ok(last) if was_shared => {
+                let mut position = self.position.subscribe();
+                let until = deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
+                let _ = timeout_at(until, position.wait_for(|position| *position >= last)).await;
+                Err(PublishError::Unclear("the consumer does not deliver stored messages".into()))
+            }
+            Err(error)
+                if was_shared && !matches!(error, PublishError::NotSent(_) | PublishError::Unclear(_)) =>
+            {
+                Err(PublishError::Unclear(format!(
+                    "a batch with the frames of several shards failed: {error:?}"
+                )))
+            }
+            stored => stored,
+        }
+    }
+
+    /// Enables atomic batches on the stream, with one request for all frames that need them.
+    async fn enable_batches(&self, deadline: Instant) -> Result<(), PublishError> {
+        if self.takes_batches.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let late = |_| PublishError::NotSent("enabling atomic batches: no answer in time".into());
+        let _enabling = timeout_at(deadline, self.enabling_batches.lock()).await.map_err(late)?;
         if !self.takes_batches.load(Ordering::Relaxed) {
             let allowed = self.jetstream.ensure_batches(&self.stream).await;
             allowed.map_err(|error| match error {
@@ -290,29 +337,7 @@ impl Lane {
             })?;
             self.takes_batches.store(true, Ordering::Relaxed);
         }
-        let batch = format!("{:032x}", rand::random::<u128>());
-        let add_batch_headers = |headers: &mut HeaderMap, position: usize| {
-            headers.insert("Nats-Batch-Id", batch.as_str());
-            headers.insert("Nats-Batch-Sequence", position.to_string());
-        };
-        for (at, fence) in fences.iter().enumerate() {
-            let (barrier, mut headers) = self.barrier_message();
-            add_batch_headers(&mut headers, at + 1);
-            headers.insert(LAST_SUBJECT_SEQUENCE, fence.seq.to_string());
-            headers.insert(EXPECTED_SUBJECT, self.fence_subject(shard, fence.producer));
-            // Nothing of the batch is stored without its last message.
-            let sent = self.jetstream.publish_unacked(&barrier, headers).await;
-            sent.map_err(|error| PublishError::NotSent(format!("{error:?}")))?;
-        }
-        add_batch_headers(&mut headers, fences.len() + 1);
-        headers.insert("Nats-Batch-Commit", "1");
-        let stored = self.jetstream.publish_until(&subject, headers, payload, deadline).await;
-        // Only this error leads to another check, which takes a round trip and can outlast the frame's deadline.
-        if matches!(&stored, Err(PublishError::NotSent(reason)) if reason == BATCHES_DISABLED) {
-            // An operator has changed the setting.
-            self.takes_batches.store(false, Ordering::Relaxed);
-        }
-        stored
+        Ok(())
     }
 
     /// Returns the NATS headers of a message that must directly follow the message `after` of its subject.

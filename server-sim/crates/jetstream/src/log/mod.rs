@@ -19,6 +19,7 @@
 //! | `scaling`, `replica_change` | add and remove replicas; report the outcome |
 //! | `peers` | lists the NATS servers |
 //! | `fences`, `fencing` | track and write producer fences |
+//! | `atomic_batches` | sends the frames of producers that have a fence |
 //! | `demux`, `follower` | follow a lane and route its messages to shards |
 //! | `directory`, `shard_ranges` | list the shards |
 //! | `shard_state`, `shard` | a node's view of a shard |
@@ -32,6 +33,7 @@
 
 pub(super) mod api;
 mod append_queue;
+mod atomic_batches;
 mod barrier;
 mod cache;
 mod chunk;
@@ -357,12 +359,7 @@ impl LogStore for JetStreamLog {
             bytes: engine.jetstream.quota.used(),
             queued_bytes: queue.saturating_sub(engine.room.available_permits()) as u64,
             queue_bytes: queue as u64,
-            // Without an account limit, only a rejected append shows that a peer is full.
-            free_bytes: engine
-                .jetstream
-                .quota
-                .free(engine.settings.replicas)
-                .or(engine.notice.is_full().then_some(0)),
+            free_bytes: engine.jetstream.quota.free_for_appends(engine.settings.replicas),
             is_writable: !engine.is_closed() && engine.jetstream.is_connected(),
             ..LogStats::default()
         }

@@ -4,6 +4,7 @@
 //! that. Appends are therefore rejected early, which keeps a reserve for those writes.
 
 use crate::account::{AccountLimits, reserve};
+use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -12,6 +13,8 @@ use tokio::time::{Instant, timeout_at};
 
 /// Time that the servers need to propagate their usage to each other.
 const USAGE_REPORT_DELAY: Duration = Duration::from_millis(300);
+/// How long the servers count as full after they have rejected a frame, although smaller frames may still fit.
+const FULL_AFTER_REFUSAL: Duration = Duration::from_secs(10);
 /// Maximum number of replicas that NATS supports.
 const MAX_REPLICAS: usize = 5;
 
@@ -28,6 +31,14 @@ pub struct Quota {
     used: AtomicI64,
     /// Notified on each usage report.
     learned: Notify,
+    refusal: Mutex<Option<Refusal>>,
+}
+
+/// The last frame that the servers rejected for lack of storage.
+#[derive(Debug, Clone, Copy)]
+struct Refusal {
+    at: Instant,
+    has_stored_since: bool,
 }
 
 /// Whether there is storage for an append.
@@ -47,6 +58,7 @@ impl Default for Quota {
             uncounted: AtomicI64::new(0),
             used: AtomicI64::new(0),
             learned: Notify::new(),
+            refusal: Mutex::default(),
         }
     }
 }
@@ -89,6 +101,28 @@ impl Quota {
         let left = self.left(copies);
         let free = left.saturating_sub(self.observed.load(Ordering::Relaxed));
         (left != i64::MAX).then(|| u64::try_from(free).unwrap_or(0))
+    }
+
+    /// Records that the servers rejected a frame for lack of storage.
+    pub fn refused(&self) {
+        *self.refusal.lock() = Some(Refusal { at: Instant::now(), has_stored_since: false });
+    }
+
+    /// Records that a frame of this node was stored.
+    pub fn stored(&self) {
+        if let Some(refusal) = &mut *self.refusal.lock() {
+            refusal.has_stored_since = true;
+        }
+    }
+
+    /// Like [`Quota::free`], but 0 if a server is full, which only a rejected frame shows.
+    pub fn free_for_appends(&self, copies: u32) -> Option<u64> {
+        let refusal = *self.refusal.lock();
+        match refusal {
+            Some(refusal) if refusal.at.elapsed() < FULL_AFTER_REFUSAL => Some(0),
+            Some(Refusal { has_stored_since: false, .. }) => self.free(copies).or(Some(0)),
+            _ => self.free(copies),
+        }
     }
 
     fn left(&self, copies: u32) -> i64 {
@@ -204,6 +238,19 @@ mod tests {
         let before = Instant::now();
         assert!(quota.admit(1, soon()).await.unwrap_err().contains("trim or delete"));
         assert_eq!(Instant::now(), before, "a full account is told at once");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_small_stored_frame_does_not_hide_a_full_server() {
+        let quota = Quota::default();
+        quota.refused();
+        quota.stored();
+        assert_eq!(quota.free_for_appends(1), Some(0));
+        tokio::time::sleep(FULL_AFTER_REFUSAL).await;
+        assert_eq!(quota.free_for_appends(1), None);
+        quota.refused();
+        tokio::time::sleep(FULL_AFTER_REFUSAL).await;
+        assert_eq!(quota.free_for_appends(1), Some(0), "nothing was stored since");
     }
 
     #[test]

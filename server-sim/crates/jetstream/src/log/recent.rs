@@ -9,7 +9,7 @@ const MAX_FRAMES: usize = 32;
 /// Allowance for a message's subject and headers.
 pub const MESSAGE_OVERHEAD: usize = 512;
 /// Upper bound of the bytes that a batch adds to the headers.
-const MAX_BATCH_HEADER_BYTES: usize = 96;
+pub const MAX_BATCH_HEADER_BYTES: usize = 96;
 
 /// The last frames of a shard.
 #[derive(Debug, Default)]

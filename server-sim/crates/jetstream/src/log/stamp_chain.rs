@@ -7,9 +7,12 @@
 use super::chunk::LoadedFrame;
 use super::engine::Engine;
 use super::frame_header::FrameHeader;
+use super::lsn;
 use super::reader::{MAX_BYTES, MAX_FRAMES};
 use super::reads::ReadRequest;
+use super::recent::{MAX_BATCH_HEADER_BYTES, MESSAGE_OVERHEAD};
 use super::shard::Shard;
+use super::shard_state::ShardState;
 use hstream_store::Result;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -53,6 +56,18 @@ impl Engine {
     }
 }
 
+/// Returns an upper bound of the size of the messages of a shard from the sequence `from` on, if its totals cover them.
+fn size_by_totals(known: &ShardState, from: u64) -> Option<usize> {
+    let totals = known.totals;
+    if totals.since > known.trimmed && lsn::seq(totals.since) >= from {
+        return None;
+    }
+    let (bytes, records) =
+        (usize::try_from(totals.amount.bytes).ok()?, usize::try_from(totals.amount.records).ok()?);
+    let overhead = records.min(MAX_FRAMES) * MESSAGE_OVERHEAD;
+    Some(bytes.saturating_add(overhead).saturating_add(records.saturating_mul(MAX_BATCH_HEADER_BYTES)))
+}
+
 /// Adds the stamped frames in `range` to `scanned`. Returns false if it stops early, at a response without any.
 async fn scan(
     shard: &Shard,
@@ -62,7 +77,11 @@ async fn scan(
     let (mut from, mut bytes) = (*range.start(), FIRST_REQUEST_BYTES);
     while range.contains(&from) {
         let max_messages = usize::try_from(range.end() - from + 1).unwrap_or(usize::MAX).min(MAX_FRAMES);
-        let known = shard.since(from).map(|there| there.bytes).filter(|known| *known <= bytes);
+        let known = shard
+            .since(from)
+            .map(|there| there.bytes)
+            .or(size_by_totals(&shard.known()?, from))
+            .filter(|known| *known <= bytes);
         let wanted = ReadRequest { from, max_messages, bytes, known };
         let found = shard.lane.jetstream.reads.batch(&shard.lane.stream, &shard.subject(), wanted).await?;
         let mut has_stamps = false;

@@ -6,6 +6,7 @@
 
 use super::api::PublishError;
 use super::append_queue::Admission;
+use super::atomic_batches::Sharing;
 use super::chunk::LoadedFrame;
 use super::engine::Engine;
 use super::fences::Fence;
@@ -249,7 +250,8 @@ impl Engine {
             let (mut headers, payload) = (headers.clone(), payload.clone());
             let expected = expected.take().unwrap_or(Precondition::OfShard(after));
             expected.write_to(&mut headers);
-            let sent = shard.lane.publish_behind(&fences, id, headers, payload, deadline);
+            let sharing = if unclear { Sharing::Alone } else { Sharing::Allowed };
+            let sent = shard.lane.publish_behind(&fences, id, headers, payload, sharing, deadline);
             tokio::pin!(sent);
             let outcome = tokio::select! {
                 outcome = &mut sent => outcome,
@@ -264,6 +266,12 @@ impl Engine {
                 }
                 () = self.end.cancelled() => return FrameOutcome::Failed(StoreError::Closed),
             };
+            // Other replicas may store a frame that one has failed to write.
+            if matches!(outcome, Err(PublishError::Full(_)))
+                || (matches!(outcome, Err(PublishError::Unsaved(_))) && shard.lane.replicas() == 1)
+            {
+                shard.lane.jetstream.quota.refused();
+            }
             let reason = match outcome {
                 Ok(seq) => {
                     shard.apply(seq, Some(&FrameHeader::Frame(frame.clone())));
@@ -325,6 +333,12 @@ impl Engine {
                     reason
                 }
                 Err(PublishError::Unclear(reason)) => {
+                    // This is how a frame in a shared batch usually ends.
+                    if shard.known().is_ok_and(|known| known.last != after)
+                        && !shard.state().writer().doubts()
+                    {
+                        return self.landed(shard, frame.id);
+                    }
                     unclear = true;
                     reason
                 }
@@ -443,6 +457,7 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
         match engine.publish_frame(&shard, sent, &frame).await {
             FrameOutcome::Stored(seq) => {
                 engine.notice.stored();
+                engine.jetstream.quota.stored();
                 let now_ms = frame.time_ms;
                 engine.cache.put(shard.cache_key, LoadedFrame::of(seq, frame, load.bodies));
                 {

@@ -116,12 +116,16 @@ impl NamedProducers {
             Ok(()) | Err(StoreError::Stamp(StampError::Fenced { .. })) => {}
             Err(error) => return Err(error.into()),
         }
+        self.remember_fence(shard, slot, known.epoch);
+        Ok(())
+    }
+
+    fn remember_fence(&self, shard: ShardId, slot: u16, epoch: u32) {
         let mut fenced = self.fenced.lock();
         if fenced.len() >= MAX_KNOWN_FENCES {
             fenced.clear();
         }
-        fenced.insert((shard, slot), known.epoch);
-        Ok(())
+        fenced.insert((shard, slot), epoch);
     }
 
     /// Stores the instance as the latest one of its name.
@@ -211,6 +215,7 @@ impl NamedProducers {
         started: &Slot,
     ) -> Result<(ShardId, Option<u64>), StoreError> {
         self.log.fence(shard, id_of(slot), started.epoch).await?;
+        self.remember_fence(shard, slot, started.epoch);
         let positions = self.log.named_positions(shard).await?;
         let last = positions.into_iter().find(|last| last.slot == slot && last.epoch >= started.first_epoch);
         if let Some(last) = last.filter(|last| last.epoch >= started.epoch) {

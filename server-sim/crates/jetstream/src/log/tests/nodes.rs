@@ -1,5 +1,6 @@
 //! Tests of several nodes on the same servers.
 
+use super::super::atomic_batches::Sharing;
 use super::super::{api, frame_header, lane};
 use super::*;
 use futures::future::join_all;
@@ -438,7 +439,8 @@ async fn frame_sent_before_a_fence_is_never_stored() {
 
         other.fence(1, 5, epoch + 1).await.unwrap();
         let deadline = tokio::time::Instant::now() + SOON;
-        let sent = shard.lane.publish_behind(&fences, 1, headers, "late".into(), deadline).await;
+        let sent =
+            shard.lane.publish_behind(&fences, 1, headers, "late".into(), Sharing::Allowed, deadline).await;
         assert!(matches!(sent, Err(api::PublishError::Wrong(_))), "{sent:?}");
         // This node has not caught up since.
         let refused = one.append(1, stamped("late", 5, epoch, 0)).await;

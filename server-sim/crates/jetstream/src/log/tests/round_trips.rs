@@ -2,7 +2,7 @@
 
 use super::*;
 use futures::FutureExt as _;
-use futures::future::join_all;
+use futures::future::{join_all, select_all, try_join_all};
 use hstream_store::{Appended, ReadLimits};
 
 const ONE_BATCH: ReadLimits = ReadLimits { max_batches: 1, max_bytes: 0 };
@@ -153,4 +153,59 @@ async fn fenced_producer_resends_a_frame_without_the_stream_api() {
         eventually("it is stored", SOON, || async { node.append(1, stamped("b", 9, 1, 1)).await.ok() });
     tokio::join!(restore, append);
     assert!(sent("Nats-Batch-Commit") && !sent("STREAM.INFO"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fenced_frames_of_many_shards_share_their_batches() {
+    const MANY: u64 = 200;
+    let nats = alone();
+    let mut world = World { ping: SOON, ..World::on(&nats).await };
+    (world.settings.lanes, world.settings.copies_interval) = (1, Duration::from_secs(3600));
+    let link = Link::start(nats.port(0), 7).await.unwrap();
+    let node = world.node_at(vec![format!("nats://127.0.0.1:{}", link.port())]).await;
+    node.create_shards(&Vec::from_iter((1..=MANY).map(spec))).await.unwrap();
+    let other = world.node().await;
+    try_join_all((1..=MANY).map(|shard| node.fence(shard, 9, 1))).await.unwrap();
+
+    link.record();
+    link.set(Way::ToClient, Flow { latency: Duration::from_millis(200), ..Flow::default() });
+    let append = |sequence| {
+        let node = &node;
+        join_all((1..=MANY).map(move |shard| node.append(shard, stamped(shard.to_string(), 9, 1, sequence))))
+    };
+    assert!(append(0).await.iter().all(Result::is_ok));
+    let count = |text: &str| -> usize {
+        link.recorded().iter().map(|sent| String::from_utf8_lossy(sent).matches(text).count()).sum()
+    };
+    assert_eq!(count("STREAM.UPDATE"), 1);
+    assert!(count("Nats-Batch-Commit") < 50, "{} batches", count("Nats-Batch-Commit"));
+
+    // The node has not seen this fence when it sends the frames. It fails only the frame of its own shard.
+    other.fence(MANY / 2, 9, 2).await.unwrap();
+    for (shard, appended) in (1..=MANY).zip(append(1).await) {
+        let is_fenced = shard == MANY / 2;
+        assert_eq!(appended.is_err(), is_fenced, "{shard}: {appended:?}");
+        let expected = vec![shard.to_string(); if is_fenced { 1 } else { 2 }];
+        assert_eq!(texts(&read_all(&*node, shard).await.1), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn small_shards_scan_their_stamps_at_once() {
+    let nats = alone();
+    let world = World { ping: SOON, ..World::on(&nats).await };
+    let killed = world.node().await;
+    killed.create_shards(&Vec::from_iter((1..=SHARDS).map(spec))).await.unwrap();
+    for sequence in 0..3 {
+        try_join_all((1..=SHARDS).map(|shard| killed.append(shard, stamped("x", 9, 0, sequence))))
+            .await
+            .unwrap();
+    }
+    drop(killed);
+
+    let (node, link) = node_with_read_link(&world, &nats).await;
+    link.set(Way::ToClient, Flow { latency: Duration::from_secs(1), ..Flow::default() });
+    let (first, ..) = select_all((1..=SHARDS).map(|shard| node.named_positions(shard))).await;
+    first.unwrap();
+    assert!(traffic(&node).0 >= 3 * SHARDS, "{} requests before the first shard is loaded", traffic(&node).0);
 }
