@@ -8,7 +8,7 @@ use crate::cluster::ownership::Claim;
 use crate::store::{StoreError, now_ms};
 use crate::task::{Activity, Progress, StopSignal, backoff_delay};
 use hstream_query::engine::SqlError;
-use hstream_query::internal::flush_journal;
+use hstream_query::internal::{flush_journal, is_shortage};
 use hstream_query::{DeadLetters, Failure, QueryStats, RunStart, Shards, SnapshotRead, serve_snapshots};
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,15 +43,17 @@ struct RunError {
     why: String,
     /// Retries allowed before the user must intervene; `None` for unlimited.
     tries: Option<u32>,
+    /// Whether the node had too little memory.
+    is_shortage: bool,
 }
 
 impl RunError {
     fn transient(why: impl ToString) -> RunError {
-        RunError { why: why.to_string(), tries: None }
+        RunError { why: why.to_string(), tries: None, is_shortage: false }
     }
 
     fn permanent(why: impl ToString) -> RunError {
-        RunError { why: why.to_string(), tries: Some(0) }
+        RunError { why: why.to_string(), tries: Some(0), is_shortage: false }
     }
 }
 
@@ -86,6 +88,8 @@ impl RunLoop {
         let mut failures = self.progress.status().failures;
         // Set if the query's token lacked a right after the last run.
         let mut denied: Option<Arc<Definition>> = None;
+        // Set if the last run had too little memory.
+        let mut shortage: Option<String> = None;
         loop {
             let is_allowed =
                 |tokens: &Tokens| denied.as_ref().map_or(Ok(()), |query| query.check_maker(tokens));
@@ -116,11 +120,14 @@ impl RunLoop {
                 return self.stop_signal.retry_write(|| self.write()).await;
             }
             // Otherwise a run ends without an error only if it was stopped.
-            let Err(RunError { why, tries }) = ended else { break };
+            let Err(RunError { why, tries, is_shortage }) = ended else { break };
             if self.stop_signal.stop.is_cancelled() {
                 break;
             }
             failures = if health.has_changed().unwrap_or(false) { 1 } else { failures.saturating_add(1) };
+            // A retry can fail earlier, while it restores the state. The first message tells how large the state was.
+            let why = shortage.take().filter(|_| is_shortage && failures > 1).unwrap_or(why);
+            shortage = is_shortage.then(|| why.clone());
             let is_final = tries.is_some_and(|tries| failures > tries);
             pause = backoff_delay(failures, MAX_RETRY_DELAY, rand::random());
             tracing::warn!(query = self.id, failures, is_final, "a query has failed: {why}");
@@ -178,6 +185,10 @@ impl RunLoop {
                     "its source stream {name} was deleted, and no records are left to read; CREATE OR REPLACE continues \
                      with a new source"
                 ))
+            }
+            Failure::Engine(error) if is_shortage(error) => {
+                let retry = if definition.is_push() { "run the query again" } else { "resume the query" };
+                RunError { why: format!("{failure}, and {retry}"), is_shortage: true, ..failure.into() }
             }
             _ => failure.into(),
         }

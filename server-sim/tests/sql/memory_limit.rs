@@ -88,13 +88,16 @@ impl Server {
 
     /// Appends over HTTP, and returns the response.
     async fn post(&self, kind: &str, body: &str) -> String {
-        let mut socket = TcpStream::connect(("127.0.0.1", self.http.number())).await.unwrap();
         let head = format!(
             "POST /v1/streams/big/records HTTP/1.0\r\ncontent-type: {kind}\r\ncontent-length: {}\r\n\r\n",
             body.len()
         );
-        socket.write_all(head.as_bytes()).await.unwrap();
-        socket.write_all(body.as_bytes()).await.unwrap();
+        self.http(&(head + body)).await
+    }
+
+    async fn http(&self, request: &str) -> String {
+        let mut socket = TcpStream::connect(("127.0.0.1", self.http.number())).await.unwrap();
+        socket.write_all(request.as_bytes()).await.unwrap();
         let mut response = String::new();
         socket.read_to_string(&mut response).await.unwrap();
         response
@@ -252,8 +255,46 @@ async fn a_push_query_that_outgrows_the_limit_ends_with_the_reason() {
     let mut rows = server.client.query(&sql).await.unwrap();
     server.append(0..256 * WIDE_PER_MIB, 0).await;
     let error = tokio::time::timeout(TIMEOUT, rows.next()).await.unwrap().unwrap_err();
-    assert!(error.to_string().contains(SHORTAGE), "{error}");
+    assert!(error.to_string().contains(SHORTAGE) && !error.to_string().contains("resume the"), "{error}");
     server.assert_serves().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sort_does_not_rely_on_the_gaps_that_a_failed_statement_leaves_in_the_heap() {
+    let folder = TempDir::new().unwrap();
+    let server = Server::create(&folder, Cap::Data(768)).await;
+    server.append(0..400 * WIDE_PER_MIB, 0).await;
+    server
+        .assert_refused(&format!("SELECT COUNT(*) FROM (SELECT COUNT(*) AS n FROM big GROUP BY {WIDE}) AS g"))
+        .await;
+    server.assert_refused(&format!("SELECT {WIDE} AS w FROM big ORDER BY w")).await;
+    server.assert_serves().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_distinct_states_are_restored_or_refused() {
+    let (folder, values) = (TempDir::new().unwrap(), 125 * WIDE_PER_MIB);
+    let server = Server::create(&folder, Cap::None).await;
+    server.run(&format!("CREATE VIEW v AS SELECT t, COUNT(DISTINCT {WIDE}) AS n FROM big GROUP BY t")).await;
+    server.append(0..values, 0).await;
+    server.wait_for_groups(1).await;
+    server.process.kill().unwrap();
+
+    let server = Server::start(&folder, Cap::Data(256), &[]).await;
+    server.wait_for_state("v", TaskState::Aborted).await;
+    let error = server.select("SELECT n FROM v").await.unwrap_err().to_string();
+    assert!(error.contains(SHORTAGE), "{error}");
+    let error =
+        server.select("SELECT REPEAT(CONCAT(u, 'x'), 100000) FROM big").await.unwrap_err().to_string();
+    assert!(error.contains("32 MiB, an eighth of the node's memory limit"), "{error}");
+    let metrics = server.http("GET /metrics HTTP/1.0\r\n\r\n").await;
+    assert!(metrics.contains("hstream_query_held_bytes{query=\"v\"} 0\n"), "{metrics}");
+    server.assert_serves().await;
+    server.process.kill().unwrap();
+
+    let server = Server::start(&folder, Cap::Data(512), &[]).await;
+    let read = async || server.select("SELECT n FROM v").await.ok();
+    assert_eq!(eventually("the view can be read", TIMEOUT, read).await, json!([{"n": values}]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,6 +2,6 @@
 
 pub use crate::default_dialect::WithDefaultDialect;
 pub use crate::engine::release::Release;
-pub use crate::memory::{Holder, MemoryUsage, StateMemory, step_limit};
+pub use crate::memory::{Holder, MemoryUsage, StateMemory, check_restored_bytes, is_shortage, step_limit};
 pub use crate::run::flush_journal;
 pub use hstream_store::memory::scaled;

@@ -4,7 +4,7 @@
 //! takes effect. An entry larger than a batch is split into pieces. Replay ignores an entry whose last piece is missing.
 
 use crate::failure::{Failure, engine_failure};
-use crate::memory::wait_for_buffer;
+use crate::memory::{Holder, wait_for_buffer};
 use crate::status::{QueryStats, Retry};
 use bytes::Bytes;
 use hstream_store::{
@@ -203,7 +203,10 @@ impl Journal {
     ///
     /// # Errors
     /// [`Failure::Lost`] if a newer run has started, or a store error. The entry may have been written in either case.
+    /// [`Failure::Engine`] if the entry is too large for the journal or for the node's memory.
     pub async fn append(&mut self, entry: &Entry) -> Result<Lsn, Failure> {
+        // The entry is encoded, and then compressed into a buffer of the same size.
+        wait_for_buffer(Holder::Query, 2 * entry.encoded_len().min(MAX_ENTRY_BYTES)).await?;
         let (content, compressed) = pack(entry)?;
         let of = content.len().div_ceil(self.max_bytes).max(1) as u32;
         let mut first = None;
@@ -299,7 +302,7 @@ impl Journal {
             pieces.first().filter(|_| compressed).and_then(|first| stated_len(CompressionType::Zstd, first));
         let stored: usize = pieces.iter().map(Bytes::len).sum();
         // The buffer doubles while it is filled, and the decoded changes take about as much again.
-        wait_for_buffer(stored + 3 * stated.unwrap_or(stored).min(MAX_ENTRY_BYTES)).await?;
+        wait_for_buffer(Holder::Recovery, stored + 3 * stated.unwrap_or(stored).min(MAX_ENTRY_BYTES)).await?;
         let entry = unpack(pieces, compressed)?;
         self.count(lsn, &entry);
         Ok(entry)

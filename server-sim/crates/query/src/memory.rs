@@ -20,6 +20,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Reads of views share a measurement for this long.
 const SAMPLE_LIFETIME: Duration = Duration::from_millis(100);
 
+/// A smaller allocation is not checked in advance, because the reserve covers it.
+const MIN_CHECKED_BYTES: usize = 1 << 20;
+/// The words by which [`is_shortage`] recognises an error.
+const SHORTAGE: &str = "needs more memory than the node has left";
+
 /// The estimated state of all holders, and of the statements among them.
 static HELD_BYTES: AtomicUsize = AtomicUsize::new(0);
 static STATEMENT_BYTES: AtomicUsize = AtomicUsize::new(0);
@@ -74,24 +79,48 @@ impl MemoryUsage {
 
     /// Returns the memory that is left for short-lived buffers.
     fn spare_bytes(&self) -> usize {
-        ceiling(self.limit.bytes, Holder::Query, 0).saturating_sub(self.used_bytes)
+        let unused = ceiling(self.limit.bytes, Holder::Query, 0).saturating_sub(self.used_bytes);
+        unused.min(mappable_bytes(self.limit))
     }
+}
 
-    fn refuse(&self, holder: Holder, bytes: usize) -> SqlError {
-        REFUSALS.fetch_add(1, Ordering::Relaxed);
-        let (subject, retry) = match holder {
-            Holder::Statement => ("this SELECT", "try again"),
-            Holder::Query => ("the query", "resume the query"),
-            Holder::Recovery => ("restoring the state", "resume the query"),
-        };
-        let text = format!(
-            "{subject} needs more memory than the node has left: it has reached {} MiB, and the node's memory limit is {}. Raise \
-             the limit or drop other queries, and {retry}",
-            bytes.div_ceil(1 << 20),
-            self.limit,
-        );
-        SqlError { class: "Codegen", at: None, text }
-    }
+fn refuse(holder: Holder, bytes: usize) -> SqlError {
+    REFUSALS.fetch_add(1, Ordering::Relaxed);
+    // Only the caller knows whether a query can be resumed.
+    let (subject, retry) = match holder {
+        Holder::Statement => ("this SELECT", ", and try again"),
+        Holder::Query => ("the query", ""),
+        Holder::Recovery => ("restoring the state", ""),
+    };
+    let text = format!(
+        "{subject} {SHORTAGE}: it has reached {} MiB, and the node's memory limit is {}. Raise the limit or drop other \
+         queries{retry}",
+        bytes.div_ceil(1 << 20),
+        memory::limit(),
+    );
+    SqlError { class: "Codegen", at: None, text }
+}
+
+/// Returns whether an error says that the node has too little memory.
+pub fn is_shortage(error: &SqlError) -> bool {
+    error.text.contains(SHORTAGE)
+}
+
+/// Returns the size of the largest new allocation that an rlimit allows, less a part of the reserve.
+///
+/// An rlimit also counts the gaps in the heap. They are not resident, but only small allocations are sure to fit into them.
+fn mappable_bytes(limit: MemoryLimit) -> usize {
+    let mapped = || {
+        let status = std::fs::read_to_string("/proc/self/status").ok()?;
+        let line = status.lines().find_map(|line| line.strip_prefix("VmData:"))?;
+        Some(line.trim_end_matches("kB").trim().parse::<usize>().ok()? << 10)
+    };
+    let mapped = limit.counts_mappings.then(mapped).flatten();
+    mapped.map_or(usize::MAX, |mapped| ceiling(limit.bytes, Holder::Query, 0).saturating_sub(mapped))
+}
+
+fn is_small(limit: usize, bytes: usize) -> bool {
+    bytes <= (limit / 32).clamp(12 << 20, 64 << 20)
 }
 
 /// Returns the usage of the process up to which a state of this size may grow.
@@ -101,7 +130,7 @@ impl MemoryUsage {
 fn ceiling(limit: usize, holder: Holder, bytes: usize) -> usize {
     let reserve = ((32 << 20) + limit / 8).min(1 << 30);
     let quarters = match holder {
-        _ if bytes <= (limit / 32).clamp(12 << 20, 64 << 20) => 2,
+        _ if is_small(limit, bytes) => 2,
         Holder::Recovery => 3,
         Holder::Query => 4,
         Holder::Statement => 5,
@@ -148,7 +177,7 @@ impl StateMemory {
             return Ok(());
         }
         memory::release_free_memory();
-        if self.has_room() { Ok(()) } else { Err(MemoryUsage::now().refuse(self.holder, bytes)) }
+        if self.has_room() { Ok(()) } else { Err(refuse(self.holder, bytes)) }
     }
 
     /// Like [`StateMemory::resize_blocking`], but first waits for others to free memory.
@@ -165,8 +194,10 @@ impl StateMemory {
     }
 
     fn has_room(&self) -> bool {
-        let usage = MemoryUsage::now();
-        usage.used_bytes <= ceiling(usage.limit.bytes, self.holder, self.bytes)
+        let MemoryUsage { limit, used_bytes, .. } = MemoryUsage::now();
+        used_bytes <= ceiling(limit.bytes, self.holder, self.bytes)
+            && (is_small(limit.bytes, self.bytes)
+                || HELD_BYTES.load(Ordering::Relaxed) <= mappable_bytes(limit))
     }
 
     fn set(&mut self, bytes: usize) {
@@ -197,19 +228,60 @@ async fn wait_until(holder: Holder, bytes: usize, has_room: impl Fn() -> bool) -
         }
         let outlasts = holder != Holder::Statement && STATEMENT_BYTES.load(Ordering::Relaxed) > 0;
         if began.elapsed() >= if outlasts { LONG_WAIT } else { SHORT_WAIT } {
-            return Err(MemoryUsage::now().refuse(holder, bytes));
+            return Err(refuse(holder, bytes));
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Waits until a recovery can allocate `bytes` for a short time.
+/// Returns whether `bytes` can be allocated at once. They may use the room that is kept for the growth of state.
+fn can_allocate(bytes: usize) -> bool {
+    if bytes < MIN_CHECKED_BYTES {
+        return true;
+    }
+    let limit = memory::limit();
+    let measured =
+        memory::used_bytes(limit.counts_mappings).unwrap_or_else(|| HELD_BYTES.load(Ordering::Relaxed));
+    measured + bytes <= ceiling(limit.bytes, Holder::Query, 0) && bytes <= mappable_bytes(limit)
+}
+
+/// Waits until a query or a recovery can allocate `bytes` for a short time.
 ///
 /// # Errors
 /// The node does not have that much memory left.
-pub(crate) async fn wait_for_buffer(bytes: usize) -> Result<(), SqlError> {
-    let has_room = || bytes < 4 * UNIT_BYTES || bytes <= MemoryUsage::now().spare_bytes();
-    if has_room() { Ok(()) } else { wait_until(Holder::Recovery, bytes, has_room).await }
+pub(crate) async fn wait_for_buffer(holder: Holder, bytes: usize) -> Result<(), SqlError> {
+    if can_allocate(bytes) { Ok(()) } else { wait_until(holder, bytes, || can_allocate(bytes)).await }
+}
+
+/// Checks that an operator can allocate `bytes` while it restores one state entry. It may block.
+///
+/// # Errors
+/// The node does not have that much memory left.
+pub fn check_restored_bytes(bytes: usize) -> Result<(), SqlError> {
+    if can_allocate(bytes) {
+        return Ok(());
+    }
+    memory::release_free_memory();
+    if can_allocate(bytes) { Ok(()) } else { Err(refuse(Holder::Recovery, bytes)) }
+}
+
+/// Keeps a state from being resident twice while it is copied piece by piece. The copies may go to another arena of the
+/// allocator, which cannot reuse the freed originals.
+#[derive(Debug, Default)]
+pub(crate) struct CopyMeter {
+    unchecked_bytes: usize,
+}
+
+impl CopyMeter {
+    /// Call this before a piece is copied. It returns free pages to the system if memory is short, so it may block.
+    pub(crate) fn add(&mut self, bytes: usize) {
+        self.unchecked_bytes += bytes;
+        if self.unchecked_bytes >= MIN_CHECKED_BYTES
+            && !can_allocate(std::mem::take(&mut self.unchecked_bytes))
+        {
+            memory::release_free_memory();
+        }
+    }
 }
 
 /// Lowers the size limit of a view's snapshot to the memory that the node has left.

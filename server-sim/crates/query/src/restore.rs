@@ -1,16 +1,20 @@
 //! Rebuilds operator state from the journal.
 //!
-//! A journal may hold millions of changes. Replay only appends them to one buffer per part. Each part fits in the CPU cache and
+//! A journal may hold millions of changes. Replay only appends them to buckets. Each bucket fits in the CPU cache and
 //! is sorted once, at the end. The buffers are freed while the operator takes the state, so the state is not in memory twice.
 
+use crate::memory::CopyMeter;
 use crate::state_table::{PARTS, part_of};
 use hstream_store::varint;
 use std::cmp::Ordering;
 use std::collections::binary_heap::PeekMut;
 use std::collections::{BinaryHeap, HashMap};
 use std::convert::Infallible;
+use std::hash::{BuildHasher as _, RandomState};
 
-/// Size of the pages in which a sorted part is freed.
+/// A part doubles its buckets when their average size exceeds this.
+const BUCKET_BYTES: usize = if cfg!(test) { 1024 } else { 1 << 20 };
+/// Size of the pages in which a sorted bucket is freed.
 const PAGE_BYTES: usize = if cfg!(test) { 256 } else { 32 << 10 };
 /// The two lengths of an encoded change take at most this much.
 const MAX_LENGTH_BYTES: usize = 20;
@@ -18,49 +22,115 @@ const MAX_LENGTH_BYTES: usize = 20;
 /// A key and its state, or `None` for a deletion.
 type Change<'a> = (&'a [u8], Option<&'a [u8]>);
 
+/// The changes of one part. Keys that differ only in their last bytes share a part, so one part can hold most of a state.
+#[derive(Debug, Clone)]
+struct Part {
+    /// Their number is a power of two. All changes of a key are in the same bucket.
+    buckets: Vec<Vec<u8>>,
+    bytes: usize,
+}
+
+impl Default for Part {
+    fn default() -> Self {
+        Part { buckets: vec![Vec::new()], bytes: 0 }
+    }
+}
+
+impl Part {
+    fn add(&mut self, hasher: &RandomState, change @ (key, _): Change<'_>) {
+        let count = self.buckets.len();
+        let index = if count == 1 { 0 } else { hasher.hash_one(key) as usize % count };
+        let Some(bucket) = self.buckets.get_mut(index) else { return };
+        self.bytes -= bucket.len();
+        // Splitting does not spread the versions of one key.
+        if bucket.len() > 4 * BUCKET_BYTES && !has_space(bucket, change) {
+            compact(bucket);
+        }
+        append(bucket, change);
+        self.bytes += bucket.len();
+        if self.bytes > count * BUCKET_BYTES {
+            self.split(hasher);
+        }
+    }
+
+    fn split(&mut self, hasher: &RandomState) {
+        let (count, mut meter) = (self.buckets.len(), CopyMeter::default());
+        let upper = self.buckets.iter_mut().map(|lower| {
+            meter.add(lower.len());
+            let mut upper = Vec::new();
+            for change @ (key, _) in changes(&std::mem::take(lower)) {
+                let is_lower = hasher.hash_one(key) as usize & count == 0;
+                append(if is_lower { &mut *lower } else { &mut upper }, change);
+            }
+            upper
+        });
+        let upper: Vec<Vec<u8>> = upper.collect();
+        self.buckets.extend(upper);
+    }
+}
+
+fn has_space(bucket: &mut Vec<u8>, (key, state): Change<'_>) -> bool {
+    bucket.spare_capacity_mut().len() >= encoded_len(key, state.unwrap_or_default())
+}
+
+fn append(bucket: &mut Vec<u8>, change @ (key, state): Change<'_>) {
+    // All buckets grow alike, so they would double at the same time.
+    if !has_space(bucket, change) {
+        bucket.reserve_exact(encoded_len(key, state.unwrap_or_default()) + bucket.len() / 4);
+    }
+    write(bucket, change);
+}
+
+/// Discards the changes that later ones have replaced.
+fn compact(bucket: &mut Vec<u8>) {
+    let states = latest(bucket);
+    let mut live = Vec::with_capacity(states.iter().map(|((_, key), state)| encoded_len(key, state)).sum());
+    states.into_iter().for_each(|((_, key), state)| write(&mut live, (key, Some(state))));
+    live.shrink_to_fit();
+    *bucket = live;
+}
+
 /// Collects state changes during replay.
 #[derive(Debug)]
 pub(crate) struct RestoreBuffer {
-    parts: Vec<Vec<u8>>,
+    parts: Vec<Part>,
+    hasher: RandomState,
 }
 
 impl Default for RestoreBuffer {
     fn default() -> Self {
-        RestoreBuffer { parts: vec![Vec::new(); PARTS as usize] }
+        RestoreBuffer { parts: vec![Part::default(); PARTS as usize], hasher: RandomState::new() }
     }
 }
 
 impl RestoreBuffer {
     pub fn set(&mut self, key: &[u8], state: Option<&[u8]>) {
         if let Some(part) = self.parts.get_mut(part_of(key) as usize) {
-            let len = encoded_len(key, state.unwrap_or_default());
-            // All parts grow alike, so they would double at the same time.
-            if part.capacity() - part.len() < len {
-                part.reserve_exact(len + part.len() / 4);
-            }
-            write(part, (key, state));
+            part.add(&self.hasher, (key, state));
         }
     }
 
     /// Discards the changes of one part.
     pub fn clear(&mut self, part: u32) {
         if let Some(part) = self.parts.get_mut(part as usize) {
-            part.clear();
+            *part = Part::default();
         }
     }
 
     /// Returns the size of the changes.
     pub fn bytes(&self) -> usize {
-        self.parts.iter().map(Vec::len).sum()
+        self.parts.iter().map(|part| part.bytes).sum()
     }
 
     /// Discards the changes that later ones have replaced.
     pub fn compact(&mut self) {
+        let mut meter = CopyMeter::default();
         for part in &mut self.parts {
-            let mut live = Vec::with_capacity(part.len());
-            latest(part).into_iter().for_each(|((_, key), state)| write(&mut live, (key, Some(state))));
-            live.shrink_to_fit();
-            *part = live;
+            for bucket in &mut part.buckets {
+                meter.add(bucket.len());
+                compact(bucket);
+            }
+            part.bytes = part.buckets.iter().map(Vec::len).sum();
         }
     }
 
@@ -69,9 +139,15 @@ impl RestoreBuffer {
     /// # Errors
     /// The first error from `each`.
     pub fn hand_over<E>(self, mut each: impl FnMut(&[u8], &[u8]) -> Result<(), E>) -> Result<Vec<usize>, E> {
-        let (parts, counts): (Vec<Option<SortedPart>>, Vec<usize>) = self.parts.into_iter().map(sort).unzip();
-        let mut parts: BinaryHeap<SortedPart> = parts.into_iter().flatten().collect();
-        while let Some(mut first) = parts.peek_mut() {
+        let (mut buckets, mut counts) = (BinaryHeap::new(), Vec::new());
+        let mut meter = CopyMeter::default();
+        for part in self.parts {
+            let unsorted = part.buckets.into_iter().inspect(|bucket| meter.add(bucket.len()));
+            let (sorted, entries): (Vec<_>, Vec<usize>) = unsorted.map(sort).unzip();
+            buckets.extend(sorted.into_iter().flatten());
+            counts.push(entries.iter().sum());
+        }
+        while let Some(mut first) = buckets.peek_mut() {
             let mut rest = first.rest();
             if let Some((key, state)) = take(&mut rest) {
                 each(key, state.unwrap_or_default())?;
@@ -87,7 +163,9 @@ impl RestoreBuffer {
     /// Returns the latest state of every key, in key order, in pages of about `max_bytes`. [`entries`] decodes a page.
     pub fn into_pages(self, max_bytes: usize) -> Vec<Vec<u8>> {
         let (mut pages, mut page) = (Vec::new(), Vec::new());
+        let mut meter = CopyMeter::default();
         let Ok(_) = self.hand_over(|key, state| {
+            meter.add(key.len() + state.len());
             write(&mut page, (key, Some(state)));
             if page.len() >= max_bytes {
                 page.shrink_to_fit();
@@ -105,8 +183,8 @@ pub(crate) fn entries(page: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     changes(page).filter_map(|(key, state)| Some((key, state?)))
 }
 
-/// The live entries of a part that have not been handed over. In a heap, the part with the lowest key comes first.
-struct SortedPart {
+/// The live entries of a bucket that have not been handed over. In a heap, the bucket with the lowest key comes first.
+struct SortedBucket {
     /// The [`ordered`] prefix of the next key.
     prefix: u128,
     /// In reverse order, so that the current page is the last.
@@ -115,7 +193,7 @@ struct SortedPart {
     offset: usize,
 }
 
-impl SortedPart {
+impl SortedBucket {
     fn rest(&self) -> &[u8] {
         self.pages.last().and_then(|page| page.get(self.offset..)).unwrap_or_default()
     }
@@ -124,7 +202,7 @@ impl SortedPart {
         take(&mut self.rest()).map(|(key, _)| key).unwrap_or_default()
     }
 
-    /// Moves to the entry that begins `left` bytes before the end of the page. Returns `false` at the end of the part.
+    /// Moves to the entry that begins `left` bytes before the end of the page. Returns `false` at the end of the bucket.
     fn advance(&mut self, left: usize) -> bool {
         self.offset += self.rest().len() - left;
         if left == 0 {
@@ -136,33 +214,33 @@ impl SortedPart {
     }
 }
 
-impl Ord for SortedPart {
+impl Ord for SortedBucket {
     fn cmp(&self, other: &Self) -> Ordering {
         other.prefix.cmp(&self.prefix).then_with(|| other.key().cmp(self.key()))
     }
 }
 
-impl PartialOrd for SortedPart {
+impl PartialOrd for SortedBucket {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for SortedPart {
+impl PartialEq for SortedBucket {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for SortedPart {}
+impl Eq for SortedBucket {}
 
 /// An [`ordered`] key and its state.
 type Live<'a> = ((u128, &'a [u8]), &'a [u8]);
 
-/// Reduces a part's changes to its live entries in key order.
-fn latest(part: &[u8]) -> Vec<Live<'_>> {
+/// Reduces a bucket's changes to its live entries in key order.
+fn latest(bucket: &[u8]) -> Vec<Live<'_>> {
     let mut last = HashMap::new();
-    for (key, state) in changes(part) {
+    for (key, state) in changes(bucket) {
         last.insert(key, state);
     }
     let mut states: Vec<_> =
@@ -171,19 +249,19 @@ fn latest(part: &[u8]) -> Vec<Live<'_>> {
     states
 }
 
-/// Returns the live entries of a part, if it has any, and their number.
-fn sort(part: Vec<u8>) -> (Option<SortedPart>, usize) {
-    let (states, mut pages) = (latest(&part), Vec::<Vec<u8>>::new());
+/// Returns the live entries of a bucket, if it has any, and their number.
+fn sort(bucket: Vec<u8>) -> (Option<SortedBucket>, usize) {
+    let (states, mut pages) = (latest(&bucket), Vec::<Vec<u8>>::new());
     for ((_, key), state) in &states {
         let len = encoded_len(key, state);
         if pages.last().is_none_or(|page| page.capacity() - page.len() < len) {
             pages.last_mut().into_iter().for_each(Vec::shrink_to_fit);
-            pages.push(Vec::with_capacity(len.max(PAGE_BYTES.min(part.len()))));
+            pages.push(Vec::with_capacity(len.max(PAGE_BYTES.min(bucket.len()))));
         }
         pages.last_mut().into_iter().for_each(|page| write(page, (key, Some(state))));
     }
     pages.reverse();
-    (states.first().map(|((prefix, _), _)| SortedPart { prefix: *prefix, pages, offset: 0 }), states.len())
+    (states.first().map(|((prefix, _), _)| SortedBucket { prefix: *prefix, pages, offset: 0 }), states.len())
 }
 
 /// Pairs a key with its prefix as an integer, which sorts the same way and avoids most `memcmp` calls.
@@ -223,6 +301,19 @@ mod tests {
     use rand::rngs::StdRng;
     use rand::{Rng as _, SeedableRng as _};
     use std::collections::BTreeMap;
+
+    #[test]
+    fn buckets_stay_small_if_keys_share_a_part_or_repeat() {
+        let mut states = RestoreBuffer::default();
+        for number in 0..5000_u32 {
+            states.set(&number.to_be_bytes(), Some(&[0; 20]));
+            states.set(b"hot", Some(&[0; 20]));
+        }
+        assert!(states.parts.iter().any(|part| part.bytes > 32 * BUCKET_BYTES));
+        let buckets = states.parts.iter().flat_map(|part| &part.buckets);
+        assert!(buckets.map(Vec::capacity).all(|bytes| bytes < 8 * BUCKET_BYTES));
+        assert_eq!(states.hand_over(|_, _| Ok::<(), ()>(())).unwrap().iter().sum::<usize>(), 5001);
+    }
 
     #[test]
     fn latest_states_are_restored_in_key_order() {

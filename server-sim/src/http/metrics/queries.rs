@@ -30,6 +30,14 @@ fn name(query: &QueryDetails) -> [(&str, &str); 1] {
     [("query", &query.definition.id)]
 }
 
+/// The report of a stopped query keeps the last size of its state, which is no longer in memory.
+fn held_bytes(query: &QueryDetails) -> u64 {
+    match query.report.state(query.definition.intent, query.definition.terminated) {
+        TaskStatusPb::TaskRunning | TaskStatusPb::TaskResuming => query.report.held_bytes,
+        _ => 0,
+    }
+}
+
 pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     page.gauge(
         "hstream_queries",
@@ -68,7 +76,7 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
     page.gauges(
         "hstream_query_held_bytes",
         "Memory used by the state of a query.",
-        local_queries(snapshot).map(|one| (name(one), one.report.held_bytes)),
+        local_queries(snapshot).map(|one| (name(one), held_bytes(one))),
     )?;
     page.counters(
         "hstream_query_read_records_total",

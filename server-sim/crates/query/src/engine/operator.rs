@@ -105,6 +105,8 @@ pub trait Operator: Send {
     }
 
     /// Visits every state entry whose key [belongs](crate::part_of) to the given one of the [`PARTS`](crate::PARTS) parts.
+    ///
+    /// A large part is read in several calls, so the order must stay the same until the next step.
     fn part(&self, _part: u32, _each: &mut dyn FnMut(&[u8], &[u8])) {}
 
     /// Returns the approximate memory used by the state, in bytes.

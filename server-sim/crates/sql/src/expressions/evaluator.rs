@@ -15,6 +15,20 @@ pub(crate) const MAX_CHUNK_BYTES: usize = 1 << 20;
 /// Bytes that the computed values of one chunk may take.
 static MAX_RESULT_BYTES: LazyLock<usize> = LazyLock::new(|| step_limit(256 << 20));
 
+/// The message for `what`, which exceed the [`step_limit`] of `max_bytes`.
+pub(crate) fn step_too_large(what: &str, max_bytes: usize) -> String {
+    let is_lowered = max_bytes == step_limit(usize::MAX);
+    let (cause, advice) = if is_lowered {
+        (", an eighth of the node's memory limit", ", or raise the memory limit")
+    } else {
+        ("", "")
+    };
+    format!(
+        "{what} take too much memory: one step may use {} MiB{cause}. Select fewer columns or shorter values{advice}",
+        max_bytes >> 20
+    )
+}
+
 /// Rows with one value for each column of a query.
 #[derive(Debug)]
 pub(crate) struct Chunk<'v> {
@@ -193,7 +207,10 @@ impl Evaluator {
                 });
                 bytes += value.text_bytes();
                 if bytes > *MAX_RESULT_BYTES {
-                    return Err(format!("the values of {} rows take too much memory", rows.len()));
+                    return Err(step_too_large(
+                        &format!("the values of {} rows", rows.len()),
+                        *MAX_RESULT_BYTES,
+                    ));
                 }
                 computed.push(value);
             }

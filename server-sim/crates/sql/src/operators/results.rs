@@ -1,5 +1,6 @@
 //! Collects the result records and row errors of a step.
 
+use crate::expressions::evaluator::step_too_large;
 use crate::values::Value;
 use crate::values::record::{self, RecordPosition};
 use crate::values::struct_codec;
@@ -97,7 +98,7 @@ impl Results {
 pub(crate) fn check_step_bytes(bytes: usize) -> Result<(), SqlError> {
     match bytes <= *MAX_STEP_BYTES {
         true => Ok(()),
-        false => Err(refused("the results of one step take too much memory: select fewer columns")),
+        false => Err(refused(&step_too_large("the results", *MAX_STEP_BYTES))),
     }
 }
 

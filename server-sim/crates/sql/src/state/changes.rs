@@ -20,6 +20,11 @@ impl Changes {
         self.ends.len()
     }
 
+    pub(crate) fn clear(&mut self) {
+        self.bytes.clear();
+        self.ends.clear();
+    }
+
     pub(crate) fn remove(&mut self, key: impl FnOnce(&mut Vec<u8>)) {
         key(&mut self.bytes);
         self.ends.push((self.bytes.len(), None));

@@ -1,5 +1,6 @@
 //! A compact set of byte strings, which are numbered in order of insertion.
 
+use super::growth::reserve_gradually;
 use hashbrown::{DefaultHashBuilder, HashTable};
 use std::hash::BuildHasher as _;
 
@@ -24,6 +25,7 @@ impl KeySet {
             return (*number, false);
         }
         index.insert_unique(hash, ends.len(), |number| hasher.hash_one(known(*number)));
+        reserve_gradually(bytes, key.len());
         bytes.extend_from_slice(key);
         ends.push(bytes.len());
         (ends.len() - 1, true)

@@ -1,6 +1,7 @@
 //! The parts that all stateful code shares.
 
 pub(crate) mod changes;
+pub(crate) mod growth;
 pub(crate) mod key_set;
 mod lag_clock;
 pub(crate) mod state_codec;

@@ -3,6 +3,7 @@
 use super::accumulator::{LeftOut, Stored};
 use crate::expressions::evaluator::Evaluated;
 use crate::values::Value;
+use hstream_query::engine::SqlError;
 use std::fmt::Debug;
 use std::ops::Range;
 
@@ -55,6 +56,11 @@ pub(crate) trait Column: Debug + Send {
 
     /// Restores a group's state. Returns `None` if it cannot be decoded.
     fn read(&mut self, group: usize, stored: &[u8]) -> Option<()>;
+
+    /// Returns the error if [`Column::read`] has failed for lack of memory.
+    fn take_shortage(&mut self) -> Option<SqlError> {
+        None
+    }
 
     /// Reports the pages written or deleted since the last call. Call this before the changed groups are written.
     fn take_pages(&mut self, _each: &mut PageChanges<'_>) {}

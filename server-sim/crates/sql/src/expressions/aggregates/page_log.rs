@@ -10,6 +10,9 @@ use std::collections::BTreeMap;
 /// The size of every page. Stored pages depend on it, so it must never change.
 const PAGE_BYTES: usize = 1024;
 
+/// Memory of a restored page, with its share of the map.
+const RESTORED_PAGE_BYTES: usize = PAGE_BYTES + 64;
+
 /// The log of one group.
 #[derive(Debug, Default)]
 pub(super) struct Log {
@@ -92,6 +95,17 @@ impl PageStore {
             self.last_id = self.last_id.max(id);
             self.restored.insert((id, index), page.into());
         })
+    }
+
+    /// The memory of the restored pages that no group has claimed yet.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.restored.len() * RESTORED_PAGE_BYTES
+    }
+
+    /// Returns the size of the stored pages that a reference describes.
+    pub(super) fn paged_bytes(&self, mut reference: &[u8]) -> Option<usize> {
+        let (_, pages) = (varint(&mut reference)?, varint(&mut reference)?);
+        Some(usize::try_from(pages).ok()?.min(self.restored.len()) * PAGE_BYTES)
     }
 
     /// Assembles the log that a reference describes. Returns `None` if a page is missing.

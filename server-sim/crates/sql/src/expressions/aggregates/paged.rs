@@ -11,9 +11,12 @@ use super::column::{Column, Inputs, PageChanges};
 use super::page_log::{Log, PageStore};
 use super::{distinct, exact_codec};
 use crate::expressions::evaluator::Evaluated;
+use crate::state::growth::reserve_gradually;
 use crate::state::state_codec::{self, signed, sized, write_signed, write_sized};
 use crate::values::Value;
 use hashbrown::{DefaultHashBuilder, HashTable};
+use hstream_query::engine::SqlError;
+use hstream_query::internal::check_restored_bytes;
 use std::hash::BuildHasher as _;
 use std::ops::Range;
 
@@ -26,6 +29,9 @@ const EXCEEDED: u8 = 5;
 
 /// The first byte of a key that holds a format-1 hash instead of a value. No value starts with it.
 const HASH_TAG: u8 = 0xff;
+
+/// While a group is rebuilt from its log, memory is checked each time that the group has grown by this much.
+const CHECK_INTERVAL_BYTES: usize = 1 << 20;
 
 /// The treatment of equal arguments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,15 +107,53 @@ impl<A: Accumulator> Logger<A> {
         let offset = u32::try_from(open.log.bytes.len()).map_err(|_| LeftOut::All)?;
         let added = self.accumulator.add(&mut open.state, values);
         if let Ok(()) | Err(LeftOut::Earlier(_)) = added {
+            reserve_gradually(&mut open.log.bytes, key.len() + row.len());
             write_sized(&mut open.log.bytes, key);
             write_sized(&mut open.log.bytes, row);
-            if self.duplicates != Duplicates::Kept {
-                let rehash = |offset: &u32| self.hasher.hash_one(key_at(&open.log.bytes, *offset));
-                open.index.insert_unique(self.hasher.hash_one(key), offset, rehash);
-                open.has_hashes |= key.first() == Some(&HASH_TAG);
-            }
+            self.add_to_index(open, offset);
         }
         added
+    }
+
+    fn add_to_index(&self, open: &mut Open<A::State>, offset: u32) {
+        if self.duplicates != Duplicates::Kept {
+            let hash = |offset: &u32| self.hasher.hash_one(key_at(&open.log.bytes, *offset));
+            open.index.insert_unique(hash(&offset), offset, hash);
+            open.has_hashes |= key_at(&open.log.bytes, offset).first() == Some(&HASH_TAG);
+        }
+    }
+
+    fn values_of<'e>(&self, key: &'e [u8], row: &'e [u8]) -> Option<Vec<Value<'e>>> {
+        match self.duplicates {
+            Duplicates::SkippedAndCounted => Some(Vec::new()),
+            _ => exact_codec::read_all(if row.is_empty() { key } else { row }),
+        }
+    }
+
+    /// Rebuilds the index and the state of a group from its log. `check` receives their size as they grow. Returns `None` if the
+    /// log is corrupt, or if `check` does.
+    fn rebuild(&self, open: &mut Open<A::State>, mut check: impl FnMut(usize) -> Option<()>) -> Option<()> {
+        let (mut offset, mut checked_bytes) = (0, 0);
+        while let Some(mut rest @ [_, ..]) = open.log.bytes.get(offset..) {
+            let (key, row) = (sized(&mut rest)?, sized(&mut rest)?);
+            let start = std::mem::replace(&mut offset, open.log.bytes.len() - rest.len());
+            // A log holds only entries that were accepted.
+            if self.is_duplicate(open, key) {
+                return None;
+            }
+            if let Err(LeftOut::Row(_) | LeftOut::All) =
+                self.accumulator.add(&mut open.state, &self.values_of(key, row)?)
+            {
+                return None;
+            }
+            self.add_to_index(open, start.try_into().ok()?);
+            let bytes = open.index.allocation_size() + A::held_bytes(&open.state);
+            if bytes >= checked_bytes + CHECK_INTERVAL_BYTES {
+                checked_bytes = bytes;
+                check(bytes)?;
+            }
+        }
+        Some(())
     }
 
     /// Adds logged entries to a group. Returns `None` if they are corrupt or exceed a limit.
@@ -123,11 +167,7 @@ impl<A: Accumulator> Logger<A> {
             if self.is_duplicate(open, key) {
                 continue;
             }
-            let values = match self.duplicates {
-                Duplicates::SkippedAndCounted => Vec::new(),
-                _ => exact_codec::read_all(if row.is_empty() { key } else { row })?,
-            };
-            if let Err(LeftOut::All) = self.append(open, (key, row), &values) {
+            if let Err(LeftOut::All) = self.append(open, (key, row), &self.values_of(key, row)?) {
                 return None;
             }
         }
@@ -149,6 +189,8 @@ pub(super) struct Paged<A: Accumulator> {
     held_bytes: usize,
     /// A buffer for encoding one entry.
     entry: Vec<u8>,
+    /// See [`Column::take_shortage`].
+    shortage: Option<SqlError>,
 }
 
 impl<A: Accumulator> Paged<A> {
@@ -162,6 +204,7 @@ impl<A: Accumulator> Paged<A> {
             filled: hashbrown::HashSet::new(),
             held_bytes: 0,
             entry: Vec::new(),
+            shortage: None,
         })
     }
 
@@ -269,14 +312,11 @@ impl<A: Accumulator> Paged<A> {
                 self.logger.replay(&mut open, keys.iter().map(|key| Some((&key[..], &[][..]))))?;
             }
             (LOG, _) => {
-                let log = self.store.restore_log(stored)?;
-                self.logger.replay(&mut open, entries(&log.bytes))?;
-                // The index refers to the rebuilt log, which differs from the stored one only if that is corrupt.
-                if open.log.bytes == log.bytes {
-                    open.log = log;
-                } else {
-                    return None;
-                }
+                let mut check =
+                    |bytes| check_restored_bytes(bytes).map_err(|error| self.shortage = Some(error)).ok();
+                check(self.store.paged_bytes(stored)?)?;
+                open.log = self.store.restore_log(stored)?;
+                self.logger.rebuild(&mut open, check)?;
             }
             (FINISHED_INTEGER, _) => return Some(Group::Finished(Value::Integer(signed(&mut stored)?))),
             (FINISHED, _) => return Some(Group::Finished(exact_codec::read(&mut stored)?.into_owned())),
@@ -377,6 +417,10 @@ impl<A: Accumulator> Column for Paged<A> {
         self.replace(group, state).map(drop)
     }
 
+    fn take_shortage(&mut self) -> Option<SqlError> {
+        self.shortage.take()
+    }
+
     fn take_pages(&mut self, each: &mut PageChanges<'_>) {
         self.store.take_deletions(each);
         let mut filled: Vec<usize> = std::mem::take(&mut self.filled).into_iter().collect();
@@ -402,6 +446,6 @@ impl<A: Accumulator> Column for Paged<A> {
     }
 
     fn held_bytes(&self) -> usize {
-        self.held_bytes + self.groups.len() * size_of::<Group<A::State>>()
+        self.held_bytes + self.store.held_bytes() + self.groups.len() * size_of::<Group<A::State>>()
     }
 }

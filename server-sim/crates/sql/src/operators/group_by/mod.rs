@@ -386,7 +386,10 @@ fn millis(time: u64) -> i64 {
 
 impl Operator for GroupBy {
     fn restore(&mut self, stored: &[u8], state: &[u8]) -> Result<bool, SqlError> {
-        self.restore_entry(stored, state).ok_or_else(unreadable_state)
+        self.restore_entry(stored, state).ok_or_else(|| {
+            let shortage = self.table.columns_mut().iter_mut().find_map(|column| column.take_shortage());
+            shortage.unwrap_or_else(unreadable_state)
+        })
     }
 
     fn observe_shards(&mut self, shards: &[ShardProgress]) {
@@ -420,9 +423,12 @@ impl Operator for GroupBy {
     }
 
     fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
-        let mut states = Changes::default();
-        self.table.part(part).for_each(|group| self.table.write(group, &self.schema, None, &mut states));
-        states.finish().into_iter().for_each(|(key, state)| each(&key, &state.unwrap_or_default()));
+        let mut one = Changes::default();
+        for group in self.table.part(part) {
+            one.clear();
+            self.table.write(group, &self.schema, None, &mut one);
+            one.last().into_iter().for_each(|(key, state)| each(key, state));
+        }
         let mut if_in_part = |key: &[u8], state: &[u8]| {
             if part_of(key) == part {
                 each(key, state);

@@ -7,6 +7,7 @@ use crate::expressions::window::Span;
 use crate::logical::select::Grouping;
 use crate::operators::failures::Failures;
 use crate::operators::results::HAVING_FAILED;
+use crate::state::growth::reserve_gradually;
 use crate::state::state_codec::{self, sized, write_sized};
 use crate::values::Value;
 use crate::values::struct_codec::{varint, write_varint};
@@ -48,6 +49,7 @@ impl<'g> ValueGroups<'g> {
             by.iter().for_each(|value| exact_codec::write(&mut self.key, value));
             let (key, exact) = self.key.split_at(key_bytes);
             if exact != key {
+                reserve_gradually(&mut self.exact_values, exact.len());
                 write_varint(&mut self.exact_values, group.into());
                 write_sized(&mut self.exact_values, exact);
             }

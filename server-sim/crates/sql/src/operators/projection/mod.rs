@@ -2,6 +2,7 @@
 
 mod shape;
 
+use crate::expressions::evaluator::step_too_large;
 use crate::logical::operator_plans::{Encoding, ProjectionPlan, Star};
 use crate::logical::select::Select;
 use crate::operators::flow::{Input, Origin};
@@ -116,7 +117,7 @@ impl Node for Projection {
                     Err((reason, why)) => errors.leave_out(reason, origin.position, why),
                 }
                 if output.bytes() > *MAX_STEP_BYTES {
-                    return Err(refused("the rows of one step take too much memory: select fewer columns"));
+                    return Err(refused(&step_too_large("the rows", *MAX_STEP_BYTES)));
                 }
             }
             Ok(())

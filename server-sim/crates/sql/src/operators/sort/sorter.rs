@@ -2,6 +2,7 @@
 
 use crate::expressions::aggregates::exact_codec;
 use crate::expressions::sort_key::{Direction, SortKey, compare_rows};
+use crate::state::growth::reserve_gradually;
 use crate::state::state_codec::{sized, write_sized};
 use crate::values::Value;
 use std::cmp::Ordering;
@@ -98,6 +99,8 @@ impl Sorter {
 
     /// Adds a row. Beyond `max_bytes`, the sorter drops surplus rows sooner.
     pub(crate) fn add(&mut self, keys: &[Value<'_>], row: &[u8], max_bytes: usize) {
+        reserve_gradually(&mut self.entries, 1);
+        reserve_gradually(&mut self.bytes, row.len() + keys.iter().map(Value::text_bytes).sum::<usize>());
         self.entries
             .push(Entry { abbreviation: keys.first().map_or(0, abbreviation), offset: self.bytes.len() });
         keys.iter().for_each(|key| exact_codec::write(&mut self.bytes, key));

@@ -103,6 +103,16 @@ fn the_state_of_mode_grows_only_with_distinct_values() {
 }
 
 #[test]
+fn restored_pages_count_before_their_group_claims_them() {
+    let mut subject = Subject::new("COUNT(DISTINCT x)");
+    subject.add(0, &integers(0..5000));
+    subject.store();
+    let mut column = subject.aggregate.function.column(subject.dialect);
+    subject.pages.iter().for_each(|(key, page)| column.restore_page(key, page).unwrap());
+    assert!(subject.pages.len() > 10 && column.held_bytes() >= subject.pages.len() << 10);
+}
+
+#[test]
 fn finished_and_removed_groups_free_their_pages_and_memory() {
     for call in ["COUNT(DISTINCT x)", "MEDIAN(x)", "STRING_AGG(x, ',' ORDER BY x DESC)", "MODE(x)"] {
         let mut subject = Subject::new(call);

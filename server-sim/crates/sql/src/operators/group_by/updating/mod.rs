@@ -271,11 +271,18 @@ impl Node for UpdatingGroups {
         if !self.schema.is_unstored() || self.schema.is_outdated() {
             states.set(|out| out.push(SCHEMA), |out| self.schema.write(out));
         }
+        let mut visit = |states: Changes| {
+            let states = states.finish().into_iter().filter(|(key, _)| part_of(key) == part);
+            states.for_each(|(key, state)| each(&key, &state.unwrap_or_default()));
+        };
+        visit(states);
         if self.has_ttl {
-            self.aggregation.borrow().table.part(part).for_each(|group| self.write_time(group, &mut states));
+            for group in self.aggregation.borrow().table.part(part) {
+                let mut time = Changes::default();
+                self.write_time(group, &mut time);
+                visit(time);
+            }
         }
-        let states = states.finish().into_iter().filter(|(key, _)| part_of(key) == part);
-        states.for_each(|(key, state)| each(&key, &state.unwrap_or_default()));
     }
 
     fn is_busy(&self) -> bool {
