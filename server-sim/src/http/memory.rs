@@ -1,6 +1,6 @@
 //! Memory budgets for HTTP requests and responses that contain records, shared by all requests.
 //!
-//! Appends have one budget, and responses have two. A response reserves from the first before it is built, and from the second for each
+//! Appends and the buffers of long reads have one budget each, and responses have two. A response reserves from the first before it is built, and from the second for each
 //! large batch that it unpacks. It never waits for the first while it holds any of the second, so responses
 //! cannot deadlock.
 
@@ -16,13 +16,16 @@ use tokio::time::timeout;
 pub(super) const RESPONSE_BYTES: usize = 8 << 20;
 /// Maximum wait for memory. After it, the client is told to retry.
 const RESERVE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The buffers of a long read whose client falls behind: a message, the decoder and the HTTP connection.
+const BACKLOG_READ_BYTES: usize = 3 << 20;
 
-/// The budgets for responses, for unpacked batches and for appends.
+/// The budgets for responses, unpacked batches, appends and long reads.
 #[derive(Debug, Clone)]
 pub(crate) struct ResponseMemory {
     answers: Arc<Budget>,
     contents: Arc<Budget>,
     appends: Arc<Budget>,
+    backlog_reads: Arc<Budget>,
 }
 
 impl ResponseMemory {
@@ -30,7 +33,8 @@ impl ResponseMemory {
         let budget = || Budget::new(limits.response_memory, limits.stall);
         // A slow client holds its charge for long, so a large node allows many.
         let appends = Budget::new(limits.request_memory.max(memory::limit().bytes / 8), limits.stall);
-        ResponseMemory { answers: budget(), contents: budget(), appends }
+        let backlog_reads = Budget::new(limits.response_memory.max(memory::limit().bytes / 8), limits.stall);
+        ResponseMemory { answers: budget(), contents: budget(), appends, backlog_reads }
     }
 
     /// Reserves `bytes` for a response.
@@ -60,17 +64,29 @@ impl ResponseMemory {
         })
     }
 
+    /// Reserves the buffers of a long read of stored records, before it begins.
+    ///
+    /// # Errors
+    /// 429 if no memory becomes free in time.
+    pub(super) async fn backlog_read(&self) -> Result<Charge, Problem> {
+        timeout(RESERVE_TIMEOUT, self.backlog_reads.reserve(BACKLOG_READ_BYTES)).await.map_err(|_| {
+            let text = "other streaming reads are using all of this node's memory for them; try again later";
+            Problem::new(StatusCode::TOO_MANY_REQUESTS, text)
+        })
+    }
+
     /// Returns whether appends wait for memory.
     pub(super) fn has_waiting_appends(&self) -> bool {
         !self.appends.has_room(1)
     }
 
     /// Returns the usage of each budget.
-    pub(super) fn usage(&self) -> [Usage; 3] {
+    pub(super) fn usage(&self) -> [Usage; 4] {
         [
             self.answers.usage("http_answer_memory"),
             self.contents.usage("http_content_memory"),
             self.appends.usage("http_append_memory"),
+            self.backlog_reads.usage("http_read_memory"),
         ]
     }
 }

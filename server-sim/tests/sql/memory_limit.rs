@@ -1,6 +1,7 @@
 //! Tests of server processes with little memory.
 
 use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use hstream_testkit::{Port, ServerProcess, Store, eventually, sample};
 use hstreamdb::{Client, ErrorKind, Parameters, Record, RecordBatch, TaskState};
 use serde_json::{Value, json};
@@ -344,15 +345,15 @@ async fn stalled_http_reads_wait_for_memory() {
             "GET /v1/streams/big/records?limit={limit} HTTP/1.0\r\naccept: application/x-ndjson\r\n\r\n"
         );
         socket.write_all(head.as_bytes()).await.unwrap();
-        let mut status = [0; 12];
-        socket.read_exact(&mut status).await.unwrap();
-        assert_eq!(&status, b"HTTP/1.0 200");
         socket
     };
     let mut stalled = Vec::new();
     for _ in 0..100 {
         stalled.push(open(400).await);
     }
+    // An eighth of the limit admits eight reads. Each has received a message when its first record arrives.
+    let started = stalled.iter_mut().map(async |socket| socket.read_exact(&mut [0; 1000]).await.unwrap());
+    assert_eq!(started.collect::<FuturesUnordered<_>>().take(8).count().await, 8);
     server.assert_serves().await;
     drop(stalled);
     let mut response = String::new();

@@ -23,12 +23,6 @@ impl DiskFullLog {
         }
     }
 
-    /// Returns whether an append was rejected, and none has succeeded since.
-    #[doc(hidden)]
-    pub fn is_full(&self) -> bool {
-        self.is_full.load(Ordering::Relaxed)
-    }
-
     /// Records a successful append.
     pub fn stored(&self) {
         // Load first, so that the common case does not write to a shared cache line.

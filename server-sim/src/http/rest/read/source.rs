@@ -39,10 +39,8 @@ pub(super) enum ReadItem {
 
 /// Messages up to this size are not charged to the memory budget.
 const MAX_UNCHARGED_BYTES: usize = 64 * 1024;
-/// A read that is behind reserves this much before it receives a message, which covers any batch of the default size.
-const EXPECTED_BYTES: usize = 2 << 20;
-/// The read has reached the tail if no message comes in this time.
-const TAIL_WAIT: Duration = Duration::from_millis(100);
+/// A read that follows the stream has caught up if no message comes in this time.
+const TAIL_WAIT: Duration = Duration::from_millis(250);
 /// The task yields after encoding this many bytes of records.
 const YIELD_AFTER_BYTES: usize = 64 * 1024;
 
@@ -63,8 +61,9 @@ pub(super) struct Source {
     memory: ResponseMemory,
     /// Whether this is a long-running read, whose messages are charged individually.
     is_long: bool,
-    /// Whether the next message is probably large and ready.
-    is_behind: bool,
+    follows: bool,
+    /// The charge for the buffers of a long read, until it has caught up. It receives each message before it can charge that.
+    backlog: Option<Charge>,
     /// The memory charge of the current message.
     charge: Option<Charge>,
     /// Bytes encoded since the task last yielded.
@@ -133,6 +132,8 @@ impl Source {
         if let [only] = &shards[..] {
             choice.shard = Some(only.shard_id);
         }
+        let has_backlog = is_long && !matches!(from, Position::Latest);
+        let backlog = if has_backlog { Some(calls.context.memory.backlog_read().await?) } else { None };
         // One extra batch, because the first may contain no records at or after the start.
         let max_batches = limit.filter(|_| wanted.key.is_none()).map_or(0, |limit| limit.saturating_add(1));
         let first = if let Position::Record(id) = from { Some(id) } else { None };
@@ -190,7 +191,8 @@ impl Source {
             next,
             memory,
             is_long,
-            is_behind: is_long,
+            follows: wanted.follow,
+            backlog,
             charge: None,
             written: 0,
         })
@@ -251,37 +253,28 @@ impl Source {
                     reason,
                 })));
             }
-            let Some(batches) = self.receive().await? else { return Ok(None) };
+            self.charge = None;
+            let Some(batches) = self.receive().await.map_err(status_to_problem)? else {
+                return Ok(None);
+            };
+            let bytes = batches.iter().filter_map(|batch| Some(batch.record.as_ref()?.payload.len())).sum();
+            if self.is_long && bytes > MAX_UNCHARGED_BYTES {
+                self.charge = Some(self.memory.answer(bytes).await?);
+            } else if self.follows && bytes > 0 {
+                self.backlog = None;
+            }
             self.batches.extend(batches);
         }
     }
 
-    /// Receives the next message, and charges it in a long read.
-    async fn receive(&mut self) -> Result<Option<Vec<ReceivedRecord>>, Problem> {
-        self.charge = None;
-        let (mut reserved, mut received) = (None, None);
-        if self.is_behind {
-            // Otherwise each read that waits for memory would hold a message already.
-            let charge = self.memory.answer(EXPECTED_BYTES).await?;
-            received = timeout(TAIL_WAIT, self.messages.try_next()).await.ok();
-            reserved = received.is_some().then_some(charge);
+    async fn receive(&mut self) -> Result<Option<Vec<ReceivedRecord>>, Status> {
+        if self.follows && self.backlog.is_some() {
+            match timeout(TAIL_WAIT, self.messages.try_next()).await {
+                Ok(received) => return received,
+                Err(_) => self.backlog = None,
+            }
         }
-        let received = match received {
-            Some(received) => received,
-            None => self.messages.try_next().await,
-        };
-        let Some(batches) = received.map_err(status_to_problem)? else { return Ok(None) };
-        let bytes = batches.iter().filter_map(|batch| Some(batch.record.as_ref()?.payload.len())).sum();
-        self.is_behind = self.is_long && bytes > MAX_UNCHARGED_BYTES;
-        if self.is_behind {
-            let mut charge = match reserved.filter(|charge| charge.bytes() >= bytes) {
-                Some(charge) => charge,
-                None => self.memory.answer(bytes).await?,
-            };
-            charge.shrink(bytes);
-            self.charge = Some(charge);
-        }
-        Ok(Some(batches))
+        self.messages.try_next().await
     }
 
     /// Returns whether more records are already buffered. The filter may still skip them.
