@@ -25,7 +25,7 @@ pub(super) enum Deployment {
         _port: Port,
         proxy: RpcProxy,
         /// The gateway that clients connect to, and its URL.
-        nginx: Option<(Box<Nginx>, String)>,
+        nginx: Option<Box<(Nginx, String)>>,
         /// A separate cluster at the address that this one advertises.
         foreign_server: Option<ServerProcess>,
         folder: tempfile::TempDir,
@@ -79,7 +79,7 @@ impl Deployment {
         let nginx = gateway.map(|gateway| gateway.start(upstream)).transpose()?;
         Ok(Deployment::Server {
             _port: port,
-            nginx: nginx.map(|nginx| (Box::new(nginx), Gateway::url(upstream))),
+            nginx: nginx.map(|nginx| Box::new((nginx, Gateway::url(upstream)))),
             options: Box::new(options),
             server: Some(server),
             proxy,
@@ -91,7 +91,7 @@ impl Deployment {
     /// Returns the URL for clients.
     pub(super) fn url(&self) -> String {
         match self {
-            Deployment::Server { nginx: Some((_, url)), .. } => url.clone(),
+            Deployment::Server { nginx: Some(nginx), .. } => nginx.1.clone(),
             Deployment::Server { proxy, .. } => proxy.url(),
             Deployment::Cluster { cluster } => {
                 cluster.proxy.as_ref().map_or_else(|| cluster.cluster.url(), RpcProxy::url)
