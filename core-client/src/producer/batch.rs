@@ -64,12 +64,10 @@ impl Batch {
         }
     }
 
-    /// Counts the record that was just encoded, and takes over its flow-control capacity.
-    #[inline]
-    pub fn count_record(&mut self, permit: &mut Permit, flow_bytes: usize) {
-        self.permit.absorb(permit, 1, flow_bytes);
-        self.records += 1;
-        self.bytes = self.encoder.content_len();
+    /// Prefetches the memory that the next record is written to.
+    pub fn touch(&self) -> usize {
+        let last = self.encoder.last_byte().map_or(0, usize::from);
+        last.wrapping_add(self.waiters.touch()).wrapping_add(usize::from(self.resolved))
     }
 
     /// For a named producer, the sequence number of the last record. Otherwise 0.

@@ -50,7 +50,7 @@ use crate::{
     telemetry::{SendSpan, Tracing},
 };
 use batch::FlushWait;
-use batcher::{Intake, RoutedCall};
+use batcher::Intake;
 use flow::{Permit, QueueSlot};
 use futures::poll;
 use outcome::{Call, closed};
@@ -58,7 +58,7 @@ use parking_lot::MutexGuard;
 use sequencing::StopGuard;
 use shared::ProducerShared;
 use std::{fmt, pin::pin, sync::Arc, task::Poll, time::Duration};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use waiting_post::Part;
 
 /// The unresolved records of a producer: accepted records, and posted records that wait for capacity.
@@ -457,7 +457,7 @@ impl Producer {
         permit: Permit,
         done: Completion,
     ) -> Result<(), (Error, Completion)> {
-        let (intake, routed) = self.intake_for(records);
+        let intake = self.shared().intake();
         if intake.is_closed() {
             return Err((self.named(closed()), done));
         }
@@ -465,62 +465,18 @@ impl Producer {
             return Err((self.named(error), done));
         }
         let call = Call::until(end, records.count(), records.tag(), done);
-        match routed {
-            Some(routed) => self.stage(intake, routed, 0, permit, call),
-            None => self.push(intake, records, 0, permit, call),
-        }
+        self.push(intake, records, 0, permit, call);
         Ok(())
     }
 
     /// Adds a part that waited for capacity to the intake. Returns the part if the producer is closed.
     fn hand_over_part(&self, part: Part, permit: Permit) -> Option<Part> {
-        let (intake, routed) = self.intake_for(&part.batch);
+        let intake = self.shared().intake();
         if intake.is_closed() {
             return Some(part);
         }
-        match routed {
-            Some(routed) => self.stage(intake, routed, part.offset, permit, part.call),
-            None => self.push(intake, &part.batch, part.offset, permit, part.call),
-        }
+        self.push(intake, &part.batch, part.offset, permit, part.call);
         None
-    }
-
-    /// Locks the intake. A call that is worth staging is encoded and routed first, without the lock.
-    fn intake_for(&self, records: &(impl Records + ?Sized)) -> (MutexGuard<'_, Intake>, Option<RoutedCall>) {
-        let shared = self.shared();
-        let intake = shared.intake();
-        if !records.sequences().is_empty() || !intake.should_stage(records.count(), || shared.flow.held().0) {
-            return (intake, None);
-        }
-        let map = intake.map().clone();
-        drop(intake);
-        let routed = RoutedCall::new(map, records, shared.settings.record_limit());
-        let intake = shared.intake();
-        let routed = routed.filter(|routed| intake.can_stage(routed));
-        (intake, routed)
-    }
-
-    fn stage(
-        &self,
-        mut intake: MutexGuard<'_, Intake>,
-        routed: RoutedCall,
-        offset: usize,
-        permit: Permit,
-        call: Arc<Call>,
-    ) {
-        let mut started = Vec::new();
-        let needs_timer = intake.stage(routed, offset, permit, call, &mut started);
-        drop(intake);
-        SideEffects::begin();
-        pipeline::start(self.shared(), started);
-        if needs_timer {
-            let shared = self.shared().clone();
-            background::run(&self.shared().runtime, async move {
-                while shared.intake().group_if_due(Instant::now()) {
-                    sleep(batcher::PAUSE).await;
-                }
-            });
-        }
     }
 
     fn push(

@@ -343,11 +343,25 @@ impl Waiters {
         receipt
     }
 
-    /// Registers the batch's next record as `position` of `call`.
-    pub fn push_many(&mut self, call: &Arc<Call>, position: usize) {
-        match self.0.last_mut() {
-            Some(Waiter::Many(last, positions)) if Arc::ptr_eq(last, call) => positions.push(position),
-            _ => self.0.push(Waiter::Many(call.clone(), Positions::Run(position..position + 1))),
+    /// Registers the batch's next record as `position` of `call`. `handle` supplies a clone of `call` if
+    /// needed.
+    pub fn push_many(&mut self, call: &Arc<Call>, position: usize, mut handle: impl FnMut() -> Arc<Call>) {
+        if let Some(Waiter::Many(last, positions)) = self.0.last_mut()
+            && Arc::ptr_eq(last, call)
+        {
+            positions.push(position);
+            return;
+        }
+        // Construct in place: `push` would copy the value, stalling the CPU until earlier writes complete.
+        let waiters = self.0.len() + 1;
+        self.0.resize_with(waiters, || Waiter::Many(handle(), Positions::Run(position..position + 1)));
+    }
+
+    /// Prefetches the last waiter.
+    pub fn touch(&self) -> usize {
+        match self.0.last() {
+            Some(Waiter::Many(_, positions)) => positions.len(),
+            Some(Waiter::Singles(_)) | None => 0,
         }
     }
 
@@ -444,7 +458,8 @@ mod tests {
         let call = Call::new(6, 0, done);
         let (mut first, mut second) = (Waiters::default(), Waiters::default());
         for position in 0..6 {
-            if position % 2 == 0 { &mut first } else { &mut second }.push_many(&call, position);
+            if position % 2 == 0 { &mut first } else { &mut second }
+                .push_many(&call, position, || call.clone());
         }
         drop(call);
         second.resolve(Err(&closed()), None);
@@ -461,10 +476,10 @@ mod tests {
         let (done, many) = many_receipt(3);
         let call = Call::new(3, 7, done);
         let mut waiters = Waiters::default();
-        waiters.push_many(&call, 0);
+        waiters.push_many(&call, 0, || call.clone());
         let one = waiters.push_one();
-        waiters.push_many(&call, 1);
-        waiters.push_many(&call, 2);
+        waiters.push_many(&call, 1, || call.clone());
+        waiters.push_many(&call, 2, || call.clone());
         let parts: Vec<_> = waiters.parts().into_iter().map(|part| (part.tag, part.positions)).collect();
         assert_eq!(parts, [(7, 0..1), (0, 0..1), (7, 1..3)]);
         waiters.resolve(Ok(&[id(0), id(1), id(2), id(3)]), None);
@@ -496,11 +511,11 @@ mod tests {
         assert_eq!(waiters.end(), None);
         for seconds in [2, 5, 3] {
             let call = call(seconds);
-            waiters.push_many(&call, 0);
+            waiters.push_many(&call, 0, || call.clone());
         }
         assert_eq!(waiters.end(), Some(now + Duration::from_secs(5)));
         let with_min_timeout = Call::new(1, 0, many_receipt(1).0);
-        waiters.push_many(&with_min_timeout, 0);
+        waiters.push_many(&with_min_timeout, 0, || with_min_timeout.clone());
         assert_eq!(waiters.end(), None);
     }
 

@@ -2,10 +2,6 @@
 //!
 //! A batch is sealed when it reaches its record, size or age limit, or when its shard is idle.
 
-mod staging;
-
-pub(super) use staging::{PAUSE, RoutedCall};
-
 use super::{
     batch::{Batch, FlushWait, Generation, Generations},
     flow::Permit,
@@ -26,9 +22,9 @@ use crate::{
     routing::ShardMap,
 };
 use hstreamdb_proto::api::ErrorCode;
-use staging::Staging;
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
+    hint::black_box,
     sync::Arc,
     time::Duration,
 };
@@ -79,12 +75,6 @@ pub(super) struct Intake {
     shards: Fetched,
     queues: Vec<ShardQueue>,
     index: HashMap<u64, usize>,
-    /// Number of queues without a pipeline.
-    unserved: usize,
-    /// Records that are not yet grouped by shard. They are newer than all records in `queues`.
-    staging: Option<Staging>,
-    /// Whether a task calls [`group_if_due`](Self::group_if_due).
-    has_staging_timer: bool,
     /// Queues of removed shards whose pipelines still run. A shard that reappears reuses its pipeline.
     retired: HashMap<u64, ShardQueue>,
     /// Generations of removed shards.
@@ -112,6 +102,11 @@ pub(super) enum InFlight {
 /// Maximum age of an open batch while an append waits for capacity. That batch may hold all the capacity.
 const MAX_AGE_WHEN_FULL: Duration = Duration::from_millis(100);
 
+/// Number of shards at which the open batches no longer fit in the CPU cache.
+const CACHE_PREFETCH_MIN_SHARDS: usize = 256;
+/// Number of records whose batches are prefetched together.
+const CACHE_PREFETCH_RECORDS: usize = 32;
+
 impl Intake {
     pub fn new(settings: Arc<ProducerSettings>, observer: Option<Observer>, map: ShardMap) -> Self {
         let shards = Fetched { asked: Instant::now(), map: Arc::new(map) };
@@ -122,9 +117,6 @@ impl Intake {
             shards: shards.clone(),
             queues: Vec::new(),
             index: HashMap::new(),
-            unserved: 0,
-            staging: None,
-            has_staging_timer: false,
             retired: HashMap::new(),
             gone: Generations::default(),
             has_blocked_appends: false,
@@ -191,7 +183,6 @@ impl Intake {
         permit: &mut Permit,
         started: &mut Vec<NewShardQueue>,
     ) -> Result<Receipt> {
-        self.group_staged();
         let queue_index = self.queue_of(view.key)?;
         let batch = self.push_record(queue_index, view, layout, permit, started)?;
         let receipt = batch.waiters.push_one();
@@ -210,7 +201,6 @@ impl Intake {
         call: &Arc<Call>,
         started: &mut Vec<NewShardQueue>,
     ) -> Vec<(usize, Error)> {
-        self.group_staged();
         let sequences = records.sequences();
         if let Err(error) = self.check_sequences(sequences) {
             let error = error.with_resource(format!("stream {stream:?}"));
@@ -226,14 +216,21 @@ impl Intake {
         } else {
             &self.shards.map.indexes_for_keys(keys)
         };
+        let prefetches = queues.len() > 1 && self.queues.len() >= CACHE_PREFETCH_MIN_SHARDS;
+        // Cloned in bulk: each atomic increment stalls the CPU until earlier writes complete.
+        let mut handles = Vec::new();
         for (at, view) in records.views().enumerate() {
+            if prefetches && at % CACHE_PREFETCH_RECORDS == 0 {
+                self.prefetch_buffers(queues.iter().skip(at).take(CACHE_PREFETCH_RECORDS));
+                handles.resize_with(CACHE_PREFETCH_RECORDS.min(queues.len() - at), || call.clone());
+            }
             let position = offset + at;
             self.sequence = sequences.get(at).copied();
             let found = queues.get(at).copied().flatten();
             let placed = found.ok_or_else(|| no_shard(view.key)).and_then(|queue_index| {
                 let layout = measure(&self.settings, &view)?;
                 let batch = self.push_record(queue_index, &view, layout, &mut permit, started)?;
-                batch.waiters.push_many(call, position);
+                batch.waiters.push_many(call, position, || handles.pop().unwrap_or_else(|| call.clone()));
                 self.seal_if_full(queue_index);
                 Ok(())
             });
@@ -248,84 +245,6 @@ impl Intake {
             }
         }
         refused
-    }
-
-    /// Returns the shard map, by which a [`RoutedCall`] must be routed.
-    pub fn map(&self) -> &Arc<ShardMap> {
-        &self.shards.map
-    }
-
-    /// Whether to stage a call of `records` records. `held` returns the number of records that hold flow-control capacity.
-    pub fn should_stage(&self, records: usize, held: impl FnOnce() -> usize) -> bool {
-        let backlog = || held().saturating_sub(records + self.staging.as_ref().map_or(0, Staging::records));
-        self.instance.is_none()
-            && self.settings.batch_max_age.is_none()
-            && RoutedCall::is_worthwhile(records, self.queues.len(), backlog)
-    }
-
-    /// Whether the call was routed by the current shard map.
-    pub fn can_stage(&self, routed: &RoutedCall) -> bool {
-        Arc::ptr_eq(&routed.map, &self.shards.map)
-    }
-
-    /// Accepts the records of a call; the first has position `offset`. Returns whether the caller must start a task that calls
-    /// [`group_if_due`](Self::group_if_due).
-    pub fn stage(
-        &mut self,
-        routed: RoutedCall,
-        offset: usize,
-        mut permit: Permit,
-        call: Arc<Call>,
-        started: &mut Vec<NewShardQueue>,
-    ) -> bool {
-        if self.unserved > 0 {
-            for index in routed.queues() {
-                self.serve(index, started);
-            }
-        }
-        let staging = self.staging.get_or_insert_with(|| Staging::new(permit.split(0, 0)));
-        staging.add(routed, call, offset, permit);
-        if staging.is_full(self.queues.len()) {
-            self.group_staged();
-        }
-        !std::mem::replace(&mut self.has_staging_timer, true)
-    }
-
-    /// Groups the staged records if they should not wait any longer. Returns whether to call it again after [`PAUSE`].
-    pub fn group_if_due(&mut self, now: Instant) -> bool {
-        if self.staging.as_ref().is_some_and(|staging| staging.is_due(now)) {
-            self.group_staged();
-        }
-        self.has_staging_timer = self.staging.is_some();
-        self.has_staging_timer
-    }
-
-    /// Moves the staged records into the batches of their shards.
-    #[inline]
-    fn group_staged(&mut self) {
-        if self.staging.is_some() {
-            self.group();
-        }
-    }
-
-    fn group(&mut self) {
-        let Some(staging) = self.staging.take() else { return };
-        let arrived = staging.first_arrival();
-        staging.group(self.queues.len(), |index, records, permit| {
-            let mut bytes: usize = records.iter().map(|record| record.encoded.len()).sum();
-            for (at, record) in records.iter().enumerate() {
-                let capacity = (bytes.min(self.settings.batch_max_bytes), records.len() - at);
-                let Ok(batch) = self.batch_for(index, record.encoded.len(), Some(capacity), permit) else {
-                    return;
-                };
-                batch.opened = batch.opened.min(arrived);
-                batch.encoder.push_encoded(record.encoded);
-                batch.count_record(permit, record.flow_bytes as usize);
-                batch.waiters.push_many(record.call, record.position as usize);
-                bytes -= record.encoded.len();
-                self.seal_if_full(index);
-            }
-        });
     }
 
     /// Returns the error for the completion of refused records, and registers them unless `on_batch` reports them.
@@ -365,17 +284,17 @@ impl Intake {
         self.shards.map.index_for_key(key).ok_or_else(|| no_shard(key))
     }
 
-    /// Asks for a pipeline for the shard, unless it has one.
-    #[inline]
-    fn serve(&mut self, index: usize, started: &mut Vec<NewShardQueue>) {
-        if let Some(queue) = self.queues.get_mut(index).filter(|queue| !queue.served) {
-            queue.served = true;
-            self.unserved -= 1;
-            started.push(NewShardQueue { shard_id: queue.shard_id, wake: queue.wake.clone() });
-        }
+    /// Prefetches the memory that the next records are written to. The CPU overlaps these loads, which it
+    /// cannot do while it writes records one by one.
+    fn prefetch_buffers<'a>(&self, queues: impl Iterator<Item = &'a Option<usize>> + Clone) {
+        let queues = || queues.clone().flatten().filter_map(|queue_index| self.queues.get(*queue_index));
+        let open = || queues().filter_map(|queue_index| queue_index.open.as_ref());
+        black_box(queues().filter(|queue_index| queue_index.served).count());
+        black_box(open().map(|batch| batch.records).fold(0, usize::wrapping_add));
+        black_box(open().map(Batch::touch).fold(0, usize::wrapping_add));
     }
 
-    /// Writes the record to the shard's open batch.
+    /// Writes the record to the shard's open batch, opening one if necessary.
     fn push_record(
         &mut self,
         queue_index: usize,
@@ -384,63 +303,56 @@ impl Intake {
         permit: &mut Permit,
         started: &mut Vec<NewShardQueue>,
     ) -> Result<&mut Batch> {
-        self.serve(queue_index, started);
-        let sequence = self.instance.is_some().then(|| self.sequence.unwrap_or_default());
-        let batch = self.batch_for(queue_index, layout.len_in_batch(), None, permit)?;
-        batch.encoder.push(view, layout);
-        batch.count_record(permit, view.flow_bytes());
-        if let Some(sequence) = sequence {
-            batch.sequences.push(sequence);
-        }
-        Ok(batch)
-    }
-
-    /// Returns the shard's open batch with space for a record of `bytes`. A new batch gets `capacity`, in bytes and waiters, or
-    /// else a little more than the previous one needed.
-    #[inline]
-    fn batch_for(
-        &mut self,
-        queue_index: usize,
-        bytes: usize,
-        capacity: Option<(usize, usize)>,
-        permit: &mut Permit,
-    ) -> Result<&mut Batch> {
         let unknown = || Error::new(ErrorKind::Internal, "append").with_message("the shard has no queue");
-        let queue = self.queues.get_mut(queue_index).ok_or_else(unknown)?;
-        if queue
+        let queue_index = self.queues.get_mut(queue_index).ok_or_else(unknown)?;
+        if queue_index
             .open
             .as_ref()
-            .is_some_and(|batch| batch.encoder.encoded_len_plus(bytes) > self.settings.batch_max_bytes)
+            .is_some_and(|batch| batch.encoder.encoded_len_with(layout) > self.settings.batch_max_bytes)
         {
-            queue.seal();
+            queue_index.seal();
         }
+        let sequence = self.sequence.unwrap_or_default();
         // Duplicates are not sent, so they must not share a batch with new records.
-        if let (Some(instance), Some(batch)) = (&self.instance, &queue.open)
+        if let (Some(instance), Some(batch)) = (&self.instance, &queue_index.open)
             && instance.is_duplicate(batch.shard_id, batch.last_sequence())
-            && !instance.is_duplicate(batch.shard_id, self.sequence.unwrap_or_default())
+            && !instance.is_duplicate(batch.shard_id, sequence)
         {
-            queue.seal();
+            queue_index.seal();
         }
-        Ok(match &mut queue.open {
+        if !queue_index.served {
+            queue_index.served = true;
+            started.push(NewShardQueue { shard_id: queue_index.shard_id, wake: queue_index.wake.clone() });
+        }
+        if queue_index.open.is_none() {
+            // Wake the pipeline so that it sets the age timer.
+            queue_index.wake.notify_one();
+        }
+        let batch = match &mut queue_index.open {
             Some(batch) => batch,
             none => {
-                // Wake the pipeline so that it sets the age timer.
-                queue.wake.notify_one();
-                let (bytes, waiters) = capacity.unwrap_or((
-                    with_headroom(queue.last_batch_len),
-                    with_headroom(queue.last_batch_waiters),
-                ));
+                let (generation, observer) = (queue_index.generations.current(), self.observer.clone());
+                let encoder = BatchEncoder::with_capacity(with_headroom(queue_index.last_batch_len));
+                let waiters = Waiters::with_capacity(with_headroom(queue_index.last_batch_waiters));
                 none.insert(Batch::open(
-                    queue.shard_id,
-                    BatchEncoder::with_capacity(bytes),
-                    Waiters::with_capacity(waiters),
+                    queue_index.shard_id,
+                    encoder,
+                    waiters,
                     permit.split(0, 0),
-                    queue.generations.current(),
-                    self.observer.clone(),
+                    generation,
+                    observer,
                     self.unseen.clone(),
                 ))
             }
-        })
+        };
+        batch.permit.absorb(permit, 1, view.flow_bytes());
+        batch.encoder.push(view, layout);
+        batch.records += 1;
+        if self.instance.is_some() {
+            batch.sequences.push(sequence);
+        }
+        batch.bytes = batch.encoder.content_len();
+        Ok(batch)
     }
 
     fn seal_if_full(&mut self, queue_index: usize) {
@@ -493,7 +405,6 @@ impl Intake {
 
     /// Seals all open batches. The result waits for all records accepted so far.
     pub fn flush(&mut self) -> FlushWait {
-        self.group_staged();
         let mut wait = FlushWait::default();
         for queue_index in &mut self.queues {
             queue_index.flush(&mut wait);
@@ -504,7 +415,6 @@ impl Intake {
 
     /// Seals the open batch of the key's shard. The result waits for that shard's accepted records.
     pub fn flush_key(&mut self, key: &str) -> Result<FlushWait> {
-        self.group_staged();
         let mut wait = FlushWait::default();
         let queue_index = self.queue_of(key)?;
         if let Some(queue_index) = self.queues.get_mut(queue_index) {
@@ -515,7 +425,6 @@ impl Intake {
 
     /// Like [`flush_key`](Self::flush_key), but by shard id.
     pub fn flush_shard(&mut self, shard_id: u64) -> Result<FlushWait> {
-        self.group_staged();
         let mut wait = FlushWait::default();
         let queue_index = self.queue_mut(shard_id).ok_or_else(|| {
             Error::new(ErrorKind::Routing, "flush")
@@ -532,7 +441,6 @@ impl Intake {
         if std::mem::replace(&mut self.closed, true) {
             return;
         }
-        self.group_staged();
         for queue_index in &mut self.queues {
             queue_index.seal();
             queue_index.wake.notify_one();
@@ -541,7 +449,6 @@ impl Intake {
 
     /// Removes a shard's unsent batches. The caller resolves or drops them outside the lock.
     pub fn drain(&mut self, shard_id: u64) -> VecDeque<Batch> {
-        self.group_staged();
         let Some(queue_index) = self.queue_mut(shard_id) else { return VecDeque::new() };
         queue_index.seal();
         std::mem::take(&mut queue_index.ready)
@@ -553,7 +460,6 @@ impl Intake {
         if shards.asked < self.shards.asked {
             return Vec::new();
         }
-        self.group_staged();
         let mut old = std::mem::take(&mut self.retired);
         old.extend(
             std::mem::take(&mut self.queues)
@@ -568,7 +474,6 @@ impl Intake {
             .collect();
         self.index =
             self.queues.iter().enumerate().map(|(at, queue_index)| (queue_index.shard_id, at)).collect();
-        self.unserved = self.queues.iter().filter(|queue| !queue.served).count();
         self.shards = shards;
         let mut left = Vec::new();
         for mut queue_index in old.into_values() {

@@ -82,50 +82,6 @@ async fn calls_of_one_record_allocate_nothing_in_an_open_batch() {
     assert_eq!((0..100).map(|_| push(&mut intake)).sum::<usize>(), 0);
 }
 
-/// Returns the content of each shard's batches, and resolves them with ids that count the shard's records.
-fn take_all(intake: &mut Intake, shards: u64) -> Vec<Vec<u8>> {
-    drop(intake.flush());
-    let mut contents = Vec::new();
-    for shard_id in 1..=shards {
-        for (batch_id, batch) in (0..).zip(ready(intake, shard_id)) {
-            contents.push(batch.encoder.content().to_vec());
-            let ids: Vec<_> = (0..batch.records as u32)
-                .map(|batch_index| RecordId { shard_id, batch_id, batch_index })
-                .collect();
-            batch.resolve(Ok(&ids));
-        }
-    }
-    contents
-}
-
-#[tokio::test]
-async fn staged_calls_give_the_same_batches_and_ids_as_direct_ones() {
-    let settings = ProducerSettings { batch_max_records: 7, batch_max_bytes: 400, ..Default::default() };
-    let (mut direct, mut staged) = (intake(settings.clone(), 300), intake(settings, 300));
-    let flow = FlowControl::new(1 << 30, 1 << 30);
-    let (mut receipts, mut started) = (Vec::new(), Vec::new());
-    // The last calls exceed the staging limit of this many shards.
-    for call in 0..25 {
-        let record = |number: usize| {
-            Record::raw(vec![call; number % 120]).with_key((number * usize::from(call)).to_string())
-        };
-        let records: RecordBatch = (0..500).map(record).collect::<Vec<_>>().iter().collect();
-        let routed = RoutedCall::new(staged.map().clone(), &records, 1000).unwrap();
-        let (done, receipt) = outcome::many_receipt(records.len());
-        let permit = flow.try_acquire(records.len(), records.flow_bytes()).unwrap();
-        let needs_timer = staged.stage(routed, 0, permit, Call::new(records.len(), 0, done), &mut started);
-        assert_eq!(needs_timer, call == 0);
-        receipts.push((push_all(&mut direct, &records).1, receipt));
-    }
-    assert_eq!(started.len(), 300);
-    assert!(take_all(&mut staged, 300) == take_all(&mut direct, 300));
-    for (direct, staged) in receipts {
-        assert_eq!(staged.await.into_result().unwrap(), direct.await.into_result().unwrap());
-    }
-    assert_eq!(flow.held(), (0, 0));
-    assert!(!staged.group_if_due(Instant::now()));
-}
-
 #[tokio::test]
 async fn a_batch_splits_between_records_and_keeps_their_ids() {
     let mut intake = intake(ProducerSettings::default(), 1);
@@ -136,7 +92,8 @@ async fn a_batch_splits_between_records_and_keeps_their_ids() {
     let (mut sizes, mut expected) = (Vec::new(), Vec::new());
     while let Some(mut batch) = rest {
         rest = batch.split_off(60);
-        let decoded = api::BatchHStreamRecords::decode(batch.encoder.content()).unwrap();
+        let encoded = std::mem::take(&mut batch.encoder).finish(api::CompressionType::None, None).unwrap();
+        let decoded = api::BatchHStreamRecords::decode(encoded.payload).unwrap();
         sizes.push(decoded.records.iter().map(|record| record.payload.len()).collect::<Vec<_>>());
         let id = |batch_index| RecordId { shard_id: 1, batch_id: sizes.len() as u64, batch_index };
         let ids: Vec<_> = (0..batch.records as u32).map(id).collect();

@@ -87,25 +87,14 @@ impl BatchEncoder {
         self.content.len()
     }
 
-    /// The records so far, as they are sent.
-    pub fn content(&self) -> &[u8] {
-        &self.content
+    /// The last byte of the content.
+    pub fn last_byte(&self) -> Option<u8> {
+        self.content.last().copied()
     }
 
     /// Exact length of the encoded, uncompressed `BatchedRecord` if a record of this layout were added.
     pub fn encoded_len_with(&self, layout: RecordLayout) -> usize {
-        self.encoded_len_plus(layout.len_in_batch())
-    }
-
-    /// Like [`encoded_len_with`](Self::encoded_len_with), for a record that adds `bytes` to the content.
-    pub fn encoded_len_plus(&self, bytes: usize) -> usize {
-        batched_record_len(self.records + 1, self.content.len() + bytes)
-    }
-
-    /// Appends one record from the [content](Self::content) of another encoder.
-    pub fn push_encoded(&mut self, record: &[u8]) {
-        self.content.extend_from_slice(record);
-        self.records += 1;
+        batched_record_len(self.records + 1, self.content.len() + layout.len_in_batch())
     }
 
     /// Returns the end of the record that starts at this offset of the content, if there is one.
