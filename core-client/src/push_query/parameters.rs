@@ -2,7 +2,7 @@
 
 use crate::error::{Error, ErrorKind, Result};
 use hstreamdb_proto::label::SqlValue;
-use serde_json::Value as Json;
+use serde_json::{Map, Value as Json};
 use std::fmt;
 
 /// The values for the placeholders of a statement. The default has none.
@@ -54,6 +54,29 @@ impl Parameters {
         Err(Error::new(ErrorKind::InvalidArgument, "query").with_message(reason))
     }
 
+    /// Internal. Adds the same parameters, in which each time without a zone is a string instead of an instant. The server uses
+    /// that string where the parameter meets a stored time without a zone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_wall_clock(self, wall_clock: &Parameters) -> Self {
+        let (mut values, mut times) = (self.by_name(), wall_clock.by_name());
+        times.retain(|name, time| values.get(name) != Some(time));
+        if times.is_empty() {
+            return self;
+        }
+        // Servers before 0.7 take this entry for an unused parameter, and find `$1` under the name "1".
+        values.insert("@wall_clock".to_owned(), Json::Object(times));
+        Parameters::of(Json::Object(values).to_string())
+    }
+
+    fn by_name(&self) -> Map<String, Json> {
+        match serde_json::from_str(&self.json) {
+            Ok(Json::Array(values)) => (1_usize..).map(|number| number.to_string()).zip(values).collect(),
+            Ok(Json::Object(values)) => values,
+            _ => Map::new(),
+        }
+    }
+
     fn of(json: String) -> Self {
         if json == "[]" || json == "{}" { Parameters::default() } else { Parameters { json } }
     }
@@ -87,6 +110,17 @@ impl fmt::Debug for Parameters {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_times_without_a_zone_get_a_second_form() {
+        let given = Parameters::from_json(r#"[7, {"$timestamp": "2026-01-01T17:00:00Z"}]"#).unwrap();
+        assert_eq!(given.clone().with_wall_clock(&given), given);
+        let both = given.with_wall_clock(&Parameters::from_json(r#"[7, "2026-01-01T12:00:00"]"#).unwrap());
+        assert_eq!(
+            both.json(),
+            r#"{"1":7,"2":{"$timestamp":"2026-01-01T17:00:00Z"},"@wall_clock":{"2":"2026-01-01T12:00:00"}}"#
+        );
+    }
 
     #[test]
     fn parameters_keep_their_types_and_can_be_empty() {

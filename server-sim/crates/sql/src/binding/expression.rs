@@ -224,27 +224,33 @@ impl Binder<'_> {
             Expr::IsDistinctFrom(left, right) | Expr::IsNotDistinctFrom(left, right) => {
                 self.needs_standard(self.at, "IS DISTINCT FROM")?;
                 let is_negated = matches!(expr, Expr::IsNotDistinctFrom(..));
-                (self.operator(&functions::IS_DISTINCT_FROM, [&**left, right]), is_negated)
+                (
+                    self.compared(Operation::Function(&functions::IS_DISTINCT_FROM), [&**left, right]),
+                    is_negated,
+                )
             }
             Expr::Between { expr, negated, low, high } => {
                 let (function, low) = match &**low {
                     Expr::Prefixed { value, .. } => (&functions::BETWEEN_SYMMETRIC, value),
                     _ => (&functions::BETWEEN, low),
                 };
-                (self.operator(function, [&**expr, low, high]), *negated)
+                (self.compared(Operation::Function(function), [&**expr, low, high]), *negated)
             }
             Expr::In { expr, target: InTarget::List(list), negated, .. } => match &**expr {
                 Expr::Tuple(row) => (self.rows(row, Comparison::Equal, list), *negated),
-                value => (self.operator(&functions::IN, [value].into_iter().chain(list)), *negated),
+                value => (
+                    self.compared(Operation::Function(&functions::IN), [value].into_iter().chain(list)),
+                    *negated,
+                ),
             },
             Expr::In { expr, target: InTarget::Unnest(array), negated, .. } => {
-                (self.operator(&functions::EQUALS_ANY, [&**expr, array]), *negated)
+                (self.compared(Operation::Function(&functions::EQUALS_ANY), [&**expr, array]), *negated)
             }
             Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right, .. } => {
-                (self.operator(&functions::EQUALS_ANY, [&**left, right]), false)
+                (self.compared(Operation::Function(&functions::EQUALS_ANY), [&**left, right]), false)
             }
             Expr::AllOp { left, compare_op: BinaryOperator::NotEq, right } => {
-                (self.operator(&functions::EQUALS_ANY, [&**left, right]), true)
+                (self.compared(Operation::Function(&functions::EQUALS_ANY), [&**left, right]), true)
             }
             Expr::AnyOp { left, compare_op, right, .. } | Expr::AllOp { left, compare_op, right } => {
                 let Some((comparison, list)) = comparison(compare_op).zip(listed(right)) else {
@@ -414,7 +420,7 @@ impl Binder<'_> {
         if let Some(comparison) = comparison(operator) {
             return match left {
                 Expr::Tuple(row) => self.rows(row, comparison, [right]),
-                _ => self.apply(Operation::Compare(comparison), [left, right]),
+                _ => self.compared(Operation::Compare(comparison), [left, right]),
             };
         }
         let is_path = self.is_standard() && is_json_path(right);

@@ -2,6 +2,7 @@
 //!
 //! Identities are stored. The text for an existing operation must never change.
 
+use crate::expressions::adapted::as_written;
 use crate::expressions::aggregates;
 use crate::expressions::functions::cast::{Modifier, Target};
 use crate::expressions::{Arithmetic, Comparison, Expression, Operation};
@@ -9,7 +10,7 @@ use crate::values::quoted;
 use crate::values::record::Column;
 
 pub(super) fn of(expression: &Expression, columns: &[Column]) -> String {
-    match expression {
+    match as_written(expression) {
         // A string is marked, because a quoted text is a field.
         Expression::Constant(value) => format!("={}", value.to_json()),
         Expression::Column(index) => match columns.get(*index) {

@@ -15,6 +15,8 @@ mod literal;
 mod options;
 mod order;
 mod over;
+mod parameter_values;
+mod parameters;
 mod purpose;
 mod query;
 mod scope;

@@ -1,6 +1,7 @@
 //! The binder's state: the columns, aliases, aggregates and parameters of a statement.
 
 use super::bound::Bound;
+use super::parameter_values::ParameterValues;
 use super::visible::{Named, Scope};
 use crate::expressions::typing::{self, Types};
 use crate::expressions::{Expression, MAX_LEVELS, Operation};
@@ -12,16 +13,12 @@ use crate::values::record::Column;
 use crate::values::{Type, Value};
 use hstream_query::engine::{Context, Dialect, SqlError};
 use hstream_query::internal::Release;
-use hstreamdb_proto::label;
-use serde_json::value::RawValue;
 use sqlparser::ast::Ident;
 use std::cell::Cell;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 /// Maximum number of operations in a statement, after aliases are replaced with their expressions.
 const MAX_OPERATIONS: usize = 200_000;
-/// Maximum size of a statement's parameter values, counting each use.
-const MAX_PARAMETER_BYTES: usize = 4 << 20;
 /// Maximum total size of the constants that a statement computes, as with `REPEAT`. It bounds the time and memory for binding.
 const MAX_COMPUTED_BYTES: usize = 64 << 20;
 /// Maximum number of regular expressions in a statement. Each can take megabytes once it is compiled.
@@ -76,21 +73,17 @@ pub(super) struct Binder<'a> {
     pub(super) columns: Vec<Column>,
     column_indexes: HashMap<Column, usize>,
     pub(super) aggregates: Vec<Aggregate>,
-    /// Parameter values by name or number.
-    parameters: BTreeMap<String, Value<'static>>,
-    /// The number of positional parameters, and the highest one that the statement uses.
-    positional: (usize, usize),
+    pub(super) parameters: ParameterValues,
     /// See [`Blocks::newest_function`](crate::logical::query::Blocks::newest_function).
     pub(super) newest_function: Cell<Option<(&'static str, Release)>>,
     operations: usize,
-    parameter_bytes: usize,
     computed_bytes: Cell<usize>,
     patterns: Cell<usize>,
 }
 
 impl<'a> Binder<'a> {
     pub(super) fn new(source: &'a Source<'a>, context: &Context) -> Result<Binder<'a>, SqlError> {
-        let (parameters, positional) = parameters(&context.parameters).map_err(unbound)?;
+        let parameters = ParameterValues::decode(&context.parameters).map_err(unbound)?;
         Ok(Binder {
             source,
             dialect: context.dialect,
@@ -114,10 +107,8 @@ impl<'a> Binder<'a> {
             column_indexes: HashMap::new(),
             aggregates: Vec::new(),
             parameters,
-            positional: (positional, 0),
             newest_function: Cell::new(None),
             operations: 0,
-            parameter_bytes: 0,
             computed_bytes: Cell::new(0),
             patterns: Cell::new(0),
         })
@@ -319,33 +310,9 @@ impl<'a> Binder<'a> {
         Err(self.bind_error(at, &format!("FROM names no stream {name}{advice}")))
     }
 
-    /// Binds `$1`, `$name` or `:name`. The value becomes a constant, and is never parsed as SQL.
-    pub(super) fn parameter(&mut self, at: usize, placeholder: &str) -> Result<Bound, SqlError> {
-        let name = placeholder.get(1..).unwrap_or_default();
-        let Some(value) = self.parameters.get(name) else {
-            let near = nearest(name, self.parameters.keys().map(String::as_str));
-            return Err(
-                self.bind_error(at, &format!("no value was given for the parameter {placeholder}{near}"))
-            );
-        };
-        self.parameter_bytes += value.text_bytes();
-        if self.parameter_bytes > MAX_PARAMETER_BYTES {
-            return Err(
-                self.bind_error(at, &format!("the parameters have more than {MAX_PARAMETER_BYTES} bytes"))
-            );
-        }
-        self.positional.1 = self.positional.1.max(name.parse().unwrap_or(0));
-        Ok(Bound::constant(value.clone()))
-    }
-
     /// Fails if there are more positional parameters than the statement uses.
     pub(super) fn check_parameters(&self) -> Result<(), SqlError> {
-        match self.positional {
-            (given, used) if given > used => Err(unbound(format!(
-                "{given} parameter values were given, but the statement uses {used}: write $1 or ?, without quotes"
-            ))),
-            _ => Ok(()),
-        }
+        self.parameters.check_used().map_err(unbound)
     }
 }
 
@@ -375,31 +342,4 @@ fn size(expression: &Expression) -> usize {
 
 fn unbound(text: String) -> SqlError {
     SqlError { class: "Bind", at: None, text }
-}
-
-/// Decodes parameter values. Also returns the number of positional ones.
-fn parameters(json: &str) -> Result<(BTreeMap<String, Value<'static>>, usize), String> {
-    let invalid = |error| format!("the parameters must be a JSON array or object: {error}");
-    let (raw, positional): (BTreeMap<String, &RawValue>, usize) = match json.trim_start().chars().next() {
-        None => return Ok(Default::default()),
-        _ if json.len() > MAX_PARAMETER_BYTES => {
-            return Err(format!("the parameters have more than {MAX_PARAMETER_BYTES} bytes"));
-        }
-        Some('[') => {
-            let values: Vec<&RawValue> = serde_json::from_str(json).map_err(invalid)?;
-            let count = values.len();
-            ((1..=count).map(|number| number.to_string()).zip(values).collect(), count)
-        }
-        Some(_) => (serde_json::from_str(json).map_err(invalid)?, 0),
-    };
-    let values = raw.into_iter().map(|(name, json)| match Value::of_any_json(json.get()) {
-        Some(Value::Json(json))
-            if label::name::ALL.iter().any(|label| json.starts_with(&format!("{{\"{label}\":"))) =>
-        {
-            Err(format!("the value of the parameter {name} is not valid for its type label"))
-        }
-        Some(value) => Ok((name, value)),
-        None => Err(format!("the value of the parameter {name} is nested too deeply or out of range")),
-    });
-    Ok((values.collect::<Result<_, _>>()?, positional))
 }

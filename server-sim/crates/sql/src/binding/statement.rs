@@ -1,6 +1,6 @@
 //! Binds statements to the commands of the engine interface.
 
-use super::options::Configurable;
+use super::options::{Configurable, is_size_limit};
 use super::purpose::Purpose;
 use super::scope::Binder;
 use crate::logical::query::VIEW_NEEDS_GROUPS;
@@ -15,6 +15,11 @@ impl Binder<'_> {
         let statement = match statement {
             ast::Statement::Plain(command) => return Ok(command),
             ast::Statement::AlterStream(name, settings) => return self.alter_stream(name, &settings),
+            ast::Statement::Create(create)
+                if create.select.is_none() && create.options.iter().any(is_size_limit) =>
+            {
+                return self.create_limited(create);
+            }
             ast::Statement::Create(create) if create.if_not_exists => {
                 return self.create(create).map(Command::IfNotExists);
             }
@@ -78,6 +83,19 @@ impl Binder<'_> {
 
     fn not_explainable(&self, at: usize) -> SqlError {
         self.error(at, "EXPLAIN is for queries: SELECT …, CREATE STREAM … AS …, CREATE VIEW …")
+    }
+
+    /// Binds a `CREATE STREAM` that has `RETENTION_BYTES` and no query.
+    fn create_limited(&mut self, mut create: Create) -> Result<Command, SqlError> {
+        let limits: Vec<Setting> = create.options.extract_if(.., |setting| is_size_limit(setting)).collect();
+        let (_, retention_bytes) = self.limits(&limits)?;
+        let (retention_bytes, if_not_exists) = (retention_bytes.unwrap_or(0), create.if_not_exists);
+        Ok(match self.create(create)? {
+            Statement::CreateStream { name, options } => {
+                Command::CreateLimitedStream { name, options, retention_bytes, if_not_exists }
+            }
+            other => Command::Statement(other),
+        })
     }
 
     fn create(&mut self, create: Create) -> Result<Statement, SqlError> {
@@ -145,11 +163,16 @@ impl Binder<'_> {
         Ok(Value::object(fields).to_text().into_owned())
     }
 
+    /// A value of `INSERT`. A time without a zone is stored as a producer stores it.
+    fn stored(&mut self, value: &Located) -> Result<Value<'static>, SqlError> {
+        let evaluated = self.evaluated(value)?;
+        Ok(self.wall_clock(&value.expr).cloned().unwrap_or(evaluated))
+    }
+
     /// `CAST ('…' AS JSONB)` or `CAST ('…' AS BYTEA)`
     fn record(&mut self, value: &Located) -> Result<Output, SqlError> {
         let at = value.tokens.start;
-        let evaluated =
-            if matches!(value.expr, Expr::Tuple(_)) { Value::Null } else { self.evaluated(value)? };
+        let evaluated = if matches!(value.expr, Expr::Tuple(_)) { Value::Null } else { self.stored(value)? };
         match evaluated {
             Value::Bytes(bytes) => Ok(record::raw(&bytes)),
             Value::Json(json) if json.starts_with('{') => {
@@ -170,7 +193,7 @@ impl Binder<'_> {
         }
         let (mut key, mut fields) = (String::new(), Vec::new());
         for (column, value) in columns.iter().zip(values) {
-            let value = self.evaluated(value)?;
+            let value = self.stored(value)?;
             match column {
                 Some(name) => fields.push((name.clone(), value)),
                 None => key = record::key_of(&value),

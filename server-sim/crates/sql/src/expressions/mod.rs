@@ -1,5 +1,6 @@
 //! Expressions: their trees, types and evaluation, and the functions, aggregates and windows that they use.
 
+pub(crate) mod adapted;
 pub(crate) mod aggregates;
 mod arithmetic;
 pub(crate) mod cast;

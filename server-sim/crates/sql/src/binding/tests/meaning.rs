@@ -244,6 +244,79 @@ fn parameters_stay_data() {
 }
 
 #[test]
+fn a_parameter_finds_the_value_that_a_client_has_returned() {
+    let rows = [
+        r#"{"n": 1, "v": {"$numberDecimal": "0.12345678901234567890"}}"#,
+        r#"{"n": 2, "v": "12.50"}"#,
+        r#"{"n": 3, "v": {"$binary": {"base64": "AAE=", "subType": "00"}}}"#,
+        r#"{"n": 4, "v": "9007199254740993"}"#,
+        r#"{"n": 5, "v": {"$numberDouble": "NaN"}}"#,
+        r#"{"n": 6, "v": "9.5"}"#,
+    ];
+    for (condition, parameters, expected) in [
+        ("v = $1", r#"["0.12345678901234567890"]"#, "n=1"),
+        ("$1 = v", r#"["0.1234567890123456789"]"#, "n=1"),
+        ("v = $1", r#"["12.50"]"#, "n=2"),
+        // Two strings are still compared as text.
+        ("v = $1", r#"["12.5"]"#, ""),
+        ("v = $1", r#"[{"$numberDecimal": "12.5"}]"#, "n=2"),
+        ("v < $1", r#"[{"$numberDecimal": "10"}]"#, "n=1; n=6"),
+        ("v = $1", r#"["AAE="]"#, "n=3"),
+        ("v = $1", r#"[{"$numberLong": "9007199254740993"}]"#, "n=4"),
+        ("v = $1", r#"[{"$numberDouble": "NaN"}]"#, "n=5"),
+        ("v IN ($1, $2)", r#"["AAE=", "0.12345678901234567890"]"#, "n=1; n=3"),
+        ("v = ANY($1)", r#"[["AAE=", "12.50"]]"#, "n=2; n=3"),
+        ("v = ANY($1)", r#"[[{"$numberDecimal": "9.50"}]]"#, "n=6"),
+        ("v = 'AAE=' OR v = DECIMAL '12.5'", "", ""),
+    ] {
+        let context = Context::new(Dialect::STANDARD).with_parameters(parameters);
+        let found = run(&format!("SELECT n FROM s WHERE {condition}"), &context, &rows).unwrap();
+        assert_eq!(found, expected, "{condition} with {parameters}");
+    }
+}
+
+#[test]
+fn a_time_without_a_zone_is_local_except_beside_another() {
+    let rows = [
+        r#"{"n": 1, "at": "2026-01-01T12:00:00"}"#,
+        r#"{"n": 2, "at": "2026-01-01T17:00:00"}"#,
+        r#"{"n": 3, "at": {"$timestamp": "2026-01-01T17:00:00Z"}}"#,
+        r#"{"n": 4, "at": "2026-01-01T12:00:00Z"}"#,
+        r#"{"n": 5, "at": "2026-01-01 12:00:00.000"}"#,
+        r#"{"n": 6, "at": ["2026-01-01T12:00:00"]}"#,
+    ];
+    // Noon in New York.
+    let (instant, wall_clock) = (r#"{"$timestamp": "2026-01-01T17:00:00Z"}"#, r#""2026-01-01T12:00:00""#);
+    let one = format!(r#"{{"1": {instant}, "@wall_clock": {{"1": {wall_clock}}}}}"#);
+    let list = format!(r#"{{"1": [{instant}], "@wall_clock": {{"1": [{wall_clock}]}}}}"#);
+    let with = |text: &str, parameters| {
+        run(text, &Context::new(Dialect::STANDARD).with_parameters(parameters), &rows)
+    };
+    for (condition, parameters, expected) in [
+        ("at = $1", &one, "n=1; n=3; n=5"),
+        ("at > ?", &one, "n=2"),
+        ("at BETWEEN $1 AND $1", &one, "n=1; n=3; n=5"),
+        ("at = ANY($1)", &list, "n=1; n=3; n=5"),
+        ("at = $1", &list, "n=6"),
+    ] {
+        assert_eq!(
+            with(&format!("SELECT n FROM s WHERE {condition}"), parameters).unwrap(),
+            expected,
+            "{condition}"
+        );
+    }
+    assert!(with("SELECT n FROM s", &one).unwrap_err().text.contains("1 parameter values were given"));
+
+    let insert = |text, parameters: &str| {
+        Sql.parse(text, &Context::new(Dialect::STANDARD).with_parameters(parameters))
+    };
+    assert_eq!(
+        insert("INSERT INTO s (at) VALUES ($1)", &one).unwrap(),
+        insert("INSERT INTO s (at) VALUES ('2026-01-01T12:00:00')", "").unwrap()
+    );
+}
+
+#[test]
 fn identities_do_not_depend_on_spelling() {
     let identity = |text| identity_of(text).unwrap();
     for (one, other) in

@@ -119,13 +119,20 @@ fn scan(
     if visit(&equal)? || equal.iter().all(Option::is_none) {
         return Ok(());
     }
-    // A lookup finds no row if the constant has the wrong type. One row reveals that, and a full scan then counts the failures.
-    let (unrestricted, mut fails) = (vec![None; equal.len()], false);
+    // A lookup finds no row if the constant has another type. One row reveals that, and a full scan then converts the values or
+    // counts the failures.
+    let (unrestricted, mut needs_scan) = (vec![None; equal.len()], false);
+    let differ = |(value, constant): (&Value<'_>, &Option<&Value<'static>>)| {
+        let is_like =
+            |other: &Value<'_>| other.kind() == value.kind() || other.is_number() && value.is_number();
+        !value.is_null() && !constant.is_none_or(is_like)
+    };
     source.scan(needed, &unrestricted, &mut |row| {
-        fails = request.filter.as_ref().is_some_and(|filter| filter.holds(row).is_err());
+        needs_scan = row.iter().zip(&equal).any(differ)
+            || request.filter.as_ref().is_some_and(|filter| filter.holds(row).is_err());
         ControlFlow::Break(())
     })?;
-    if fails { visit(&unrestricted).map(drop) } else { Ok(()) }
+    if needs_scan { visit(&unrestricted).map(drop) } else { Ok(()) }
 }
 
 #[cfg(test)]

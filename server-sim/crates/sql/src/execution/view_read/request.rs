@@ -1,5 +1,6 @@
 //! Resolves the columns of a `SELECT` against those of its source.
 
+use crate::expressions::adapted::as_written;
 use crate::expressions::sort_key::SortKey;
 use crate::expressions::{Comparison, Expression, Operation};
 use crate::logical::select::{Grouping, Item, Select};
@@ -202,11 +203,15 @@ fn find_equalities<'e>(condition: &'e Expression, equal: &mut [Option<&'e Value<
     let Expression::Call { operation, arguments, .. } = condition else { return };
     match (operation, arguments.as_slice()) {
         (Operation::And, all) => all.iter().for_each(|condition| find_equalities(condition, equal)),
-        (
-            Operation::Compare(Comparison::Equal),
-            [Expression::Column(column), Expression::Constant(value)]
-            | [Expression::Constant(value), Expression::Column(column)],
-        ) if has_one_form(value) => equal[*column] = Some(value),
+        (Operation::Compare(Comparison::Equal), [left, right]) => {
+            if let (Expression::Column(column), Expression::Constant(value))
+            | (Expression::Constant(value), Expression::Column(column)) =
+                (as_written(left), as_written(right))
+                && has_one_form(value)
+            {
+                equal[*column] = Some(value);
+            }
+        }
         _ => {}
     }
 }

@@ -126,6 +126,27 @@ fn values_keep_their_type() {
 }
 
 #[test]
+fn a_parameter_uses_the_lookup_unless_the_key_has_another_type() {
+    let with = |source: &dyn Source, parameters: &str| {
+        let text = "SELECT a FROM v WHERE k = $1".to_owned();
+        let query = Query { text, sources: vec!["v".to_owned()], is_grouped: false, is_view: false };
+        let context = Context::new(Dialect::STANDARD).with_parameters(parameters);
+        drain(
+            &mut *run(binding::select(&query, &context, Purpose::Read).unwrap(), Some(source), 1 << 20)
+                .unwrap(),
+        )
+    };
+    let digits = table(100, |row| {
+        [Value::text(format!("90071992547410{row:02}")), Value::Integer(row as i64), Value::Null]
+    });
+    assert_eq!((with(&digits, r#"["9007199254741007"]"#), digits.visited.get()), ("a=7".to_owned(), 1));
+    assert_eq!(with(&digits, "[9007199254741007]"), "a=7");
+    let bytes =
+        table(100, |row| [Value::Bytes(vec![0, row as u8].into()), Value::Integer(row as i64), Value::Null]);
+    assert_eq!(with(&bytes, r#"["AAE="]"#), "a=1");
+}
+
+#[test]
 fn failures_are_counted_once_per_row() {
     let failures = |text| select(text, Some(&small()), 1 << 20).unwrap().failures();
     let counts =

@@ -1,0 +1,112 @@
+//! Decodes the values of a statement's parameters, and counts their uses.
+
+use crate::syntax::suggest::nearest;
+use crate::values::{Value, json};
+use hstreamdb_proto::label::{self, Label};
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+
+/// Maximum size of a statement's parameter values, counting each use.
+const MAX_BYTES: usize = 4 << 20;
+
+/// The entry of the parameters' object that has the times without a zone. See `docs/protocol.md`.
+const WALL_CLOCK: &str = "@wall_clock";
+
+type ByName = BTreeMap<String, Value<'static>>;
+
+/// The values of a statement's parameters, by name or number.
+#[derive(Debug, Default)]
+pub(super) struct ParameterValues {
+    values: ByName,
+    /// The parameters that have times without a zone, with those times as strings.
+    wall_clock: ByName,
+    /// The number of positional values.
+    positional: usize,
+    /// The highest position that the statement uses.
+    highest_used: usize,
+    used_bytes: usize,
+}
+
+impl ParameterValues {
+    /// Decodes [`Context::parameters`](hstream_query::engine::Context::parameters).
+    pub(super) fn decode(text: &str) -> Result<ParameterValues, String> {
+        let invalid = |error| format!("the parameters must be a JSON array or object: {error}");
+        let mut given: BTreeMap<String, &RawValue> = match text.trim_start().chars().next() {
+            None => return Ok(ParameterValues::default()),
+            _ if text.len() > MAX_BYTES => return Err(too_large()),
+            Some('[') => {
+                let values: Vec<&RawValue> = serde_json::from_str(text).map_err(invalid)?;
+                let (positional, numbers) = (values.len(), (1_usize..).map(|number| number.to_string()));
+                let values = decoded(numbers.zip(values).collect())?;
+                return Ok(ParameterValues { values, positional, ..ParameterValues::default() });
+            }
+            Some(_) => serde_json::from_str(text).map_err(invalid)?,
+        };
+        let (mut wall_clock, mut positional) = (ByName::new(), 0);
+        if let Some(times) = given.remove(WALL_CLOCK) {
+            wall_clock = decoded(serde_json::from_str(times.get()).map_err(invalid)?)?;
+            if given.keys().all(|name| name.parse::<usize>().is_ok()) {
+                positional = given.len();
+            }
+        }
+        Ok(ParameterValues { values: decoded(given)?, wall_clock, positional, ..ParameterValues::default() })
+    }
+
+    pub(super) fn get(&self, placeholder: &str) -> Option<&Value<'static>> {
+        self.values.get(name(placeholder))
+    }
+
+    pub(super) fn wall_clock(&self, placeholder: &str) -> Option<&Value<'static>> {
+        self.wall_clock.get(name(placeholder))
+    }
+
+    /// Returns the value for one use of a placeholder.
+    pub(super) fn take(&mut self, placeholder: &str) -> Result<Value<'static>, String> {
+        let Some(value) = self.get(placeholder).cloned() else {
+            let near = nearest(name(placeholder), self.values.keys().map(String::as_str));
+            return Err(format!("no value was given for the parameter {placeholder}{near}"));
+        };
+        self.used_bytes += value.text_bytes();
+        self.highest_used = self.highest_used.max(name(placeholder).parse().unwrap_or(0));
+        if self.used_bytes > MAX_BYTES { Err(too_large()) } else { Ok(value) }
+    }
+
+    /// Fails if there are more positional values than the statement uses.
+    pub(super) fn check_used(&self) -> Result<(), String> {
+        match (self.positional, self.highest_used) {
+            (given, used) if given > used => Err(format!(
+                "{given} parameter values were given, but the statement uses {used}: write $1 or ?, without quotes"
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn name(placeholder: &str) -> &str {
+    placeholder.get(1..).unwrap_or_default()
+}
+
+fn too_large() -> String {
+    format!("the parameters have more than {MAX_BYTES} bytes")
+}
+
+fn decoded(given: BTreeMap<String, &RawValue>) -> Result<ByName, String> {
+    let values = given.into_iter().map(|(name, text)| match Value::of_any_json(text.get()) {
+        Some(Value::Json(object)) if is_invalid_label(&object) => {
+            Err(format!("the value of the parameter {name} is not valid for its type label"))
+        }
+        Some(value) => Ok((name, value)),
+        None => Err(format!("the value of the parameter {name} is nested too deeply or out of range")),
+    });
+    values.collect()
+}
+
+/// Whether an object that SQL cannot decode has only a label's field. A number that SQL cannot compute with, such as NaN, is valid:
+/// it equals the same object in a record.
+fn is_invalid_label(object: &str) -> bool {
+    let mut fields = json::fields(object);
+    let Some((name, value)) = fields.next().filter(|_| fields.next().is_none()) else { return false };
+    let text = json::unquoted(value).unwrap_or_default();
+    let is_number = matches!(Label::of_text(&name, &text), Some(Label::Decimal(_) | Label::Float(..)));
+    label::name::ALL.contains(&name.as_ref()) && !is_number
+}
