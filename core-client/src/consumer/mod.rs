@@ -33,7 +33,7 @@ pub use event::{ConsumerEvent, ConsumerSink, ConsumerState, StopReport};
 pub use handler::{Failure, FailureAction, FailureReason, HandlerContext, OnFailure, OrderBy, RunOptions};
 
 use crate::client::Client;
-use crate::cluster::{Closable, HandlerSpawner, OutageCause, with_timers};
+use crate::cluster::{Closable, HandlerSpawner, NodeAddress, OutageCause, with_timers};
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{ReceivedBatch, RecordId};
 use crate::runtime::CallLimit;
@@ -322,6 +322,19 @@ impl Consumer {
     /// Returns the id of the subscription.
     pub fn subscription(&self) -> &str {
         &self.0.shared.subscription
+    }
+
+    /// Returns the name of the subscription's stream, without a call to the server.
+    ///
+    /// It is `None` until a node has described the subscription, which it normally does before the first record.
+    pub fn stream_name(&self) -> Option<String> {
+        self.0.shared.stream.lock().as_deref().map(str::to_owned)
+    }
+
+    /// Returns the address of the node of the latest session, without a call to the server. It is `None` before the first
+    /// session, and can change with each reconnect.
+    pub fn server_address(&self) -> Option<NodeAddress> {
+        self.0.shared.node.lock().clone()
     }
 
     /// Returns the consumer's statistics.

@@ -128,7 +128,11 @@ impl ConsumerShared {
     /// See [`Consumer::reject`].
     pub(super) fn reject(&self, ids: &[RecordId], delivery: Option<DeliveryId>, reason: &str) -> Result<()> {
         self.check_reject()?;
-        self.release("reject", Release::Reject { reason }, ids, delivery)
+        self.release("reject", Release::Reject { reason }, ids, delivery)?;
+        if !ids.is_empty() {
+            self.settings.tracing.rejected(reason);
+        }
+        Ok(())
     }
 
     /// Fails if the last session has shown that records cannot be rejected.

@@ -577,13 +577,14 @@ impl Session {
     }
 }
 
-/// Records the subscription's ack timeout, identity and committed checkpoints.
+/// Records the subscription's stream, ack timeout, identity and committed checkpoints.
 pub(super) fn note_subscription(shared: &ConsumerShared, answer: &Response<GetSubscriptionResponse>) {
     let incarnation = Identity::incarnation_in(answer.metadata());
     let answer = answer.get_ref();
     if let Some(subscription) = &answer.subscription {
         let seconds = u64::try_from(subscription.ack_timeout_seconds).unwrap_or_default();
         shared.with(|deliveries| deliveries.set_ack_timeout(Duration::from_secs(seconds)));
+        *shared.stream.lock() = Some(subscription.stream_name.as_str().into());
     }
     let time = answer.subscription.as_ref().and_then(|subscription| subscription.creation_time.as_ref());
     shared.note_identity(Identity { created: time.map(|time| (time.seconds, time.nanos)), incarnation });

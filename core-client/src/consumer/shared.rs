@@ -5,10 +5,12 @@ use super::event::{ConsumerEvent, ConsumerSink, ConsumerState, StopReport};
 use super::handler_tracker::HandlerTracker;
 use super::idle_probe::sleep_until;
 use super::settings::Settings;
+use crate::cluster::NodeAddress;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
 use crate::metrics::Metrics;
 use crate::record::{DecodeWatch, RecordId};
+use crate::telemetry::Origin;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -78,6 +80,10 @@ pub(super) struct ConsumerShared {
     /// This consumer's contribution to the gauge of pending acknowledgements.
     pending_gauge_share: Mutex<i64>,
     name: Mutex<String>,
+    /// The subscription's stream, once a node has described it.
+    pub stream: Mutex<Option<Arc<str>>>,
+    /// The node of the latest session.
+    pub node: Mutex<Option<NodeAddress>>,
     sink: Option<Arc<dyn ConsumerSink>>,
 }
 
@@ -123,6 +129,8 @@ impl ConsumerShared {
             reconnects: AtomicU64::new(0),
             pending_gauge_share: Mutex::new(0),
             name: Mutex::new(name),
+            stream: Mutex::new(None),
+            node: Mutex::new(None),
             sink,
         }
     }
@@ -162,6 +170,16 @@ impl ConsumerShared {
 
     pub fn rename(&self, name: String) {
         *self.name.lock() = name;
+    }
+
+    /// Returns a function that tells where the records currently come from.
+    pub fn origin(self: &Arc<Self>) -> impl Fn() -> Origin + use<> {
+        let shared = Arc::clone(self);
+        move || {
+            let stream = shared.stream.lock().clone();
+            let node = shared.node.lock().as_ref().map(|node| (node.host().to_owned(), node.port()));
+            Origin { subscription: Arc::clone(&shared.subscription), stream, node }
+        }
     }
 
     pub fn set_state(&self, state: ConsumerState) {

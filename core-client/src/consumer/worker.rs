@@ -244,6 +244,7 @@ impl Worker {
             Ok(_) | Err(_) => _ = shared.with(|deliveries| deliveries.pending_acks.take_checkpoints()),
         }
         self.misled = 0;
+        *shared.node.lock() = Some(owner.address.clone());
         let (requests, outgoing) = mpsc::channel(MAX_QUEUED_REQUESTS);
         let ((first_message, credit), incarnation) = shared
             .with(|deliveries| (deliveries.begin_call(Instant::now()), deliveries.identity.incarnation));

@@ -1,10 +1,10 @@
 //! The tracing interface of a build without OpenTelemetry. The compiler removes all calls to it.
 
+use super::Origin;
 use crate::{
     error::Error,
     record::{ReceivedBatch, ReceivedRecord, Record, RecordBatch, RecordId},
 };
-use std::sync::Arc;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Tracing {}
@@ -20,15 +20,22 @@ impl Tracing {
         None
     }
 
+    #[inline]
+    pub fn rejected(self, _reason: &str) {}
+
     pub fn record_handler<C, F, H: Fn(ReceivedRecord, C) -> F>(
         self,
-        _subscription: Arc<str>,
+        _origin: impl Fn() -> Origin,
         handler: H,
     ) -> H {
         handler
     }
 
-    pub fn batch_handler<C, F, H: Fn(ReceivedBatch, C) -> F>(self, _subscription: Arc<str>, handler: H) -> H {
+    pub fn batch_handler<C, F, H: Fn(ReceivedBatch, C) -> F>(
+        self,
+        _origin: impl Fn() -> Origin,
+        handler: H,
+    ) -> H {
         handler
     }
 }

@@ -4,6 +4,7 @@
 
 #[cfg(not(feature = "opentelemetry"))]
 mod disabled;
+mod origin;
 #[cfg(feature = "opentelemetry")]
 mod process;
 #[cfg(feature = "opentelemetry")]
@@ -15,5 +16,6 @@ mod tracer;
 
 #[cfg(not(feature = "opentelemetry"))]
 pub(crate) use disabled::{SendSpan, Tracing};
+pub(crate) use origin::Origin;
 #[cfg(feature = "opentelemetry")]
 pub(crate) use {send::SendSpan, tracer::Tracing};

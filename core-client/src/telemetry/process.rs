@@ -1,7 +1,7 @@
 //! The `process` span of a handler call.
 
 use super::{
-    propagation,
+    Origin, propagation,
     tracer::{self, Operation, Tracing},
 };
 use crate::record::{InvalidRecord, ReceivedBatch, ReceivedRecord};
@@ -14,7 +14,7 @@ use opentelemetry::{
     context::FutureExt as _,
     trace::{Link, SpanKind, TraceContextExt as _},
 };
-use std::{error::Error as StdError, sync::Arc};
+use std::error::Error as StdError;
 
 type HandlerError = Box<dyn StdError + Send + Sync>;
 
@@ -25,7 +25,7 @@ impl Tracing {
     /// Runs each call of a handler in a span that continues the trace of its record.
     pub fn record_handler<C, F, E>(
         self,
-        subscription: Arc<str>,
+        origin: impl Fn() -> Origin,
         handler: impl Fn(ReceivedRecord, C) -> F,
     ) -> impl Fn(ReceivedRecord, C) -> Call<F>
     where
@@ -33,7 +33,7 @@ impl Tracing {
         E: Into<HandlerError> + 'static,
     {
         move |record, context| {
-            let span = self.is_on.then(|| ProcessSpan::of_record(&subscription, &record));
+            let span = self.is_on.then(|| ProcessSpan::of_record(origin(), &record));
             call_in(span, || handler(record, context))
         }
     }
@@ -41,7 +41,7 @@ impl Tracing {
     /// Runs each call of a handler in a root span that links to the traces of its records.
     pub fn batch_handler<C, F, E>(
         self,
-        subscription: Arc<str>,
+        origin: impl Fn() -> Origin,
         handler: impl Fn(ReceivedBatch, C) -> F,
     ) -> impl Fn(ReceivedBatch, C) -> Call<F>
     where
@@ -49,8 +49,17 @@ impl Tracing {
         E: Into<HandlerError> + 'static,
     {
         move |batch, context| {
-            let span = self.is_on.then(|| ProcessSpan::of_batch(&subscription, &batch));
+            let span = self.is_on.then(|| ProcessSpan::of_batch(origin(), &batch));
             call_in(span, || handler(batch, context))
+        }
+    }
+
+    /// Marks the span of the calling handler as failed, because it has rejected records.
+    pub fn rejected(self, reason: &str) {
+        if self.is_on
+            && let Some(Processing(span)) = Context::current().get::<Processing>()
+        {
+            tracer::fail(span, "rejected", reason.to_owned());
         }
     }
 }
@@ -62,8 +71,9 @@ where
 {
     let Some(span) = span else { return Either::Left(call().err_into()) };
     let handling = {
-        let _current = span.0.clone().attach();
-        call().err_into::<HandlerError>().with_context(span.0.clone())
+        let context = span.0.with_value(Processing(span.0.clone()));
+        let _current = context.clone().attach();
+        call().err_into::<HandlerError>().with_context(context)
     };
     let traced = async move {
         // As a local, the span is dropped while a panic unwinds.
@@ -73,30 +83,39 @@ where
     Either::Right(traced.boxed())
 }
 
+/// Identifies the `process` span in the context of a handler, where one of the handler's own spans may be current.
+#[derive(Debug)]
+struct Processing(Context);
+
 /// A running `process` span, which ends when it is dropped.
 struct ProcessSpan(Context);
 
 impl ProcessSpan {
-    fn of_record(subscription: &str, record: &ReceivedRecord) -> Self {
+    fn of_record(origin: Origin, record: &ReceivedRecord) -> Self {
         let mut attributes = tracer::of_record(&record.key, &record.payload);
         attributes.extend(tracer::of_id(&record.id));
         let creation = propagation::extract(&record.attributes);
         let links = creation.iter().cloned().map(Link::with_context).collect();
         let parent = creation.map_or_else(Context::new, |span| Context::new().with_remote_span_context(span));
-        Self::start(subscription, attributes, links, &parent)
+        Self::start(origin, attributes, links, &parent)
     }
 
-    fn of_batch(subscription: &str, batch: &ReceivedBatch) -> Self {
+    fn of_batch(origin: Origin, batch: &ReceivedBatch) -> Self {
         let mut attributes = tracer::of_batch(batch.len());
         attributes.push(tracer::of_shard(batch.shard_id()));
         // The handler gets the error of an undecodable batch when it reads the records.
         let records = batch.decoded().unwrap_or_default();
         let links = propagation::links(records.iter().map(|record| record.attributes.as_slice()));
-        Self::start(subscription, attributes, links, &Context::new())
+        Self::start(origin, attributes, links, &Context::new())
     }
 
-    fn start(destination: &str, mut attributes: Vec<KeyValue>, links: Vec<Link>, parent: &Context) -> Self {
-        attributes.push(KeyValue::new("messaging.destination.subscription.name", destination.to_owned()));
+    fn start(origin: Origin, mut attributes: Vec<KeyValue>, links: Vec<Link>, parent: &Context) -> Self {
+        attributes.push(KeyValue::new("messaging.destination.subscription.name", origin.subscription));
+        if let Some((host, port)) = origin.node {
+            attributes.push(KeyValue::new("server.address", host));
+            attributes.push(KeyValue::new("server.port", i64::from(port)));
+        }
+        let destination = origin.stream.as_deref();
         let process = Operation { name: "process", kind: SpanKind::Consumer, destination, attributes, links };
         ProcessSpan(process.start(parent))
     }

@@ -46,10 +46,14 @@ impl Tracing {
 pub(crate) struct SendSpan(Context);
 
 impl SendSpan {
-    fn start(stream: &str, mut attributes: Vec<KeyValue>, links: Vec<Link>) -> Self {
-        attributes.push(KeyValue::new("messaging.destination.name", stream.to_owned()));
-        let send =
-            Operation { name: "send", kind: SpanKind::Producer, destination: stream, attributes, links };
+    fn start(stream: &str, attributes: Vec<KeyValue>, links: Vec<Link>) -> Self {
+        let send = Operation {
+            name: "send",
+            kind: SpanKind::Producer,
+            destination: Some(stream),
+            attributes,
+            links,
+        };
         SendSpan(send.start(&Context::current()))
     }
 

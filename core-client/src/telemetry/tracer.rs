@@ -16,7 +16,8 @@ pub(crate) struct Tracing {
 pub(super) struct Operation<'a> {
     pub name: &'static str,
     pub kind: SpanKind,
-    pub destination: &'a str,
+    /// The stream, if it is known.
+    pub destination: Option<&'a str>,
     pub attributes: Vec<KeyValue>,
     pub links: Vec<Link>,
 }
@@ -29,7 +30,12 @@ impl Operation<'_> {
             KeyValue::new("messaging.operation.name", self.name),
             KeyValue::new("messaging.operation.type", self.name),
         ]);
-        let span = SpanBuilder::from_name(format!("{} {}", self.name, self.destination))
+        let mut name = self.name.to_owned();
+        if let Some(stream) = self.destination {
+            name.extend([" ", stream]);
+            self.attributes.push(KeyValue::new("messaging.destination.name", stream.to_owned()));
+        }
+        let span = SpanBuilder::from_name(name)
             .with_kind(self.kind)
             .with_attributes(self.attributes)
             .with_links(self.links);

@@ -91,7 +91,7 @@ impl Consumer {
                 "a batch has many keys, so ordering by key needs a handler for single records",
             ));
         }
-        let handler = shared.settings.tracing.batch_handler(Arc::clone(&shared.subscription), handler);
+        let handler = shared.settings.tracing.batch_handler(shared.origin(), handler);
         self.run_handler(options, handler).await
     }
 
@@ -157,7 +157,7 @@ impl Consumer {
         E: Into<Box<dyn StdError + Send + Sync>> + Send + 'static,
     {
         let shared = &self.0.shared;
-        let handler = shared.settings.tracing.record_handler(Arc::clone(&shared.subscription), handler);
+        let handler = shared.settings.tracing.record_handler(shared.origin(), handler);
         self.run_handler(options, handler).await
     }
 
