@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Callable, Iterator
 
+import decimals
 import duckdb
 import everyday
 import joins
@@ -50,6 +51,8 @@ def tests() -> Iterator[tuple[str, str, Callable[[Server, Reference], str | None
         yield "manual", f"the manual page {page.name}", lambda *_, page=page: manual.check(page)
     for seed in seeds()[::SEEDS_PER_JOIN_ROUND]:
         yield "joins", f"generated joins (HSTREAM_TEST_SEED={seed})", lambda *_, seed=seed: joins.check(seed)
+        name = f"generated decimals (HSTREAM_TEST_SEED={seed})"
+        yield "decimals", name, lambda server, _, seed=seed: decimals.check(server, seed)
     for case in everyday.cases():
         yield case.file, case.name, partial(everyday.check, case, everyday.FILES[case.file])
         if case.also_runs_stored:

@@ -6,6 +6,7 @@ use crate::expressions::adapted::as_written;
 use crate::expressions::aggregates;
 use crate::expressions::functions::cast::{Modifier, Target};
 use crate::expressions::{Arithmetic, Comparison, Expression, Operation};
+use crate::values::decimal::NARROW_DIGITS;
 use crate::values::quoted;
 use crate::values::record::Column;
 
@@ -67,6 +68,10 @@ fn name(operation: &Operation) -> String {
                 Modifier::None => String::new(),
                 Modifier::Round => " ROUND".to_owned(),
                 Modifier::Length(length) => format!(" {length}"),
+                // Release ecff041c reduced a greater precision to 28, and stored that.
+                Modifier::Decimal { precision, scale } if u32::from(*scale) <= NARROW_DIGITS => {
+                    format!(" {} {scale}", u32::from(*precision).min(NARROW_DIGITS))
+                }
                 Modifier::Decimal { precision, scale } => format!(" {precision} {scale}"),
             };
             return format!("::{}{modifier}{}", to.name(), "[]".repeat((*levels).into()));

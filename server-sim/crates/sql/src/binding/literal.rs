@@ -6,6 +6,7 @@ use crate::expressions::functions::cast::{Modifier, Target};
 use crate::expressions::{Arithmetic, Expression, Operation};
 use crate::syntax::position;
 use crate::syntax::suggest::nearest;
+use crate::values::decimal::{Decimal, MAX_DIGITS};
 use crate::values::interval::Interval;
 use crate::values::number::finite;
 use crate::values::{Type, Value};
@@ -14,8 +15,6 @@ use sqlparser::ast::{self, ArrayElemTypeDef, DataType, Expr, TypedString};
 
 /// Maximum nesting of array types.
 const MAX_ARRAY_LEVELS: u8 = 29;
-/// The number of digits that a DECIMAL can hold.
-const MAX_PRECISION: u32 = 28;
 
 /// The type names of every dialect.
 const TYPES: [(&str, Type); 11] = [
@@ -83,8 +82,7 @@ impl Binder<'_> {
     /// `7.0` is a FLOAT. A whole number beyond 64 bits is a DECIMAL if that can hold it, so that it equals such an id in a record.
     fn number(&self, digits: &str) -> Option<Value<'static>> {
         let large = || digits.parse::<i128>().ok().filter(|_| self.is_standard());
-        let decimal =
-            || rust_decimal::Decimal::try_from_i128_with_scale(large()?, 0).ok().map(Value::Decimal);
+        let decimal = || Decimal::new(large()?, 0).map(Value::Decimal);
         let float = || digits.parse().ok().and_then(finite).map(Value::Float);
         digits.parse().ok().map(Value::Integer).or_else(decimal).or_else(float)
     }
@@ -140,12 +138,17 @@ impl Binder<'_> {
             Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(digits, _), .. })
                 if target.to == Type::Decimal =>
             {
-                rust_decimal::Decimal::from_str_exact(digits).ok()
+                match Decimal::parse(digits) {
+                    // Stored identities have the FLOAT for such a number.
+                    Some(number) if number.is_narrow() && digits.contains(['e', 'E']) => None,
+                    Some(number) => Some(Value::Decimal(number)),
+                    None => Some(Value::text(digits.clone())),
+                }
             }
             _ => None,
         };
         let value = match exact {
-            Some(number) => Bound::constant(Value::of_decimal(number)),
+            Some(number) => Bound::constant(number),
             None => self.bind(value)?,
         };
         self.call(self.at, Operation::Cast(target), vec![value])
@@ -195,15 +198,15 @@ impl Binder<'_> {
         Ok(Target { to, levels, modifier })
     }
 
-    /// A greater precision than a DECIMAL has is accepted, as in `DECIMAL(38, 2)`. A value that does not fit then fails.
+    /// A greater precision than a DECIMAL has is accepted, as in `DECIMAL(65, 2)`. A value that does not fit then fails.
     fn decimal(&self, precision: u32, scale: u32) -> Result<Modifier, SqlError> {
-        match precision.min(MAX_PRECISION) {
+        match precision.min(MAX_DIGITS) {
             precision if precision > 0 && scale <= precision => {
                 Ok(Modifier::Decimal { precision: precision as u8, scale: scale as u8 })
             }
             _ => {
                 let message = format!(
-                    "a DECIMAL needs a positive precision, and a scale of at most the precision and {MAX_PRECISION}"
+                    "a DECIMAL needs a positive precision, and a scale of at most the precision and {MAX_DIGITS}"
                 );
                 Err(self.error(self.at, &message))
             }

@@ -1,13 +1,15 @@
 //! Arithmetic on numbers, times and intervals.
 
 use super::function_entry::Outcome;
+use crate::values::decimal::Decimal;
 use crate::values::interval::{DAY, Interval};
 use crate::values::number::finite;
 use crate::values::time::{self, OUT_OF_RANGE, to_plausible_timestamp};
 use crate::values::{Type, Value, json, quoted};
 use chrono::TimeDelta;
-use rust_decimal::Decimal;
 
+pub(crate) const DECIMAL_OVERFLOW: &str =
+    "the result has more than the 38 digits of a DECIMAL before the point";
 const INTERVAL_TOO_LONG: &str = "the interval is too long";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -38,7 +40,7 @@ impl Arithmetic {
     pub(crate) fn apply<'a>(self, left: &Value<'_>, right: &Value<'_>) -> Outcome<'a> {
         if matches!(left, Value::Decimal(_)) || matches!(right, Value::Decimal(_)) {
             if let Some(result) = self.of_decimals(left, right) {
-                return Ok(Value::of_decimal(result));
+                return result;
             }
         } else if let (Some(left), Some(right)) = (left.as_integer(), right.as_integer())
             && let Some(result) = self.of_integers(left, right)
@@ -51,16 +53,19 @@ impl Arithmetic {
         }
     }
 
-    /// Returns `None` if an operand or the result is not a DECIMAL.
-    fn of_decimals(self, left: &Value<'_>, right: &Value<'_>) -> Option<Decimal> {
-        let (left, right) = (left.to_decimal()?, right.to_decimal()?);
-        match self {
-            Arithmetic::Add => left.checked_add(right),
-            Arithmetic::Subtract => left.checked_sub(right),
-            Arithmetic::Multiply => left.checked_mul(right),
-            Arithmetic::Divide => left.checked_div(right),
-            Arithmetic::Remainder => left.checked_rem(right),
-        }
+    /// Returns `None` if an operand is not exact.
+    #[inline(never)]
+    fn of_decimals<'a>(self, left: &Value<'_>, right: &Value<'_>) -> Option<Outcome<'a>> {
+        let (left, right) = (left.to_exact_operand()?, right.to_exact_operand()?);
+        let operation = match self {
+            Arithmetic::Add => Decimal::checked_add,
+            Arithmetic::Subtract => Decimal::checked_sub,
+            Arithmetic::Multiply => Decimal::checked_mul,
+            Arithmetic::Divide => Decimal::checked_div,
+            Arithmetic::Remainder => Decimal::checked_rem,
+        };
+        let why = if right.is_zero() { "division by zero" } else { DECIMAL_OVERFLOW };
+        Some(operation(left, right).map(Value::Decimal).ok_or_else(|| why.into()))
     }
 
     /// Returns `None` if the result is not an INTEGER.
@@ -88,6 +93,7 @@ impl Arithmetic {
 
     fn of_times<'a>(self, left: &Value<'_>, right: &Value<'_>) -> Outcome<'a> {
         use Arithmetic::{Add, Divide, Multiply, Subtract};
+        left.check_digits().and(right.check_digits())?;
         let interval = |result: Option<Interval>| Ok(Value::Interval(result.ok_or(INTERVAL_TOO_LONG)?));
         let is_instant =
             |value: &Value<'_>| matches!(value, Value::Date(_) | Value::Timestamp(_)) || value.is_number();

@@ -1,11 +1,11 @@
 //! `CAST(… AS …)`.
 
 use super::function_entry::Outcome;
+use crate::values::decimal::{Decimal, MAX_SCALE, Rounding};
 use crate::values::interval::{Interval, SECOND};
-use crate::values::number::{integer, parse_decimal};
+use crate::values::number::integer;
 use crate::values::time::to_timestamp;
 use crate::values::{Type, Value, quoted};
-use rust_decimal::{Decimal, RoundingStrategy};
 use std::borrow::Cow;
 
 /// The target type of a cast: `to`, possibly nested in arrays.
@@ -51,6 +51,11 @@ impl Target {
         let refused = || value.type_error(&format!("what a cast to {} takes", to.name()));
         let rounds = self.modifier == Modifier::Round;
         Ok(match (to, value) {
+            (Type::Decimal | Type::Float | Type::Text, Value::Json(_))
+                if value.oversized_decimal().is_some() =>
+            {
+                self.scalar(&Value::text(value.to_text().into_owned()))?
+            }
             (Type::Decimal, _) => self.decimal(value).ok_or_else(refused)??,
             (Type::Text, _) => self.text(value),
             (to, value) if value.kind() == to => value.clone(),
@@ -58,8 +63,8 @@ impl Target {
                 Value::Integer(integer(if rounds { number.round_ties_even() } else { number.floor() })?)
             }
             (Type::Integer, Value::Decimal(number)) => {
-                let whole =
-                    Value::Decimal(if rounds { round(*number, 0) } else { number.floor() }).as_integer();
+                let rounding = if rounds { Rounding::HalfAway } else { Rounding::Floor };
+                let whole = Value::Decimal(number.round(0, rounding)).as_integer();
                 Value::Integer(whole.ok_or_else(|| format!("{number} is too large for an INTEGER"))?)
             }
             (Type::Integer, Value::Boolean(value)) => Value::Integer((*value).into()),
@@ -111,23 +116,19 @@ impl Target {
 
     /// Returns `None` if the value is not a number.
     fn decimal<'a>(self, value: &Value<'_>) -> Option<Outcome<'a>> {
-        // A number with more than 28 digits after the point is rounded.
-        let nearest =
-            |number: f64| (number.abs() < 1.0).then(|| parse_decimal(&format!("{number:.28}"))).flatten();
+        let scale = match self.modifier {
+            Modifier::Decimal { scale, .. } => scale.into(),
+            _ => MAX_SCALE,
+        };
         let number = match value {
-            Value::Boolean(value) => Some(u8::from(*value).into()),
-            Value::Text(text) => match parse_decimal(text.trim()) {
+            Value::Boolean(value) => Some(i64::from(*value).into()),
+            Value::Text(text) => match Decimal::parse_rounded(text.trim(), scale) {
                 Some(number) => Some(number),
-                None => {
-                    let float = parsed(text)?.to_float()?;
-                    let rounded =
-                        Some(text.trim()).filter(|text| text.len() <= 64).and_then(|text| text.parse().ok());
-                    rounded.or_else(|| nearest(float))
-                }
+                None => parsed(text).map(|_| None)?,
             },
             _ => {
                 let float = value.to_float()?;
-                value.to_decimal().or_else(|| nearest(float))
+                value.to_decimal().or_else(|| Decimal::parse_rounded(&format!("{float:e}"), scale))
             }
         };
         let (number, name) = match self.modifier {
@@ -136,24 +137,17 @@ impl Target {
             }
             _ => (number, None),
         };
-        Some(number.map(Value::of_decimal).ok_or_else(|| {
+        Some(number.map(Value::Decimal).ok_or_else(|| {
             let digits = name.map(|(precision, scale)| format!("({precision}, {scale})")).unwrap_or_default();
             value.type_error(&format!("small enough for a DECIMAL{digits}"))
         }))
     }
 }
 
-/// Rounds to a number of digits after the point, with ties going away from zero.
-pub(crate) fn round(number: Decimal, scale: u32) -> Decimal {
-    number.round_dp_with_strategy(scale, RoundingStrategy::MidpointAwayFromZero)
-}
-
 /// Gives a number the scale. Returns `None` if it then has more digits than `precision`.
 fn fit(number: Decimal, precision: u8, scale: u8) -> Option<Decimal> {
-    let mut number = round(number, scale.into());
-    let whole_digits = number.trunc().mantissa().unsigned_abs().checked_ilog10().map_or(0, |log| log + 1);
-    number.rescale(u32::from(scale).min(Decimal::MAX_SCALE));
-    (whole_digits <= precision.saturating_sub(scale).into()).then_some(number)
+    let number = number.round(scale.into(), Rounding::HalfAway);
+    (number.whole_digits() <= precision.saturating_sub(scale).into()).then(|| number.padded(scale.into()))
 }
 
 /// Parses a number from a string.

@@ -2,6 +2,7 @@
 
 use crate::expressions::window::MAX_TIME_MS;
 use crate::values::Value;
+use crate::values::decimal::Rounding;
 use crate::values::time;
 use chrono::NaiveDate;
 use hstreamdb_proto::parse::time::check;
@@ -32,7 +33,9 @@ fn read(value: &Value<'_>, milliseconds: impl Fn(i64) -> Result<i64, String>) ->
         Value::Timestamp(time) => time.timestamp_millis(),
         Value::Integer(number) => milliseconds(*number)?,
         Value::Float(number) => milliseconds(number.floor() as i64)?,
-        Value::Decimal(number) => milliseconds(number.floor().try_into().unwrap_or(i64::MAX))?,
+        Value::Decimal(number) => {
+            milliseconds(number.round(0, Rounding::Floor).mantissa().try_into().unwrap_or(i64::MAX))?
+        }
         other => time::to_timestamp(other)?.timestamp_millis(),
     };
     if (-MAX_TIME_MS..=MAX_TIME_MS).contains(&time) {

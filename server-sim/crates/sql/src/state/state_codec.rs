@@ -3,13 +3,13 @@
 //! Equal values have equal encodings, so group keys can be compared as bytes. The format is stored and must never change.
 
 use crate::values::Value;
+use crate::values::decimal::Decimal;
 use crate::values::interval::Interval;
 use crate::values::number::{finite, to_decimal, to_float};
 use crate::values::struct_codec::{varint, write_varint};
 use chrono::{DateTime, Datelike as _, NaiveDate, NaiveTime, Timelike as _};
 use hstream_query::engine::Dialect;
 use hstreamdb_proto::label;
-use rust_decimal::Decimal;
 
 /// Type tags, the first byte of an encoded value.
 mod tag {
@@ -26,13 +26,16 @@ mod tag {
     pub(super) const TIME: u8 = 9;
     pub(super) const TIMESTAMP: u8 = 10;
     pub(super) const INTERVAL: u8 = 11;
-    /// Only state format 2 has this tag.
+    /// Only state format 2 has this tag, and only for [narrow](crate::values::decimal::Decimal::is_narrow) numbers.
     pub(super) const DECIMAL: u8 = 12;
 }
 
 /// Like [`write`], but only with the tags that the dialect knows.
 pub(crate) fn write_as(out: &mut Vec<u8>, value: &Value<'_>, dialect: Dialect) {
     match value {
+        Value::Decimal(number) if dialect == Dialect::FIRST && !number.is_narrow() => {
+            write_labelled(out, *number)
+        }
         Value::Decimal(number) if dialect == Dialect::FIRST && value.as_integer().is_none() => {
             write(out, &Value::Float(to_float(*number)));
         }
@@ -48,12 +51,16 @@ pub(crate) fn write_exact(out: &mut Vec<u8>, value: &Value<'_>) {
     }
 }
 
-/// Writes a DECIMAL as the object with its type label. Release bcdba41e has no DECIMAL, and groups by that object.
+/// Writes a DECIMAL as the object with its type label. That is how release bcdba41e holds every DECIMAL, and ecff041c
+/// a wide one.
 pub(crate) fn write_labelled(out: &mut Vec<u8>, number: Decimal) {
     bytes(out, tag::JSON, format!(r#"{{"{}":"{number}"}}"#, label::name::DECIMAL).as_bytes());
 }
 
 fn decimal(out: &mut Vec<u8>, number: Decimal) {
+    if !number.is_narrow() {
+        return write_labelled(out, number);
+    }
     let mantissa = number.mantissa();
     numbers(
         out,
@@ -113,10 +120,16 @@ pub(crate) fn read<'a>(rest: &mut &'a [u8]) -> Option<Value<'a>> {
         }
         tag::DECIMAL => {
             let (scale, high, low): (u32, i128, i128) = (narrow(rest)?, narrow(rest)?, narrow(rest)?);
-            Value::Decimal(Decimal::try_from_i128_with_scale((high << 48) + low, scale).ok()?)
+            Value::Decimal(Decimal::new((high << 48) + low, scale)?)
         }
         tag::TEXT => Value::text(text(rest)?),
-        tag::JSON => Value::Json(text(rest)?.into()),
+        tag::JSON => {
+            let json = text(rest)?;
+            match json.starts_with(r#"{"$numberDecimal""#).then(|| Value::of_json(json)) {
+                Some(Some(Value::Decimal(number))) if !number.is_narrow() => Value::Decimal(number),
+                _ => Value::Json(json.into()),
+            }
+        }
         tag::BYTES => Value::Bytes(sized(rest)?.into()),
         tag::DATE => Value::Date(NaiveDate::from_num_days_from_ce_opt(narrow(rest)?)?),
         tag::TIME => {
@@ -218,7 +231,7 @@ mod tests {
     fn a_decimal_is_the_same_key_as_an_equal_number_and_exact_as_a_value() {
         let through = |write: &dyn Fn(&mut Vec<u8>, &Value<'_>), text: &str| {
             let mut out = Vec::new();
-            write(&mut out, &Value::Decimal(text.parse().unwrap()));
+            write(&mut out, &Value::Decimal(Decimal::parse(text).unwrap()));
             read(&mut out.as_slice()).unwrap().to_json()
         };
         assert_eq!(through(&write, "12.00"), "12");
@@ -230,6 +243,36 @@ mod tests {
         assert_eq!(through(&write_exact, "-12.10"), r#"{"$numberDecimal":"-12.10"}"#);
         let first = |out: &mut Vec<u8>, value: &Value<'_>| write_as(out, value, Dialect::FIRST);
         assert_eq!(through(&first, "18446744073709551615"), "1.8446744073709552e19");
+    }
+
+    #[test]
+    fn decimals_have_the_bytes_of_ecff041c() {
+        let labelled = |digits: &str| {
+            let json = format!(r#"{{"$numberDecimal":"{digits}"}}"#);
+            [&[6, json.len() as u8], json.as_bytes()].concat()
+        };
+        let (wide, zeros) = ("0.003333333333333333333333333333", "100000000000.000000000000000000");
+        let largest = [&[12, 0][..], &[0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f].repeat(2)].concat();
+        for (digits, stored) in [
+            ("1.50", vec![12, 4, 0, 0xac, 2]),
+            ("79228162514264337593543950335", largest),
+            (wide, labelled(wide)),
+            (zeros, labelled(zeros)),
+        ] {
+            let mut out = Vec::new();
+            write_exact(&mut out, &Value::Decimal(Decimal::parse(digits).unwrap()));
+            assert_eq!(out, stored, "{digits}");
+            let value = read(&mut stored.as_slice()).unwrap();
+            assert_eq!((value.is_number(), value.to_text().as_ref()), (true, digits));
+        }
+        let key = |digits: &str, dialect| {
+            let mut out = Vec::new();
+            write_as(&mut out, &Value::Decimal(Decimal::parse(digits).unwrap()), dialect);
+            out
+        };
+        assert_eq!(key(&format!("{wide}00"), Dialect::STANDARD), labelled(wide));
+        assert_eq!(key(zeros, Dialect::STANDARD), key("100000000000", Dialect::STANDARD));
+        assert_eq!(key(zeros, Dialect::FIRST), labelled(zeros));
     }
 
     proptest! {

@@ -1,5 +1,6 @@
 //! Equality and order of values.
 
+use super::decimal::digits_order;
 use super::{Type, Value, midnight, plausible_millis};
 use std::cmp::Ordering;
 
@@ -8,7 +9,8 @@ impl Value<'_> {
     #[inline]
     pub(crate) fn is(&self, other: &Value<'_>) -> Result<bool, String> {
         match (self, other) {
-            (Value::Json(left), Value::Json(right)) => Ok(left == right),
+            (Value::Json(left), Value::Json(right)) if left == right => Ok(true),
+            (Value::Json(_), Value::Json(_)) => Ok(self.oversized_order(other).is_some_and(Ordering::is_eq)),
             _ => Ok(self.order(other)?.is_eq()),
         }
     }
@@ -18,7 +20,7 @@ impl Value<'_> {
     pub(crate) fn order(&self, other: &Value<'_>) -> Result<Ordering, String> {
         match self.plain_order(other) {
             Some(order) => Ok(order),
-            None => self.converted_order(other),
+            None => self.check_digits().and(other.check_digits()).and_then(|()| self.converted_order(other)),
         }
     }
 
@@ -32,17 +34,32 @@ impl Value<'_> {
             Type::Interval => 4,
             Type::Text => 5,
             Type::Bytes => 6,
+            Type::Json if value.oversized_decimal().is_some() => 1,
             Type::Json => 7,
             Type::Null => 8,
         };
+        let by_rank =
+            |tie| rank(self).cmp(&rank(other)).then_with(|| self.oversized_order(other).unwrap_or(tie));
         match (self, other) {
             (Value::Interval(left), Value::Interval(right)) => left.cmp(right),
             (Value::Json(left), Value::Json(right)) => match (self.elements(), other.elements()) {
                 (Ok(left), Ok(right)) => array_order(&left, &right),
-                _ => left.cmp(right),
+                _ => by_rank(left.cmp(right)),
             },
-            _ => self.plain_order(other).unwrap_or_else(|| rank(self).cmp(&rank(other))),
+            _ => self.plain_order(other).unwrap_or_else(|| by_rank(Ordering::Equal)),
         }
+    }
+
+    /// Compares two numbers by their digits. That also works for an [oversized decimal](Value::oversized_decimal).
+    #[cold]
+    fn oversized_order(&self, other: &Value<'_>) -> Option<Ordering> {
+        let digits = |value: &Value<'_>| match value {
+            Value::Float(number) if number.fract() == 0.0 => Some(format!("{number:.0}")),
+            Value::Float(number) => Some(number.to_string()),
+            Value::Integer(_) | Value::Decimal(_) => Some(value.to_text().into_owned()),
+            _ => value.oversized_decimal().map(str::to_owned),
+        };
+        Some(digits_order(&digits(self)?, &digits(other)?))
     }
 
     /// Compares values that need no conversion.

@@ -1,6 +1,7 @@
 //! SQL values. Typing is dynamic: values have types, and columns do not.
 
 mod compare;
+pub(crate) mod decimal;
 pub(crate) mod interval;
 pub(crate) mod json;
 pub(crate) mod number;
@@ -18,12 +19,15 @@ pub(crate) use types::{Type, Types};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use chrono::{DateTime, NaiveDate, NaiveTime, SecondsFormat, Utc};
+use decimal::{Decimal, MAX_DIGITS, MAX_SCALE};
 use hstreamdb_proto::label::{Label, name};
 use interval::Interval;
 use number::{finite, whole};
-use rust_decimal::Decimal;
 use std::borrow::Cow;
 use std::fmt::Write as _;
+
+/// An error message shows this much of a value.
+const SHOWN_CHARACTERS: usize = 40;
 
 /// One value of a row, or a constant.
 #[derive(Debug, Clone, PartialEq)]
@@ -33,10 +37,11 @@ pub(crate) enum Value<'a> {
     Integer(i64),
     /// Finite, and not `-0.0`.
     Float(f64),
-    /// An exact number with up to 28 digits. It keeps its scale, so `12.50` stays `12.50`.
+    /// An exact number with up to 38 digits. It keeps its scale, so `12.50` stays `12.50`.
     Decimal(Decimal),
     Text(Cow<'a, str>),
     /// An object or an array as canonical JSON: sorted keys, no spaces, and whole numbers without a fraction.
+    /// It also carries an [oversized decimal](Value::oversized_decimal).
     Json(Cow<'a, str>),
     Bytes(Cow<'a, [u8]>),
     Date(NaiveDate),
@@ -146,7 +151,7 @@ impl<'a> Value<'a> {
         match self {
             Value::Integer(value) => Some(*value),
             Value::Float(value) => whole(*value),
-            Value::Decimal(value) if value.is_integer() => value.normalize().mantissa().try_into().ok(),
+            Value::Decimal(value) => value.to_whole()?.try_into().ok(),
             _ => None,
         }
     }
@@ -171,9 +176,28 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Creates a DECIMAL, and normalises -0 to 0.
-    pub(crate) fn of_decimal(number: Decimal) -> Value<'a> {
-        Value::Decimal(if number.is_zero() { number.abs() } else { number })
+    /// Like [`Value::to_decimal`], but a FLOAT with more than 28 digits before or after the point stays a FLOAT in arithmetic.
+    pub(crate) fn to_exact_operand(&self) -> Option<Decimal> {
+        self.to_decimal().filter(|number| number.is_narrow() || !matches!(self, Value::Float(_)))
+    }
+
+    /// The digits of a labelled decimal that a DECIMAL cannot hold. SQL passes it on and compares it, but does not compute with it.
+    pub(crate) fn oversized_decimal(&self) -> Option<&str> {
+        let Value::Json(json) = self else { return None };
+        let digits = json.strip_prefix("{\"")?.strip_prefix(name::DECIMAL)?.strip_prefix("\":\"")?;
+        let digits = digits.strip_suffix("\"}")?;
+        (Label::of_text(name::DECIMAL, digits).is_some() && Decimal::parse(digits).is_none())
+            .then_some(digits)
+    }
+
+    /// Fails for an [oversized decimal](Value::oversized_decimal).
+    pub(crate) fn check_digits(&self) -> Result<(), String> {
+        let Some(digits) = self.oversized_decimal() else { return Ok(()) };
+        let dots = if digits.len() > SHOWN_CHARACTERS { "…" } else { "" };
+        Err(format!(
+            "{digits:.SHOWN_CHARACTERS$}{dots} has too many digits for a DECIMAL, which has {MAX_DIGITS} and ends at most \
+             {MAX_SCALE} places after the point: cast it to FLOAT, or to DECIMAL to round its fraction"
+        ))
     }
 
     /// Creates an INTEGER, or a DECIMAL if the number is too large for one.
@@ -200,7 +224,8 @@ impl<'a> Value<'a> {
                 (integer, _) => integer.unwrap_or_default().to_string().into(),
             },
             Value::Decimal(value) => value.to_string().into(),
-            Value::Text(text) | Value::Json(text) => text.as_ref().into(),
+            Value::Text(text) => text.as_ref().into(),
+            Value::Json(text) => self.oversized_decimal().unwrap_or(text).into(),
             Value::Bytes(bytes) => BASE64_STANDARD.encode(bytes).into(),
             Value::Date(date) => date.to_string().into(),
             Value::Time(time) => time.format("%H:%M:%S%.f").to_string().into(),
@@ -233,7 +258,7 @@ impl<'a> Value<'a> {
             name::INTEGER => {
                 text.parse().map(Value::Integer).or_else(|_| text.parse().map(Value::of_unsigned)).ok()
             }
-            name::DECIMAL => number::parse_decimal(text).map(Value::of_decimal),
+            name::DECIMAL => Decimal::parse(text).map(Value::Decimal),
             name::FLOAT => text.parse().ok().and_then(finite).map(Value::Float),
             name::DATE => text.parse().ok().map(Value::Date),
             name::TIME => time_text::time(text).map(Value::Time),
@@ -317,8 +342,11 @@ impl<'a> Value<'a> {
 
     /// The error message for a value that does not have the expected type.
     pub(crate) fn type_error(&self, expected: &str) -> String {
+        if let Err(why) = self.check_digits() {
+            return why;
+        }
         let text = self.to_text();
-        let shown: String = text.chars().take(40).collect();
+        let shown: String = text.chars().take(SHOWN_CHARACTERS).collect();
         let dots = if shown.len() < text.len() { "…" } else { "" };
         format!("{shown}{dots} ({}) is not {expected}", self.kind().name())
     }

@@ -1,6 +1,6 @@
 //! Conversions between INTEGER, FLOAT and DECIMAL.
 
-use rust_decimal::Decimal;
+use super::decimal::Decimal;
 
 /// Integers up to this magnitude are exact as floats.
 pub(crate) const MAX_EXACT: u64 = 1 << 53;
@@ -34,7 +34,7 @@ pub(crate) fn finite(result: f64) -> Option<f64> {
 /// The float that is nearest to a decimal.
 pub(crate) fn to_float(number: Decimal) -> f64 {
     // Both operands are exact, so the division rounds correctly.
-    if number.mantissa().unsigned_abs() <= MAX_EXACT.into() && number.scale() <= 18 {
+    if number.mantissa().unsigned_abs() <= u128::from(MAX_EXACT) && number.scale() <= 18 {
         return number.mantissa() as f64 / 10_u64.pow(number.scale()) as f64;
     }
     number.to_string().parse().unwrap_or_default()
@@ -43,20 +43,9 @@ pub(crate) fn to_float(number: Decimal) -> f64 {
 /// Converts a float by its shortest text, so `0.1` is exactly 0.1. Returns `None` if that has too many digits.
 pub(crate) fn to_decimal(number: f64) -> Option<Decimal> {
     if number.abs() >= MAX_EXACT as f64 {
-        return Decimal::try_from_i128_with_scale(number as i128, 0).ok();
+        return Decimal::new(number as i128, 0);
     }
-    Decimal::from_str_exact(&number.to_string()).ok()
-}
-
-/// Parses a decimal with an optional exponent. Returns `None` if digits would be lost.
-pub(crate) fn parse_decimal(text: &str) -> Option<Decimal> {
-    let (digits, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-    // The library's parser is recursive.
-    let mut number = Decimal::from_str_exact(Some(digits).filter(|digits| digits.len() <= 64)?).ok()?;
-    let scale = i64::from(number.scale()) - i64::from(exponent.parse::<i32>().ok()?);
-    number.set_scale(scale.max(0).try_into().ok()?).ok()?;
-    let factor = 10_i128.checked_pow((-scale).max(0).try_into().ok()?)?;
-    Decimal::try_from_i128_with_scale(number.mantissa().checked_mul(factor)?, number.scale()).ok()
+    Decimal::parse(&number.to_string())
 }
 
 #[cfg(test)]

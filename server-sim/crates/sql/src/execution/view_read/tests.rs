@@ -5,6 +5,7 @@ use crate::binding::{self, Purpose};
 use crate::operators::view_rows::{RowVisitor, Source};
 use crate::testing::plain_members;
 use crate::values::Value;
+use crate::values::decimal::Decimal;
 use crate::values::struct_codec;
 use hstream_query::engine::{Context, Dialect, Query, RowSet, SqlError};
 use proptest::prelude::*;
@@ -110,7 +111,7 @@ fn clauses_work_as_in_standard_sql() {
 
 #[test]
 fn values_keep_their_type() {
-    let decimal = Value::Decimal("1.50".parse().unwrap());
+    let decimal = Value::Decimal(Decimal::new(150, 2).unwrap());
     let source = table(1, |_| [Value::Float(7.0), decimal.clone(), Value::Integer(7)]);
     let mut expected = Vec::new();
     for (name, value) in ["k", "a", "b"].iter().zip((source.row)(0)) {
@@ -230,7 +231,7 @@ fn sort_value() -> impl Strategy<Value = Value<'static>> {
         (-3i64..3).prop_map(Value::Integer),
         (-3i64..3).prop_map(|offset| Value::Integer((1 << 60) + offset)),
         (-9i32..9).prop_map(|halves| Value::Float(f64::from(halves) / 2.0)),
-        (-30i64..30).prop_map(|tenths| Value::Decimal(rust_decimal::Decimal::new(tenths, 1))),
+        (-30i64..30).prop_map(|tenths| Value::Decimal(Decimal::new(tenths.into(), 1).unwrap())),
         (-9i64..9)
             .prop_map(|micros| Value::Timestamp(chrono::DateTime::from_timestamp_micros(micros).unwrap())),
         "(abcdefg)?[ab\\x00ü]{0,2}".prop_map(Value::text),

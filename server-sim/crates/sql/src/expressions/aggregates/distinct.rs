@@ -97,7 +97,11 @@ pub(super) fn hash(value: &Value<'_>) -> u64 {
             // A DECIMAL has the hash of the FLOAT that it equals, if there is one.
             match Value::Float(to_float(*number)) {
                 float if float.to_decimal() == Some(*number) => hash(&float),
-                _ => xxh3_64_with_seed(number.normalize().to_string().as_bytes(), 3),
+                _ => match number.normalize() {
+                    number if number.is_narrow() => xxh3_64_with_seed(number.to_string().as_bytes(), 3),
+                    // Earlier releases take a wide number for an object.
+                    number => xxh3_64_with_seed(Value::Decimal(number).to_json().as_bytes(), 3),
+                },
             }
         }
         _ => xxh3_64_with_seed(value.to_json().as_bytes(), 3),

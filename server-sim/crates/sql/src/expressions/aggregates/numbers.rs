@@ -127,8 +127,14 @@ impl Sum {
             Value::Decimal(_) | Value::Integer(_) | Value::Float(_) => value.as_integer().map(ExactSum::from),
             other => return Err(other.type_error("a number").into()),
         };
-        let too_large = || format!("with {} the sum is too large", value.to_text()).into();
-        total.add_number(exact, || number(value).unwrap_or_default()).ok_or_else(too_large)
+        let too_large = || format!("with {} the sum is too large", value.to_text());
+        total.add_number(exact, || number(value).unwrap_or_default()).ok_or_else(too_large)?;
+        match total {
+            Total::Exact(sum) if sum.is_too_large() => {
+                Err(LeftOut::Earlier("the sum has too many digits for a DECIMAL, so it is NULL".to_owned()))
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -156,17 +162,17 @@ impl Accumulator for Sum {
             Total::Empty => Value::Null,
             Total::Integer(sum) => Value::Integer(*sum),
             Total::Float(sum) => Value::Float(*sum),
-            Total::Exact(sum) => match sum.to_decimal() {
-                Some(sum) if self.0 >= Dialect::STANDARD => Value::Decimal(sum),
-                _ => Value::Float(sum.to_float()),
-            },
+            Total::Exact(sum) if self.0 >= Dialect::STANDARD => {
+                sum.to_decimal().map_or(Value::Null, Value::Decimal)
+            }
+            Total::Exact(sum) => Value::Float(sum.to_float()),
             Total::Interval(sum) => sum.divided(1),
         }
     }
 
     #[inline]
     fn held_bytes(total: &Total) -> usize {
-        if matches!(total, Total::Exact(_) | Total::Interval(_)) { size_of::<IntervalSum>() } else { 0 }
+        if matches!(total, Total::Exact(_) | Total::Interval(_)) { size_of::<ExactSum>() } else { 0 }
     }
 }
 
@@ -189,10 +195,7 @@ impl Stored for Sum {
                 out.push(1);
                 write_signed(out, *sum);
             }
-            Total::Exact(sum) if self.0 >= Dialect::STANDARD => {
-                out.push(3);
-                sum.write(out);
-            }
+            Total::Exact(sum) if self.0 >= Dialect::STANDARD => sum.write(out),
             Total::Float(_) | Total::Exact(_) => {
                 out.push(2);
                 write_float(out, total.to_float());
@@ -208,7 +211,9 @@ impl Stored for Sum {
         match form {
             1 => signed(&mut stored).map(Total::Integer),
             2 => float(&mut stored).filter(|_| stored.is_empty()).map(Total::Float),
-            3 => ExactSum::read(stored).map(|sum| Total::Exact(sum.into())),
+            ExactSum::SHORT_FORM | ExactSum::LONG_FORM => {
+                ExactSum::read(form, stored).map(|sum| Total::Exact(sum.into()))
+            }
             4 => IntervalSum::read(stored).map(|sum| Total::Interval(sum.into())),
             _ => None,
         }
@@ -230,7 +235,7 @@ impl Accumulator for Average {
                 *count = 1;
                 Err(LeftOut::Earlier(why))
             }
-            // The average of intervals is valid even if their sum is too large.
+            // The average is valid even if the sum is too large.
             Ok(()) | Err(LeftOut::Earlier(_)) => {
                 *count += 1;
                 Ok(())
@@ -240,15 +245,13 @@ impl Accumulator for Average {
     }
 
     fn value<'s>(&self, (total, count): &'s (Total, i64)) -> Value<'s> {
-        let float = || Value::Float(total.to_float() / *count as f64 + 0.0);
         match total {
             Total::Empty => Value::Null,
             Total::Interval(sum) => sum.divided(*count),
             Total::Exact(sum) if sum.has_decimal_term() => {
-                let mean = sum.to_decimal().and_then(|sum| sum.checked_div((*count).into()));
-                mean.map_or_else(float, Value::Decimal)
+                sum.mean(*count).map_or(Value::Null, Value::Decimal)
             }
-            _ => float(),
+            _ => Value::Float(total.to_float() / *count as f64 + 0.0),
         }
     }
 

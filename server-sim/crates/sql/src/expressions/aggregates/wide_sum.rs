@@ -2,30 +2,38 @@
 
 use super::exact_codec::{wide, write_wide};
 use crate::values::Value;
+use crate::values::decimal::{Decimal, NARROW_DIGITS, Rounding, Unrounded};
 use crate::values::interval::{Interval, SECOND};
 use crate::values::number::to_float;
-use rust_decimal::Decimal;
+use ethnum::I256;
 
 const MICROS_PER_DAY: i128 = 86_400 * SECOND as i128;
-const MAX_SCALE: u8 = 28;
 
-/// A sum of INTEGERs and DECIMALs. It is exact up to 38 digits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// A sum of INTEGERs and DECIMALs. It is exact up to 76 digits.
+#[derive(Debug, Clone, Copy)]
 pub(super) struct ExactSum {
-    mantissa: i128,
-    /// The number of digits after the point. `None` if all terms are INTEGERs.
-    scale: Option<u8>,
+    sum: Unrounded,
+    terms: Terms,
+}
+
+/// The widest kind of term in a sum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Terms {
+    Integers,
+    /// The results have the digits of release `ecff041c`. See [`Decimal::is_narrow`].
+    Narrow,
+    Wide,
 }
 
 impl From<i64> for ExactSum {
     fn from(number: i64) -> ExactSum {
-        ExactSum { mantissa: number.into(), scale: None }
+        ExactSum { sum: Decimal::from(number).into(), terms: Terms::Integers }
     }
 }
 
 impl From<Decimal> for ExactSum {
     fn from(number: Decimal) -> ExactSum {
-        ExactSum { mantissa: number.mantissa(), scale: Some(number.scale() as u8) }
+        ExactSum { sum: number.into(), terms: if number.is_narrow() { Terms::Narrow } else { Terms::Wide } }
     }
 }
 
@@ -36,49 +44,83 @@ fn divide(number: i128, divisor: i128) -> i128 {
 }
 
 impl ExactSum {
-    fn mantissa_at(self, scale: u8) -> Option<i128> {
-        let own = self.scale.unwrap_or(0);
-        let factor = 10i128.pow(own.abs_diff(scale).into());
-        if scale >= own { self.mantissa.checked_mul(factor) } else { Some(divide(self.mantissa, factor)) }
-    }
+    /// The stored form of release `ecff041c`: 0 or the scale plus 1, and a mantissa of 128 bits. A further byte marks wide terms.
+    pub(super) const SHORT_FORM: u8 = 3;
+    /// The stored form of other sums: the scale, whether there are wide terms, and a mantissa of 256 bits.
+    pub(super) const LONG_FORM: u8 = 5;
 
-    /// Adds, and gives up digits after the point if the sum needs more than 38. Returns `None` if that is not enough.
+    /// Returns `None` if the whole part needs more than 76 digits.
     pub(super) fn plus(self, other: ExactSum) -> Option<ExactSum> {
-        let largest = self.scale.max(other.scale);
-        (0..=largest.unwrap_or(0)).rev().find_map(|scale| {
-            let mantissa = self.mantissa_at(scale)?.checked_add(other.mantissa_at(scale)?)?;
-            Some(ExactSum { mantissa, scale: largest.map(|_| scale) })
-        })
+        Some(ExactSum { sum: self.sum.plus(other.sum)?, terms: self.terms.max(other.terms) })
     }
 
     /// The sum as an INTEGER, if it has only INTEGER terms and fits.
     pub(super) fn to_integer(self) -> Option<i64> {
-        self.mantissa.try_into().ok().filter(|_| self.scale.is_none())
+        self.sum.mantissa.try_into().ok().filter(|_| !self.has_decimal_term())
     }
 
     pub(super) fn has_decimal_term(self) -> bool {
-        self.scale.is_some()
+        self.terms != Terms::Integers
     }
 
-    /// The sum rounded to the 28 digits of a DECIMAL. Returns `None` if its whole part has more.
+    pub(super) fn is_too_large(self) -> bool {
+        self.sum.rounded().is_none()
+    }
+
+    /// The sum rounded to the 38 digits of a DECIMAL. Returns `None` if its whole part has more.
     pub(super) fn to_decimal(self) -> Option<Decimal> {
-        let at = |scale: u8| Decimal::try_from_i128_with_scale(self.mantissa_at(scale)?, scale.into()).ok();
-        (0..=self.scale.unwrap_or(0)).rev().find_map(at)
+        let sum = self.sum.rounded()?;
+        Some(self.to_narrow().filter(|narrow| *narrow == sum).unwrap_or(sum))
+    }
+
+    /// The sum of narrow terms, rounded to a narrow number.
+    fn to_narrow(self) -> Option<Decimal> {
+        let at =
+            |scale| Decimal::new(self.sum.mantissa_at(scale, Rounding::HalfAway).try_into().ok()?, scale);
+        let scales = (self.terms != Terms::Wide).then_some(0..=self.sum.scale)?;
+        scales.rev().filter_map(at).find(|sum| sum.is_narrow())
+    }
+
+    /// Divides the sum by a positive count.
+    pub(super) fn mean(self, count: i64) -> Option<Decimal> {
+        match self.to_narrow() {
+            Some(sum) => sum.checked_div(count.into()),
+            None => self.sum.divided(count.into()),
+        }
     }
 
     pub(super) fn to_float(self) -> f64 {
-        self.to_decimal().map_or(self.mantissa_at(0).unwrap_or_default() as f64, to_float)
+        self.sum.rounded().map_or_else(|| self.sum.mantissa_at(0, Rounding::HalfAway).as_f64(), to_float)
     }
 
-    /// Writes 0 or the scale plus 1, and the mantissa.
+    /// Writes the form and the sum.
     pub(super) fn write(self, out: &mut Vec<u8>) {
-        out.push(self.scale.map_or(0, |scale| scale + 1));
-        write_wide(out, self.mantissa);
+        let (scale, is_wide) = (self.sum.scale as u8, self.terms == Terms::Wide);
+        match i128::try_from(self.sum.mantissa) {
+            Ok(mantissa) if self.sum.scale <= NARROW_DIGITS => {
+                out.extend([Self::SHORT_FORM, if self.has_decimal_term() { scale + 1 } else { 0 }]);
+                write_wide(out, mantissa);
+                out.extend(is_wide.then_some(1));
+            }
+            _ => {
+                out.extend([Self::LONG_FORM, scale, is_wide.into()]);
+                out.extend(self.sum.mantissa.to_le_bytes());
+            }
+        }
     }
 
-    pub(super) fn read(stored: &[u8]) -> Option<ExactSum> {
-        let (scale, mut rest) = stored.split_first().filter(|(scale, _)| **scale <= MAX_SCALE + 1)?;
-        Some(ExactSum { mantissa: wide(&mut rest)?, scale: scale.checked_sub(1) })
+    pub(super) fn read(form: u8, stored: &[u8]) -> Option<ExactSum> {
+        let (scale, mut rest) = stored.split_first()?;
+        let decimals = |is_wide| if is_wide { Terms::Wide } else { Terms::Narrow };
+        let (mantissa, scale, terms) = if form == Self::SHORT_FORM {
+            let mantissa = I256::new(wide(&mut rest)?);
+            let terms = if *scale == 0 { Terms::Integers } else { decimals(rest == [1]) };
+            (mantissa, scale.saturating_sub(1), terms)
+        } else {
+            let (is_wide, mantissa) = rest.split_first()?;
+            (I256::from_le_bytes(mantissa.try_into().ok()?), *scale, decimals(*is_wide == 1))
+        };
+        Some(ExactSum { sum: Unrounded::new(mantissa, scale.into())?, terms })
     }
 }
 

@@ -84,6 +84,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("JSON_TYPEOF", &[ANY], TEXT, |of| {
         Ok(Value::text(match &of[0] {
             Value::Json(json) if json.starts_with('[') => "array",
+            Value::Json(_) if of[0].oversized_decimal().is_some() => "number",
             Value::Json(_) => "object",
             Value::Boolean(_) => "boolean",
             other if other.is_number() => "number",
@@ -205,6 +206,7 @@ pub(super) fn plain(value: &Value<'_>) -> Result<String, String> {
     };
     Ok(match value {
         Value::Json(text) if !text.contains("{\"$") => text.to_string(),
+        Value::Json(_) if value.oversized_decimal().is_some() => value.to_text().into_owned(),
         Value::Json(text) if text.starts_with('[') => {
             format!("[{}]", json::elements(text).map(inner).collect::<Result<Vec<_>, _>>()?.join(","))
         }

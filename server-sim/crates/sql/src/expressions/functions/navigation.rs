@@ -104,6 +104,7 @@ fn parse_steps(mut rest: &str) -> Option<Vec<Value<'static>>> {
 pub(super) fn as_text(value: Value<'_>) -> Outcome<'_> {
     Ok(match value {
         Value::Null => Value::Null,
+        Value::Json(_) if value.oversized_decimal().is_some() => Value::text(value.to_text().into_owned()),
         Value::Text(text) | Value::Json(text) => Value::Text(text),
         other => Value::text(other.to_text().into_owned()),
     })

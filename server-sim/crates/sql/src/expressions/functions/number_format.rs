@@ -1,7 +1,7 @@
 //! Formats numbers with the templates of PostgreSQL's `TO_CHAR`.
 
-use crate::expressions::cast::round;
 use crate::values::Value;
+use crate::values::decimal::{MAX_DIGITS, Rounding};
 
 /// A template such as `FM9,990.00`.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ impl NumberFormat {
         let is_valid = digits.contains(['9', '0'])
             && whole.chars().all(|symbol| "90,".contains(symbol))
             && fraction.is_none_or(|fraction| {
-                fraction.len() <= 28 && fraction.chars().all(|symbol| "90".contains(symbol))
+                fraction.len() <= MAX_DIGITS as usize && fraction.chars().all(|symbol| "90".contains(symbol))
             });
         is_valid.then(|| NumberFormat {
             is_unpadded: digits.len() < template.len(),
@@ -35,7 +35,7 @@ impl NumberFormat {
     pub(super) fn write(&self, value: &Value<'_>) -> Result<String, String> {
         let too_large = || value.type_error("a number that fits this format");
         let scale = self.fraction.as_ref().map_or(0, String::len);
-        let number = round(value.to_decimal().ok_or_else(too_large)?, scale as u32);
+        let number = value.to_decimal().ok_or_else(too_large)?.round(scale as u32, Rounding::HalfAway);
         let written = number.abs().to_string();
         let (whole, fraction) = written.split_once('.').unwrap_or((&written, ""));
         let mut digits =
@@ -50,7 +50,7 @@ impl NumberFormat {
         if digits.next().is_some() {
             return Err(too_large());
         }
-        reversed.extend((number.is_sign_negative() && !number.is_zero()).then_some('-'));
+        reversed.extend((number.mantissa() < 0).then_some('-'));
         let padding = if self.is_unpadded { 0 } else { self.whole.len() + 1 - reversed.len() };
         let mut result: String = std::iter::repeat_n(' ', padding).chain(reversed.chars().rev()).collect();
         if let Some(template) = &self.fraction {

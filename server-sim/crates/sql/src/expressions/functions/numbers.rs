@@ -1,16 +1,16 @@
 //! Numeric functions.
 
 use super::arguments::{FLOAT, INTEGER, NUMBER, number, whole_number};
-use crate::expressions::Arithmetic;
 use crate::expressions::function_entry::{Expansion, Function, Outcome};
+use crate::expressions::{Arithmetic, DECIMAL_OVERFLOW};
 use crate::values::Value;
+use crate::values::decimal::{self, NARROW_DIGITS};
 use crate::values::number::{self, finite};
-use rust_decimal::{Decimal, RoundingStrategy};
 
 /// A way to round, for floats and for decimals.
-type Rounding = (fn(f64) -> f64, RoundingStrategy);
+type Rounding = (fn(f64) -> f64, decimal::Rounding);
 
-const TRUNCATE: Rounding = (f64::trunc, RoundingStrategy::ToZero);
+const TRUNCATE: Rounding = (f64::trunc, decimal::Rounding::ToZero);
 
 pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("ABS", &[NUMBER], NUMBER, |of| match &of[0] {
@@ -24,7 +24,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
         .doc("x", "Cube root.")
         .example("CBRT(27)", "3"),
     Function::new("CEIL", &[NUMBER], NUMBER, |of| {
-        to_whole(&of[0], (f64::ceil, RoundingStrategy::ToPositiveInfinity))
+        to_whole(&of[0], (f64::ceil, decimal::Rounding::Ceiling))
     })
     .alias(&["CEILING"])
     .doc("x", "Rounds up to an INTEGER.")
@@ -35,10 +35,15 @@ pub(super) static FUNCTIONS: &[Function] = &[
         {
             return Ok(Value::Integer(quotient));
         }
-        let exact = |value: &Value<'_>| {
-            number(value).map(|float| value.to_decimal().map_or(Value::Float(float), Value::Decimal))
+        let (x, y) = (number(&of[0])?, number(&of[1])?);
+        let has_decimal = of.iter().any(|value| matches!(value, Value::Decimal(_)));
+        let exact = of[0].to_exact_operand().zip(of[1].to_exact_operand()).filter(|_| y != 0.0);
+        let quotient = match exact.map(|(x, y)| x.checked_div_whole(y)) {
+            Some(Some(quotient)) if has_decimal || quotient.is_narrow() => Value::Decimal(quotient),
+            Some(None) if has_decimal => return Err(DECIMAL_OVERFLOW.into()),
+            _ => Arithmetic::Divide.apply(&Value::Float(x), &Value::Float(y))?,
         };
-        to_whole(&Arithmetic::Divide.apply(&exact(&of[0])?, &exact(&of[1])?)?, TRUNCATE)
+        to_whole(&quotient, TRUNCATE)
     })
     .doc("x, y", "Integer division, which rounds towards zero.")
     .example("DIV(7, 2)", "3"),
@@ -46,7 +51,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
         .doc("x", "Raises e to the power of `x`.")
         .example("EXP(0)", "1"),
     Function::new("FLOOR", &[NUMBER], NUMBER, |of| {
-        to_whole(&of[0], (f64::floor, RoundingStrategy::ToNegativeInfinity))
+        to_whole(&of[0], (f64::floor, decimal::Rounding::Floor))
     })
     .doc("x", "Rounds down to an INTEGER.")
     .example("FLOOR(-2.1)", "-3"),
@@ -102,8 +107,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
         .doc("", "A random number from 0 up to but excluding 1, drawn for each row.")
         .example("RANDOM() < 1", "true"),
     Function::new("ROUND", &[NUMBER, NUMBER], NUMBER, |of| match of {
-        [value, digits] => to_digits(value, digits, (f64::round, RoundingStrategy::MidpointAwayFromZero)),
-        _ => to_whole(&of[0], (f64::round_ties_even, RoundingStrategy::MidpointAwayFromZero)),
+        [value, digits] => to_digits(value, digits, (f64::round, decimal::Rounding::HalfAway)),
+        _ => to_whole(&of[0], (f64::round_ties_even, decimal::Rounding::HalfAway)),
     })
     .optional(1)
     .doc(
@@ -158,7 +163,7 @@ fn to_whole<'a>(value: &Value<'_>, (round, strategy): Rounding) -> Outcome<'a> {
     match value {
         Value::Integer(value) => Ok(Value::Integer(*value)),
         Value::Decimal(value) => {
-            let whole = Value::of_decimal(value.round_dp_with_strategy(0, strategy));
+            let whole = Value::Decimal(value.round(0, strategy));
             Ok(whole.as_integer().map_or(whole, Value::Integer))
         }
         other => Ok(Value::of_number(round(number(other)?))),
@@ -168,24 +173,19 @@ fn to_whole<'a>(value: &Value<'_>, (round, strategy): Rounding) -> Outcome<'a> {
 /// Rounds the decimal digits that a number is written with, and keeps its type.
 fn to_digits<'a>(value: &Value<'_>, digits: &Value<'_>, (round, strategy): Rounding) -> Outcome<'a> {
     let (float, digits) = (number(value)?, whole_number(digits)?.clamp(-308, 308) as i32);
-    let exact = value.to_decimal().and_then(|decimal| match u32::try_from(digits) {
-        Ok(digits) => Some(decimal.round_dp_with_strategy(digits, strategy)),
-        Err(_) => {
-            let unit =
-                Decimal::try_from_i128_with_scale(10_i128.checked_pow(digits.unsigned_abs())?, 0).ok()?;
-            decimal.checked_div(unit)?.round_dp_with_strategy(0, strategy).checked_mul(unit)
-        }
+    let exact = value.to_exact_operand().and_then(|decimal| match u32::try_from(digits) {
+        Ok(digits) => Some(decimal.round(digits, strategy).padded(digits)),
+        Err(_) => decimal.round_whole(digits.unsigned_abs(), strategy),
     });
-    let Some(mut exact) = exact else {
+    if matches!(value, Value::Decimal(_)) {
+        return Ok(Value::Decimal(exact.ok_or(DECIMAL_OVERFLOW)?));
+    }
+    let Some(exact) = exact.filter(|_| digits >= -NARROW_DIGITS.cast_signed()) else {
         let factor = 10_f64.powi(digits);
         return Ok(Value::Float(finite(round(float * factor) / factor).unwrap_or(float)));
     };
     Ok(match (value, Value::Decimal(exact).as_integer()) {
-        (Value::Decimal(_), _) => {
-            exact.rescale(digits.clamp(0, Decimal::MAX_SCALE as i32).unsigned_abs());
-            Value::of_decimal(exact)
-        }
         (Value::Integer(_), Some(whole)) => Value::Integer(whole),
-        _ => Value::Float(number::to_float(exact) + 0.0),
+        _ => Value::Float(number::to_float(exact)),
     })
 }

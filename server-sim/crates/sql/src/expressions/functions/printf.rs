@@ -1,9 +1,9 @@
 //! Formats values with the templates of C's `printf`.
 
 use super::arguments::{check_size, number, text, whole_number};
-use crate::expressions::cast::round;
 use crate::expressions::function_entry::{Kernel, Outcome};
 use crate::values::Value;
+use crate::values::decimal::Rounding;
 use std::sync::Arc;
 
 /// A directive such as `%-8.2f`, and the text before it.
@@ -63,7 +63,7 @@ fn write<'a>(directives: &[Directive], end: &str, values: &[Value<'_>]) -> Outco
             ('s', _) => value.to_text().chars().take(precision.unwrap_or(usize::MAX)).collect(),
             ('x', _) => format!("{:x}", whole_number(value)?),
             ('f', Value::Decimal(exact)) => {
-                let rounded = round(*exact, digits as u32).to_string();
+                let rounded = exact.round(digits as u32, Rounding::HalfAway).to_string();
                 let (whole, fraction) = rounded.split_once('.').unwrap_or((&rounded, ""));
                 if digits == 0 { whole.to_owned() } else { format!("{whole}.{fraction:0<digits$}") }
             }

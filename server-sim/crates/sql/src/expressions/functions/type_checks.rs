@@ -37,11 +37,13 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("IS_TIME", &[ANY], BOOLEAN, |of| is(of, Type::Time))
         .doc("value", "Whether the value is a TIME.")
         .example("IS_TIME(TIME '12:13:14')", "true"),
-    Function::new("TYPEOF", &[ANY], TEXT, |of| Ok(Value::text(of[0].kind().name())))
-        .alias(&["PG_TYPEOF"])
-        .accepting_null()
-        .doc("value", "The name of the value's type, which is `'NULL'` for NULL.")
-        .example("TYPEOF(1.5)", r#""FLOAT""#),
+    Function::new("TYPEOF", &[ANY], TEXT, |of| {
+        Ok(Value::text(of[0].oversized_decimal().map_or(of[0].kind(), |_| Type::Decimal).name()))
+    })
+    .alias(&["PG_TYPEOF"])
+    .accepting_null()
+    .doc("value", "The name of the value's type, which is `'NULL'` for NULL.")
+    .example("TYPEOF(1.5)", r#""FLOAT""#),
 ];
 
 fn is<'a>(of: &[Value<'_>], kind: Type) -> Outcome<'a> {

@@ -48,8 +48,11 @@ fn hash(value: &Value<'_>, hasher: &mut impl Hasher) {
         Value::Null => {}
         Value::Boolean(value) => value.hash(hasher),
         Value::Integer(number) => hasher.write_i128((*number).into()),
-        Value::Decimal(number) if number.is_integer() => hasher.write_i128(number.normalize().mantissa()),
-        Value::Float(_) | Value::Decimal(_) => hash_float(value.to_float().unwrap_or_default(), hasher),
+        Value::Float(number) => hash_float(*number, hasher),
+        Value::Decimal(number) => match number.to_whole() {
+            Some(whole) => hasher.write_i128(whole),
+            None => hash_float(value.to_float().unwrap_or_default(), hasher),
+        },
         Value::Text(text) => match converted(text) {
             Some(value) => hash(&value, hasher),
             None => text.hash(hasher),
@@ -68,7 +71,7 @@ fn hash(value: &Value<'_>, hasher: &mut impl Hasher) {
 }
 
 fn hash_float(number: f64, hasher: &mut impl Hasher) {
-    if number.fract() == 0.0 && number.abs() < 1e38 {
+    if number.fract() == 0.0 && number.abs() <= 1e38 {
         hasher.write_i128(number as i128);
     } else {
         hasher.write_u64(number.to_bits());

@@ -134,7 +134,7 @@ impl Reader {
                 (incoming.row, incoming.id) = (row, input.ids.get(row).map_or(&[][..], |id| id));
                 match self.write_keys(evaluated, index, &mut incoming) {
                     Ok(()) => self.write_inputs(evaluated, index, functions, &mut incoming, errors),
-                    Err(why) => errors.leave_out("no time", records.place(row), why),
+                    Err((reason, why)) => errors.leave_out(reason, records.place(row), why),
                 }
                 take(&mut incoming, errors);
             }
@@ -147,7 +147,7 @@ impl Reader {
         evaluated: &Evaluated<'_>,
         index: usize,
         row: &mut Incoming<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), (&'static str, String)> {
         row.partition_key.clear();
         row.sort_key.clear();
         for key in 0..self.partition_keys {
@@ -157,14 +157,18 @@ impl Reader {
         let mut directions = self.directions.iter();
         if self.timing != Timing::Untimed {
             let time = match directions.next().and_then(|direction| keys.next().zip(Some(direction))) {
-                Some((value, direction)) => self.time(&value, *direction)?,
+                Some((value, direction)) => self.time(&value, *direction).map_err(|why| ("no time", why))?,
                 None => millis(row.origin()).saturating_mul(1000),
             };
             row.sort_key.extend_from_slice(&sort_bytes::of_integer(time));
         }
-        directions
-            .zip(keys)
-            .for_each(|(direction, key)| sort_bytes::write(&mut row.sort_key, &key, *direction));
+        for (direction, key) in directions.zip(keys) {
+            if let Err(why) = key.check_digits() {
+                row.sort_key.clear();
+                return Err(("no sort key", why));
+            }
+            sort_bytes::write(&mut row.sort_key, &key, *direction);
+        }
         row.sort_key.extend_from_slice(&[0; NUMBER_BYTES]);
         Ok(())
     }

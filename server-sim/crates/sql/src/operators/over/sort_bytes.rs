@@ -1,12 +1,14 @@
 //! Encodes sort keys so that comparing their bytes orders them as [`Direction::compare`] does.
 //!
-//! Equal values have equal encodings, and no encoding is a prefix of another. The format is stored and must never change.
+//! Equal values have equal encodings, and no encoding is a prefix of another, except before [`MORE_DIGITS`]. The format is stored
+//! and must never change.
 
 use crate::expressions::sort_key::Direction;
+use crate::values::decimal::{Decimal, MAX_SCALE, NARROW_DIGITS, Rounding, Unrounded};
 use crate::values::number::{MAX_EXACT, to_decimal, to_float};
 use crate::values::{Value, json, midnight};
 use chrono::Timelike as _;
-use rust_decimal::Decimal;
+use ethnum::I256;
 
 /// The first byte of a value, in ascending order.
 mod tag {
@@ -29,12 +31,16 @@ const BELOW: u8 = 0;
 const EXACT: u8 = 1;
 const ABOVE: u8 = 2;
 
+/// Precedes the digits beyond 28 places. The encodings of shorter numbers leave no gaps, so a longer number extends the encoding of the
+/// one before it. These bytes exceed whatever else can follow there, which is at worst a run of NULLs.
+const MORE_DIGITS: [u8; 64] = [0xff; 64];
+
 pub(super) fn write(out: &mut Vec<u8>, value: &Value<'_>, direction: Direction) {
     if value.is_null() {
         return out.push(if direction.nulls_first { tag::NULL_FIRST } else { tag::NULL_LAST });
     }
     let start = out.len();
-    ascending(out, value);
+    ascending(out, value, direction.is_descending);
     if direction.is_descending {
         out[start..].iter_mut().for_each(|byte| *byte = !*byte);
     }
@@ -49,7 +55,8 @@ pub(super) fn to_integer(bytes: [u8; 8]) -> i64 {
     i64::from_be_bytes(bytes) ^ i64::MIN
 }
 
-fn ascending(out: &mut Vec<u8>, value: &Value<'_>) {
+/// Writes bytes in ascending order. The caller inverts them if `is_inverted`.
+fn ascending(out: &mut Vec<u8>, value: &Value<'_>, is_inverted: bool) {
     let mut tagged = |tag: u8, bytes: &[u8]| {
         out.push(tag);
         out.extend_from_slice(bytes);
@@ -58,9 +65,9 @@ fn ascending(out: &mut Vec<u8>, value: &Value<'_>) {
         Value::Null => out.push(tag::NULL_LAST),
         Value::Boolean(value) => tagged(tag::BOOLEAN, &[u8::from(*value)]),
         Value::Integer(value) if value.unsigned_abs() <= MAX_EXACT => float(out, *value as f64, EXACT),
-        Value::Integer(value) => decimal(out, (*value).into()),
+        Value::Integer(value) => decimal(out, (*value).into(), is_inverted),
         Value::Float(value) => float(out, *value, EXACT),
-        Value::Decimal(value) => decimal(out, *value),
+        Value::Decimal(value) => decimal(out, *value, is_inverted),
         Value::Date(date) => tagged(tag::TIMESTAMP, &of_integer(midnight(*date).timestamp_micros())),
         Value::Timestamp(time) => tagged(tag::TIMESTAMP, &of_integer(time.timestamp_micros())),
         Value::Time(time) => {
@@ -75,8 +82,9 @@ fn ascending(out: &mut Vec<u8>, value: &Value<'_>) {
         Value::Bytes(bytes) => terminated(out, tag::BYTES, bytes),
         Value::Json(text) if text.starts_with('[') => {
             out.push(tag::ARRAY);
-            json::elements(text)
-                .for_each(|element| ascending(out, &Value::of_json(element).unwrap_or(Value::Null)));
+            json::elements(text).for_each(|element| {
+                ascending(out, &Value::of_json(element).unwrap_or(Value::Null), is_inverted)
+            });
             out.push(tag::ARRAY_END);
         }
         Value::Json(text) => terminated(out, tag::OBJECT, text.as_bytes()),
@@ -95,7 +103,7 @@ fn float(out: &mut Vec<u8>, number: f64, side: u8) {
 }
 
 /// Writes the nearest float, and the exact digits if they differ from that float.
-fn decimal(out: &mut Vec<u8>, number: Decimal) {
+fn decimal(out: &mut Vec<u8>, number: Decimal, is_inverted: bool) {
     let nearest = to_float(number);
     // Only the floats beyond the largest and the smallest DECIMAL have no decimal form.
     let is_above = match to_decimal(nearest) {
@@ -104,10 +112,18 @@ fn decimal(out: &mut Vec<u8>, number: Decimal) {
         None => nearest < 0.0,
     };
     float(out, nearest, if is_above { ABOVE } else { BELOW });
-    let unit = 10_i128.pow(number.scale());
-    let fraction = number.mantissa().rem_euclid(unit) * 10_i128.pow(Decimal::MAX_SCALE - number.scale());
-    out.extend_from_slice(&of_wide(number.mantissa().div_euclid(unit)));
+    let short = number.round(NARROW_DIGITS, if is_inverted { Rounding::Ceiling } else { Rounding::Floor });
+    let unit = 10_i128.pow(short.scale());
+    let fraction = short.mantissa().rem_euclid(unit) * 10_i128.pow(NARROW_DIGITS - short.scale());
+    out.extend_from_slice(&of_wide(short.mantissa().div_euclid(unit)));
     out.extend_from_slice(&of_wide(fraction));
+    if short != number {
+        out.extend(MORE_DIGITS.map(|byte| if is_inverted { !byte } else { byte }));
+        let mantissa =
+            I256::new(number.mantissa()).rem_euclid(I256::new(10).pow(number.scale() - NARROW_DIGITS));
+        let rest = Unrounded { mantissa, scale: number.scale() };
+        out.extend(rest.mantissa_at(MAX_SCALE, Rounding::Floor).to_be_bytes());
+    }
 }
 
 /// Writes bytes with each 0 escaped as `0 1`, and `0 0` at the end.

@@ -158,8 +158,70 @@ fn a_sum_of_decimals_with_too_many_digits_is_rounded() {
     assert_eq!(sum.text(), "99.99999999999999999999999999");
     sum.add(0, &values(r#"[d"10000000000000000000000000000"]"#));
     assert_eq!(sum.text(), "10000000000000000000000000100");
-    sum.add(0, &values(r#"[d"79000000000000000000000000000"]"#));
-    assert_eq!(sum.column.value(0), Value::Float(8.9e28));
+    sum.restart();
+    sum.add(0, &values(r#"[d"-10000000000000000000000000000"]"#));
+    assert_eq!(sum.text(), "99.99999999999999999999999999");
+}
+
+#[test]
+fn aggregates_take_decimals_of_38_digits() {
+    let rows = r#"[d"100000000000.000000000000000000", d"1.000000000000000000", 100000000000]"#;
+    for (call, expected) in [
+        ("SUM(x)", "200000000001.000000000000000000"),
+        ("AVG(x)", "66666666667.000000000000000000"),
+        ("MAX(x)", "100000000000.000000000000000000"),
+        ("COUNT(DISTINCT x)", "2"),
+    ] {
+        let mut subject = Subject::of(call, rows);
+        subject.restart();
+        assert_eq!((subject.text().as_str(), &subject.failures[..]), (expected, &[][..]), "{call}");
+    }
+}
+
+#[test]
+fn a_sum_beyond_38_digits_is_null_and_reported() {
+    let nines = "9".repeat(38);
+    let rows = format!(r#"[d"{nines}", d"{nines}"]"#);
+    let mut sum = Subject::of("SUM(x)", &rows);
+    assert_eq!(sum.text(), "NULL");
+    assert_eq!(sum.failures, ["the sum has too many digits for a DECIMAL, so it is NULL"]);
+    sum.restart();
+    sum.add(0, &values(&format!(r#"[d"-{nines}"]"#)));
+    assert_eq!(sum.text(), nines);
+    assert_eq!(Subject::of("AVG(x)", &rows).text(), nines);
+}
+
+#[test]
+fn a_sum_has_the_stored_form_of_ecff041c_if_it_fits() {
+    let long = [&[5, 30, 1, 7][..], &[0; 31]].concat();
+    for (rows, stored, text) in [
+        (r#"[d"1.50"]"#, &[3, 3, 0xac, 2, 0][..], "1.50"),
+        // That release ignores the last byte.
+        (r#"[d"1e30", d"-1e30", d"1.50"]"#, &[3, 3, 0xac, 2, 0, 1], "1.50"),
+        (r#"[d"7e-30"]"#, &long, "0.000000000000000000000000000007"),
+    ] {
+        assert_eq!(Subject::of("SUM(x)", rows).store().0[0], stored, "{rows}");
+        let mut restored = Subject::new("SUM(x)");
+        restored.column.read(0, stored).unwrap();
+        assert_eq!((restored.text().as_str(), restored.store().0[0].as_slice()), (text, stored));
+    }
+}
+
+#[test]
+fn a_cast_keeps_its_stored_identity() {
+    let identity = |call: &str| super::bound(call).unwrap().0.identity;
+    assert_eq!(identity("SUM(x::DECIMAL(38, 2))"), r#"SUM(::DECIMAL 28 2("x"))"#);
+    assert_eq!(identity("SUM(x::DECIMAL(38, 30))"), r#"SUM(::DECIMAL 38 30("x"))"#);
+}
+
+#[test]
+fn an_average_of_narrow_decimals_keeps_its_released_digits() {
+    assert_eq!(
+        Subject::of("AVG(x)", r#"[d"1.00", d"1.00", d"2.00"]"#).text(),
+        "1.3333333333333333333333333333"
+    );
+    let thirds = r#"[d"7.3333333333333333333333333333", d"7.3333333333333333333333333333", 1]"#;
+    assert_eq!(Subject::of("AVG(x)", thirds).text(), "5.2222222222222222222222222223");
 }
 
 #[test]

@@ -146,6 +146,58 @@ fn decimals_are_exact() {
 }
 
 #[test]
+fn decimals_have_38_digits() {
+    const OVERFLOW: &str = "error: the result has more than the 38 digits of a DECIMAL before the point";
+    check(&[
+        ("100000000000::DECIMAL(38, 18) + 1e-18", "DECIMAL 100000000000.000000000000000001"),
+        ("0.5::DECIMAL(38, 38)", "DECIMAL 0.50000000000000000000000000000000000000"),
+        ("1::DECIMAL(38, 38)", "error: 1 (DECIMAL) is not small enough for a DECIMAL(38, 38)"),
+        ("1e30::DECIMAL", "DECIMAL 1000000000000000000000000000000"),
+        (
+            "0.1234567890123456789012345678901234567850::DECIMAL",
+            "DECIMAL 0.12345678901234567890123456789012345679",
+        ),
+        ("DECIMAL '0.003333333333333333333333333333' > 0", "BOOLEAN TRUE"),
+        ("99999999999999999999999999999999999998 + 1", "DECIMAL 99999999999999999999999999999999999999"),
+        ("99999999999999999999999999999999999999 + 1", OVERFLOW),
+        ("99999999999999999999999999999999999999 + 0.5", OVERFLOW),
+        ("ROUND(99999999999999999999999999999999999999, -1)", &OVERFLOW.replace("error:", "error: ROUND:")),
+        ("DIV(99999999999999999999999999999999999999, 0.1)", &OVERFLOW.replace("error:", "error: DIV:")),
+        ("DIV(79228162514264337593543950335, 2)", "DECIMAL 39614081257132168796771975167"),
+        ("DIV(1::DECIMAL, 0)", "error: DIV: division by zero"),
+        ("1::DECIMAL / 3", "DECIMAL 0.3333333333333333333333333333"),
+        ("1::DECIMAL(38, 30) / 3", "DECIMAL 0.33333333333333333333333333333333333333"),
+        ("1e-20::DECIMAL / 10000000000", "DECIMAL 0.000000000000000000000000000001"),
+        ("1.5::DECIMAL * 1e30", "FLOAT 1.5000000000000002e30"),
+    ]);
+}
+
+#[test]
+fn a_decimal_with_more_digits_is_kept_but_not_computed_with() {
+    const DIGITS: &str = "1.00000000000000000000000000000000000005";
+    let refused = format!(
+        "error: {DIGITS} has too many digits for a DECIMAL, which has 38 and ends at most 76 places after the point: cast it \
+         to FLOAT, or to DECIMAL to round its fraction"
+    );
+    let labelled = |digits: &str| format!(r#"('{{"$numberDecimal": "{digits}"}}'::JSONB)"#);
+    for (text, expected) in [
+        ("# + 1", refused.as_str()),
+        ("0 < #", &refused),
+        ("ABS(#)", &refused.replace("error:", "error: ABS:")),
+        (&format!("# = {}", labelled(&format!("{DIGITS}0"))), "BOOLEAN TRUE"),
+        (&format!("# = {}", labelled(&format!("{DIGITS}1"))), "BOOLEAN FALSE"),
+        ("TYPEOF(#)", "STRING DECIMAL"),
+        ("#::STRING", &format!("STRING {DIGITS}")),
+        ("#::FLOAT", "FLOAT 1"),
+        ("#::DECIMAL", "DECIMAL 1.0000000000000000000000000000000000001"),
+        ("#::DECIMAL(5, 2)", "DECIMAL 1.00"),
+        ("TO_JSON([#])", &format!("STRING [{DIGITS}]")),
+    ] {
+        check(&[(&text.replace('#', &labelled(DIGITS)), expected)]);
+    }
+}
+
+#[test]
 fn strings_and_patterns_follow_postgresql() {
     check(&[
         ("SUBSTRING('stream', -1, 4)", "STRING st"),

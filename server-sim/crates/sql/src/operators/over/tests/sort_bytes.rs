@@ -78,3 +78,28 @@ fn the_encoding_does_not_change() {
     assert_eq!(encoded(r#""a\u0000""#, Direction::default()), [6, b'a', 0, 1, 0, 0]);
     assert_eq!((all.len(), xxhash_rust::xxh3::xxh3_64(&all)), (730, 8_450_021_206_599_546_345));
 }
+
+#[test]
+fn digits_beyond_28_places_decide_before_later_keys() {
+    let thirds = "0.3333333333333333333333333333";
+    let mut numbers =
+        ["", "00", "01", "0100000001", "3", "9999999999"].map(|more| format!("{thirds}{more}")).to_vec();
+    numbers.extend(
+        ["0.3333333333333333333333333334", "1e-76", "1.0000000000000000000000000001e-40"].map(String::from),
+    );
+    numbers.extend([format!("0.{}", "9".repeat(38)), "1".into(), "9".repeat(38)]);
+    let labelled =
+        |sign| numbers.iter().map(move |digits| format!(r#"{{"$numberDecimal":"{sign}{digits}"}}"#));
+    let values: Vec<String> = labelled("").chain(labelled("-")).collect();
+    for is_descending in [false, true] {
+        let direction = Direction { is_descending, nulls_first: false };
+        let row = |json: &str, next: u8| [encoded(json, direction), vec![next; 20]].concat();
+        for (left, right) in values.iter().flat_map(|left| values.iter().map(move |right| (left, right))) {
+            let expected = direction.compare(&Value::of_json(left).unwrap(), &Value::of_json(right).unwrap());
+            for (one, other) in [(0, 0xff), (0xff, 0)] {
+                let found = row(left, one).cmp(&row(right, other));
+                assert_eq!(found, expected.then(one.cmp(&other)), "{left} and {right}");
+            }
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Exact numbers of up to 38 digits. Decision 0069 has the reasons for their rules.
+
+mod arithmetic;
+#[cfg(test)]
+mod tests;
+mod text;
+mod unrounded;
+
+pub(crate) use text::digits_order;
+pub(crate) use unrounded::{Rounding, Unrounded};
+
+use std::cmp::Ordering;
+
+/// The number of digits that a DECIMAL can hold.
+pub(crate) const MAX_DIGITS: u32 = 38;
+/// The last position after the point that can have a digit.
+pub(crate) const MAX_SCALE: u32 = 76;
+/// The digits of a DECIMAL in release `ecff041c`, and its largest scale. See [`Decimal::is_narrow`].
+pub(crate) const NARROW_DIGITS: u32 = 28;
+
+/// The number `mantissa / 10^scale`. Equal numbers with different scales compare as equal.
+// The alignment of an `i128` would enlarge every `Value`.
+#[derive(Debug, Clone, Copy)]
+#[repr(C, packed(8))]
+pub(crate) struct Decimal {
+    mantissa: i128,
+    scale: u32,
+}
+
+impl Decimal {
+    /// Returns `None` if the mantissa or the scale is too large.
+    pub(crate) fn new(mantissa: i128, scale: u32) -> Option<Decimal> {
+        const LIMIT: u128 = 10_u128.pow(MAX_DIGITS);
+        (mantissa.unsigned_abs() < LIMIT && scale <= MAX_SCALE).then_some(Decimal { mantissa, scale })
+    }
+
+    pub(crate) fn mantissa(self) -> i128 {
+        self.mantissa
+    }
+
+    pub(crate) fn scale(self) -> u32 {
+        self.scale
+    }
+
+    /// Whether release `ecff041c` can hold the number with its scale. Such numbers keep that release's results and stored forms.
+    pub(crate) fn is_narrow(self) -> bool {
+        self.mantissa.unsigned_abs() < 1 << 96 && self.scale <= NARROW_DIGITS
+    }
+
+    pub(crate) fn is_zero(self) -> bool {
+        self.mantissa() == 0
+    }
+
+    pub(crate) fn abs(self) -> Decimal {
+        Decimal { mantissa: self.mantissa.abs(), ..self }
+    }
+
+    /// The number of digits from the first that is not 0 to the last.
+    fn digits(self) -> u32 {
+        self.mantissa.unsigned_abs().checked_ilog10().map_or(0, |log| log + 1)
+    }
+
+    /// The number of digits before the point.
+    pub(crate) fn whole_digits(self) -> u32 {
+        self.digits().saturating_sub(self.scale)
+    }
+
+    /// The number as an integer, if it is whole.
+    pub(crate) fn to_whole(self) -> Option<i128> {
+        match 10_i128.checked_pow(self.scale) {
+            Some(unit) => (self.mantissa % unit == 0).then(|| self.mantissa / unit),
+            None => self.is_zero().then_some(0),
+        }
+    }
+
+    /// Removes the trailing zeros of the fraction.
+    pub(crate) fn normalize(self) -> Decimal {
+        self.trimmed(0)
+    }
+
+    /// Removes trailing zeros, but keeps `min_scale` digits after the point.
+    fn trimmed(self, min_scale: u32) -> Decimal {
+        let Decimal { mut mantissa, mut scale } = self;
+        while scale > min_scale && mantissa % 10 == 0 {
+            (mantissa, scale) = (mantissa / 10, scale - 1);
+        }
+        Decimal { mantissa, scale }
+    }
+
+    /// Appends zeros to the fraction, up to `scale` or until the number has 38 digits.
+    pub(crate) fn padded(self, scale: u32) -> Decimal {
+        let zeros = scale.min(MAX_SCALE).saturating_sub(self.scale).min(MAX_DIGITS - self.digits());
+        Decimal { mantissa: self.mantissa * 10_i128.pow(zeros), scale: self.scale + zeros }
+    }
+
+    /// Rounds to at most `scale` digits after the point.
+    pub(crate) fn round(self, scale: u32, rounding: Rounding) -> Decimal {
+        if scale >= self.scale {
+            return self;
+        }
+        // The mantissa loses a digit, so a carry fits.
+        Decimal { mantissa: Unrounded::from(self).mantissa_at(scale, rounding).as_i128(), scale }
+    }
+
+    /// Rounds to a multiple of `10^zeros`. Returns `None` if the result is too large.
+    pub(crate) fn round_whole(self, zeros: u32, rounding: Rounding) -> Option<Decimal> {
+        let shifted = Unrounded { scale: self.scale + zeros, ..self.into() };
+        match shifted.mantissa_at(0, rounding).as_i128() {
+            0 => Some(0_i64.into()),
+            units => Decimal::new(units.checked_mul(10_i128.checked_pow(zeros)?)?, 0),
+        }
+    }
+}
+
+impl From<i64> for Decimal {
+    fn from(number: i64) -> Decimal {
+        Decimal { mantissa: number.into(), scale: 0 }
+    }
+}
+
+impl From<u64> for Decimal {
+    fn from(number: u64) -> Decimal {
+        Decimal { mantissa: number.into(), scale: 0 }
+    }
+}
+
+impl Ord for Decimal {
+    fn cmp(&self, other: &Decimal) -> Ordering {
+        // A mantissa that saturates is beyond every other.
+        let aligned = |number: &Decimal, to: &Decimal| {
+            number.mantissa.saturating_mul(10_i128.saturating_pow(to.scale.saturating_sub(number.scale)))
+        };
+        aligned(self, other).cmp(&aligned(other, self))
+    }
+}
+
+impl PartialOrd for Decimal {
+    fn partial_cmp(&self, other: &Decimal) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Decimal {
+    fn eq(&self, other: &Decimal) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Decimal {}
