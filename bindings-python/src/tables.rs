@@ -1,30 +1,32 @@
 //! The methods with which readers, queries and producers exchange Arrow tables.
 
 use crate::{
-    arrow::{INFER_RECORDS, TableAppend, TableOptions},
+    arrow::{SampleSize, TableAppend, TableOptions},
     producer::ProducerBase,
     reader::ReaderBase,
     rows::RowsBase,
 };
-use pyo3::{IntoPyObjectExt as _, prelude::*, types::PyCapsule};
+use pyo3::{prelude::*, types::PyCapsule};
+use std::borrow::Cow;
 
 #[pymethods]
 impl ReaderBase {
     /// Sets how records become the columns of a table, and returns this reader.
     ///
     /// `schema` is a `pyarrow.Schema`, a `polars.Schema` or another Arrow schema. Without one, the first
-    /// `infer_records` records (`None`: all) determine it. A field that is not in the schema is an error, unless
+    /// `infer_records` records (`None`: all) determine it. By default these are 10,000, and those of the first million
+    /// that need other types. A field that is not in the schema is an error, unless
     /// `ignore_extra` is set. `metadata` adds the columns `@id`, `@key` and `@time`.
     ///
     /// Raises `InvalidArgumentError` for a type as which records cannot be read.
     #[pyo3(
-        signature = (schema = None, *, infer_records = Some(INFER_RECORDS), ignore_extra = false, metadata = false),
-        text_signature = "($self, schema=None, *, infer_records=10000, ignore_extra=False, metadata=False)"
+        signature = (schema = None, *, infer_records = SampleSize::Adaptive, ignore_extra = false, metadata = false),
+        text_signature = "($self, schema=None, *, infer_records=..., ignore_extra=False, metadata=False)"
     )]
     fn as_table<'py>(
         slf: Bound<'py, Self>,
         schema: Option<&Bound<'py, PyAny>>,
-        infer_records: Option<usize>,
+        infer_records: SampleSize,
         ignore_extra: bool,
         metadata: bool,
     ) -> PyResult<Bound<'py, Self>> {
@@ -54,13 +56,13 @@ impl RowsBase {
     ///
     /// Raises `InvalidArgumentError` for a type as which rows cannot be read.
     #[pyo3(
-        signature = (schema = None, *, infer_records = Some(INFER_RECORDS), ignore_extra = false),
-        text_signature = "($self, schema=None, *, infer_records=10000, ignore_extra=False)"
+        signature = (schema = None, *, infer_records = SampleSize::Adaptive, ignore_extra = false),
+        text_signature = "($self, schema=None, *, infer_records=..., ignore_extra=False)"
     )]
     fn as_table<'py>(
         slf: Bound<'py, Self>,
         schema: Option<&Bound<'py, PyAny>>,
-        infer_records: Option<usize>,
+        infer_records: SampleSize,
         ignore_extra: bool,
     ) -> PyResult<Bound<'py, Self>> {
         let (this, options) = (slf.get(), TableOptions { infer_records, ignore_extra, metadata: false });
@@ -89,23 +91,30 @@ impl ProducerBase {
     ///
     /// `table` is any object with `__arrow_c_stream__`: a table or stream of pyarrow, polars, pandas or DuckDB, or a
     /// reader. `key` names the partition key column, which stays in the record. Times, decimals, bytes and large
-    /// integers keep their types. A producer with a `name` numbers the rows from `first_sequence`.
+    /// integers keep their types. NaN and infinities are an error, unless `nan` is `"keep"` or `"null"`.
+    ///
+    /// A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`: the number of
+    /// rows, with `stored`, `skipped` and `last_sequence`.
     ///
     /// Raises `InvalidArgumentError` for a column or value that cannot be stored, and the errors of `append`. The
     /// error's `errors` lists the failed and the unsent rows as `(start, end, error)`. All other rows are stored.
-    #[pyo3(signature = (table, *, key = None, first_sequence = None))]
+    #[pyo3(signature = (table, *, key = None, first_sequence = None, nan = Cow::Borrowed("error")),
+        text_signature = "($self, table, *, key=None, first_sequence=None, nan='error')")]
     fn append_table<'py>(
         &self,
         py: Python<'py>,
         table: &Bound<'py, PyAny>,
         key: Option<String>,
         first_sequence: Option<&Bound<'py, PyAny>>,
+        nan: Cow<'_, str>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.caller.check_loop(py)?;
         let first_sequence = self.sequence(first_sequence)?;
-        let append = TableAppend::new(py, self.core(py)?, &self.caller, &self.stream, key, first_sequence)?;
+        let nan = nan.into_owned();
+        let append =
+            TableAppend::new(py, self.core(py)?, &self.caller, &self.stream, key, nan, first_sequence)?;
         if self.caller.is_blocking() {
-            return append.run(py, table)?.into_bound_py_any(py);
+            return append.run(py, table);
         }
         py.import("hstreamdb._tables")?.call_method1("append_table", (append, table))
     }

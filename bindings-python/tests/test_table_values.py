@@ -68,6 +68,8 @@ def stored_forms():
         (pa.large_list(pa.list_(pa.string())), [[], ["a"]], [[], ["a"]]),
         (pa.list_(pa.float32(), 2), [0.5, 1.5], [0.5, 1.5]),
         (pa.map_(pa.string(), pa.int64()), [("a", 1), ("b", None)], {"a": 1, "b": None}),
+        (pa.map_(pa.int64(), pa.bool_()), [(-1, True), (2**60, False)], {"-1": True, str(2**60): False}),
+        (pa.bool8(), 1, True),
         (pa.struct([("z", pa.date32()), ("a", pa.int8())]), {"z": day, "a": 1}, {"z": {"$date": "1969-12-31"}, "a": 1}),
     ]
 
@@ -88,7 +90,7 @@ class RoundTrip(TableCase):
         for name in columns:
             self.assertEqual(read[name], pa.concat_tables([table, table])[name], table[name].type)
 
-    def test_layouts_that_are_only_appended(self):
+    def test_other_layouts_are_stored_as_their_values(self):
         table = pa.table(
             {
                 "codes": pa.array([7, None, 7]).dictionary_encode(),
@@ -149,6 +151,7 @@ class Inference(TableCase):
             (["2026-01-31T13:00:00", None], pa.string()),
             ([{"$timestamp": "2026-01-31 10:00:00"}, None], pa.string()),
             ([{"$date": "2026-01-31"}, None], pa.date32()),
+            ([{"$date": "2026-01-31T00:00:00Z"}, None], pa.string()),
             ([{"$time": "13:00:00"}, None], pa.time64("us")),
             ([{"$interval": "P1D"}, None], pa.duration("us")),
             ([{"$interval": "P1D"}, {"$interval": "P1M"}], pa.month_day_nano_interval()),
@@ -204,13 +207,16 @@ class GivenSchema(TableCase):
             (pa.timestamp("us", "UTC"), "2026-01-31T14:00:00.123456+01:00", INSTANT),
             (pa.timestamp("s"), "2026-01-31 13:00:00", datetime.datetime(2026, 1, 31, 13)),
             (pa.date32(), "2026-01-31", INSTANT.date()),
+            (pa.date32(), "2026-01-31T00:00:00.000Z", INSTANT.date()),
+            (pa.date32(), {"$timestamp": "2026-01-31T00:00:00Z"}, INSTANT.date()),
+            (pa.uint64(), str(2**64 - 1), 2**64 - 1),
             (pa.decimal128(5, 2), "12.5", Decimal("12.50")),
             (pa.decimal128(5, 2), 0.1, Decimal("0.10")),
             (pa.float64(), {"$numberDecimal": "12.10"}, 12.1),
             (pa.duration("s"), {"$interval": "P1DT1S"}, datetime.timedelta(1, 1)),
         ]
-        self.new_stream([{str(n): value for n, (_, value, _) in enumerate(cases)}])
-        table = pa.table(self.reader(), schema=pa.schema({str(n): case[0] for n, case in enumerate(cases)}))
+        self.new_stream([{"%02d" % n: value for n, (_, value, _) in enumerate(cases)}])
+        table = pa.table(self.reader(), schema=pa.schema({"%02d" % n: case[0] for n, case in enumerate(cases)}))
         self.assertEqual(list(table.to_pylist()[0].values()), [expected for _, _, expected in cases])
 
     def test_a_value_is_never_changed_to_fit(self):
@@ -218,7 +224,11 @@ class GivenSchema(TableCase):
             (pa.int8(), 128, "an integer that does not fit exactly"),
             (pa.uint64(), -1, "an integer that does not fit exactly"),
             (pa.int64(), 1.5, "a float that does not fit exactly"),
-            (pa.int64(), "1", "a string"),
+            (pa.int64(), "01", "a string that has the wrong format"),
+            (pa.date32(), {"$timestamp": "2026-01-31T13:00:00Z"}, "a timestamp that is not at midnight UTC"),
+            (pa.float16(), 1e6, "an integer that does not fit exactly"),
+            (pa.decimal256(50, 2), "1e48", "a string that does not fit exactly"),
+            (pa.decimal256(50, 2), 0.125, "a float that does not fit exactly"),
             (pa.string(), 1, "an integer"),
             (pa.bool_(), 1, "an integer"),
             (pa.null(), 1, "an integer"),
@@ -270,7 +280,7 @@ class GivenSchema(TableCase):
 
     def test_unusable_settings_are_refused(self):
         for schema, reason in [
-            (pa.schema({"a": pa.struct({"b": pa.float16()})}), 'field "a.b": records cannot be read as Float16'),
+            (pa.schema({"a": pa.struct({"b": pa.list_view(pa.int8())})}), 'field "a.b": records cannot be read as'),
             (pa.schema([("a", pa.int8()), ("a", pa.int8())]), 'field "a": several columns'),
         ]:
             with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, reason):
@@ -314,7 +324,7 @@ class Appending(TableCase):
             (pa.table({"a": [[1]]}), "a", 'field "a": a key cannot be List'),
             (pa.table([[1], [2]], names=["a", "a"]), None, 'field "a": several columns'),
             (pa.table({"a": union}), None, 'field "a": a record cannot store Union'),
-            (pa.table({"a": pa.array([[(1, 1)]], pa.map_(pa.int8(), pa.int8()))}), None, "keys of a map"),
+            (pa.table({"a": pa.array([[(1, 1)]], pa.map_(pa.float64(), pa.int8()))}), None, "keys of a map"),
             (pa.chunked_array([[1]]), None, "the table cannot be read"),
         ]:
             with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, reason):

@@ -31,6 +31,17 @@ class CloseReport(NamedTuple):
     shards: List[UnresolvedShard]
 
 
+class TableReport(int):
+    """The number of rows that a named producer's `append_table` was given, with their outcome."""
+
+    #: Rows that this call stored.
+    stored: int
+    #: Rows that were not stored, because an earlier instance had reached their sequence numbers.
+    skipped: int
+    #: The sequence number of the last row; None for an empty table.
+    last_sequence: Optional[int]
+
+
 class StopReport(NamedTuple):
     """The result of stopping a consumer."""
 
@@ -158,5 +169,6 @@ __all__: Tuple[str, ...] = (
     "QueryWarning",
     "ScanProgress",
     "StopReport",
+    "TableReport",
     "UnresolvedShard",
 )

@@ -1,12 +1,12 @@
 //! [`TableAppend`]: appends the rows of an Arrow stream, with a bounded number in flight.
 
-use super::{capsule, import::ImportedStream, row_encoder::RowEncoder};
+use super::{capsule, cells::NonFinite, import::ImportedStream, mismatch::Mismatch, row_encoder::RowEncoder};
 use crate::{blocking, caller::Caller, errors, fork_guard::ForkGuard, gate, lock::lock, tracer::SendSpan};
 use hstreamdb::{
     AppendOutcome, Error, ErrorKind, Posted, Producer, RecordBatch,
     bindings::{CancelToken, stop_if_named},
 };
-use pyo3::{ffi, prelude::*, types::PyList};
+use pyo3::{IntoPyObjectExt as _, ffi, prelude::*, types::PyList};
 use std::{collections::VecDeque, fmt::Display, ops::Range, sync::Mutex};
 use tokio::sync::oneshot;
 
@@ -23,6 +23,8 @@ pub struct TableAppend {
     caller: Caller,
     stream: String,
     key: Option<String>,
+    /// The argument `nan`. It is checked by `run`, whose errors stop a named producer.
+    nan: String,
     /// For a named producer, the sequence number of the first row.
     first_sequence: Option<u64>,
     cancel: CancelToken,
@@ -46,6 +48,8 @@ struct Window {
     bytes: usize,
     /// The number of rows that were posted.
     rows: usize,
+    /// The number of rows that a named producer had stored before.
+    skipped: usize,
     failures: Vec<(Range<usize>, Error)>,
 }
 
@@ -70,6 +74,7 @@ impl Window {
     fn resolve(&mut self, outcome: AppendOutcome) {
         let Some(Part { rows, bytes, .. }) = self.parts.pop_front() else { return };
         self.bytes -= bytes;
+        self.skipped += outcome.ids.iter().flatten().filter(|id| id.is_duplicate()).count();
         for (failed, error) in outcome.errors {
             self.failures.push((rows.start + failed.start..rows.start + failed.end, error));
         }
@@ -92,6 +97,7 @@ impl TableAppend {
         caller: &Caller,
         stream: &str,
         key: Option<String>,
+        nan: String,
         first_sequence: Option<u64>,
     ) -> PyResult<Self> {
         let (attributes, span) =
@@ -101,6 +107,7 @@ impl TableAppend {
             caller: caller.clone(),
             stream: stream.to_owned(),
             key,
+            nan,
             first_sequence,
             cancel: CancelToken::new(),
             span: ForkGuard::new(Mutex::new(span)),
@@ -125,19 +132,20 @@ impl TableAppend {
         &self,
         py: Python<'_>,
         batches: &mut ImportedStream,
+        non_finite: NonFinite,
         window: &mut Window,
     ) -> PyResult<Option<Error>> {
         let invalid = |reason: &dyn Display| Some(self.error(ErrorKind::InvalidArgument, reason));
         while let Some(batch) = gate::detach(py, || batches.next_batch().transpose()) {
             let batch = match batch {
                 Ok(batch) => batch,
-                // SAFETY: this thread has the GIL. A reader that was interrupted has left its exception as a pending call.
+                // SAFETY: this thread is attached. A reader that was interrupted has left its exception as a pending call.
                 Err(_) if unsafe { ffi::Py_MakePendingCalls() } < 0 => return Err(PyErr::fetch(py)),
                 Err(error) => {
                     return Ok(invalid(&format_args!("row {} cannot be read: {error}", window.rows)));
                 }
             };
-            let mut rows = match RowEncoder::new(&batch, self.key.as_deref(), &self.attributes) {
+            let mut rows = match RowEncoder::new(&batch, self.key.as_deref(), &self.attributes, non_finite) {
                 Ok(rows) => rows,
                 Err(mismatch) => return Ok(invalid(&mismatch)),
             };
@@ -166,6 +174,17 @@ impl TableAppend {
             self.check_interrupts(py)?;
         }
         Ok(None)
+    }
+
+    /// Returns the number of rows. For a named producer, it also has the counts.
+    fn report<'py>(&self, py: Python<'py>, window: &Window) -> PyResult<Bound<'py, PyAny>> {
+        let Some(first) = self.first_sequence else { return window.rows.into_bound_py_any(py) };
+        let report = py.import("hstreamdb.reports")?.call_method1("TableReport", (window.rows,))?;
+        report.setattr("stored", window.rows - window.skipped)?;
+        report.setattr("skipped", window.skipped)?;
+        let last_row = window.rows.checked_sub(1);
+        report.setattr("last_sequence", last_row.and_then(|row| first.checked_add(row as u64)))?;
+        Ok(report)
     }
 
     fn check_interrupts(&self, py: Python<'_>) -> PyResult<()> {
@@ -198,12 +217,22 @@ impl TableAppend {
     fn append(&self, py: Python<'_>, table: &Bound<'_, PyAny>, window: &mut Window) -> PyResult<()> {
         let invalid =
             |reason: &dyn Display| errors::raise(py, &self.error(ErrorKind::InvalidArgument, reason));
+        let non_finite = NonFinite::from_name(&self.nan).ok_or_else(|| {
+            invalid(&format_args!("nan must be \"error\", \"keep\" or \"null\", not {:?}", self.nan))
+        })?;
+        let lossy = py.import("hstreamdb._frame_checks")?.call_method1("lossy_column", (table,))?;
+        if let Some((name, reason)) = lossy.extract::<Option<(String, String)>>()? {
+            let error = self.error(ErrorKind::InvalidArgument, Mismatch::new(reason).in_field(&name));
+            stop_if_named(&self.producer, &error);
+            window.failures.push((0..UNKNOWN_END, error));
+            return Ok(());
+        }
         let stream = capsule::stream(table)?;
         let mut batches = gate::detach(py, || ImportedStream::new(stream))
             .map_err(|error| invalid(&format_args!("the table cannot be read: {error}")))?;
         let empty = arrow_array::RecordBatch::new_empty(batches.schema.clone());
-        let stopped = match RowEncoder::new(&empty, self.key.as_deref(), &[]) {
-            Ok(_) => self.post_rows(py, &mut batches, window),
+        let stopped = match RowEncoder::new(&empty, self.key.as_deref(), &[], non_finite) {
+            Ok(_) => self.post_rows(py, &mut batches, non_finite, window),
             Err(mismatch) => Ok(Some(self.error(ErrorKind::InvalidArgument, mismatch))),
         };
         gate::detach(py, || drop(batches));
@@ -222,7 +251,7 @@ impl TableAppend {
 #[pymethods]
 impl TableAppend {
     /// Appends the rows and returns their number.
-    pub fn run(&self, py: Python<'_>, table: &Bound<'_, PyAny>) -> PyResult<usize> {
+    pub fn run<'py>(&self, py: Python<'py>, table: &Bound<'_, PyAny>) -> PyResult<Bound<'py, PyAny>> {
         let _staying = gate::stay(py);
         let mut window = Window::default();
         if let Err(interrupt) = self.append(py, table, &mut window) {
@@ -242,7 +271,7 @@ impl TableAppend {
             ranges.append((rows.start, rows.end, &exception))?;
             first.get_or_insert(exception);
         }
-        let Some(first) = first else { return Ok(window.rows) };
+        let Some(first) = first else { return self.report(py, &window) };
         first.bind(py).setattr("errors", ranges)?;
         Err(PyErr::from_value(first.into_bound(py).into_any()))
     }

@@ -1,6 +1,7 @@
 //! [`Cells`]: writes the cells of an Arrow array into structured records.
 
 use super::{
+    extensions,
     mismatch::Mismatch,
     scalar::{self, Scalar, ScalarReader},
 };
@@ -12,13 +13,34 @@ use arrow_array::{
 use arrow_buffer::NullBuffer;
 use arrow_schema::{DataType, Field, Fields};
 use hstreamdb::bindings::{StructEncoder, label};
-use std::ops::Range;
+use std::{borrow::Cow, ops::Range};
+
+/// The argument `nan`: the stored form of NaN and the infinities.
+#[derive(Debug, Default, Clone, Copy)]
+pub enum NonFinite {
+    #[default]
+    Error,
+    Keep,
+    Null,
+}
+
+impl NonFinite {
+    pub fn from_name(name: &str) -> Option<Self> {
+        match name {
+            "error" => Some(NonFinite::Error),
+            "keep" => Some(NonFinite::Keep),
+            "null" => Some(NonFinite::Null),
+            _ => None,
+        }
+    }
+}
 
 /// The encoder of a record, and the buffer for the text of a cell.
 #[derive(Debug, Default)]
 pub struct Output {
     pub encoder: StructEncoder,
     pub text: String,
+    pub non_finite: NonFinite,
 }
 
 impl Output {
@@ -33,7 +55,8 @@ impl Output {
             Scalar::Bool(truth) => self.encoder.bool(truth),
             // It is small enough to be exact.
             Scalar::Integer(number) => self.encoder.number(number as f64),
-            Scalar::Float(number) => self.encoder.number(number),
+            Scalar::Float(number) if number.is_finite() => self.encoder.number(number),
+            Scalar::Float(number) => return self.non_finite(number),
             Scalar::Text(text) => self.encoder.text(text),
             Scalar::Formatted => self.encoder.text(&self.text),
             Scalar::Labelled(label) => {
@@ -51,6 +74,21 @@ impl Output {
             }
         }
         Ok(())
+    }
+
+    #[cold]
+    fn non_finite(&mut self, number: f64) -> Result<(), Mismatch> {
+        match self.non_finite {
+            NonFinite::Error => Err(Mismatch::new(
+                "a record cannot store NaN or an infinity as a number; pass nan=\"keep\" or nan=\"null\"",
+            )),
+            NonFinite::Null => self.scalar(Scalar::Null),
+            NonFinite::Keep => {
+                let infinity = if number > 0.0 { "Infinity" } else { "-Infinity" };
+                self.text.replace_range(.., if number.is_nan() { "NaN" } else { infinity });
+                self.scalar(Scalar::Labelled(label::name::FLOAT))
+            }
+        }
     }
 
     /// Begins an object with a field that has the buffered text.
@@ -96,8 +134,17 @@ impl<'a> Cells<'a> {
     }
 
     pub fn new(field: &Field, array: &'a dyn Array) -> Result<Self, Mismatch> {
-        let unsupported =
-            || Mismatch::new(format!("a record cannot store {}; cast the column", array.data_type()));
+        let unsupported = || {
+            let name =
+                field.extension_type_name().map_or_else(|| array.data_type().to_string(), str::to_owned);
+            let details = field.extension_type_metadata().unwrap_or_default();
+            Mismatch::new(format!(
+                "a record cannot store {name}{details}; cast the column, for example to strings"
+            ))
+        };
+        if extensions::is_opaque(field, array.data_type()) {
+            return Err(unsupported());
+        }
         let list = |ranges, item: &Field, items: &'a ArrayRef| {
             Cells::new(item, items).map(|items| Content::List(ranges, Box::new(items)))
         };
@@ -127,8 +174,10 @@ impl<'a> Cells<'a> {
             DataType::Map(..) => {
                 let array = array.as_map();
                 let (key, value) = array.entries_fields();
-                if !decoded_type(key.data_type()).is_string() {
-                    return Err(Mismatch::new("the keys of a map must be strings; cast them"));
+                if !is_map_key(key) {
+                    return Err(Mismatch::new(
+                        "the keys of a map must be strings, integers, decimals, dates or UUIDs; cast them",
+                    ));
                 }
                 let entries = [Cells::new(key, array.keys())?, Cells::new(value, array.values())?];
                 Content::Map(between(array.value_offsets()), Box::new(entries))
@@ -147,9 +196,7 @@ impl<'a> Cells<'a> {
                 DataType::Int32 => runs::<Int32Type>(values, array)?,
                 _ => runs::<Int64Type>(values, array)?,
             },
-            _ => {
-                Content::Scalars(scalar::reader(array, field.extension_type_name()).ok_or_else(unsupported)?)
-            }
+            _ => Content::Scalars(scalar::reader(array, field).ok_or_else(unsupported)?),
         };
         Ok(Cells { nulls: array.nulls(), content })
     }
@@ -207,21 +254,34 @@ fn write_entries(range: Range<usize>, entries: &[Cells<'_>; 2], output: &mut Out
     let [keys, values] = entries;
     let mut sorted = Vec::with_capacity(range.len());
     for entry in range {
-        let Scalar::Text(name) = keys.scalar(entry, &mut output.text)? else {
-            return Err(Mismatch::new("a key of the map is null"));
+        let name = match keys.scalar(entry, &mut output.text)? {
+            Scalar::Text(name) => Cow::Borrowed(name),
+            Scalar::Integer(number) => number.to_string().into(),
+            Scalar::Formatted | Scalar::Labelled(_) => output.text.clone().into(),
+            _ => return Err(Mismatch::new("a key of the map is null")),
         };
         sorted.push((name, entry));
     }
     sorted.sort_unstable();
     let mut previous = None;
-    for (name, entry) in sorted {
+    for (name, entry) in &sorted {
         if previous.replace(name) == Some(name) {
             return Err(Mismatch::new("the map has this key several times").in_field(name));
         }
         output.encoder.name(name);
-        values.write(entry, output).map_err(|mismatch| mismatch.in_field(name))?;
+        values.write(*entry, output).map_err(|mismatch| mismatch.in_field(name))?;
     }
     Ok(())
+}
+
+/// Returns whether the values have an exact text, which can name a field.
+pub fn is_map_key(field: &Field) -> bool {
+    match (decoded_type(field.data_type()), field.extension_type_name()) {
+        (_, Some(extensions::BOOL8)) => false,
+        (DataType::Date32 | DataType::Date64, _)
+        | (DataType::FixedSizeBinary(16), Some(extensions::UUID)) => true,
+        (other, _) => other.is_string() || (other.is_numeric() && !other.is_floating()),
+    }
 }
 
 /// Returns the type of the values of a dictionary or a run-end encoded array, or else the type itself.

@@ -1,6 +1,11 @@
 //! [`Chunk`]: collects records into one Arrow record batch of bounded size.
 
-use super::{column::Columns, mismatch::Mismatch, tokens::RecordDecoder, value::Cursor};
+use super::{
+    column::{Columns, Rules},
+    mismatch::Mismatch,
+    tokens::RecordDecoder,
+    value::Cursor,
+};
 use arrow_array::{
     RecordBatch, RecordBatchOptions,
     builder::{StringBuilder, TimestampMillisecondBuilder},
@@ -16,35 +21,39 @@ const MAX_BYTES: usize = 8 << 20;
 /// A missing field takes a cell, but no bytes in its record.
 const MAX_CELLS: usize = 2 << 20;
 
+/// SQL has the same names.
+const METADATA_NAMES: [&str; 3] = ["@id", "@key", "@time"];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LayoutOptions {
+    pub has_metadata: bool,
+    pub rules: Rules,
+}
+
 /// The columns of a table.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
     pub schema: SchemaRef,
     /// The columns that come from the payload. The metadata columns follow them.
     fields: Fields,
-    has_metadata: bool,
-    ignores_extra: bool,
+    options: LayoutOptions,
 }
 
 impl Layout {
     /// Fails if records cannot be read with the schema.
-    pub fn new(schema: &Schema, has_metadata: bool, ignores_extra: bool) -> Result<Self, Mismatch> {
-        // SQL has the same names.
-        let metadata = [
-            ("@id", DataType::Utf8),
-            ("@key", DataType::Utf8),
-            ("@time", DataType::Timestamp(TimeUnit::Millisecond, Some("UTC".into()))),
-        ];
-        let metadata = metadata.into_iter().filter(|_| has_metadata);
+    pub fn new(schema: &Schema, options: LayoutOptions) -> Result<Self, Mismatch> {
+        let time = DataType::Timestamp(TimeUnit::Millisecond, Some("UTC".into()));
+        let types = [DataType::Utf8, DataType::Utf8, time];
+        let metadata = METADATA_NAMES.into_iter().zip(types).filter(|_| options.has_metadata);
         let metadata: Fields = metadata.map(|(name, data_type)| Field::new(name, data_type, false)).collect();
         let fields: Fields =
             schema.fields().iter().filter(|field| metadata.find(field.name()).is_none()).cloned().collect();
-        Columns::new(&fields, ignores_extra)?;
+        Columns::new(&fields, options.rules)?;
         let all: Fields = fields.iter().chain(&metadata).cloned().collect();
         let schema = Schema::new(all).with_metadata(schema.metadata().clone());
         // The C interface does not allow every name.
         FFI_ArrowSchema::try_from(&schema).map_err(|error| Mismatch::new(error.to_string()))?;
-        Ok(Layout { schema: Arc::new(schema), fields, has_metadata, ignores_extra })
+        Ok(Layout { schema: Arc::new(schema), fields, options })
     }
 }
 
@@ -66,12 +75,15 @@ struct MetadataColumns {
 
 impl Chunk {
     pub fn new(layout: &Layout) -> Result<Self, Mismatch> {
-        let columns = Columns::new(&layout.fields, layout.ignores_extra)?;
+        let LayoutOptions { has_metadata, rules } = layout.options;
+        // A table with metadata columns may have been appended. The columns describe the new records.
+        let hidden: &[&str] = if has_metadata { &METADATA_NAMES } else { &[] };
+        let columns = Columns::new(&layout.fields, rules)?.skipping(hidden);
         Ok(Chunk {
             schema: layout.schema.clone(),
             max_rows: (MAX_CELLS / columns.cells_per_row().max(1)).clamp(1, MAX_ROWS),
             columns,
-            metadata: layout.has_metadata.then(MetadataColumns::default),
+            metadata: has_metadata.then(MetadataColumns::default),
             decoder: RecordDecoder::default(),
             bytes: 0,
         })

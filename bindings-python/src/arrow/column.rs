@@ -1,18 +1,29 @@
 //! Builds Arrow arrays from the values of records.
 
 use super::{
+    cells::is_map_key,
     extensions,
     field_index::FieldIndex,
     fixed_width::{self, MALFORMED, Refusal},
     mismatch::Mismatch,
+    period::Frequency,
     value::{Cursor, Value},
 };
 use arrow_array::builder::make_view;
-use arrow_buffer::{ArrowNativeType, BooleanBufferBuilder, Buffer, NullBufferBuilder};
+use arrow_buffer::{ArrowNativeType, BooleanBufferBuilder, Buffer, NullBufferBuilder, i256};
 use arrow_data::ArrayData;
 use arrow_schema::{ArrowError, DataType, FieldRef, Fields};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use std::collections::HashMap;
+
+/// The settings for values that a schema does not describe exactly.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Rules {
+    /// Skips the fields that have no column.
+    pub ignores_extra: bool,
+    /// Whether the application gave the schema. Only then does an integer column take digits in a string.
+    pub is_declared: bool,
+}
 
 /// The columns of a record or of a struct.
 pub struct Columns {
@@ -20,21 +31,28 @@ pub struct Columns {
     columns: Vec<Column>,
     rows: usize,
     ignores_extra: bool,
+    /// The fields that are skipped in any case.
+    skipped: &'static [&'static str],
 }
 
 impl Columns {
-    /// Fails for repeated names and unsupported types. `ignores_extra` skips the fields that have no column.
-    pub fn new(fields: &Fields, ignores_extra: bool) -> Result<Self, Mismatch> {
+    /// Fails for repeated names and unsupported types.
+    pub fn new(fields: &Fields, rules: Rules) -> Result<Self, Mismatch> {
         let (mut index, mut columns) = (FieldIndex::default(), Vec::new());
         for field in fields {
             let column = match index.find(field.name(), None) {
                 Some(_) => Err(Mismatch::new("several columns have this name")),
-                None => Column::new(field, ignores_extra),
+                None => Column::new(field, rules),
             };
             columns.push(column.map_err(|mismatch| mismatch.in_field(field.name()))?);
             index.add(field.name());
         }
-        Ok(Columns { index, columns, rows: 0, ignores_extra })
+        Ok(Columns { index, columns, rows: 0, ignores_extra: rules.ignores_extra, skipped: &[] })
+    }
+
+    /// Skips the fields with these names, which have no column.
+    pub fn skipping(self, skipped: &'static [&'static str]) -> Self {
+        Columns { skipped, ..self }
     }
 
     pub fn rows(&self) -> usize {
@@ -52,7 +70,7 @@ impl Columns {
         for _ in 0..count {
             let name = cursor.name();
             let Some(position) = self.index.find(name, previous) else {
-                if !self.ignores_extra {
+                if !self.ignores_extra && !self.skipped.contains(&name) {
                     let reason = "the schema has no such field, and ignore_extra is not set";
                     return Err(Mismatch::new(reason).in_field(name));
                 }
@@ -92,7 +110,8 @@ enum Content {
     Null,
     Boolean(BooleanBufferBuilder),
     /// Numbers and times.
-    Fixed(FixedValues),
+    Fixed(FixedValues, Notation),
+    WideDecimal(FixedValues, u8, i8),
     FixedBinary {
         values: FixedValues,
         is_uuid: bool,
@@ -105,8 +124,9 @@ enum Content {
     Dictionary {
         keys: FixedValues,
         key_type: DataType,
-        known: HashMap<String, i64>,
-        texts: Box<Column>,
+        /// The key of each value, by its text or else by its JSON text.
+        known: HashMap<Vec<u8>, i64>,
+        values: Box<Column>,
     },
     List {
         ends: Vec<usize>,
@@ -123,6 +143,43 @@ enum Content {
         items: Box<Column>,
     },
     Struct(Columns),
+}
+
+/// A further stored form that a column of integers takes.
+#[derive(Clone, Copy)]
+enum Notation {
+    None,
+    Digits,
+    Boolean,
+    Period(Frequency),
+}
+
+impl Notation {
+    fn of(field: &FieldRef, rules: Rules) -> Self {
+        match field.extension_type_name() {
+            _ if !field.data_type().is_integer() || !rules.is_declared => Notation::None,
+            Some(extensions::BOOL8) => Notation::Boolean,
+            Some(extensions::PERIOD) => Frequency::of(field).map_or(Notation::None, Notation::Period),
+            _ => Notation::Digits,
+        }
+    }
+
+    /// Replaces a value in this notation with its number.
+    #[inline]
+    fn resolve(self, value: Value<'_>) -> Result<Value<'_>, Refusal> {
+        match (self, value) {
+            (Notation::Boolean, Value::Bool(truth)) => Ok(Value::Integer(truth.into())),
+            (Notation::Period(frequency), Value::Text(text)) => {
+                frequency.number(text).map(Value::Integer).ok_or(MALFORMED)
+            }
+            // A text such as `007` would not come back.
+            (Notation::Digits, Value::Text(text)) => {
+                let is_exact = text.parse().is_ok_and(|number: i128| number.to_string() == text);
+                is_exact.then_some(Value::Decimal(text)).ok_or(MALFORMED)
+            }
+            _ => Ok(value),
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -157,9 +214,9 @@ impl FixedValues {
 }
 
 impl Column {
-    fn new(field: &FieldRef, ignores_extra: bool) -> Result<Self, Mismatch> {
+    fn new(field: &FieldRef, rules: Rules) -> Result<Self, Mismatch> {
         let unsupported = || Mismatch::new(format!("records cannot be read as {}", field.data_type()));
-        let child = |field: &FieldRef| Column::new(field, ignores_extra).map(Box::new);
+        let child = |field: &FieldRef| Column::new(field, rules).map(Box::new);
         let bytes = |format| Content::Bytes { ends: Vec::new(), bytes: Vec::new(), format };
         let size = |size: i32| usize::try_from(size).map_err(|_| unsupported());
         let extension = field.extension_type_name();
@@ -173,11 +230,11 @@ impl Column {
                 values: FixedValues::new(size(*width)?),
                 is_uuid: extension == Some(extensions::UUID),
             },
-            DataType::Dictionary(key, text) if key.is_integer() && text.is_string() => Content::Dictionary {
+            DataType::Dictionary(key, value) if key.is_integer() => Content::Dictionary {
                 keys: FixedValues::new(fixed_width::width(key).ok_or_else(unsupported)?),
                 key_type: DataType::clone(key),
                 known: HashMap::new(),
-                texts: child(&arrow_schema::Field::new("", DataType::clone(text), false).into())?,
+                values: child(&arrow_schema::Field::new("", DataType::clone(value), false).into())?,
             },
             DataType::List(item) | DataType::LargeList(item) => {
                 Content::List { ends: Vec::new(), items: child(item)? }
@@ -186,18 +243,22 @@ impl Column {
                 Content::FixedList { size: size(*count)?, items: child(item)? }
             }
             DataType::Map(entry, false) => match entry.data_type() {
-                DataType::Struct(pair) if pair.len() == 2 && pair[0].data_type().is_string() => {
-                    Content::Map {
-                        ends: Vec::new(),
-                        entry: entry.data_type().clone(),
-                        keys: child(&pair[0])?,
-                        items: child(&pair[1])?,
-                    }
-                }
+                DataType::Struct(pair) if pair.len() == 2 && is_map_key(&pair[0]) => Content::Map {
+                    ends: Vec::new(),
+                    entry: entry.data_type().clone(),
+                    keys: child(&pair[0])?,
+                    items: child(&pair[1])?,
+                },
                 _ => return Err(unsupported()),
             },
-            DataType::Struct(fields) => Content::Struct(Columns::new(fields, ignores_extra)?),
-            other => Content::Fixed(FixedValues::new(fixed_width::width(other).ok_or_else(unsupported)?)),
+            DataType::Struct(fields) => Content::Struct(Columns::new(fields, rules)?),
+            DataType::Decimal256(precision, scale) => {
+                Content::WideDecimal(FixedValues::new(size_of::<i256>()), *precision, *scale)
+            }
+            other => {
+                let width = fixed_width::width(other).ok_or_else(unsupported)?;
+                Content::Fixed(FixedValues::new(width), Notation::of(field, rules))
+            }
         };
         Ok(Column { field: field.clone(), nulls: NullBufferBuilder::new(0), content })
     }
@@ -222,7 +283,12 @@ impl Column {
             (_, Value::Null) => {
                 return Err(Mismatch::new("the value is null or missing, but the column is not nullable"));
             }
-            (Content::Fixed(values), _) => {
+            (Content::WideDecimal(values, precision, scale), _) => {
+                let units = fixed_width::wide_decimal(value, *precision, *scale).map_err(refuse)?;
+                values.bytes.extend_from_slice(&units.to_le_bytes());
+            }
+            (Content::Fixed(values, notation), _) => {
+                let value = notation.resolve(value).map_err(refuse)?;
                 values.push(fixed_width::bits(value, field.data_type()).map_err(refuse)?);
             }
             (Content::Boolean(values), Value::Bool(truth)) => values.append(truth),
@@ -250,15 +316,8 @@ impl Column {
                     return Err(refuse(OTHER_LENGTH));
                 }
             }
-            (Content::Dictionary { keys, key_type, known, texts }, Value::Text(text)) => {
-                let key = if let Some(key) = known.get(text) {
-                    *key
-                } else {
-                    let key = i64::try_from(known.len()).unwrap_or(i64::MAX);
-                    texts.push(value, cursor)?;
-                    known.insert(text.to_owned(), key);
-                    key
-                };
+            (Content::Dictionary { keys, key_type, known, values }, _) => {
+                let key = dictionary_key(known, values, value, cursor)?;
                 let full = |_| refuse(Refusal::Value("does not fit into the dictionary, which is full"));
                 keys.push(fixed_width::bits(Value::Integer(key), key_type).map_err(full)?);
             }
@@ -273,7 +332,7 @@ impl Column {
             (Content::Map { ends, keys, items, .. }, Value::Object(count)) => {
                 for _ in 0..count {
                     let name = cursor.name();
-                    keys.push(Value::Text(name), cursor)?;
+                    keys.push(Value::Text(name), cursor).map_err(|mismatch| mismatch.in_field(name))?;
                     items.push(cursor.value(), cursor).map_err(|mismatch| mismatch.in_field(name))?;
                 }
                 ends.push(items.nulls.len());
@@ -295,7 +354,8 @@ impl Column {
         match &mut self.content {
             Content::Null => {}
             Content::Boolean(values) => values.append(false),
-            Content::Fixed(values)
+            Content::Fixed(values, _)
+            | Content::WideDecimal(values, ..)
             | Content::FixedBinary { values, .. }
             | Content::Dictionary { keys: values, .. } => values.push_zeros(),
             Content::Bytes { ends, .. } | Content::List { ends, .. } | Content::Map { ends, .. } => {
@@ -320,16 +380,16 @@ impl Column {
             // This type has no validity bitmap.
             Content::Null => return array.build(),
             Content::Boolean(mut values) => array.add_buffer(values.finish().into_inner()),
-            Content::Fixed(values) | Content::FixedBinary { values, .. } => {
-                array.add_buffer(values.bytes.into())
-            }
+            Content::Fixed(values, _)
+            | Content::WideDecimal(values, ..)
+            | Content::FixedBinary { values, .. } => array.add_buffer(values.bytes.into()),
             Content::Bytes { ends, bytes, .. } => match data_type {
                 DataType::Utf8View | DataType::BinaryView => array.add_buffer(views(&ends, &bytes)?),
                 _ => array.add_buffer(offsets(&ends)?),
             }
             .add_buffer(bytes.into()),
-            Content::Dictionary { keys, texts, .. } => {
-                array.add_buffer(keys.bytes.into()).add_child_data(texts.finish()?)
+            Content::Dictionary { keys, values, .. } => {
+                array.add_buffer(keys.bytes.into()).add_child_data(values.finish()?)
             }
             Content::List { ends, items } => {
                 array.add_buffer(offsets(&ends)?).add_child_data(items.finish()?)
@@ -357,6 +417,34 @@ fn refused(field: &FieldRef, value: Value<'_>, refusal: Refusal) -> Mismatch {
             format!("the column is {column}, but the value is {} that {reason}", value.noun())
         }
     })
+}
+
+/// Returns the position of a value in a dictionary, and adds the value if it is new.
+fn dictionary_key(
+    known: &mut HashMap<Vec<u8>, i64>,
+    values: &mut Column,
+    value: Value<'_>,
+    cursor: &mut Cursor<'_>,
+) -> Result<i64, Mismatch> {
+    let (mut after, mut json) = (*cursor, Vec::new());
+    let identity = match value {
+        Value::Text(text) if values.field.data_type().is_string() => text.as_bytes(),
+        _ if values.field.data_type().is_string() => {
+            return Err(refused(&values.field, value, Refusal::Type));
+        }
+        _ => {
+            after.write_json(value, &mut json).map_err(|_| refused(&values.field, value, MALFORMED))?;
+            &json
+        }
+    };
+    if let Some(key) = known.get(identity) {
+        *cursor = after;
+        return Ok(*key);
+    }
+    let key = i64::try_from(known.len()).unwrap_or(i64::MAX);
+    values.push(value, cursor)?;
+    known.insert(identity.to_owned(), key);
+    Ok(key)
 }
 
 fn repeated(name: &str) -> Mismatch {

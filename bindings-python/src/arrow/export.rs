@@ -2,15 +2,15 @@
 
 use super::{
     capsule,
-    chunk::Layout,
-    inference::Inference,
+    chunk::{Layout, LayoutOptions},
+    column::Rules,
+    sample::{Inferred, SampleSize, infer},
     source::{OPERATION, Origin, Source},
     stream::{SharedSource, TableStream, already_read},
-    tokens::RecordDecoder,
     waiting::{Failure, Waiter},
 };
 use crate::{caller::Caller, errors, fork_guard::ForkGuard, gate, lock::lock};
-use arrow_schema::{DataType, Field, Schema};
+use arrow_schema::Schema;
 use hstreamdb::{Error, ErrorKind};
 use pyo3::{prelude::*, types::PyCapsule};
 use std::sync::{
@@ -18,26 +18,28 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::SeqCst},
 };
 
-/// The default of `infer_records`.
-pub const INFER_RECORDS: usize = 10_000;
-/// The sample ends early at this size, unless it is meant to have all records.
-const MAX_SAMPLE_BYTES: usize = 256 << 20;
-
 /// The arguments of `as_table`.
 #[derive(Debug, Clone)]
 pub struct TableOptions {
-    /// `None` means all records.
-    pub infer_records: Option<usize>,
+    pub infer_records: SampleSize,
     pub ignore_extra: bool,
     pub metadata: bool,
+}
+
+impl TableOptions {
+    fn of_layout(&self, is_declared: bool) -> LayoutOptions {
+        LayoutOptions {
+            has_metadata: self.metadata,
+            rules: Rules { ignores_extra: self.ignore_extra, is_declared },
+        }
+    }
 }
 
 #[derive(Debug, Clone)]
 struct Settings {
     options: TableOptions,
     schema: Option<Schema>,
-    /// The inferred schema and the number of records in the sample.
-    inferred: Option<(Schema, usize)>,
+    inferred: Option<Inferred>,
 }
 
 pub struct TableExport {
@@ -52,7 +54,7 @@ pub struct TableExport {
 impl Default for TableExport {
     fn default() -> Self {
         let options =
-            TableOptions { infer_records: Some(INFER_RECORDS), ignore_extra: false, metadata: false };
+            TableOptions { infer_records: SampleSize::Adaptive, ignore_extra: false, metadata: false };
         TableExport {
             settings: Mutex::new(Settings { options, schema: None, inferred: None }),
             source: ForkGuard::new(SharedSource::default()),
@@ -84,14 +86,14 @@ impl TableExport {
         caller.check(py)?;
         let _staying = gate::stay(py);
         let schema = schema.map(capsule::schema).transpose()?;
-        if options.infer_records == Some(0) {
+        if options.infer_records == SampleSize::Records(0) {
             return Err(errors::raise(
                 py,
                 &invalid("infer_records must be positive, or None for all records"),
             ));
         }
         if let Some(schema) = &schema {
-            layout(schema, &options).map_err(|error| errors::raise(py, &error))?;
+            layout(schema, options.of_layout(true)).map_err(|error| errors::raise(py, &error))?;
         }
         *lock(&self.settings) = Settings { options, schema, inferred: None };
         Ok(())
@@ -135,58 +137,26 @@ impl TableExport {
         }
         let Settings { options, schema, inferred } = lock(&self.settings).clone();
         if let Some(schema) = requested.or(schema) {
-            return Ok((layout(&schema, &options)?, String::new()));
+            return Ok((layout(&schema, options.of_layout(true))?, String::new()));
         }
-        let (schema, records) = if let Some(inferred) = inferred {
+        let Inferred { schema, records } = if let Some(inferred) = inferred {
             inferred
         } else {
             // The lock is not held while waiting. The sample stays in the source, also after a failure.
             let mut source = lock(&self.source).take().ok_or_else(already_read)?;
-            let inferred = infer(&mut source, options.infer_records);
+            let inferred = infer(&mut source, options.infer_records, options.of_layout(false));
             *lock(&self.source) = Some(source);
             lock(&self.settings).inferred.insert(inferred?).clone()
         };
         let advice = format!(
             "; the schema was inferred from the first {records} records; call as_table with a schema or a larger infer_records"
         );
-        Ok((layout(&schema, &options)?, advice))
+        Ok((layout(&schema, options.of_layout(false))?, advice))
     }
 }
 
-/// Infers the schema from the first records, and returns it with their number.
-fn infer(source: &mut Source, limit: Option<usize>) -> Result<(Schema, usize), Failure> {
-    let (max_records, max_bytes) = limit.map_or((usize::MAX, usize::MAX), |limit| (limit, MAX_SAMPLE_BYTES));
-    let (mut inference, mut decoder) = (Inference::default(), RecordDecoder::default());
-    let (mut batches, mut records, mut bytes) = (0, 0, 0);
-    while records < max_records
-        && bytes < max_bytes
-        && (batches < source.batches.len() || source.pull(None)?)
-    {
-        source.waiter.check_signals()?;
-        let batch = &source.batches[batches];
-        let content = batch.content()?;
-        for (id, record) in batch.ids().iter().zip(content.records()).take(max_records - records) {
-            let payload = &content.bytes()[record.payload()];
-            let mut advice = "";
-            let decoded = decoder.decode(record.kind(), payload, |tokens| {
-                advice = "; call as_table with a schema";
-                inference.add(tokens)
-            });
-            decoded.map_err(|mismatch| source.origin.mismatch(*id, records, &mismatch, advice))?;
-            records += 1;
-        }
-        (batches, bytes) = (batches + 1, bytes + content.bytes().len());
-    }
-    let mut fields = inference.finish(&source.columns());
-    if records == 0 && fields.is_empty() {
-        // DuckDB rejects a table without columns.
-        fields = vec![Field::new("@id", DataType::Utf8, false)].into();
-    }
-    Ok((Schema::new(fields), records))
-}
-
-fn layout(schema: &Schema, options: &TableOptions) -> hstreamdb::Result<Layout> {
-    Layout::new(schema, options.metadata, options.ignore_extra)
+fn layout(schema: &Schema, options: LayoutOptions) -> hstreamdb::Result<Layout> {
+    Layout::new(schema, options)
         .map_err(|mismatch| invalid(format!("the schema is not supported: {mismatch}")))
 }
 

@@ -1,6 +1,8 @@
-//! Converts a value to the bits of a number or a time in an Arrow column. Only `Float32` rounds.
+//! Converts a value to the bits of a number or a time in an Arrow column. Only the narrow floats round.
 
 use super::value::{Value, significant_fraction_digits};
+use arrow_array::{ArrowPrimitiveType, types::Float16Type};
+use arrow_buffer::i256;
 use arrow_schema::{DataType, IntervalUnit, TimeUnit};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hstreamdb::{
@@ -27,9 +29,9 @@ pub const MALFORMED: Refusal = Refusal::Value("has the wrong format");
 /// Returns the bytes per value, or `None` if [`bits`] does not support the type.
 pub fn width(data_type: &DataType) -> Option<usize> {
     match data_type {
-        DataType::Float16
-        | DataType::Decimal256(..)
-        | DataType::Interval(IntervalUnit::YearMonth | IntervalUnit::DayTime) => None,
+        DataType::Decimal256(..) | DataType::Interval(IntervalUnit::YearMonth | IntervalUnit::DayTime) => {
+            None
+        }
         _ => data_type.primitive_width(),
     }
 }
@@ -51,6 +53,11 @@ pub fn bits(value: Value<'_>, data_type: &DataType) -> Result<i128, Refusal> {
             let double = float(value)?;
             let single = double as f32;
             (single.is_finite() == double.is_finite()).then_some(single.to_bits().into()).ok_or(INEXACT)
+        }
+        DataType::Float16 => {
+            let double = float(value)?;
+            let half = <Float16Type as ArrowPrimitiveType>::Native::from_f64(double);
+            (half.is_finite() == double.is_finite()).then_some(half.to_bits().into()).ok_or(INEXACT)
         }
         DataType::Decimal32(precision, scale)
         | DataType::Decimal64(precision, scale)
@@ -121,23 +128,52 @@ fn decimal(value: Value<'_>, scale: i8) -> Result<i128, Refusal> {
     }
 }
 
-/// Parses digits with an optional sign, point and exponent.
-fn scaled(text: &str, scale: i8) -> Result<i128, Refusal> {
+/// Returns a number of up to 76 digits in units of `10^-scale`.
+pub fn wide_decimal(value: Value<'_>, precision: u8, scale: i8) -> Result<i256, Refusal> {
+    let text = match value {
+        Value::Integer(number) => number.to_string(),
+        Value::Float(number, None) => number.to_string(),
+        Value::Decimal(text) | Value::Text(text) | Value::Float(_, Some(text)) => text.to_owned(),
+        _ => return Err(Refusal::Type),
+    };
+    let (sign, digits, exponent) = digits_of(&text)?;
+    let (mut digits, ten) = (digits.skip_while(|digit| *digit == 0).collect::<Vec<_>>(), i256::from_i128(10));
+    let mut shift = exponent + i64::from(scale);
+    while digits.pop_if(|digit| *digit == 0).is_some() {
+        shift += 1;
+    }
+    if digits.is_empty() {
+        return Ok(i256::ZERO);
+    }
+    let zeros = usize::try_from(shift).map_err(|_| INEXACT)?;
+    if digits.len().saturating_add(zeros) > precision.into() {
+        return Err(INEXACT);
+    }
+    let mut digits = digits.into_iter().chain(std::iter::repeat_n(0, zeros));
+    let add = |units: i256, digit| units.checked_mul(ten)?.checked_add(i256::from_i128(sign * digit));
+    digits.try_fold(i256::ZERO, add).ok_or(INEXACT)
+}
+
+/// Parses digits with an optional sign, point and exponent. Returns the sign, the digits and their power of ten.
+fn digits_of(text: &str) -> Result<(i128, impl Iterator<Item = i128>, i64), Refusal> {
     let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (sign, unsigned) = number.strip_prefix('-').map_or((1, number), |unsigned| (-1, unsigned));
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-    if whole.is_empty() {
+    let fraction = fraction.trim_end_matches('0');
+    let digits = whole.bytes().chain(fraction.bytes());
+    if whole.is_empty() || !digits.clone().all(|digit| digit.is_ascii_digit()) {
         return Err(MALFORMED);
     }
-    let (mut units, mut shift) = (0_i128, i64::from(exponent.parse::<i32>().map_err(|_| MALFORMED)?));
-    for (is_fraction, digits) in [(false, whole), (true, fraction.trim_end_matches('0'))] {
-        for digit in digits.chars() {
-            let digit = digit.to_digit(10).ok_or(MALFORMED)?;
-            units = units.checked_mul(10).and_then(|units| units.checked_add(digit.into())).ok_or(INEXACT)?;
-            shift -= i64::from(is_fraction);
-        }
-    }
-    shifted(sign * units, shift + i64::from(scale))
+    let exponent = i64::from(exponent.parse::<i32>().map_err(|_| MALFORMED)?);
+    let places = i64::try_from(fraction.len()).map_err(|_| INEXACT)?;
+    Ok((sign, digits.map(|digit| i128::from(digit - b'0')), exponent - places))
+}
+
+/// Returns the number of a text in units of `10^-scale`.
+fn scaled(text: &str, scale: i8) -> Result<i128, Refusal> {
+    let (sign, mut digits, exponent) = digits_of(text)?;
+    let units = digits.try_fold(0_i128, |units, digit| units.checked_mul(10)?.checked_add(digit));
+    shifted(sign * units.ok_or(INEXACT)?, exponent + i64::from(scale))
 }
 
 /// Multiplies by `10^shift`.
@@ -181,9 +217,20 @@ pub fn invalid_label_text(value: Value<'_>) -> Option<&str> {
 
 /// Returns the days since 1970.
 fn date(value: Value<'_>) -> Result<i128, Refusal> {
-    let (Value::Date(text) | Value::Text(text)) = value else { return Err(Refusal::Type) };
-    let date: NaiveDate = text.parse().map_err(|_| MALFORMED)?;
-    Ok((date - DateTime::UNIX_EPOCH.date_naive()).num_days().into())
+    let (Value::Date(text) | Value::Timestamp(text) | Value::Text(text)) = value else {
+        return Err(Refusal::Type);
+    };
+    match (text.parse::<NaiveDate>(), value) {
+        (Ok(date), Value::Date(_) | Value::Text(_)) => {
+            Ok((date - DateTime::UNIX_EPOCH.date_naive()).num_days().into())
+        }
+        (_, Value::Date(_)) => Err(MALFORMED),
+        // JavaScript has no type for a date, and stores its midnight.
+        _ => match timestamp(value, true).map_err(|_| MALFORMED)? {
+            nanos if nanos % DAY_NANOS == 0 => Ok(nanos / DAY_NANOS),
+            _ => Err(Refusal::Value("is not at midnight UTC")),
+        },
+    }
 }
 
 /// Returns the nanoseconds since midnight.

@@ -2,12 +2,13 @@
 //!
 //! The reader of `arrow_array` cannot be used, because it refuses the null columns of polars.
 
+use super::mismatch::Mismatch;
 use arrow_array::{
     RecordBatch, RecordBatchOptions, StructArray,
     ffi::{FFI_ArrowArray, FFI_ArrowSchema, from_ffi_and_data_type},
     ffi_stream::FFI_ArrowArrayStream,
 };
-use arrow_schema::{ArrowError, DataType, Schema, SchemaRef};
+use arrow_schema::{ArrowError, DataType, Field, Schema, SchemaRef};
 use std::ffi::{CStr, c_int, c_void};
 
 /// Use it without the GIL, because the library may wait for threads that need it.
@@ -24,7 +25,10 @@ impl ImportedStream {
         // SAFETY: the function belongs to this stream, which is not released.
         let status = unsafe { get_schema(&raw mut stream, &raw mut schema) };
         check(&mut stream, status)?;
-        let schema = Schema::try_from(&schema).map_err(|error| error.to_string())?.into();
+        let schema = match schema.format() {
+            "+s" => Schema::new(schema.children().map(column).collect::<Result<Vec<_>, _>>()?).into(),
+            _ => return Err("the stream has single values instead of rows".into()),
+        };
         Ok(ImportedStream { stream, schema })
     }
 
@@ -57,6 +61,33 @@ impl ImportedStream {
             &options,
         )
     }
+}
+
+/// Converts the field of a column. A dictionary's field takes the extension type of its values, for which
+/// `DataType::Dictionary` has no place.
+fn column(schema: &FFI_ArrowSchema) -> Result<Field, String> {
+    let convert = || {
+        if schema.children().any(has_dictionary_of_extension) {
+            return Err(ArrowError::NotYetImplemented("a nested dictionary of an extension type".into()));
+        }
+        let field = Field::try_from(schema)?;
+        Ok(match schema.dictionary().map(Field::try_from).transpose()? {
+            Some(values) if values.extension_type_name().is_some() => {
+                field.with_metadata(values.metadata().clone())
+            }
+            _ => field,
+        })
+    };
+    convert().map_err(|error| {
+        let mismatch = Mismatch::new(format!("its type is not supported ({error}); cast the column"));
+        mismatch.in_field(schema.name().unwrap_or_default()).to_string()
+    })
+}
+
+fn has_dictionary_of_extension(schema: &FFI_ArrowSchema) -> bool {
+    let is_extension =
+        |values| Field::try_from(values).is_ok_and(|values| values.extension_type_name().is_some());
+    schema.dictionary().is_some_and(is_extension) || schema.children().any(has_dictionary_of_extension)
 }
 
 /// Returns the library's message if the last call has failed.

@@ -42,7 +42,7 @@ impl Inference {
     }
 
     /// Returns the fields. Those named in `columns` come first, even if no record had them.
-    pub fn finish(self, columns: &[String]) -> Fields {
+    pub fn fields(&self, columns: &[String]) -> Fields {
         let mut others = self.record.fields();
         let mut fields: Vec<Field> = Vec::new();
         for name in columns {

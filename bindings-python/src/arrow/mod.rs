@@ -1,8 +1,8 @@
 //! Converts between records and Arrow columns, and exchanges them through the Arrow C stream interface.
 //!
-//! Reading: `source` pulls batches, `tokens` and `value` decode them, and `inference` and `column` build the schema and
-//! the arrays that `export` and `stream` hand out. Appending: `import` pulls batches, `row_encoder` encodes their rows,
-//! and `append` posts them.
+//! Reading: `source` pulls batches, `tokens` and `value` decode them, `sample` and `inference` find the schema, and
+//! `column` builds the arrays that `export` and `stream` hand out.
+//! Appending: `import` pulls batches, `row_encoder` encodes their rows, and `append` posts them.
 
 mod append;
 mod capsule;
@@ -16,7 +16,9 @@ mod fixed_width;
 mod import;
 mod inference;
 mod mismatch;
+mod period;
 mod row_encoder;
+mod sample;
 mod scalar;
 mod source;
 mod stream;
@@ -25,5 +27,6 @@ mod value;
 mod waiting;
 
 pub use append::TableAppend;
-pub use export::{INFER_RECORDS, TableExport, TableOptions};
+pub use export::{TableExport, TableOptions};
+pub use sample::SampleSize;
 pub use source::Origin;

@@ -1,8 +1,7 @@
 //! [`RowEncoder`]: encodes the rows of an Arrow record batch as records.
 
 use super::{
-    cells::{Cells, Output, decoded_type},
-    extensions,
+    cells::{Cells, NonFinite, Output, decoded_type, is_map_key},
     mismatch::Mismatch,
     scalar::Scalar,
 };
@@ -33,6 +32,7 @@ impl<'a> RowEncoder<'a> {
         batch: &'a arrow_array::RecordBatch,
         key: Option<&'a str>,
         attributes: &'a [(String, String)],
+        non_finite: NonFinite,
     ) -> Result<Self, Mismatch> {
         let fields = batch.schema_ref().fields();
         let key_cells = |name| match fields.find(name) {
@@ -50,7 +50,7 @@ impl<'a> RowEncoder<'a> {
             attributes,
             next_row: 0,
             row_count: batch.num_rows(),
-            output: Output::default(),
+            output: Output { non_finite, ..Output::default() },
         })
     }
 
@@ -82,17 +82,15 @@ impl<'a> RowEncoder<'a> {
 
 /// Returns whether the values have an obvious text.
 fn is_key(field: &Field) -> bool {
-    match decoded_type(field.data_type()) {
-        DataType::Null | DataType::Date32 | DataType::Date64 => true,
-        DataType::FixedSizeBinary(16) => field.extension_type_name() == Some(extensions::UUID),
-        other => other.is_string() || other.is_numeric(),
-    }
+    let data_type = decoded_type(field.data_type());
+    is_map_key(field) || data_type.is_floating() || *data_type == DataType::Null
 }
 
 /// Returns the key of a row. A whole number has the same key in an integer and a float column.
 fn key_of<'t, 'a: 't>(cells: &Cells<'a>, row: usize, text: &'t mut String) -> Result<&'t str, Mismatch> {
     match cells.scalar(row, text)? {
         Scalar::Null => return Ok(""),
+        Scalar::Float(number) if !number.is_finite() => return Ok(""),
         Scalar::Text(key) => return Ok(key),
         // Writing to a string cannot fail.
         Scalar::Integer(number) => _ = write!(text, "{number}"),

@@ -1,6 +1,6 @@
 //! Reads the cells of an Arrow array of scalars in the form in which records store them.
 
-use super::{extensions, fixed_width::nanos_per};
+use super::{extensions, fixed_width::nanos_per, period::Frequency};
 use arrow_array::{
     Array, ArrowPrimitiveType,
     cast::AsArray as _,
@@ -11,7 +11,7 @@ use arrow_array::{
     },
 };
 use arrow_buffer::ScalarBuffer;
-use arrow_schema::{DataType, IntervalUnit, TimeUnit};
+use arrow_schema::{DataType, Field, IntervalUnit, TimeUnit};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hstreamdb::{
     Interval,
@@ -20,7 +20,6 @@ use hstreamdb::{
 };
 use std::fmt::{Arguments, Display, Write as _};
 
-/// A record stores integers up to this magnitude as plain numbers.
 const DAY_SECONDS: i64 = 86_400;
 
 /// The stored form of a cell. The last three have their text in the caller's buffer.
@@ -42,18 +41,29 @@ pub type Cell<'a> = Result<Scalar<'a>, &'static str>;
 /// Reads the cell at an index. The buffer is empty.
 pub type ScalarReader<'a> = Box<dyn Fn(usize, &mut String) -> Cell<'a> + Send + Sync + 'a>;
 
-/// Returns the reader for an array, or `None` if it does not have scalars.
-pub fn reader<'a>(array: &'a dyn Array, extension: Option<&str>) -> Option<ScalarReader<'a>> {
+/// Returns the reader for an array, or `None` if a record cannot store its values.
+pub fn reader<'a>(array: &'a dyn Array, field: &Field) -> Option<ScalarReader<'a>> {
     macro_rules! cells {
         ($array:expr, $convert:expr) => {{
             let array = $array;
             Box::new(move |index, text| $convert(array.value(index), text))
         }};
     }
+    let extension = field.extension_type_name();
     let plain = |value, _: &mut String| Ok(Scalar::Text(value));
     Some(match *array.data_type() {
         DataType::Null => Box::new(|_, _| Ok(Scalar::Null)),
         DataType::Boolean => cells!(array.as_boolean(), |truth, _| Ok(Scalar::Bool(truth))),
+        DataType::Int8 if extension == Some(extensions::BOOL8) => {
+            primitives::<Int8Type>(array, |number, _| Ok(Scalar::Bool(number != 0)))
+        }
+        DataType::Int64 if extension == Some(extensions::PERIOD) => {
+            let frequency = Frequency::of(field)?;
+            primitives::<Int64Type>(array, move |number, text| {
+                *text = frequency.text(number).ok_or(OUT_OF_RANGE)?;
+                Ok(Scalar::Formatted)
+            })
+        }
         DataType::Int8 => primitives::<Int8Type>(array, integer),
         DataType::Int16 => primitives::<Int16Type>(array, integer),
         DataType::Int32 => primitives::<Int32Type>(array, integer),
@@ -62,9 +72,9 @@ pub fn reader<'a>(array: &'a dyn Array, extension: Option<&str>) -> Option<Scala
         DataType::UInt16 => primitives::<UInt16Type>(array, integer),
         DataType::UInt32 => primitives::<UInt32Type>(array, integer),
         DataType::UInt64 => primitives::<UInt64Type>(array, integer),
-        DataType::Float16 => primitives::<Float16Type>(array, |number, _| float(number.into())),
-        DataType::Float32 => primitives::<Float32Type>(array, |number, _| float(number.into())),
-        DataType::Float64 => primitives::<Float64Type>(array, |number, _| float(number)),
+        DataType::Float16 => primitives::<Float16Type>(array, |number, _| Ok(Scalar::Float(number.into()))),
+        DataType::Float32 => primitives::<Float32Type>(array, |number, _| Ok(Scalar::Float(number.into()))),
+        DataType::Float64 => primitives::<Float64Type>(array, |number, _| Ok(Scalar::Float(number))),
         DataType::Decimal32(_, scale) => decimals::<Decimal32Type>(array, scale),
         DataType::Decimal64(_, scale) => decimals::<Decimal64Type>(array, scale),
         DataType::Decimal128(_, scale) => decimals::<Decimal128Type>(array, scale),
@@ -155,11 +165,6 @@ fn integer<'a>(number: impl Into<i128>, text: &mut String) -> Cell<'a> {
         Ok(_) => write(text, format_args!("{number}"), Scalar::Labelled(label::name::INTEGER)),
         Err(_) => write(text, format_args!("{number}"), Scalar::Labelled(label::name::DECIMAL)),
     }
-}
-
-fn float<'a>(number: f64) -> Cell<'a> {
-    let reason = "a record cannot store NaN or an infinity; replace it with null";
-    number.is_finite().then_some(Scalar::Float(number)).ok_or(reason)
 }
 
 fn decimals<T: ArrowPrimitiveType<Native: Display>>(array: &dyn Array, scale: i8) -> ScalarReader<'_> {

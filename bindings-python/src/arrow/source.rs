@@ -1,10 +1,12 @@
 //! [`Source`]: the batches of a bounded reader or a finite query, for a thread without the GIL.
 
 use super::{
+    chunk::Layout,
     mismatch::Mismatch,
     waiting::{Failure, Waiter},
 };
 use crate::{gate, lazy_handle::LazyHandle, query_start::QueryStart, reports};
+use arrow_array::RecordBatch;
 use hstreamdb::{
     Error, ErrorKind, Reader, ReaderBuilder, ReceivedBatch, RecordId, Result,
     bindings::{CancelSafe, PendingDelivery, QueryDelivery},
@@ -85,20 +87,39 @@ impl Handle {
     }
 }
 
+/// The chunks that the first batches of a source give with one layout.
+pub struct ConvertedPrefix {
+    pub layout: Layout,
+    pub chunks: Vec<RecordBatch>,
+    pub batches: usize,
+}
+
 pub struct Source {
     pub origin: Origin,
     pub waiter: Waiter,
-    /// The batches that were pulled and not yet converted.
+    /// The batches that were pulled and not yet read.
     pub batches: VecDeque<ReceivedBatch>,
+    pub converted: Option<ConvertedPrefix>,
     handle: Handle,
     has_ended: bool,
+    /// The error of `pull_ahead`, for every later `pull`.
+    deferred_error: Option<Error>,
 }
 
 impl Source {
     /// Opens a reader that is not open yet, or waits until a query has started. Fails if there is no last record.
     pub fn open(origin: Origin, mut waiter: Waiter) -> Result<Self, Failure> {
         let handle = waiter.run(origin.clone().open())?;
-        Ok(Source { origin, waiter, batches: VecDeque::new(), handle, has_ended: false })
+        let batches = VecDeque::new();
+        Ok(Source {
+            origin,
+            waiter,
+            batches,
+            converted: None,
+            handle,
+            has_ended: false,
+            deferred_error: None,
+        })
     }
 
     /// Returns the columns of a query, as far as they are known.
@@ -109,8 +130,31 @@ impl Source {
         }
     }
 
+    /// Removes the batches that are already converted with this layout, and returns their chunks.
+    pub fn take_converted(&mut self, layout: &Layout) -> Vec<RecordBatch> {
+        let Some(prefix) = self.converted.take().filter(|prefix| prefix.layout == *layout) else {
+            return Vec::new();
+        };
+        self.batches.drain(..prefix.batches);
+        prefix.chunks
+    }
+
+    /// Like `pull`, but leaves an error of the client to the next `pull`, so that the rows before it can be read.
+    pub fn pull_ahead(&mut self, timeout: Duration) -> Result<bool, Failure> {
+        match self.pull(Some(timeout)) {
+            Err(Failure::Client(error)) => {
+                self.deferred_error = Some(error);
+                Ok(false)
+            }
+            pulled => pulled,
+        }
+    }
+
     /// Waits for more batches. Returns `false` at the end, or after `timeout`.
     pub fn pull(&mut self, timeout: Option<Duration>) -> Result<bool, Failure> {
+        if let Some(error) = &self.deferred_error {
+            return Err(error.clone().into());
+        }
         while !self.has_ended {
             let read = self.handle.clone().read();
             let read = self.waiter.run(async move {

@@ -13,6 +13,7 @@ use arrow_array::{RecordBatch, RecordBatchReader};
 use arrow_schema::{ArrowError, SchemaRef};
 use hstreamdb::{Error, ErrorKind, bindings::Runtime};
 use std::{
+    collections::VecDeque,
     fmt::Display,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, Mutex},
@@ -51,6 +52,8 @@ struct Scan {
 #[derive(Default)]
 struct Progress {
     source: Option<Source>,
+    /// The chunks that were converted before the schema was final.
+    converted: VecDeque<RecordBatch>,
     /// The next record in the source's first batch.
     index: usize,
     rows: usize,
@@ -66,11 +69,17 @@ impl TableStream {
 impl Scan {
     fn next(&self, layout: &Layout) -> Result<Option<RecordBatch>, Failure> {
         self.runtime.check_process()?;
-        let Progress { source, index, rows } = &mut *lock(&self.progress);
+        let Progress { source, converted, index, rows } = &mut *lock(&self.progress);
         let source = match source {
             Some(source) => source,
             None => source.insert(lock(&self.shared).take().ok_or_else(already_read)?),
         };
+        converted.extend(source.take_converted(layout));
+        if let Some(chunk) = converted.pop_front() {
+            source.waiter.check_signals()?;
+            *rows += chunk.num_rows();
+            return Ok(Some(chunk));
+        }
         let mut chunk = Chunk::new(layout).map_err(internal)?;
         while !chunk.is_full() {
             source.waiter.check_signals()?;
