@@ -9,7 +9,7 @@ use crate::{
     settlement::Settlement,
 };
 use hstreamdb::{
-    Acker, PayloadKind,
+    Acker,
     bindings::{BatchContent, RecordLocation},
 };
 use pyo3::{
@@ -122,17 +122,15 @@ impl ReceivedBatch {
     }
 
     /// Returns `ReceivedRecord.value` of every record.
-    fn values<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
-        if let Some(codec) = &self.codec {
-            return column(py, self.decoded(py)?.iter().map(|record| codec.decode(py, record)));
-        }
+    #[pyo3(signature = (*, native = false))]
+    fn values<'py>(&self, py: Python<'py>, native: bool) -> PyResult<Bound<'py, PyList>> {
         let content = self.content(py)?;
         let mut decoder = DictDecoder::new(py);
         let value = |(record, id): (&RecordLocation, &hstreamdb::RecordId)| {
             let payload = content.bytes().get(record.payload()).unwrap_or_default();
-            match record.kind() {
-                PayloadKind::HRecord => decoder.dict(*id, payload),
-                PayloadKind::Raw => Ok(PyBytes::new(py, payload).into_any()),
+            match &self.codec {
+                Some(codec) => codec.decode(&mut decoder, *id, record.kind(), payload),
+                None => decoder.value(*id, record.kind(), payload, native),
             }
         };
         column(py, content.records().iter().zip(self.inner.ids()).map(value))

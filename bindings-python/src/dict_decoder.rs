@@ -1,25 +1,36 @@
 //! Decodes the payload of a structured record to a dict.
 
-use crate::{errors, field_names::FieldNames, gate, lock::lock};
+use crate::{
+    errors,
+    field_names::FieldNames,
+    gate,
+    labels::{self, Tokens},
+    lock::lock,
+    row_values,
+};
 use hstreamdb::{
-    RecordId,
-    bindings::{StructDecoder, Token},
+    PayloadKind, RecordId,
+    bindings::{StructDecoder, Token, typed_payload},
 };
 use pyo3::{
     IntoPyObjectExt as _,
     prelude::*,
-    types::{PyDict, PyList, PyString},
+    types::{PyBytes, PyDict, PyList, PyString},
 };
 use std::sync::Mutex;
 
 /// A dict with more fields has to grow while it is filled. Copying a template is cheaper.
 const MAX_SMALL_DICT_FIELDS: usize = 5;
+/// A float represents every integer up to this magnitude.
+const MAX_EXACT_INTEGER: u64 = 1 << 53;
 /// The buffers are kept only after payloads of at most this size.
 const MAX_KEPT_BYTES: usize = 64 << 10;
 
-/// Locked only while holding the GIL, and therefore never during a fork. Empty while in use: creating an object can
-/// start the garbage collector, which runs Python code.
-static IDLE: Mutex<Option<Box<State>>> = Mutex::new(None);
+/// Locked only while holding the GIL, and therefore never during a fork. A state in use is taken out: creating an
+/// object can start the garbage collector, which runs Python code.
+static IDLE: Mutex<[Option<Box<State>>; IDLE_STATES]> = Mutex::new([const { None }; IDLE_STATES]);
+/// Without the GIL, threads decode at the same time.
+const IDLE_STATES: usize = if cfg!(Py_GIL_DISABLED) { 16 } else { 1 };
 
 #[derive(Default)]
 struct State {
@@ -27,10 +38,22 @@ struct State {
     objects: Objects,
 }
 
+/// The form of decoded values.
+#[derive(Default, Clone, Copy, PartialEq, Eq)]
+enum Form {
+    /// JSON values, with whole numbers as integers.
+    #[default]
+    Plain,
+    /// JSON values, with all numbers as floats.
+    FloatsOnly,
+    /// The values of `row_values::object_of`, without type labels.
+    Native,
+}
+
 /// Creates the Python objects for tokens.
 #[derive(Default)]
-struct Objects {
-    floats_only: bool,
+pub struct Objects {
+    form: Form,
     names: FieldNames,
     /// The fields of the current record.
     fields: Vec<(Py<PyString>, Py<PyAny>)>,
@@ -44,51 +67,111 @@ struct Objects {
 pub struct DictDecoder<'py> {
     py: Python<'py>,
     state: Option<Box<State>>,
-    floats_only: bool,
+    form: Form,
 }
 
 impl<'py> DictDecoder<'py> {
     /// Creates a decoder that returns whole numbers as integers.
     pub fn new(py: Python<'py>) -> Self {
-        DictDecoder { py, state: lock(&IDLE).take(), floats_only: false }
+        DictDecoder { py, state: lock(&IDLE).iter_mut().find_map(Option::take), form: Form::Plain }
     }
 
     /// Returns all numbers as floats.
     pub fn with_floats_only(mut self) -> Self {
-        self.floats_only = true;
+        self.form = Form::FloatsOnly;
         self
+    }
+
+    /// The token of the attached thread.
+    pub fn py(&self) -> Python<'py> {
+        self.py
     }
 
     /// Returns the dict of a payload. Raises `CodecError`, with the id, if the payload is malformed.
     pub fn dict(&mut self, id: RecordId, payload: &[u8]) -> PyResult<Bound<'py, PyAny>> {
         let py = self.py;
         let _staying = gate::stay(py);
-        let State { wire, objects } = &mut **self.state.get_or_insert_default();
-        objects.floats_only = self.floats_only;
-        let dict = wire.decode(id, payload, |tokens| objects.record(py, &mut tokens.iter().copied()));
+        let dict = self.with_state(self.form, payload, |State { wire, objects }| {
+            wire.decode(id, payload, |tokens| objects.record(py, &mut tokens.iter()))
+        });
+        dict.map_err(|error| errors::raise(py, &error))?
+    }
+
+    /// Returns a record's value without a codec: bytes for a raw record, and a dict for a structured one.
+    pub fn value(
+        &mut self,
+        id: RecordId,
+        kind: PayloadKind,
+        payload: &[u8],
+        native: bool,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let py = self.py;
+        match kind {
+            PayloadKind::Raw => Ok(PyBytes::new(py, payload).into_any()),
+            PayloadKind::HRecord if native => {
+                let _staying = gate::stay(py);
+                let dict = self.native_dict(kind, payload);
+                dict.map_err(|error| errors::raise(py, &error.with_resource(format!("record {id}"))))?
+            }
+            PayloadKind::HRecord => self.dict(id, payload),
+        }
+    }
+
+    /// Returns the native values of a structured record or a JSON object, in stored order. The caller holds `gate::stay`.
+    pub fn native_dict(
+        &mut self,
+        kind: PayloadKind,
+        payload: &[u8],
+    ) -> hstreamdb::Result<PyResult<Bound<'py, PyAny>>> {
+        let py = self.py;
+        if kind == PayloadKind::HRecord
+            && let Ok(dict) = self.with_state(Form::Native, payload, |State { wire, objects }| {
+                wire.decode_unsorted(payload, |tokens| objects.record(py, &mut tokens.iter()))
+            })
+        {
+            return Ok(dict);
+        }
+        // This also reads a structured record with NaN, which has no tokens.
+        typed_payload(kind, payload).map(|fields| row_values::dict_of(py, &fields))
+    }
+
+    /// Passes the tokens of a payload to `take`, with the factory of their native values.
+    pub fn with_native_tokens<R>(
+        &mut self,
+        id: RecordId,
+        payload: &[u8],
+        take: impl FnOnce(&mut Objects, &mut Tokens<'_, '_>) -> R,
+    ) -> hstreamdb::Result<R> {
+        self.with_state(Form::Native, payload, |State { wire, objects }| {
+            wire.decode(id, payload, |tokens| take(objects, &mut tokens.iter()))
+        })
+    }
+
+    fn with_state<R>(&mut self, form: Form, payload: &[u8], decode: impl FnOnce(&mut State) -> R) -> R {
+        let state = &mut **self.state.get_or_insert_default();
+        state.objects.form = form;
+        let decoded = decode(state);
         if payload.len() > MAX_KEPT_BYTES {
             self.state = None;
         }
-        dict.map_err(|error| errors::raise(py, &error))?
+        decoded
     }
 }
 
 impl Drop for DictDecoder<'_> {
     fn drop(&mut self) {
-        if let Some(state) = self.state.take() {
-            // The replaced state is dropped outside the lock.
-            let _replaced = lock(&IDLE).replace(state);
+        // Without a free slot, the state is dropped after this function, outside the lock.
+        if self.state.is_some()
+            && let Some(slot) = lock(&IDLE).iter_mut().find(|slot| slot.is_none())
+        {
+            *slot = self.state.take();
         }
     }
 }
 
 impl Objects {
-    fn record<'py, 'a>(
-        &mut self,
-        py: Python<'py>,
-        tokens: &mut impl Iterator<Item = Token<'a>>,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        let count = if let Some(Token::Object(count)) = tokens.next() { count } else { 0 };
+    fn record<'py>(&mut self, py: Python<'py>, tokens: &mut Tokens<'_, '_>) -> PyResult<Bound<'py, PyAny>> {
+        let count = if let Some(Token::Object(count)) = tokens.next() { *count } else { 0 };
         if count <= MAX_SMALL_DICT_FIELDS {
             return self.object(py, count, tokens);
         }
@@ -124,11 +207,11 @@ impl Objects {
         template.bind(py).copy()
     }
 
-    fn object<'py, 'a>(
+    fn object<'py>(
         &mut self,
         py: Python<'py>,
         count: usize,
-        tokens: &mut impl Iterator<Item = Token<'a>>,
+        tokens: &mut Tokens<'_, '_>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let dict = PyDict::new(py);
         for _ in 0..count {
@@ -137,24 +220,30 @@ impl Objects {
         Ok(dict.into_any())
     }
 
-    fn name<'py, 'a>(
-        &mut self,
-        py: Python<'py>,
-        tokens: &mut impl Iterator<Item = Token<'a>>,
-    ) -> Bound<'py, PyString> {
+    /// Consumes the name of a field.
+    pub fn name<'py>(&mut self, py: Python<'py>, tokens: &mut Tokens<'_, '_>) -> Bound<'py, PyString> {
         self.names.get(py, if let Some(Token::Name(name)) = tokens.next() { name } else { "" })
     }
 
-    fn value<'py, 'a>(
+    /// Consumes a value.
+    pub fn value<'py>(
         &mut self,
         py: Python<'py>,
-        tokens: &mut impl Iterator<Item = Token<'a>>,
+        tokens: &mut Tokens<'_, '_>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        match tokens.next() {
+        let is_native = self.form == Form::Native;
+        if is_native && let Some(value) = labels::take(tokens) {
+            return row_values::object_of(py, &value);
+        }
+        let is_float =
+            |magnitude| self.form == Form::FloatsOnly || (is_native && magnitude > MAX_EXACT_INTEGER);
+        match tokens.next().copied() {
             Some(Token::Text(text) | Token::Name(text)) => text.into_bound_py_any(py),
             // The integers were stored as floats, so these casts are exact.
-            Some(Token::Integer(number)) if self.floats_only => (number as f64).into_bound_py_any(py),
-            Some(Token::Unsigned(number)) if self.floats_only => (number as f64).into_bound_py_any(py),
+            Some(Token::Integer(number)) if is_float(number.unsigned_abs()) => {
+                (number as f64).into_bound_py_any(py)
+            }
+            Some(Token::Unsigned(number)) if is_float(number) => (number as f64).into_bound_py_any(py),
             Some(Token::Integer(number)) => number.into_bound_py_any(py),
             Some(Token::Unsigned(number)) => number.into_bound_py_any(py),
             Some(Token::Float(number)) => number.into_bound_py_any(py),

@@ -1,18 +1,18 @@
 //! Encodes a dict as the payload of a structured record.
 //!
-//! Values of the built-in types are written directly. A dict with anything else is converted through JSON text, which
-//! handles subclasses and non-string keys and reports every error.
+//! JSON values of the built-in types are written without running Python code. A dict with anything else takes the general path of
+//! `typed_encoder`, which also reports every error.
 
 use crate::{
-    errors,
-    fields::{self, Texts},
-    gate, utf8,
+    errors, gate,
+    typed_encoder::{self, ExactDoubles, Fault, Refusal},
+    utf8,
 };
-use hstreamdb::{Record, bindings::StructEncoder};
+use hstreamdb::{Error, ErrorKind, bindings::StructEncoder};
 use pyo3::{
+    exceptions::{PyTypeError, PyValueError},
     ffi,
     prelude::*,
-    sync::PyOnceLock,
     types::{PyBool, PyDict, PyFloat, PyInt, PyList, PyString, PyTuple},
 };
 use std::{cell::Cell, ptr::null_mut};
@@ -27,25 +27,38 @@ thread_local! {
     static ENCODER: Cell<Option<Box<StructEncoder>>> = const { Cell::new(None) };
 }
 
+/// Returns this thread's encoder, or a new one. [`finish`] gives it back.
+pub fn take_encoder() -> Box<StructEncoder> {
+    ENCODER.take().unwrap_or_default()
+}
+
+/// Passes the encoder's complete payload to `take`, and keeps the encoder for the next record.
+pub fn finish<R>(encoder: Box<StructEncoder>, take: impl FnOnce(&[u8]) -> R) -> R {
+    let payload = encoder.finish();
+    let (size, taken) = (payload.len(), take(payload));
+    ENCODER.set((size <= MAX_KEPT_BYTES).then_some(encoder));
+    taken
+}
+
 /// Encodes a dict and passes the payload to `take`.
 pub fn with_payload<R>(dict: &Bound<'_, PyAny>, take: impl FnOnce(&[u8]) -> R) -> PyResult<R> {
     if let Ok(dict) = dict.cast_exact::<PyDict>() {
-        let mut encoder = ENCODER.take().unwrap_or_default();
+        let mut encoder = take_encoder();
         if write_dict(&mut encoder, dict).is_some() {
-            let payload = encoder.finish();
-            let (size, taken) = (payload.len(), take(payload));
-            ENCODER.set((size <= MAX_KEPT_BYTES).then_some(encoder));
-            return Ok(taken);
+            return Ok(finish(encoder, take));
         }
     }
-    Ok(take(&through_json(dict)?.payload))
+    Ok(finish(write_any_values(dict.cast()?)?, take))
 }
 
-/// Returns `None` if the dict needs the conversion through JSON text.
+/// Returns `None` if the dict needs the general path.
 fn write_dict(encoder: &mut StructEncoder, dict: &Bound<'_, PyDict>) -> Option<()> {
     let py = dict.py();
     // The depth limit also ends a cycle.
     encoder.can_nest().then(|| encoder.begin_object())?;
+    // Without the GIL, another thread could change the dict and free the items that the loop borrows.
+    #[cfg(Py_GIL_DISABLED)]
+    let dict = &dict.copy().ok()?;
     let (mut position, mut name, mut value) = (0, null_mut(), null_mut());
     // SAFETY: `PyDict_Next` gives borrowed references. They stay valid because no Python code runs during the loop,
     // except for an error, after which they are not used.
@@ -93,15 +106,19 @@ fn write_list<'py>(
     Some(())
 }
 
-fn through_json(dict: &Bound<'_, PyAny>) -> PyResult<Record> {
-    static DUMPS: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+fn write_any_values(dict: &Bound<'_, PyDict>) -> PyResult<Box<StructEncoder>> {
     let py = dict.py();
     let _staying = gate::stay(py);
-    let dumps = DUMPS.import(py, "json", "dumps")?;
-    fields::check(dict, Texts::Skip)?;
-    let json: String = dumps.call1((dict,))?.extract()?;
-    Record::hrecord_json(&json).or_else(|error| {
-        fields::check(dict, Texts::Check)?;
-        Err(errors::raise(py, &error))
-    })
+    let mut encoder = take_encoder();
+    match typed_encoder::write_record(&mut encoder, dict, ExactDoubles::Plain) {
+        Ok(()) => Ok(encoder),
+        Err(Refusal::Interrupt(error)) => Err(error),
+        // The first two exceptions are those of `json.dumps`.
+        Err(Refusal::Field(Fault::Type, path, reason)) => Err(PyTypeError::new_err(path.describe(&reason))),
+        Err(Refusal::Field(Fault::Cycle, path, reason)) => Err(PyValueError::new_err(path.describe(&reason))),
+        Err(Refusal::Field(Fault::Value, path, reason)) => {
+            let error = Error::new(ErrorKind::InvalidArgument, "encode hrecord");
+            Err(errors::raise(py, &error.with_message(path.describe(&reason))))
+        }
+    }
 }

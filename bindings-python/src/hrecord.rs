@@ -53,10 +53,9 @@ impl HRecord {
     }
 }
 
-/// Encodes a dict as a structured record. Numbers become floats.
+/// Encodes a dict as a structured record. Times, decimals, bytes and large integers get type labels.
 ///
-/// Raises `InvalidArgumentError` if the dict cannot be stored. This includes integers beyond 2**53 that a float cannot
-/// represent exactly; store those as strings.
+/// Raises `TypeError` or `InvalidArgumentError`, with the name of the field, if the dict cannot be stored.
 #[pyfunction]
 pub fn hrecord_encode<'py>(py: Python<'py>, value: &Bound<'py, PyDict>) -> PyResult<Bound<'py, PyBytes>> {
     with_payload(value, |payload| PyBytes::new(py, payload))

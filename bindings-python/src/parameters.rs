@@ -1,6 +1,6 @@
 //! Converts Python values to the parameters of a query.
 
-use crate::{errors, gate, row_values::decimal_class};
+use crate::{errors, gate, labels, row_values::decimal_class, typed_encoder};
 use hstreamdb::{
     Error, ErrorKind, Interval, Parameters, SqlValue,
     bindings::{
@@ -64,7 +64,11 @@ fn fields_of(mapping: &Bound<'_, PyMapping>, depth: usize) -> PyResult<Vec<(Stri
     let mut fields = Vec::new();
     for item in mapping.items()? {
         let (key, value): (Bound<'_, PyAny>, Bound<'_, PyAny>) = item.extract()?;
-        fields.push(match key.extract::<String>() {
+        // A key within a value has the name that it has in a record.
+        let is_converted = depth > 0 && !key.is_instance_of::<PyString>();
+        let name =
+            if is_converted { typed_encoder::field_name(&key).map(Bound::into_any) } else { Ok(key.clone()) };
+        fields.push(match name.and_then(|name| name.extract::<String>()) {
             Ok(name) => (name, converted(&value, depth)?),
             Err(_) => (key.repr()?.to_string(), refuse("the key is not a valid string")),
         });
@@ -91,11 +95,13 @@ fn convert(value: &Bound<'_, PyAny>, depth: usize) -> PyResult<Converted> {
         Ok(SqlValue::Null)
     } else if value.is_instance_of::<PyBool>() {
         Ok(value.is_truthy()?.into())
+    } else if let Some(exact) = labels::exact_value(value)? {
+        exact
     } else if value.is_instance_of::<PyString>() {
         Ok(value.extract::<String>()?.into())
     } else if let Ok(number) = value.cast::<PyFloat>() {
         Ok(number.value().into())
-    } else if value.hasattr("__index__")? {
+    } else if value.hasattr("__index__")? && !value.hasattr("__len__")? {
         // This includes the integers of NumPy. `int` removes the class of an `IntEnum`.
         let number = py.get_type::<PyInt>().call1((value.call_method0("__index__")?,))?;
         integer_parameter(&number.str()?.to_cow()?)
@@ -105,7 +111,7 @@ fn convert(value: &Bound<'_, PyAny>, depth: usize) -> PyResult<Converted> {
         decimal_parameter(&value.str()?.to_cow()?)
     } else if let Some(time) = time_of(value)? {
         time
-    } else if value.is_instance(&py.import("uuid")?.getattr("UUID")?)? {
+    } else if value.is_instance(typed_encoder::uuid_class(py)?)? {
         Ok(value.str()?.to_string().into())
     } else {
         container_of(value, depth + 1)?
@@ -159,6 +165,12 @@ fn container_of(value: &Bound<'_, PyAny>, depth: usize) -> PyResult<Converted> {
         let items = items.map(|(index, item)| item.map_err(|(path, reason)| (path.in_item(index), reason)));
         items.collect::<Result<_, _>>().map(SqlValue::Array)
     } else {
-        refuse(format!("a value of type {} has no SQL type; convert it first", value.get_type().name()?))
+        match typed_encoder::simplify(value) {
+            Ok(simpler) => convert(&simpler, depth)?,
+            Err(error) if error.is_instance_of::<pyo3::exceptions::PyTypeError>(value.py()) => refuse(
+                format!("a value of type {} has no SQL type; convert it first", value.get_type().name()?),
+            ),
+            Err(error) => return Err(error),
+        }
     })
 }

@@ -71,11 +71,15 @@ impl ReceivedRecord {
     /// Raises `CodecError` if the codec refuses the record. Otherwise keeps the value, so that it is decoded once.
     pub fn validate(&self, py: Python<'_>) -> PyResult<()> {
         if let Some(codec) = &self.codec {
-            let value = codec.decode(py, &self.inner)?.unbind();
+            let value = self.decode(py, codec)?.unbind();
             // The replaced value is dropped outside the lock.
             let _replaced = lock(&self.validated).replace(value);
         }
         Ok(())
+    }
+
+    fn decode<'py>(&self, py: Python<'py>, codec: &Codec) -> PyResult<Bound<'py, PyAny>> {
+        codec.decode(&mut DictDecoder::new(py), self.inner.id, self.inner.kind, &self.inner.payload)
     }
 
     fn settle(&self, py: Python<'_>, settlement: Settlement) -> PyResult<()> {
@@ -114,14 +118,20 @@ impl ReceivedRecord {
 
     /// Returns the value that the codec decodes. Without a codec: bytes for a raw record, a dict for a structured one.
     ///
+    /// The dict shows type labels, such as `{"$numberDecimal": "12.50"}`. With `native=True` it has `Decimal`, `datetime`
+    /// and other native values instead.
+    ///
     /// Raises `CodecError` if a structured record is malformed or the codec refuses the record.
-    fn value<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+    #[pyo3(signature = (*, native = false))]
+    fn value<'py>(&self, py: Python<'py>, native: bool) -> PyResult<Bound<'py, PyAny>> {
         if let Some(codec) = &self.codec {
             let validated = lock(&self.validated).take();
-            return validated.map_or_else(|| codec.decode(py, &self.inner), |value| Ok(value.into_bound(py)));
+            return validated.map_or_else(|| self.decode(py, codec), |value| Ok(value.into_bound(py)));
         }
         match self.inner.kind {
-            PayloadKind::HRecord => DictDecoder::new(py).dict(self.inner.id, &self.inner.payload),
+            kind @ PayloadKind::HRecord => {
+                DictDecoder::new(py).value(self.inner.id, kind, &self.inner.payload, native)
+            }
             _ => Ok(self.payload(py).into_any()),
         }
     }

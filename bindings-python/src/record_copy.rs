@@ -41,7 +41,7 @@ impl ReceivedRecord {
     ))]
     fn construct(
         value: &Bound<'_, PyAny>,
-        key: Option<&Bound<'_, PyString>>,
+        key: Option<&Bound<'_, PyAny>>,
         attributes: Option<&Bound<'_, PyAny>>,
         codec: Option<Bound<'_, PyAny>>,
         id: Option<&Bound<'_, PyAny>>,

@@ -1,9 +1,10 @@
 //! Converts result rows and the payloads of records to dicts of plain or native values.
 
-use crate::{errors, gate};
+use crate::{errors, gate, labels};
 use hstreamdb::{
     Interval, ReceivedBatch, ReceivedRecord, SqlValue, TypedRow,
     bindings::{
+        Value,
         chrono::{Datelike as _, NaiveDate, NaiveTime, Timelike as _},
         plain_json, rows_json, typed_rows_of,
     },
@@ -36,6 +37,19 @@ pub fn row_of<'py>(py: Python<'py>, record: &ReceivedRecord, native: bool) -> Py
     dict_of(py, &record.to_typed().map_err(|error| errors::raise(py, &error))?)
 }
 
+/// Returns the rows of a management call, which have type labels, as a list of dicts of native values.
+pub fn of_labelled(py: Python<'_>, rows: &[Value]) -> PyResult<Py<PyAny>> {
+    let _staying = gate::stay(py);
+    let list = PyList::empty(py);
+    for row in rows {
+        if let Value::Json(serde_json::Value::Object(fields)) = row {
+            let fields = fields.iter().map(|(name, value)| (name.clone(), SqlValue::from_json(value)));
+            list.append(dict_of(py, &fields.collect())?)?;
+        }
+    }
+    list.into_py_any(py)
+}
+
 fn loads(py: Python<'_>, text: hstreamdb::Result<String>) -> PyResult<Bound<'_, PyAny>> {
     static LOADS: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let text = text.map_err(|error| errors::raise(py, &error))?;
@@ -58,8 +72,9 @@ pub fn dict_of<'py>(py: Python<'py>, fields: &TypedRow) -> PyResult<Bound<'py, P
     Ok(dict.into_any())
 }
 
-fn object_of<'py>(py: Python<'py>, value: &SqlValue) -> PyResult<Bound<'py, PyAny>> {
-    let plain = || loads(py, Ok(value.to_plain().to_string()));
+/// Returns the native value. One that its Python class cannot hold exactly remembers its stored form.
+pub fn object_of<'py>(py: Python<'py>, value: &SqlValue) -> PyResult<Bound<'py, PyAny>> {
+    let plain = || labels::remember(&loads(py, Ok(value.to_plain().to_string()))?, value);
     // A value outside the range of Python's class stays text.
     let or_plain = |made: PyResult<Bound<'py, PyAny>>| match made {
         Err(error)
@@ -68,6 +83,9 @@ fn object_of<'py>(py: Python<'py>, value: &SqlValue) -> PyResult<Bound<'py, PyAn
             plain()
         }
         made => made,
+    };
+    let with_nanos = |time: NaiveTime, made: PyResult<Bound<'py, PyAny>>| {
+        if time.nanosecond().is_multiple_of(1000) { made } else { labels::remember(&made?, value) }
     };
     match value {
         SqlValue::Null => Ok(py.None().into_bound(py)),
@@ -78,12 +96,12 @@ fn object_of<'py>(py: Python<'py>, value: &SqlValue) -> PyResult<Bound<'py, PyAn
         SqlValue::Decimal(digits) => decimal_class(py)?.call1((digits,)),
         SqlValue::Bytes(bytes) => Ok(PyBytes::new(py, bytes).into_any()),
         SqlValue::Date(date) => or_plain(py.get_type::<PyDate>().call1(date_parts(*date))),
-        SqlValue::Time(time) => or_plain(py.get_type::<PyTime>().call1(time_parts(*time))),
+        SqlValue::Time(time) => or_plain(with_nanos(*time, py.get_type::<PyTime>().call1(time_parts(*time)))),
         SqlValue::Timestamp(at) => {
             let (year, month, day) = date_parts(at.date_naive());
             let (hour, minute, second, micros) = time_parts(at.time());
             let parts = (year, month, day, hour, minute, second, micros, PyTzInfo::utc(py)?);
-            or_plain(py.get_type::<PyDateTime>().call1(parts))
+            or_plain(with_nanos(at.time(), py.get_type::<PyDateTime>().call1(parts)))
         }
         SqlValue::Interval(Interval { months: 0, days, micros }) => {
             or_plain(py.get_type::<PyDelta>().call1((days, 0, micros)))

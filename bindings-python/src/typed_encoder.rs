@@ -1,40 +1,60 @@
-//! Encodes the fields that a codec returns. Values that JSON lacks are written with type labels.
+//! Encodes a dict with values of any supported type. Values that JSON lacks are written with type labels.
 
-use crate::{parameters, row_values::decimal_class, utf8};
+use crate::{labels, parameters, row_values::decimal_class, utf8};
 use hstreamdb::{
     SqlValue,
-    bindings::{FieldPath, StructEncoder, label::MAX_PLAIN_INTEGER},
+    bindings::{
+        FieldPath, StructEncoder,
+        chrono::{Datelike as _, NaiveDate, SecondsFormat, TimeDelta},
+        label::{MAX_PLAIN_INTEGER, name},
+    },
 };
 use pyo3::{
-    exceptions::PyException,
+    exceptions::{PyException, PyTypeError},
     intern,
     prelude::*,
     sync::PyOnceLock,
     types::{
         PyBool, PyByteArray, PyBytes, PyDateTime, PyDict, PyFloat, PyFrozenSet, PyInt, PyList, PyMemoryView,
-        PySet, PyString, PyTuple,
+        PySet, PyString, PyTuple, PyType, PyTzInfo,
     },
 };
-use serde_json::{Map, Value as Json};
+use serde_json::Value as Json;
 
 /// Limits the zeros that a decimal's exponent expands to.
 const MAX_DECIMAL_EXPONENT: u64 = 1000;
-/// Limits consecutive calls of `simplify`, such as for an enum whose value is a UUID.
+/// Limits consecutive calls of `simplify`, such as for an enum whose value is a path.
 const MAX_SIMPLIFICATIONS: usize = 4;
 
 /// The reason why a value cannot be stored.
 #[derive(Debug)]
 pub enum Refusal {
     /// The value at this path has no stored form.
-    Field(FieldPath, String),
+    Field(Fault, FieldPath, String),
     /// An exception that is not about the value, such as `KeyboardInterrupt`.
     Interrupt(PyErr),
 }
 
+/// The kind of a refused value. It selects the exception for a plain record.
+#[derive(Debug, Clone, Copy)]
+pub enum Fault {
+    /// No value of this type can be stored.
+    Type,
+    /// Other values of this type can be stored.
+    Value,
+    /// The value contains itself.
+    Cycle,
+}
+
 impl Refusal {
+    /// Refuses the current value.
+    pub fn of_value(reason: impl Into<String>) -> Self {
+        Refusal::Field(Fault::Value, FieldPath::default(), reason.into())
+    }
+
     fn within(self, step: impl FnOnce(FieldPath) -> FieldPath) -> Self {
         match self {
-            Refusal::Field(path, reason) => Refusal::Field(step(path), reason),
+            Refusal::Field(fault, path, reason) => Refusal::Field(fault, step(path), reason),
             interrupt @ Refusal::Interrupt(_) => interrupt,
         }
     }
@@ -44,104 +64,158 @@ impl From<PyErr> for Refusal {
     fn from(error: PyErr) -> Self {
         // The encoder's thread is attached already.
         Python::attach(|py| {
-            if error.is_instance_of::<PyException>(py) {
-                refusal(error.value(py).to_string())
-            } else {
-                Refusal::Interrupt(error)
+            if !error.is_instance_of::<PyException>(py) {
+                return Refusal::Interrupt(error);
             }
+            let fault = if error.is_instance_of::<PyTypeError>(py) { Fault::Type } else { Fault::Value };
+            Refusal::Field(fault, FieldPath::default(), error.value(py).to_string())
         })
     }
 }
 
-fn refusal(reason: impl Into<String>) -> Refusal {
-    Refusal::Field(FieldPath::default(), reason.into())
+impl From<(FieldPath, String)> for Refusal {
+    fn from((path, reason): (FieldPath, String)) -> Self {
+        Refusal::Field(Fault::Value, path, reason)
+    }
 }
 
-fn check_depth(encoder: &StructEncoder) -> Result<(), Refusal> {
-    // The depth limit also ends a cycle.
-    if encoder.can_nest() {
+/// The stored form of an integer beyond 2^53 that a double represents exactly.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ExactDoubles {
+    /// A number, as in a record without a codec.
+    Plain,
+    /// A label, like every other large integer.
+    Labelled,
+}
+
+/// Writes a dict as a record. The caller holds `gate::stay`.
+pub fn write_record(
+    encoder: &mut StructEncoder,
+    dict: &Bound<'_, PyDict>,
+    exact_doubles: ExactDoubles,
+) -> Result<(), Refusal> {
+    Writer { encoder, exact_doubles, open: Vec::new() }.dict(dict)
+}
+
+struct Writer<'a> {
+    encoder: &'a mut StructEncoder,
+    exact_doubles: ExactDoubles,
+    /// The addresses of the containers that are being written.
+    open: Vec<usize>,
+}
+
+impl Writer<'_> {
+    fn enter(&mut self, container: &Bound<'_, PyAny>) -> Result<(), Refusal> {
+        let address = container.as_ptr().addr();
+        if self.open.contains(&address) {
+            let reason = "Circular reference detected: the value contains itself".to_owned();
+            return Err(Refusal::Field(Fault::Cycle, FieldPath::default(), reason));
+        }
+        self.open.push(address);
+        check_depth(self.encoder)
+    }
+
+    fn leave(&mut self) {
+        self.open.pop();
+        self.encoder.end();
+    }
+
+    fn dict(&mut self, dict: &Bound<'_, PyDict>) -> Result<(), Refusal> {
+        self.enter(dict)?;
+        self.encoder.begin_object();
+        // Iterate over a copy: Python code runs during the loop. A subclass can override `items`.
+        let fields = if dict.is_exact_instance_of::<PyDict>() {
+            dict.copy()?
+        } else {
+            PyDict::from_sequence(dict.as_mapping().items()?.as_any())?
+        };
+        let mut converted_names = None;
+        for (key, value) in &fields {
+            let name = match key.cast_into::<PyString>() {
+                Ok(name) => name,
+                Err(key) => unique_name(&fields, &key.into_inner(), &mut converted_names)?,
+            };
+            let text = utf8::of(&name)?;
+            self.encoder.name(&text);
+            self.value(&value, 0).map_err(|refusal| refusal.within(|path| path.in_field(&text)))?;
+        }
+        self.leave();
         Ok(())
-    } else {
-        Err(refusal("the value is nested too deeply, or contains itself"))
+    }
+
+    fn value(&mut self, value: &Bound<'_, PyAny>, simplified: usize) -> Result<(), Refusal> {
+        if let Ok(text) = value.cast_exact::<PyString>() {
+            self.encoder.text(&utf8::of(text)?);
+        } else if let Ok(truth) = value.cast::<PyBool>() {
+            self.encoder.bool(truth.is_true());
+        } else if value.is_instance_of::<PyInt>() {
+            write_integer(self.encoder, value, self.exact_doubles)?;
+        } else if value.is_none() {
+            self.encoder.null();
+        } else if let Ok(dict) = value.cast::<PyDict>() {
+            self.dict(dict)?;
+        } else if let Ok(number) = value.cast::<PyFloat>() {
+            write_float(self.encoder, number.value())?;
+        } else if is_collection(value) {
+            self.enter(value)?;
+            self.encoder.begin_list();
+            for (index, item) in value.try_iter()?.enumerate() {
+                self.value(&item?, 0).map_err(|refusal| refusal.within(|path| path.in_item(index)))?;
+            }
+            self.leave();
+        } else if !write_scalar(self.encoder, value)? {
+            if simplified == MAX_SIMPLIFICATIONS {
+                let reason = format!("a value of type {} cannot be stored", value.get_type().name()?);
+                return Err(Refusal::Field(Fault::Type, FieldPath::default(), reason));
+            }
+            self.value(&simplify(value)?, simplified + 1)?;
+        }
+        Ok(())
     }
 }
 
-/// Writes a dict as an object. The caller holds `gate::stay`.
-pub fn write_dict(encoder: &mut StructEncoder, dict: &Bound<'_, PyDict>) -> Result<(), Refusal> {
-    check_depth(encoder)?;
-    encoder.begin_object();
-    // Iterate over a copy: Python code runs during the loop.
-    for (key, value) in dict.copy()? {
-        let name = name_of(dict, key)?;
-        let name = utf8::of(&name)?;
-        encoder.name(&name);
-        write_value(encoder, &value, 0).map_err(|refusal| refusal.within(|path| path.in_field(&name)))?;
-    }
-    encoder.end();
-    Ok(())
+/// Refuses another level of nesting beyond the limit.
+pub fn check_depth(encoder: &StructEncoder) -> Result<(), Refusal> {
+    if encoder.can_nest() { Ok(()) } else { Err(Refusal::of_value("the value is nested too deeply")) }
 }
 
-/// Returns the field name for a key: a string, an integer, a UUID or an enum of these.
-fn name_of<'py>(dict: &Bound<'py, PyDict>, key: Bound<'py, PyAny>) -> Result<Bound<'py, PyString>, Refusal> {
-    let key = match key.cast_into::<PyString>() {
-        Ok(name) => return Ok(name),
-        Err(other) => other.into_inner(),
-    };
-    let simple = simplify(&key).ok().filter(|simple| {
-        !key.is_instance_of::<PyBool>()
-            && (simple.is_instance_of::<PyString>() || simple.is_instance_of::<PyInt>())
-    });
-    let Some(simple) = simple else {
-        return Err(refusal(format!("a key of type {} cannot be a field name", key.get_type().name()?)));
-    };
-    let name = simple.str()?;
-    if dict.contains(&name)? {
-        return Err(refusal(format!("two keys have the name \"{name}\"")));
+/// Returns the field name for a key that is not a string. Raises `TypeError` if it has none.
+pub fn field_name<'py>(key: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyString>> {
+    static FIELD_NAME: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    if key.is_exact_instance_of::<PyInt>() {
+        return key.str();
     }
+    Ok(FIELD_NAME.import(key.py(), "hstreamdb._codecs", "field_name")?.call1((key,))?.cast_into()?)
+}
+
+/// Like [`field_name`], but refuses a name that another key of the dict has. `converted` collects the earlier results.
+fn unique_name<'py>(
+    dict: &Bound<'py, PyDict>,
+    key: &Bound<'py, PyAny>,
+    converted: &mut Option<Bound<'py, PySet>>,
+) -> Result<Bound<'py, PyString>, Refusal> {
+    let name = field_name(key)?;
+    let converted = match converted {
+        Some(converted) => converted,
+        none => none.insert(PySet::empty(key.py())?),
+    };
+    if dict.contains(&name)? || converted.contains(&name)? {
+        return Err(Refusal::of_value(format!("two keys have the name \"{name}\"")));
+    }
+    converted.add(&name)?;
     Ok(name)
 }
 
-fn simplify<'py>(value: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+/// Converts an enum, a model, a NumPy value or the like to simpler values. Raises `TypeError` for other types.
+pub fn simplify<'py>(value: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
     static SIMPLIFY: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     SIMPLIFY.import(value.py(), "hstreamdb._codecs", "simplify")?.call1((value,))
 }
 
-fn write_value(
-    encoder: &mut StructEncoder,
-    value: &Bound<'_, PyAny>,
-    simplified: usize,
-) -> Result<(), Refusal> {
-    if let Ok(text) = value.cast::<PyString>() {
-        encoder.text(&utf8::of(text)?);
-    } else if let Ok(truth) = value.cast::<PyBool>() {
-        encoder.bool(truth.is_true());
-    } else if value.is_instance_of::<PyInt>() {
-        write_integer(encoder, value)?;
-    } else if let Ok(number) = value.cast::<PyFloat>() {
-        if !number.value().is_finite() {
-            return Err(refusal("a structured record has no NaN and no infinity; write None or text"));
-        }
-        encoder.number(number.value());
-    } else if value.is_none() {
-        encoder.null();
-    } else if let Ok(dict) = value.cast::<PyDict>() {
-        check_not_label(dict)?;
-        write_dict(encoder, dict)?;
-    } else if is_collection(value) {
-        check_depth(encoder)?;
-        encoder.begin_list();
-        for (index, item) in value.try_iter()?.enumerate() {
-            write_value(encoder, &item?, 0).map_err(|refusal| refusal.within(|path| path.in_item(index)))?;
-        }
-        encoder.end();
-    } else if let Some(typed) = sql_value(value)? {
-        write_json(encoder, &typed.to_labelled())?;
-    } else if simplified < MAX_SIMPLIFICATIONS {
-        write_value(encoder, &simplify(value)?, simplified + 1)?;
-    } else {
-        return Err(refusal(format!("a value of type {} cannot be stored", value.get_type().name()?)));
-    }
-    Ok(())
+/// The class `uuid.UUID`.
+pub fn uuid_class(py: Python<'_>) -> PyResult<&Bound<'_, PyType>> {
+    static UUID: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+    UUID.import(py, "uuid", "UUID")
 }
 
 fn is_collection(value: &Bound<'_, PyAny>) -> bool {
@@ -151,77 +225,149 @@ fn is_collection(value: &Bound<'_, PyAny>) -> bool {
         || value.is_instance_of::<PyFrozenSet>()
 }
 
-/// Refuses a dict such as `{"$date": "2026-01-31"}`, which would be read back as another type.
-fn check_not_label(dict: &Bound<'_, PyDict>) -> Result<(), Refusal> {
-    let only = (dict.len() == 1).then(|| dict.iter().next()).flatten();
-    if let Some((name, value)) = only
-        && let Ok(name) = name.cast::<PyString>()
-        && let Ok(text) = value.cast::<PyString>()
-        && let name = utf8::of(name)?
-        && name.starts_with('$')
-        && SqlValue::from_label(&Map::from_iter([(name.to_string(), utf8::of(text)?.to_string().into())]))
-            .is_some()
-    {
-        return Err(refusal("the dict has the form of a type label and would change its type"));
+/// Writes a finite number.
+pub fn write_float(encoder: &mut StructEncoder, number: f64) -> Result<(), Refusal> {
+    if !number.is_finite() {
+        return Err(Refusal::of_value("a structured record has no NaN and no infinity; write None or text"));
     }
+    encoder.number(number);
     Ok(())
 }
 
-fn write_integer(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>) -> Result<(), Refusal> {
-    let typed = match value.extract::<i64>() {
-        Ok(integer) if integer.unsigned_abs() <= MAX_PLAIN_INTEGER => {
-            encoder.number(integer as f64);
-            return Ok(());
+/// Writes an `int` of any size.
+pub fn write_integer(
+    encoder: &mut StructEncoder,
+    value: &Bound<'_, PyAny>,
+    exact_doubles: ExactDoubles,
+) -> Result<(), Refusal> {
+    let small = value.extract::<i64>().ok();
+    if let Some(integer) = small.filter(|integer| integer.unsigned_abs() <= MAX_PLAIN_INTEGER) {
+        encoder.number(integer as f64);
+        return Ok(());
+    }
+    // Python compares an integer with a float exactly.
+    if exact_doubles == ExactDoubles::Plain
+        && let Ok(number) = value.extract::<f64>()
+        && value.eq(number)?
+    {
+        return write_float(encoder, number);
+    }
+    match small {
+        Some(integer) => write_label(encoder, name::INTEGER, &integer.to_string()),
+        None => {
+            let digits: String = value.call_method1("__format__", ("d",))?.extract()?;
+            write_label(encoder, name::DECIMAL, &digits)
         }
-        Ok(integer) => SqlValue::Integer(integer),
-        Err(_) => SqlValue::Decimal(value.call_method1("__format__", ("d",))?.extract()?),
-    };
-    write_json(encoder, &typed.to_labelled())
+    }
 }
 
-/// Converts a decimal, a time or bytes. Returns `None` for other types.
-fn sql_value(value: &Bound<'_, PyAny>) -> Result<Option<SqlValue>, Refusal> {
+/// Writes a decimal, a time, a UUID, bytes, or a subclass of `str`. Returns `false` for other types.
+pub fn write_scalar(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>) -> Result<bool, Refusal> {
     let py = value.py();
-    if value.is_instance(decimal_class(py)?)? {
-        let exponent: i64 = value.call_method0(intern!(py, "adjusted"))?.extract()?;
-        let is_finite = value.call_method0(intern!(py, "is_finite"))?.is_truthy()?;
-        if !is_finite || exponent.unsigned_abs() > MAX_DECIMAL_EXPONENT {
-            let reason = format!("a decimal must be finite, with an exponent within ±{MAX_DECIMAL_EXPONENT}");
-            return Err(refusal(reason));
-        }
-        return Ok(Some(SqlValue::Decimal(
-            value.call_method1(intern!(py, "__format__"), ("f",))?.extract()?,
-        )));
-    }
-    if value.is_instance_of::<PyDateTime>() && value.call_method0(intern!(py, "utcoffset"))?.is_none() {
-        // Without a time zone it is not an instant. As text it is read back unchanged.
-        return Ok(Some(SqlValue::Text(value.call_method0(intern!(py, "isoformat"))?.extract()?)));
-    }
-    if let Some(time) = parameters::time_of(value)? {
-        return time.map(Some).map_err(|(path, reason)| Refusal::Field(path, reason));
-    }
-    if value.is_instance_of::<PyBytes>()
+    let class = value.get_type();
+    if class.is(py.get_type::<PyDateTime>()) {
+        write_datetime(encoder, value, 0)?;
+    } else if class.is_subclass(decimal_class(py)?)? {
+        write_decimal(encoder, value)?;
+    } else if class.is_subclass(uuid_class(py)?)? {
+        let hex = format!("{:032x}", value.getattr(intern!(py, "int"))?.extract::<u128>()?);
+        encoder.text(&[&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-"));
+    } else if let Some(exact) = labels::exact_value(value)? {
+        write_json(encoder, &exact?.to_labelled())?;
+    } else if let Ok(text) = value.cast::<PyString>() {
+        encoder.text(&utf8::of(text)?);
+    } else if value.is_instance_of::<PyDateTime>() {
+        // A timestamp of pandas has nanoseconds.
+        let nanos = value.getattr_opt(intern!(py, "nanosecond"))?.map_or(Ok(0), |nanos| nanos.extract())?;
+        write_datetime(encoder, value, nanos)?;
+    } else if value.is_instance_of::<PyBytes>()
         || value.is_instance_of::<PyByteArray>()
         || value.is_instance_of::<PyMemoryView>()
     {
         let bytes = py.get_type::<PyBytes>().call1((value,))?;
-        return Ok(Some(bytes.extract::<&[u8]>().map_err(PyErr::from)?.to_vec().into()));
+        let bytes = bytes.extract::<&[u8]>().map_err(PyErr::from)?.to_vec();
+        write_json(encoder, &SqlValue::Bytes(bytes).to_labelled())?;
+    } else if let Some(time) = parameters::time_of(value)? {
+        write_json(encoder, &time?.to_labelled())?;
+    } else {
+        return Ok(false);
     }
-    Ok(None)
+    Ok(true)
 }
 
-/// Writes a label, which consists of objects and strings.
-fn write_json(encoder: &mut StructEncoder, label: &Json) -> Result<(), Refusal> {
-    let Json::Object(fields) = label else {
-        encoder.text(label.as_str().unwrap_or_default());
-        return Ok(());
-    };
+fn write_decimal(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>) -> Result<(), Refusal> {
+    let py = value.py();
+    // Most decimals print without an exponent, and `str` is faster than `format`.
+    if value.get_type().is(decimal_class(py)?) {
+        let text = value.str()?;
+        let digits = utf8::of(&text)?;
+        let is_plain = digits.bytes().all(|byte| byte.is_ascii_digit() || matches!(byte, b'-' | b'.'));
+        if is_plain && digits.len() as u64 <= MAX_DECIMAL_EXPONENT {
+            return write_label(encoder, name::DECIMAL, &digits);
+        }
+    }
+    let exponent: i64 = value.call_method0(intern!(py, "adjusted"))?.extract()?;
+    let is_finite = value.call_method0(intern!(py, "is_finite"))?.is_truthy()?;
+    if !is_finite || exponent.unsigned_abs() > MAX_DECIMAL_EXPONENT {
+        let reason = format!("a decimal must be finite, with an exponent within ±{MAX_DECIMAL_EXPONENT}");
+        return Err(Refusal::of_value(reason));
+    }
+    let digits: String = value.call_method1(intern!(py, "__format__"), ("f",))?.extract()?;
+    write_label(encoder, name::DECIMAL, &digits)
+}
+
+/// `nanos` are the nanoseconds beyond the microseconds of the `datetime`.
+fn write_datetime(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>, nanos: u32) -> Result<(), Refusal> {
+    let py = value.py();
+    let mut offset_micros = 0;
+    if !value.getattr(intern!(py, "tzinfo"))?.is(PyTzInfo::utc(py)?.as_any()) {
+        let offset = value.call_method0(intern!(py, "utcoffset"))?;
+        if offset.is_none() {
+            // Without a time zone it is not an instant. As text it is read back unchanged.
+            let text = value.call_method0(intern!(py, "isoformat"))?.str()?;
+            encoder.text(&utf8::of(&text)?);
+            return Ok(());
+        }
+        let seconds: f64 = offset.call_method0(intern!(py, "total_seconds"))?.extract()?;
+        offset_micros = (seconds * 1e6).round() as i64;
+    }
+    let part = |name: &Bound<'_, PyString>| value.getattr(name)?.extract::<u32>();
+    let (year, month, day) =
+        (part(intern!(py, "year"))?, part(intern!(py, "month"))?, part(intern!(py, "day"))?);
+    let (hour, minute, second) =
+        (part(intern!(py, "hour"))?, part(intern!(py, "minute"))?, part(intern!(py, "second"))?);
+    let nanos = part(intern!(py, "microsecond"))?.saturating_mul(1000).saturating_add(nanos);
+    let in_utc = NaiveDate::from_ymd_opt(year.cast_signed(), month, day)
+        .and_then(|date| date.and_hms_nano_opt(hour, minute, second, nanos))
+        .and_then(|local| local.checked_sub_signed(TimeDelta::microseconds(offset_micros)))
+        .filter(|in_utc| (1..=9999).contains(&in_utc.year()))
+        .ok_or_else(|| Refusal::of_value("in UTC, the time is outside the years 1 to 9999"))?;
+    write_label(encoder, name::TIMESTAMP, &in_utc.and_utc().to_rfc3339_opts(SecondsFormat::AutoSi, true))
+}
+
+fn write_label(encoder: &mut StructEncoder, label: &str, text: &str) -> Result<(), Refusal> {
     check_depth(encoder)?;
     encoder.begin_object();
-    for (name, field) in fields {
-        encoder.name(name);
-        write_json(encoder, field)?;
-    }
+    encoder.name(label);
+    encoder.text(text);
     encoder.end();
+    Ok(())
+}
+
+/// Writes a label, which consists of objects and strings, or null.
+fn write_json(encoder: &mut StructEncoder, label: &Json) -> Result<(), Refusal> {
+    match label {
+        Json::Object(fields) => {
+            check_depth(encoder)?;
+            encoder.begin_object();
+            for (name, field) in fields {
+                encoder.name(name);
+                write_json(encoder, field)?;
+            }
+            encoder.end();
+        }
+        Json::String(text) => encoder.text(text),
+        _ => encoder.null(),
+    }
     Ok(())
 }

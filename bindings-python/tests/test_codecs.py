@@ -187,7 +187,7 @@ class Conversions(unittest.TestCase):
         for value in (float("nan"), Decimal("NaN"), Decimal("1e9999"), object(), {"$date": "2026-01-31"}, {1.5: 1}):
             with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, r'field "lines\[0\].item"'):
                 ReceivedRecord(replace(ORDER, lines=[Line(value)]))
-        for value, message in ((cycle, "too deeply"), ({1: 1, "1": 2}, "two keys")):
+        for value, message in ((cycle, "contains itself"), ({1: 1, "1": 2}, "two keys")):
             self.assertRaisesRegex(hstreamdb.InvalidArgumentError, message, ReceivedRecord, {"x": value}, codec=dict)
         self.assertRaisesRegex(
             hstreamdb.InvalidArgumentError, "expected Line, got dict", ReceivedRecord, {}, codec=Line

@@ -93,12 +93,18 @@ class Extras(ServerTestCase):
             frames.append(producer, pd.DataFrame({"id": [7, 8]}), key="id")
             frames.append(producer, pd.DataFrame({"id": [7, None, 1.5, 1e20]}), key="id")
             arrow.append(producer, pa.table({"id": [7.0, None, float(large)]}), key="id")
-            for rounded in (pd.DataFrame({"id": [2**60 + 1]}), pd.DataFrame({"id": [7, 2**53 + 1]})):
-                with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, '(\\d+) in "id"'):
-                    frames.append(producer, rounded)
         keys = frames.from_batches(self.batches())["key"].tolist()
         self.assertEqual(keys, ["7", "8", "7", "", "1.5", "100000000000000000000", "7", "", str(large)])
         self.assertEqual(frames.rows_from_batches(self.batches())["id"].tolist()[-1], large)
+
+    def test_an_integer_that_a_double_would_round_is_stored_exactly(self):
+        frames = self.extra("frames")
+        import pandas as pd
+
+        with self.client.producer(self.stream) as producer:
+            frames.append(producer, pd.DataFrame({"id": [7, 2**53 + 1]}))
+        values = [value for batch in self.batches() for value in batch.values(native=True)]
+        self.assertEqual(values, [{"id": 7}, {"id": 2**53 + 1}])
 
     def test_columns_of_one_name_are_refused(self):
         frames, arrow = self.extra("frames"), self.extra("arrow")

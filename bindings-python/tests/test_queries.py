@@ -101,12 +101,11 @@ class Values(WithStream):
         for value, reason in [
             (object(), "type object has no SQL type"),
             (float("nan"), "no NaN"),
-            (10**40, "28 digits"),
+            (Decimal("1e9999"), "exponent"),
             (Decimal("Infinity"), "finite"),
             ("\ud800", "surrogate"),
             (time_of_day(1, tzinfo=timezone.utc), "no time zone"),
-            ({"$date": "2026-01-02"}, "type label"),
-            ({1: 2}, "key"),
+            ({(1,): 2}, "key"),
             (cycle, "nested deeper"),
         ]:
             with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, r"parameter \$2\.a\[0\].*" + reason):

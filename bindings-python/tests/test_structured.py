@@ -1,4 +1,4 @@
-"""Compares the direct conversion of dicts with the conversion through JSON text, and counts its cost per record."""
+"""Compares the direct conversion of dicts with the general one, and counts its cost per record."""
 
 import collections
 import enum
@@ -47,8 +47,8 @@ def as_stored(value: Any) -> Any:
     return value
 
 
-def through_json(value: Dict[Any, Any]) -> bytes:
-    """A subclass of `dict` is encoded through JSON text."""
+def on_general_path(value: Dict[Any, Any]) -> bytes:
+    """A subclass of `dict` is not converted directly."""
     return hrecord_encode(collections.OrderedDict(value))
 
 
@@ -64,12 +64,12 @@ def python_calls(work: Callable[[], Any]) -> int:
 
 
 class Conversion(unittest.TestCase):
-    def test_random_dicts_give_the_bytes_and_values_of_json_text(self) -> None:
+    def test_random_dicts_give_the_same_bytes_and_values_on_both_paths(self) -> None:
         source = random.Random(1)
         for _ in range(1000):
             value = random_dict(source, 3)
             encoded = hrecord_encode(value)
-            self.assertEqual(encoded, through_json(value), value)
+            self.assertEqual(encoded, on_general_path(value), value)
             self.assertEqual(repr(hrecord_decode(encoded)), repr(as_stored(value)))
 
     def test_dicts_with_the_same_fields_share_no_values(self) -> None:
@@ -94,14 +94,14 @@ class Conversion(unittest.TestCase):
         for _ in range(29):
             nested = [nested]
         self.assertEqual(hrecord_decode(hrecord_encode({"x": nested})), {"x": nested})
-        for value in [[nested], 2**53 + 1, -(2**63) + 1, 10**400, float("nan"), "\ud800", {"\ud800": 1}, b"", {1}]:
+        for value in [[nested], float("nan"), "\ud800", {"\ud800": 1}, object()]:
             messages = []
-            for encode in hrecord_encode, through_json:
+            for encode in hrecord_encode, on_general_path:
                 with self.assertRaises((hstreamdb.InvalidArgumentError, TypeError)) as caught:
                     encode({"a": 1, "x": value})
                 messages.append(repr(caught.exception))
             self.assertEqual(*messages)
-            self.assertEqual(hrecord_encode(ORDER), through_json(ORDER))
+            self.assertEqual(hrecord_encode(ORDER), on_general_path(ORDER))
 
     def test_the_encodings_of_other_writers_are_read(self) -> None:
         # Concatenated messages are merged, and the last field of a name counts.
@@ -136,7 +136,7 @@ class CostPerRecord(WithStream):
 
     def test_encoding_allocates_only_its_result(self) -> None:
         value = {"text": "x" * 100_000}
-        self.assertEqual(hrecord_encode(value), through_json(value))
+        self.assertEqual(hrecord_encode(value), on_general_path(value))
         tracemalloc.start()
         self.addCleanup(tracemalloc.stop)
         hrecord_encode(value)

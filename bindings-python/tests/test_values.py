@@ -42,12 +42,12 @@ class Dicts(WithStream):
         invalid = hstreamdb.InvalidArgumentError
         for value, error, reason in [
             (float("inf"), invalid, "infinity"),
-            (2**53 + 1, invalid, "9007199254740993"),
+            (decimal.Decimal("NaN"), invalid, "finite"),
             ("\ud800", invalid, "surrogate"),
             ({1: "a", "1": "b"}, invalid, "two keys"),
             ({(1, 2): "a"}, TypeError, "tuple"),
-            (datetime.date.today(), TypeError, "date"),
-            (b"x", TypeError, "bytes"),
+            (datetime.time(1, tzinfo=datetime.timezone.utc), invalid, "time zone"),
+            (object(), TypeError, "object"),
         ]:
             with self.assertRaisesRegex(error, r'field "lines\[1\]\.x": .*' + reason):
                 self.producer.append({"lines": [{}, {"x": value}]})

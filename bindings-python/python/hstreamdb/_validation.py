@@ -1,27 +1,27 @@
 """Builds dataclasses from the fields of a record, and checks the fields against the annotations."""
 
-import collections.abc
 import dataclasses
-import datetime
-import decimal
-import enum
-import re
-import types
-import typing
-import uuid
-from typing import Any, Callable, Dict, List, Optional, Sequence, Tuple, Union
+import json
+from typing import Any, Dict, List, Optional, Sequence, Tuple
 
-Convert = Callable[[Any], Any]
-
-#: The classes that are built from a list, by the origin of their annotation.
-_COLLECTIONS: Dict[Any, Any] = {
-    list: list,
-    set: set,
-    frozenset: frozenset,
-    collections.abc.Sequence: list,
-    collections.abc.Set: frozenset,
-}
-_FRACTION = re.compile(r"\.(\d+)")
+from ._annotations import is_named_tuple, is_typed_dict
+from ._scalars import FORMS, LENIENT_FORMS, all_forms
+from ._shapes import (
+    NULL,
+    Choice,
+    Convert,
+    Either,
+    Entries,
+    Foreign,
+    Items,
+    Model,
+    Row,
+    Scalar,
+    Shape,
+    stored_choice,
+    unwrapped,
+)
+from ._unions import Members, without
 
 
 class ValidationError(ValueError):
@@ -36,12 +36,27 @@ class ValidationError(ValueError):
         return 'field "%s": %s' % (self.path.lstrip("."), self.reason) if self.path else self.reason
 
 
-def validator(cls: type, model_decoder: Callable[[type], Optional[Convert]]) -> Convert:
-    """Returns the function that builds a dataclass. `model_decoder` handles the field types of other libraries.
+def validator(shape: Shape) -> Convert:
+    """Returns the function that builds a value from its stored form. It raises `ValidationError`."""
+    return _Compiler().compile(shape)
 
-    Raises `TypeError` for a field with an unsupported annotation.
-    """
-    return _Compiler(model_decoder).compile(cls)
+
+def key_validator(shape: Shape) -> Convert:
+    """Like `validator`, for the key of a dict. Field names are strings, so a number is stored as its JSON text."""
+    convert = validator(shape)
+
+    def convert_key(name: str) -> Any:
+        try:
+            return convert(name)
+        except ValidationError as error:
+            for parse in int, json.loads:
+                try:
+                    return convert(parse(name))
+                except ValueError:
+                    pass
+            raise error
+
+    return convert_key
 
 
 def _expected(name: str, value: Any) -> ValidationError:
@@ -52,45 +67,7 @@ def _within(step: str, error: ValidationError) -> ValidationError:
     return ValidationError(error.reason, step + error.path)
 
 
-def _iso(text: str) -> str:
-    """Before Python 3.11, `fromisoformat` reads neither `Z` nor fractions of any length."""
-    return _FRACTION.sub(lambda match: "." + match.group(1)[:6].ljust(6, "0"), text).replace("Z", "+00:00")
-
-
-def _whole(number: Any) -> int:
-    if number != int(number):
-        raise ValueError("a fraction")
-    return int(number)
-
-
-def _finite(number: Any) -> decimal.Decimal:
-    value = decimal.Decimal(str(number))
-    if not value.is_finite():
-        raise ValueError("not finite")
-    return value
-
-
-#: For each scalar type, the other types in which writers store it.
-_SCALARS: Dict[type, Dict[type, Convert]] = {
-    type(None): {},
-    bool: {},
-    str: {},
-    bytes: {},
-    bytearray: {bytes: bytearray},
-    int: {float: _whole, decimal.Decimal: _whole},
-    float: {int: float, decimal.Decimal: float},
-    decimal.Decimal: {int: decimal.Decimal, float: _finite, str: _finite},
-    datetime.datetime: {str: lambda text: datetime.datetime.fromisoformat(_iso(text))},
-    datetime.date: {str: datetime.date.fromisoformat},
-    datetime.time: {str: lambda text: datetime.time.fromisoformat(_iso(text))},
-    datetime.timedelta: {},
-    uuid.UUID: {str: uuid.UUID},
-}
-
-
-def _scalar(cls: type) -> Convert:
-    others = _SCALARS[cls]
-
+def _scalar(cls: type, others: Dict[type, Convert]) -> Convert:
     def convert(value: Any) -> Any:
         if type(value) is cls:
             return value
@@ -115,7 +92,7 @@ def _constructed(name: str, construct: Convert) -> Convert:
 
 
 def _literal(choices: Sequence[Any]) -> Convert:
-    stored = [(choice.value if isinstance(choice, enum.Enum) else choice, choice) for choice in choices]
+    stored = [(stored_choice(choice), choice) for choice in choices]
 
     def convert(value: Any) -> Any:
         for form, choice in stored:
@@ -126,22 +103,47 @@ def _literal(choices: Sequence[Any]) -> Convert:
     return convert
 
 
-def _union(options: List[Tuple[Any, Convert]]) -> Convert:
-    exact = {hint for hint, _ in options if isinstance(hint, type) and hint in _SCALARS}
-    converters = [convert for hint, convert in options if hint is not type(None)]
+def _first_match(converters: Sequence[Convert], value: Any) -> Any:
+    errors: Dict[str, ValidationError] = {}
+    for convert in converters:
+        try:
+            return convert(value)
+        except ValidationError as error:
+            errors.setdefault(str(error), error)
+    if len(errors) == 1:
+        raise errors.popitem()[1]
+    raise ValidationError("no type of the union matches (%s)" % "; ".join(errors))
+
+
+def _union(union: Either, converters: List[Convert]) -> Convert:
+    scalars = [member.cls for member in union.members if isinstance(member, Scalar)]
+    lenient = [_scalar(cls, all_forms(cls)) for cls in scalars if cls in LENIENT_FORMS]
+    indices = [index for index, member in enumerate(union.members) if member != NULL]
+    in_order = [converters[index] for index in indices] + lenient
+    analysed: List[Members] = []
 
     def convert(value: Any) -> Any:
-        if type(value) in exact:
+        if type(value) in scalars:
             return value
-        errors = []
-        for option in converters:
-            try:
-                return option(value)
-            except ValidationError as error:
-                errors.append(error)
-        if len(errors) == 1:
-            raise errors[0]
-        raise ValidationError("no type of the union matches (%s)" % "; ".join(map(str, errors)))
+        if len(indices) == 1 or type(value) not in (dict, list):
+            return _first_match(in_order, value)
+        # The fields of a member that refers to this union are known only now.
+        if not analysed:
+            analysed.append(Members(union))
+        members, candidates = analysed[0], indices
+        if type(value) is dict:
+            selected = members.discriminated(value)
+            if selected is not None:
+                return converters[selected](value)
+            field, named = members.named(value)
+            if named:
+                value, candidates = without(value, field), named
+            elif field is not None and union.is_codec:
+                names = ", ".join(model.cls.__name__ for model in members.models.values())
+                raise ValidationError("expected one of %s" % names, "." + field)
+        if len(candidates) > 1:
+            candidates = members.by_fit(value, candidates)
+        return _first_match([converters[index] for index in candidates], value)
 
     return convert
 
@@ -178,71 +180,77 @@ def _mapping(convert_key: Convert, convert_field: Convert) -> Convert:
     return convert
 
 
+def _constructor(model: Model) -> Convert:
+    """Returns the function that makes an instance from a dict of its fields."""
+    cls = model.cls
+    if is_typed_dict(cls) or is_named_tuple(cls):
+        return lambda given: cls(**given)
+    fields = dataclasses.fields(cls)
+    assigned = [field.name for field in fields if not field.init]
+    needed = [field.name for field in model.init_only if field.is_required]
+
+    def construct(given: Dict[str, Any]) -> Any:
+        if all(name in given for name in needed):
+            late = {name: given.pop(name) for name in assigned if name in given}
+            instance = cls(**given)
+        else:
+            # An `InitVar` is not stored. As `pickle` does, restore the fields without the constructor.
+            late = {field.name: given[field.name] if field.name in given else _default(field) for field in fields}
+            instance = object.__new__(cls)
+        for name, field in late.items():
+            object.__setattr__(instance, name, field)
+        return instance
+
+    return construct if assigned or needed else lambda given: cls(**given)
+
+
+def _default(field: Any) -> Any:
+    if field.default is dataclasses.MISSING and field.default_factory is dataclasses.MISSING:
+        raise ValidationError("the field is missing", "." + field.name)
+    return field.default_factory() if field.default is dataclasses.MISSING else field.default
+
+
 class _Compiler:
-    """Turns annotations into functions, so that no annotation is inspected per record."""
+    """Turns shapes into functions, so that no annotation is inspected per record."""
 
-    def __init__(self, model_decoder: Callable[[type], Optional[Convert]]) -> None:
-        self._model_decoder = model_decoder
-        #: Lets a dataclass refer to itself.
-        self._known: Dict[type, Convert] = {}
+    def __init__(self) -> None:
+        #: Lets a class refer to itself.
+        self._known: Dict[Model, Convert] = {}
 
-    def compile(self, hint: Any) -> Convert:
-        origin = getattr(hint, "__origin__", hint)
-        # A bare `List` has type variables before Python 3.9.
-        arguments = [each for each in getattr(hint, "__args__", None) or () if not isinstance(each, typing.TypeVar)]
-        if hint is Any or hint is object:
-            return lambda value: value
-        if hasattr(hint, "__metadata__"):
-            return self.compile(origin)
-        if hasattr(hint, "__supertype__"):
-            return self.compile(hint.__supertype__)
-        if type(hint).__name__ == "TypeAliasType":
-            return self.compile(hint.__value__)
-        if origin is Union or isinstance(hint, getattr(types, "UnionType", ())):
-            return _union([(each, self.compile(each)) for each in arguments])
-        if getattr(origin, "_name", None) == "Literal":
-            return _literal(arguments)
-        if origin is tuple and arguments and arguments[-1] is not Ellipsis:
-            return _items(tuple, [self.compile(each) for each in arguments], True)
-        if origin is tuple or origin in _COLLECTIONS:
-            return _items(_COLLECTIONS.get(origin, tuple), [self.compile(arguments[0] if arguments else Any)], False)
-        if origin in (dict, collections.abc.Mapping):
-            key, field = arguments or (Any, Any)
-            return _mapping(self._key(key), self.compile(field))
-        convert = self._of_class(hint) if isinstance(hint, type) else None
-        if convert is None:
-            raise TypeError("the type %r is not supported" % (hint,))
-        return convert
+    def compile(self, shape: Shape) -> Convert:
+        if isinstance(shape, Scalar):
+            return _scalar(shape.cls, all_forms(shape.cls))
+        if isinstance(shape, Choice):
+            return _literal(shape.values) if shape.cls is None else _constructed(shape.cls.__name__, shape.cls)
+        if isinstance(shape, Either):
+            return _union(shape, [self._member(member) for member in shape.members])
+        if isinstance(shape, Row):
+            return _items(tuple, [self.compile(item) for item in shape.items], True)
+        if isinstance(shape, Items):
+            return _items(_constructed(shape.cls.__name__, shape.cls), [self.compile(shape.item)], False)
+        if isinstance(shape, Entries):
+            return _mapping(key_validator(shape.key), self.compile(shape.value))
+        if isinstance(shape, Foreign):
+            model = unwrapped(shape)
+            return _constructed(model.cls.__name__ if isinstance(model, Model) else "value", shape.decode)
+        if isinstance(shape, Model):
+            return self._known.get(shape) or self._model(shape)
+        return lambda value: value
 
-    def _key(self, hint: Any) -> Convert:
-        """Field names are strings, so integer keys are stored as their digits."""
-        convert = self.compile(hint)
-        base = getattr(hint, "__supertype__", hint)
-        if isinstance(base, type) and issubclass(base, int):
-            parse = _constructed("int", int)
-            return lambda name: convert(parse(name))
-        return convert
+    def _member(self, shape: Shape) -> Convert:
+        return _scalar(shape.cls, FORMS[shape.cls]) if isinstance(shape, Scalar) else self.compile(shape)
 
-    def _of_class(self, cls: type) -> Optional[Convert]:
-        if cls in _SCALARS:
-            return _scalar(cls)
-        if cls in self._known:
-            return self._known[cls]
-        if issubclass(cls, enum.Enum):
-            return _constructed(cls.__name__, cls)
-        decode = self._model_decoder(cls)
-        if decode is not None:
-            return _constructed(cls.__name__, decode)
-        return self._of_dataclass(cls) if dataclasses.is_dataclass(cls) else None
-
-    def _of_dataclass(self, cls: Any) -> Convert:
+    def _model(self, model: Model) -> Convert:
         #: Name, converter, and whether the field is required.
         fields: List[Tuple[str, Convert, bool]] = []
-        assigned = [field.name for field in dataclasses.fields(cls) if not field.init]
+        positions: Optional[Sequence[str]] = model.cls._fields if is_named_tuple(model.cls) else None
+        construct = _constructed(model.cls.__name__, _constructor(model))
 
         def convert(value: Any) -> Any:
             if type(value) is not dict:
-                raise _expected("an object", value)
+                if positions is None or type(value) is not list or len(value) > len(positions):
+                    raise _expected("an object" if positions is None else "at most %d items" % len(positions), value)
+                value = dict(zip(positions, value))
             given = {}
             for name, convert_field, is_required in fields:
                 if name in value:
@@ -256,22 +264,9 @@ class _Compiler:
                         given[name] = convert_field(None)
                     except ValidationError:
                         raise ValidationError("the field is missing", "." + name) from None
-            late = [(name, given.pop(name)) for name in assigned if name in given]
-            instance = construct(given)
-            for name, field in late:
-                object.__setattr__(instance, name, field)
-            return instance
+            return construct(given)
 
-        construct = _constructed(cls.__name__, lambda given: cls(**given))
-        self._known[cls] = convert
-        try:
-            hints = typing.get_type_hints(cls, localns={cls.__name__: cls})
-        except NameError as error:
-            raise TypeError("codec: cannot resolve the annotations of %s: %s" % (cls.__name__, error)) from None
-        for field in dataclasses.fields(cls):
-            has_default = field.default is not dataclasses.MISSING or field.default_factory is not dataclasses.MISSING
-            try:
-                fields.append((field.name, self.compile(hints[field.name]), field.init and not has_default))
-            except TypeError as error:
-                raise TypeError("%s.%s: %s" % (cls.__name__, field.name, error)) from None
+        self._known[model] = convert
+        fields.extend((field.name, self.compile(field.shape), field.is_required) for field in model.fields)
+        fields.extend((field.name, self.compile(field.shape), False) for field in model.init_only)
         return convert

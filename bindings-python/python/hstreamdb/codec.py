@@ -14,8 +14,9 @@ T = TypeVar("T")
 class Codec(Protocol[T]):
     """Converts values to and from payloads. Any object with these two methods is a codec.
 
-    The `codec` option also takes a dataclass, a pydantic model or `TypeAdapter`, a msgspec `Struct`, a protobuf message
-    class, or `dict` for native values without validation.
+    The `codec` option also takes a dataclass, a pydantic model or `TypeAdapter`, a msgspec `Struct`, a `TypedDict`, a
+    `NamedTuple`, a union such as `Created | Refunded`, a protobuf message class, or `dict` for native values without
+    validation.
     """
 
     def encode(self, __value: T) -> Any:

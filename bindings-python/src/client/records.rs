@@ -3,6 +3,7 @@
 use super::ClientBase;
 use crate::{
     arguments,
+    codec::Codec,
     receipt::{all_ids, only_id},
     tracer::Append,
 };
@@ -12,7 +13,7 @@ use hstreamdb::{
 };
 use pyo3::{
     prelude::*,
-    types::{PyDict, PyString},
+    types::{PyDict, PyList, PyTuple},
 };
 
 impl ClientBase {
@@ -46,26 +47,31 @@ impl ClientBase {
     }
 }
 
+#[allow(clippy::too_many_arguments)]
 #[pymethods]
 impl ClientBase {
     /// Appends one record and returns its id once it is stored.
     ///
     /// Use it for occasional records. A `producer` has more options and pipelines its appends.
     ///
+    /// `codec` is as for `producer`. An instance of a dataclass, or of a pydantic, msgspec or protobuf class, needs none.
+    ///
     /// Options: `compression`, `compression_level`.
     ///
     /// Raises `NotFoundError` for an unknown stream, and the errors of `Producer.append`.
-    #[pyo3(signature = (stream, payload, key = None, attributes = None, **options))]
+    #[pyo3(signature = (stream, payload, key = None, attributes = None, *, codec = None, **options))]
     fn append<'py>(
         &self,
         py: Python<'py>,
         stream: String,
         payload: &Bound<'py, PyAny>,
-        key: Option<&Bound<'py, PyString>>,
+        key: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
+        codec: Option<&Bound<'py, PyAny>>,
         options: Option<&Bound<'py, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let batch = arguments::single(None, payload, key, attributes)?;
+        let codec = Codec::of_or_model(codec, Some(payload))?;
+        let batch = arguments::single(codec.as_ref(), payload, key, attributes)?;
         self.append_records(py, stream, batch, options, Append::Single)
     }
 
@@ -74,8 +80,10 @@ impl ClientBase {
     /// Arguments as for `Producer.append_many`. The records of a shard form one batch if they fit. Options:
     /// `compression`, `compression_level`.
     ///
+    /// Without `codec`, a list of models has the class of its first item as the codec.
+    ///
     /// Raises the errors of `append`. The error of the first failed record has the attributes `ids` and `errors`.
-    #[pyo3(signature = (stream, payloads, keys = None, attributes = None, **options))]
+    #[pyo3(signature = (stream, payloads, keys = None, attributes = None, *, codec = None, **options))]
     fn append_many<'py>(
         &self,
         py: Python<'py>,
@@ -83,9 +91,13 @@ impl ClientBase {
         payloads: &Bound<'py, PyAny>,
         keys: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
+        codec: Option<&Bound<'py, PyAny>>,
         options: Option<&Bound<'py, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let batch = arguments::batch(None, payloads, keys, attributes)?;
+        let is_list = payloads.is_instance_of::<PyList>() || payloads.is_instance_of::<PyTuple>();
+        let first = is_list.then(|| payloads.get_item(0).ok()).flatten();
+        let codec = Codec::of_or_model(codec, first.as_ref())?;
+        let batch = arguments::batch(codec.as_ref(), payloads, keys, attributes)?;
         self.append_records(py, stream, batch, options, Append::Bulk)
     }
 }

@@ -1,11 +1,13 @@
-"""Appends and reads dicts, as structured records and as JSON text. Usage: structured.py URL RECORDS"""
+"""Appends and reads dicts and models, as structured records and as JSON text. Usage: structured.py URL RECORDS"""
 
 import collections
+import contextlib
 import sys
 import uuid
-from typing import Any, Callable, Deque, Dict, List
+from typing import Any, Callable, Deque, Dict, Iterator, List
 
 import hstreamdb.sync
+from models import Library, libraries
 from orders import CALL, WARM_UP, Order, ReceivedOrders, fastest_json, orders
 from work import Clock, report
 
@@ -13,12 +15,14 @@ from work import Clock, report
 WINDOW = 20
 
 #: Submits a group of records and returns the receipts.
-Submit = Callable[[Any, List[Order]], List[Any]]
+Submit = Callable[[Any, List[Any]], List[Any]]
+#: Decodes a batch.
+Values = Callable[[Any], List[Any]]
 
 
-def append(client: Any, stream: str, records: List[Order], submit: Submit) -> Clock:
+def append(client: Any, stream: str, records: List[Any], submit: Submit, codec: Any = None) -> Clock:
     window: Deque[List[Any]] = collections.deque()
-    with Clock(len(records)) as clock, client.producer(stream) as producer:
+    with Clock(len(records)) as clock, client.producer(stream, codec=codec) as producer:
         for start in range(0, len(records), CALL):
             window.append(submit(producer, records[start : start + CALL]))
             if len(window) > WINDOW:
@@ -30,10 +34,10 @@ def append(client: Any, stream: str, records: List[Order], submit: Submit) -> Cl
     return clock
 
 
-def read(client: Any, stream: str, records: List[Order], values: Callable[[Any], List[Any]]) -> Clock:
+def read(client: Any, stream: str, records: List[Any], values: Values, codec: Any = None) -> Clock:
     client.create_subscription(stream, stream, offset="earliest")
     received = ReceivedOrders(records)
-    with Clock(len(records)) as clock, client.consumer(stream) as consumer:
+    with Clock(len(records)) as clock, client.consumer(stream, codec=codec) as consumer:
         while not received.is_complete:
             batch = consumer.next_batch(timeout=60)
             received.add(values(batch))
@@ -42,19 +46,47 @@ def read(client: Any, stream: str, records: List[Order], values: Callable[[Any],
     return clock
 
 
-def measure(
-    client: Any, records: List[Order], many: Submit, single: Submit, values: Callable[[Any], List[Any]]
-) -> Dict[str, Clock]:
+@contextlib.contextmanager
+def new_stream(client: Any) -> Iterator[str]:
+    stream = "bench-" + uuid.uuid4().hex
+    client.create_stream(stream)
+    try:
+        yield stream
+    finally:
+        client.delete_stream(stream, force=True)
+
+
+def measure(client: Any, records: List[Order], many: Submit, single: Submit, values: Values) -> Dict[str, Clock]:
     clocks = {}
     for work, submit in ("append_single", single), ("append", many):
-        stream = "bench-" + uuid.uuid4().hex
-        client.create_stream(stream)
-        try:
+        with new_stream(client) as stream:
             clocks[work] = append(client, stream, records, submit)
             # Both streams are verified. The figure is that of the batched appends.
             clocks["read"] = read(client, stream, records, values)
-        finally:
-            client.delete_stream(stream, force=True)
+    return clocks
+
+
+def measure_library(client: Any, records: List[Order], library: Library) -> Dict[str, Clock]:
+    """Measures the library's models through the codec, and as the library's own JSON text."""
+    models = [library.model(**record) for record in records]
+    ways: Dict[str, Any] = {
+        "codec": (library.model, lambda group: group, lambda batch: batch.values()),
+        "library": (
+            None,
+            lambda group: list(map(library.dumps, group)),
+            lambda batch: list(map(library.loads, batch.payloads)),
+        ),
+    }
+    clocks = {}
+    for way, (codec, encode, values) in ways.items():
+        name = way + library.suffix
+
+        def submit(producer: Any, group: List[Any], encode: Any = encode) -> List[Any]:
+            return [producer.submit_many(encode(group))]
+
+        with new_stream(client) as stream:
+            clocks[name + "_append"] = append(client, stream, models, submit, codec)
+            clocks[name + "_read"] = read(client, stream, models, values, codec)
     return clocks
 
 
@@ -78,6 +110,9 @@ def main(url: str, count: str) -> None:
         for prefix, functions in formats.items():
             measure(client, records[:WARM_UP], *functions)
             clocks.update({prefix + work: clock for work, clock in measure(client, records, *functions).items()})
+        for library in libraries():
+            measure_library(client, records[:WARM_UP], library)
+            clocks.update(measure_library(client, records, library))
     report(**clocks)
 
 

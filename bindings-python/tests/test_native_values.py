@@ -1,0 +1,169 @@
+"""Tests native values in plain records, keys and results, and that a returned value can be stored and found."""
+
+import copy
+import enum
+import pickle
+import unittest
+from dataclasses import make_dataclass
+from datetime import date, datetime, time, timedelta, timezone
+from decimal import Decimal
+from typing import Any, Union
+from uuid import UUID
+
+import hstreamdb
+from hstreamdb import ReceivedRecord
+from server_process import run
+from subscription_case import SubscriptionCase, optional
+from test_models import Closed, Created
+from test_structured import python_calls
+
+Level = enum.Enum("Level", "LOW HIGH")
+NATIVE = {
+    "at": datetime(2026, 1, 31, 13, 0, 0, 123456, timezone.utc),
+    "big": 2**53 + 1,
+    "blob": b"\xff",
+    "day": date(2026, 1, 31),
+    "hour": time(13),
+    "huge": 2**64 - 1,
+    "lines": [{"price": Decimal("12.50")}],
+    "span": timedelta(hours=-1),
+}
+#: The values that Python's classes cannot hold.
+INEXACT = {
+    "far": {"$date": "+10000-01-01"},
+    "months": {"$interval": "P1M2D"},
+    "nanos": {"$timestamp": "2026-01-31T13:00:00.123456789Z"},
+    "tick": {"$time": "13:00:00.000000001"},
+}
+
+
+def stored(value):
+    return ReceivedRecord({"x": value}).json()["x"]
+
+
+class PlainRecords(unittest.TestCase):
+    def test_native_values_have_the_form_of_a_codec(self):
+        record = ReceivedRecord(NATIVE)
+        self.assertEqual(record.payload, ReceivedRecord(NATIVE, codec=dict).payload)
+        self.assertEqual(record.value()["lines"], [{"price": {"$numberDecimal": "12.50"}}])
+        self.assertEqual(record.value(native=True), NATIVE)
+        self.assertEqual(repr(record.value(native=True)), repr(record.row(native=True)))
+        self.assertEqual(ReceivedRecord(b"a").value(native=True), b"a")
+
+    def test_other_values(self):
+        for value, expected in [
+            (2**63, 2**63),
+            (10**22, 1e22),
+            (UUID(int=255), "00000000-0000-0000-0000-0000000000ff"),
+            (datetime(2026, 1, 31, 13), "2026-01-31T13:00:00"),
+            (datetime(2026, 1, 1, tzinfo=timezone(timedelta(hours=1))), {"$timestamp": "2025-12-31T23:00:00Z"}),
+            ({date(2026, 1, 31): Level.HIGH, Level.LOW: {Created(1)}}, {"2026-01-31": 2, "1": [{"id": 1}]}),
+        ]:
+            self.assertEqual(stored(value), expected)
+
+    def test_a_value_that_its_class_cannot_hold_keeps_its_stored_form(self):
+        values = ReceivedRecord(INEXACT).value(native=True)
+        self.assertEqual((values["months"], values["nanos"]), ("P1M2D", NATIVE["at"]))
+        for each in values, copy.deepcopy(values), pickle.loads(pickle.dumps(values)):
+            self.assertEqual(ReceivedRecord(each).json(), INEXACT)
+        cls = make_dataclass("Inexact", [("far", Any), ("months", str), ("nanos", datetime), ("tick", time)])
+        self.assertEqual(ReceivedRecord(ReceivedRecord(cls(**values)).value()).json(), INEXACT)
+        self.assertEqual(stored(values["nanos"] + timedelta(1)), {"$timestamp": "2026-02-01T13:00:00.123456Z"})
+
+    def test_scalars_of_numpy_and_pandas(self):
+        np, pd = optional("numpy"), optional("pandas")
+        at = pd.Timestamp(INEXACT["nanos"]["$timestamp"]).tz_convert("America/New_York")
+        for value, expected in [
+            (np.int64(2**53 + 1), {"$numberLong": "9007199254740993"}),
+            ([np.bool_(True), np.float32(0.5), np.str_("a"), np.arange(2)], [True, 0.5, "a", [0, 1]]),
+            (np.datetime64("2026-01-31"), {"$date": "2026-01-31"}),
+            (np.datetime64("2026-01-31T13:00:00", "ns"), "2026-01-31T13:00:00"),
+            (np.datetime64("2026-01-31T13:00:00.000000001"), "2026-01-31T13:00:00.000000001"),
+            (
+                [np.timedelta64(1000, "ns"), pd.Timedelta(hours=1)],
+                [{"$interval": "PT0.000001S"}, {"$interval": "PT1H"}],
+            ),
+            ([pd.NA, pd.NaT, np.datetime64("NaT", "ns")], [None] * 3),
+            (at, INEXACT["nanos"]),
+        ]:
+            self.assertEqual(repr(stored(value)), repr(expected))
+        for value in pd.Timedelta(1), np.timedelta64(1, "ns"):
+            self.assertRaisesRegex(hstreamdb.InvalidArgumentError, 'field "x": .*nanoseconds', stored, value)
+        cls = make_dataclass("Event", [("at", datetime), ("n", int)])
+        self.assertEqual(ReceivedRecord(cls(at, np.int8(1))).json(), {"at": INEXACT["nanos"], "n": 1})
+
+
+class WithServer(SubscriptionCase):
+    def test_every_read_returns_the_same_native_values(self):
+        name = self.subscribe([NATIVE])
+        sql = "SELECT * FROM %s" % name
+        with self.client.consumer(name) as consumer:
+            batch = consumer.next_batch(30)
+
+        async def awaited():
+            async with hstreamdb.connect(self.url) as client:
+                return await client.execute_query(sql, native=True)
+
+        for rows in (
+            batch.values(native=True),
+            batch.rows(native=True),
+            self.client.select(sql, native=True).all(),
+            [row["SELECTVIEW"] for row in self.client.execute_query(sql, native=True)],
+            [row["SELECTVIEW"] for row in run(awaited())],
+        ):
+            self.assertEqual(rows, [NATIVE])
+            self.assertEqual(str(rows[0]["lines"][0]["price"]), "12.50")
+        self.assertEqual(self.client.execute_query(sql)[0]["SELECTVIEW"]["big"], {"$numberLong": "9007199254740993"})
+
+    def test_a_returned_value_finds_its_record(self):
+        fields = {**NATIVE, **INEXACT, "level": Level.HIGH, "model": Created(1), "long": {"$interval": "PT36H"}}
+        del fields["far"]
+        name = self.subscribe([fields])
+        [row] = self.client.select("SELECT * FROM %s" % name, native=True).all()
+        for field, value in [*row.items(), ("level", Level.HIGH), ("model", Created(1))]:
+            found = self.client.select("SELECT COUNT(*) AS n FROM %s WHERE `%s` = $1" % (name, field), [value]).all()
+            self.assertEqual(found, [{"n": 1}], field)
+
+    def test_the_client_appends_models(self):
+        name, codec = self.subscribe(), Union[Created, Closed]
+        self.client.append(name, Created(1))
+        self.client.append_many(name, [Created(2)])
+        self.client.append(name, Closed(3), codec=codec)
+        self.client.append_many(name, iter([Created(4), Closed(5)]), codec=codec)
+        self.assertRaisesRegex(
+            hstreamdb.InvalidArgumentError, "expected Created", self.client.append_many, name, [Created(1), Closed(1)]
+        )
+        values = [record.value() for record in self.read(name, 5, codec=codec)]
+        self.assertEqual(values, [Created(1), Created(2), Closed(3), Created(4), Closed(5)])
+        rows = self.client.select("SELECT id FROM %s WHERE type = 'Closed'" % name).all()
+        self.assertEqual(rows, [{"id": 3}, {"id": 5}])
+
+    def test_a_simple_model_is_appended_without_python_code(self):
+        with self.client.producer(self.subscribe(), codec=Union[Created, Closed]) as producer:
+            values = [Created(1), Closed(2)] * 50
+            producer.append_many(values)
+            self.assertEqual(python_calls(lambda: producer.append_many(values)), 0)
+
+    def test_integers_and_uuids_are_keys(self):
+        name, id = self.subscribe(), UUID(int=255)
+        with self.client.producer(name) as producer:
+            self.client.append(name, b"", -7)
+            producer.append(b"", id)
+            producer.append_many([b""] * 3, [2**64, id, None])
+            producer.append_many([b""] * 2, 7)
+            producer.flush_key(7)
+            for key in True, 1.5, b"a":
+                self.assertRaisesRegex(TypeError, "key: expected", producer.append, b"", key)
+                self.assertRaisesRegex(TypeError, "key: expected", producer.append_many, [b""], key)
+        keys = [record.key for record in self.read(name, 7)]
+        self.assertEqual(keys, ["-7", str(id), str(2**64), str(id), "", "7", "7"])
+        with self.client.key_reader(name, -7) as reader:
+            self.assertEqual(reader.next_batch().keys, ["-7"])
+
+    def test_a_table_has_the_same_keys(self):
+        pa, name, keys = optional("pyarrow"), self.subscribe(), [2**53 + 1, UUID(int=255)]
+        with self.client.producer(name) as producer:
+            producer.append_table(pa.table({"k": keys[:1]}), key="k")
+            producer.append_table(pa.table({"k": pa.array([keys[1].bytes], pa.uuid())}), key="k")
+            producer.append_many([b"", b""], keys)
+        self.assertEqual([record.key for record in self.read(name, 4)], [str(key) for key in keys] * 2)
