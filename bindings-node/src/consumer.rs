@@ -76,6 +76,14 @@ pub struct StopResult {
     pub unfinished_handlers: Option<f64>,
 }
 
+/// Where the records of a consumer come from, as far as that is known.
+#[napi(object, object_from_js = false)]
+pub struct Origin {
+    pub stream: Option<String>,
+    pub host: Option<String>,
+    pub port: Option<u16>,
+}
+
 /// The settings of a handler run.
 #[napi(object, object_to_js = false)]
 pub struct Handling {
@@ -161,6 +169,13 @@ impl NativeConsumer {
     #[napi]
     pub fn acker(&self) -> NativeAcker {
         NativeAcker(self.inner.acker())
+    }
+
+    #[napi]
+    pub fn origin(&self) -> Origin {
+        let node = self.inner.server_address();
+        let (host, port) = node.map(|node| (node.host().to_owned(), node.port())).unzip();
+        Origin { stream: self.inner.stream_name(), host, port }
     }
 
     #[napi]

@@ -191,7 +191,7 @@ test('in a batch, only the invalid value throws, and its record can be forwarded
   await (await client.producer('mixed-dead', { codec: { ...anything, encode: assert.fail } })).append(bad)
   assert.deepEqual((await firstRecords('mixed-dead', 1))[0].value, { count: 'two' })
   const [waiting] = await firstRecords('mixed', 1, { codec: Count.refine(async () => true) })
-  assert.throws(() => waiting.value, /only runRecords can wait/)
+  assert.deepEqual(waiting.value, { count: 1 })
 })
 
 test('a batch handler that fails on an invalid value is not retried', async () => {

@@ -18,7 +18,7 @@ test('an exception goes to stderr once, with its stack and its cause', async () 
     await consumer.runRecords(function billCustomer({ payload }) {
       if (String(payload) === 'bad') throw new TypeError('no customer', { cause: new Error('no row') })
       return consumer.stop()
-    })
+    }, { onError: 'skip' })
     await client.close()`,
   )
   assert.equal(code, 0)
@@ -101,7 +101,7 @@ test("the core's lines reach the logger from its level up", async (t) => {
 test("a worker's lines go to the logger of the main thread, and survive its exception", async () => {
   await queue('threads', ['raw'])
   const worker = `require(${JSON.stringify(entry)}).connect(${JSON.stringify(server.url)}).then(async (client) => {
-    await (await client.consumer('threads')).runRecords(() => undefined, { expect: 'hrecord' })
+    await (await client.consumer('threads')).runRecords(() => undefined, { expect: 'hrecord', onError: 'skip' })
   })`
   const { code, output } = await runScript(
     server.url,

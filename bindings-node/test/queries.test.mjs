@@ -4,7 +4,7 @@ import { getEventListeners, once } from 'node:events'
 import { after, before, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 
-import { connect } from '../dist/index.js'
+import { Decimal, SqlDate, connect } from '../dist/index.js'
 import { startServer } from './server.mjs'
 
 let server
@@ -44,6 +44,10 @@ test('values come back native or plain', async () => {
     [-(2n ** 63n), -(2n ** 63n)],
     [2n ** 64n - 1n, 2n ** 64n - 1n, String(2n ** 64n - 1n)],
     [2n ** 80n, String(2n ** 80n), String(2n ** 80n)],
+    [new Decimal('1.50'), 1.5, '1.50'],
+    [new Decimal('9'.repeat(38)), '9'.repeat(38), '9'.repeat(38)],
+    [new SqlDate('2026-01-02'), '2026-01-02', new Date('2026-01-02')],
+    [{ $time: '13:00:00' }, '13:00:00', '13:00:00'],
     [time, time.toISOString()],
     [Buffer.from([0, 255]), 'AP8='],
     [new Set([time]), [time.toISOString()], [time]],
@@ -63,11 +67,9 @@ test('an error names the parameter', async () => {
   for (const [value, reason] of [
     [undefined, 'undefined'],
     [NaN, 'no NaN'],
-    [10n ** 40n, '28 digits'],
     [new Date(NaN), 'invalid'],
     [new URL('file:///'), 'URL has no SQL type'],
     ['\ud800', 'surrogate'],
-    [{ $date: '2026-01-02' }, 'type label'],
     [cycle, 'nested deeper'],
   ]) {
     const message = new RegExp(`parameter \\$2\\.a\\[0\\].*${reason}`)

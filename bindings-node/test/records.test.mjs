@@ -305,7 +305,7 @@ test('wrong arguments are refused before anything is sent', async () => {
     [() => client.trimShards(stream, ['1-2']), /ids: .*1-2/],
     [() => producer.append('x', 'k'), /options are an object/],
     [() => producer.append('x', { Key: 'k' }), /unknown option "Key"/],
-    [() => producer.append({ at: 1n }), /cannot be written as JSON/],
+    [() => producer.append({ at: NaN }), /cannot be written as JSON/],
     [() => producer.appendMany('abc'), /takes a list/],
   ]
   for (const [call, message] of refused) await assert.rejects(call, { name: 'InvalidArgumentError', message })

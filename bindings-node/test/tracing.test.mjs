@@ -64,7 +64,13 @@ test('one trace leads from the caller through the append and the handler to its 
     'messaging.hstreamdb.message.key': 'k',
   })
   assert.deepEqual(send.attributes, { ...common('send'), 'messaging.destination.name': 'chain' })
-  assert.deepEqual(process.attributes, { ...common('process'), 'messaging.destination.subscription.name': 'chain' })
+  assert.deepEqual(process.attributes, {
+    ...common('process'),
+    'messaging.destination.name': 'chain',
+    'messaging.destination.subscription.name': 'chain',
+    'server.address': '127.0.0.1',
+    'server.port': Number(new URL(server.url).port),
+  })
   assert.equal(send.instrumentationScope.name, 'hstreamdb')
 })
 
@@ -112,6 +118,26 @@ test('failed appends, invalid records and each failed attempt have an error stat
   )
   assert.equal(all[2].status.message, 'too early')
   assert.match(all[2].events[0].attributes['exception.stacktrace'], /^RangeError: too early\n +at /)
+})
+
+test('a span is named after the stream, and has an error status if its handler rejects the record', async (t) => {
+  await queue('refusing', ['bad', 'good'])
+  await untraced.createSubscription('worker', 'refusing', {
+    offset: 'earliest',
+    deadLetterStream: 'refusing-dead',
+    maxDeliveries: 5,
+  })
+  const consumer = await (await traced(t)).consumer('worker')
+  await consumer.runRecords((record) =>
+    String(record.payload) === 'bad' ? record.reject('no address') : consumer.stop(),
+  )
+  assert.deepEqual(
+    spans('process refusing').map(({ status, attributes }) => [status, attributes['error.type']]),
+    [
+      [{ code: SpanStatusCode.ERROR, message: 'no address' }, 'rejected'],
+      [{ code: SpanStatusCode.UNSET }, undefined],
+    ],
+  )
 })
 
 test('a given provider replaces the global one', async (t) => {

@@ -3,6 +3,8 @@ import {
   connect,
   Decimal,
   setLogger,
+  SqlDate,
+  type Rows,
   type Codec,
   type Consumer,
   type Producer,
@@ -157,6 +159,32 @@ export async function typed(client: HStreamClient): Promise<void> {
   // @ts-expect-error not a codec
   await client.consumer('sub', { codec: JSON })
   setLogger(console, { level: 'debug' })
+}
+
+export async function typedCalls(client: HStreamClient): Promise<void> {
+  const Total = z.object({ day: z.instanceof(SqlDate), total: z.bigint() })
+  const total = { day: new SqlDate('2026-01-31'), total: 1n }
+  await client.append('s', total, { codec: Total, key: 'k' })
+  await client.appendMany('s', [total], null, { codec: Total, attributes: [{ via: 'web' }] })
+  // @ts-expect-error a field is missing
+  await client.append('s', { total: 1n }, { codec: Total })
+  // @ts-expect-error a field is missing
+  await client.appendMany('s', [{ total: 1n }], null, { codec: Total })
+  for await (const row of client.query('SELECT 1', { codec: Total })) use(row.day.text)
+  const rows: Rows<z.infer<typeof Total>> = await client.select('SELECT $1', [total.day], { codec: Total })
+  const rides: Ride[] = await client.select<Ride>('SELECT km FROM s').all()
+  // @ts-expect-error without a type, a column is unknown
+  use(rows, rides, (await client.select('SELECT km FROM s').all())[0]?.km.toFixed())
+  use((await client.producer('s', { codec: Total })).toWritable({ sequence: ({ total }) => total }))
+  await (
+    await client.consumer('sub')
+  ).runRecords((record) => {
+    try {
+      use(record.attribute('via')?.length, record.publishTime.getTime())
+    } catch (error) {
+      record.reject(error)
+    }
+  })
 }
 
 function use(..._anything: unknown[]): void {}

@@ -4,7 +4,7 @@ import { pipeline } from 'node:stream/promises'
 import { after, before, test } from 'node:test'
 import { runInNewContext } from 'node:vm'
 
-import { connect } from '../dist/index.js'
+import { Decimal, SqlDate, connect } from '../dist/index.js'
 import { startServer } from './server.mjs'
 
 let server
@@ -45,6 +45,12 @@ test('maps, sets, typed arrays and errors are stored with their content', async 
     [Uint8Array.of(255), [255]],
     [error, { name: 'RangeError', message: 'too large', stack: error.stack, cause: 'limit', code: 7 }],
     [99.40044598122083, 99.40044598122083],
+    [5n, 5],
+    [BigInt64Array.of(-(2n ** 63n)), [{ $numberLong: '-9223372036854775808' }]],
+    [2n ** 64n, { $numberDecimal: '18446744073709551616' }],
+    [Uint8Array.of(0, 1).buffer, { $binary: { base64: 'AAE=', subType: '00' } }],
+    [new SqlDate('2026-01-31'), { $date: '2026-01-31' }],
+    [new Decimal('1.50'), '1.50'],
   ]
   // JSON.stringify is right about these.
   class Point {
@@ -74,12 +80,10 @@ test('a value that JSON would change is refused with its path', async () => {
   for (const [value, reason] of [
     [NaN, 'NaN'],
     [-Infinity, 'Infinity'],
-    [1n, 'bigint'],
     [Symbol('s'), 'symbol'],
     ['\ud800', 'surrogate'],
     [new Date(NaN), 'Date'],
     [Promise.resolve(1), 'Promise'],
-    [new ArrayBuffer(1), 'ArrayBuffer'],
     [/a/, 'RegExp'],
     [new Map([[{}, 1]]), 'key of a Map'],
     [new Map().set(1, 'a').set('1', 'b'), 'two keys'],
@@ -107,7 +111,7 @@ test('a refused value fails only its own record and emits an error event', async
   producer.on('error', (error) => errors.push(error.message))
   const { ids } = await producer.appendMany([{ n: 1 }, { n: NaN }, { n: 3 }]).catch((error) => error)
   assert.deepEqual(ids.map(Boolean), [true, false, true])
-  void producer.append({ id: 1n })
+  void producer.append({ id: Infinity })
   await producer.append({ n: 4 })
   assert.deepEqual(
     errors.map((message) => /field "(\w+)"/.exec(message)[1]),

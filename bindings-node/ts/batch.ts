@@ -7,7 +7,7 @@ import { fromJson } from './errors.js'
 import type { NativeBatch } from './native.js'
 import { BatchObjects } from './objects.js'
 import { idsOf, type RecordId } from './record-id.js'
-import { recordsOf, type ReceivedRecord } from './record.js'
+import { BatchRecord, recordsOf, type ReceivedRecord } from './record.js'
 
 /** What the batches of one consumer or reader share. It must not reference the consumer, which it would keep attached. */
 export interface Source {
@@ -29,6 +29,13 @@ export class ReceivedBatch<T = unknown> implements Iterable<ReceivedRecord<T>> {
   /** @internal */
   static of<T>(native: NativeBatch, source: Source = {}): ReceivedBatch<T> {
     return new ReceivedBatch<T>(native, source)
+  }
+
+  /** Decodes the values now if the schema may be asynchronous. Returns a promise if it is. @internal */
+  static validate(batch: ReceivedBatch): Promise<unknown> | undefined {
+    const { decode } = batch.#source
+    if (decode?.validations === undefined || !ReceivedBatch.isReadable(batch)) return undefined
+    return BatchRecord.decodeAll(batch.records as BatchRecord<unknown>[], decode)
   }
 
   /** Whether the records can be decoded. @internal */
@@ -85,7 +92,7 @@ export class ReceivedBatch<T = unknown> implements Iterable<ReceivedRecord<T>> {
   }
 
   #decode(): ReceivedRecord<T>[] {
-    const { objects, deliveryCount, delivery, error } = this.#native
+    const { objects, deliveryCount, delivery, publishTimeMs, error } = this.#native
     if (error !== undefined) throw fromJson(error)
     const { acker, decode } = this.#source
     return recordsOf(this.#native, {
@@ -94,6 +101,7 @@ export class ReceivedBatch<T = unknown> implements Iterable<ReceivedRecord<T>> {
       decode,
       deliveryCount,
       delivery,
+      publishTimeMs,
     })
   }
 
@@ -136,7 +144,7 @@ export class ReceivedBatch<T = unknown> implements Iterable<ReceivedRecord<T>> {
   }
 
   /** Like `reject` of a record, for all records of the batch. */
-  reject(reason: string): void {
+  reject(reason: unknown): void {
     ackerOf(this.#source).reject(this.#native.ids, this.#native.delivery, reason)
   }
 }

@@ -2,7 +2,7 @@
 /** Management calls. */
 import { Emitter, type ClientEvents } from './events.js'
 import type { Offset, PolledReaderOptions, StreamOptions, SubscriptionOptions } from './options.js'
-import type { RecordId } from './record.js'
+import type { RecordId } from './record-id.js'
 import type {
   ClusterDescription,
   ClusterRates,
@@ -12,6 +12,7 @@ import type {
   ConsumerInfo,
   Node,
   NodeStats,
+  ProducerName,
   QueryInfo,
   Row,
   Schema,
@@ -50,8 +51,9 @@ export abstract class Calls extends Emitter<ClientEvents> {
   /**
    * Creates a stream and returns it.
    *
-   * Rejects with `AlreadyExistsError`; `InvalidArgumentError` if the server rejects the name or an option;
-   * `OutcomeUnknownError`.
+   * Rejects with `AlreadyExistsError`; `FailedPreconditionError` if the stream may exist and has another number of
+   * shards; `InvalidArgumentError` if the server rejects the name or an option; `UnimplementedError` for a size limit
+   * on an upstream server or before `ecff041c`; `OutcomeUnknownError`.
    */
   createStream(name: string, options?: StreamOptions & CallOptions): Promise<StreamInfo> {
     return this.call('create_stream', { name }, options, 'stream')
@@ -203,11 +205,31 @@ export abstract class Calls extends Emitter<ClientEvents> {
   }
 
   /**
+   * Lists the names of a stream's named producers, each with its highest sequence number and its last use.
+   *
+   * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before 0.7.
+   */
+  listProducerNames(stream: string, options?: CallOptions): Promise<ProducerName[]> {
+    return this.call('list_producer_names', { stream }, options)
+  }
+
+  /**
+   * Deletes a producer name with its sequence numbers, and fences a running instance. Its records stay. The next
+   * producer with the name skips no record. An expired name becomes usable again.
+   *
+   * Rejects with `NotFoundError` if the stream or the name does not exist; `InvalidArgumentError`; `UnimplementedError`
+   * on an upstream server or before 0.7; `OutcomeUnknownError`.
+   */
+  deleteProducerName(stream: string, name: string, options?: CallOptions): Promise<void> {
+    return this.call('delete_producer_name', { stream, name }, options)
+  }
+
+  /**
    * Creates a subscription to a stream and returns it.
    *
-   * Rejects with `AlreadyExistsError`; `FailedPreconditionError` if the stream does not exist; `InvalidArgumentError`;
-   * `NotFoundError` if the dead-letter stream does not exist; `UnimplementedError` if the server does not support one
-   * of the options; `OutcomeUnknownError`.
+   * Rejects with `AlreadyExistsError`; `FailedPreconditionError` if the stream does not exist, or the subscription may
+   * exist and has another stream, order or sharing; `InvalidArgumentError`; `NotFoundError` if the dead-letter stream
+   * does not exist; `UnimplementedError` if the server does not support one of the options; `OutcomeUnknownError`.
    */
   createSubscription(
     subscription: string,
@@ -238,9 +260,9 @@ export abstract class Calls extends Emitter<ClientEvents> {
 
   /**
    * Changes the settings of a subscription, also while consumers run. The arguments are the options of
-   * `createSubscription`, and an omitted one stays unchanged. A `maxDeliveries` of 0 removes the limit and the
-   * dead-letter stream, and a `backoffBaseMs` of 0 removes the back-off. If one argument is invalid, nothing
-   * changes.
+   * `createSubscription`, and an omitted one stays unchanged. A `maxDeliveries` of 0 removes the limit, and also
+   * the dead-letter stream unless the call names one. A `backoffBaseMs` of 0 removes the back-off. If one
+   * argument is invalid, nothing changes.
    *
    * Rejects with `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no setting is
    * given or one is invalid; `UnimplementedError` on an upstream server or before 0.7; `OutcomeUnknownError`.

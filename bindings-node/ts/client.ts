@@ -1,4 +1,5 @@
 /** The client: `connect`, management calls, and methods that create producers, consumers and readers. */
+import { AppendQueue } from './append-queue.js'
 import { ReceivedBatch } from './batch.js'
 import { Calls, type CallOptions } from './calls.js'
 import { conversionsOf, type CodecOption } from './codec.js'
@@ -20,10 +21,10 @@ import {
 import type { ClientOptions, ConsumerOptions, PolledReaderOptions, ProducerOptions, ReaderOptions } from './options.js'
 import {
   Outbox,
-  checkOptions,
-  ready,
   readyMany,
+  readyWith,
   type AppendOptions,
+  type BulkAttributes,
   type Fields,
   type Payload,
   type Ready,
@@ -34,10 +35,12 @@ import { KeepAlive, afterwards, ask, listen, port, serve } from './port.js'
 import { Producer } from './producer.js'
 import { KeyReader, PolledReader, Reader, ShardReader, StreamReader } from './reader.js'
 import type { RecordId } from './record-id.js'
-import type { Node } from './resources.js'
+import type { ReceivedRecord } from './record.js'
+import type { Node, Row } from './resources.js'
 import { Rows, type PendingRows, type QueryOptions } from './rows.js'
 import { Tracing, type TracerProvider } from './tracing.js'
 import { describe, fromText, messageOf, refuse, toText } from './values.js'
+import { warnOfUnknown } from './warnings.js'
 
 /** Default timeout of `close`, in milliseconds. */
 const CLOSE_TIMEOUT_MS = 30_000
@@ -73,6 +76,11 @@ export interface ConnectOptions extends ClientOptions, CallOptions {
 export type DirectOptions = Omit<AppendOptions, keyof CallOptions | 'sequence'> &
   Pick<ProducerOptions, 'compression' | 'compressionLevel' | 'retryMaxAttempts'> &
   CallOptions
+
+type BulkOptions = Omit<DirectOptions, 'key' | 'attributes'> & BulkAttributes
+type Keys = string | null | readonly (string | null)[]
+/** A value of a codec, or a record to forward. The index keeps TypeScript from inferring `T` from the value. */
+type Given<T> = [T][T extends unknown ? 0 : never] | ReceivedRecord
 
 /**
  * Connects to a cluster.
@@ -170,26 +178,59 @@ export class HStreamClient extends Calls implements AsyncDisposable {
    *
    * Use it for occasional records. A producer has more options and pipelines its appends.
    */
-  async append(stream: string, payload: Payload | Fields, options: DirectOptions = {}): Promise<RecordId> {
-    const { key, attributes, ...rest } = options
-    checkOptions({ key, attributes })
-    const records = [ready(payload, key, attributes)]
-    const write = async () => idOf((await this.#write(stream, records, rest))[0]!)
-    return await (this.#tracing?.send(stream, records, false, write) ?? write())
+  append(stream: string, payload: Payload | Fields, options?: DirectOptions & { codec?: undefined }): Promise<RecordId>
+  /** Appends one value of a codec without a producer. */
+  append<T>(stream: string, value: Given<T>, options: DirectOptions & CodecOption<T>): Promise<RecordId>
+  async append(
+    stream: string,
+    payload: unknown,
+    options: DirectOptions & CodecOption<unknown> = {},
+  ): Promise<RecordId> {
+    const { key, attributes, codec, ...rest } = options
+    const records = [readyWith(conversionsOf(codec)?.encode)(payload as Payload, key, attributes)]
+    return await this.#send(stream, records, false, rest, (outcomes) => idOf(outcomes[0]!))
   }
 
   /**
    * Like `append`, for many records. `keys` is one key for all or one per record. Rejects like `producer.appendMany`.
    */
-  async appendMany(
+  appendMany(
     stream: string,
     payloads: Iterable<Payload | Fields>,
-    keys?: string | null | readonly (string | null)[],
-    options: Omit<DirectOptions, 'key' | 'attributes'> = {},
+    keys?: Keys,
+    options?: BulkOptions & { codec?: undefined },
+  ): Promise<RecordId[]>
+  /** Appends many values of a codec without a producer. */
+  appendMany<T>(
+    stream: string,
+    values: Iterable<Given<T>>,
+    keys: Keys | undefined,
+    options: BulkOptions & CodecOption<T>,
+  ): Promise<RecordId[]>
+  async appendMany(
+    stream: string,
+    payloads: Iterable<unknown>,
+    keys?: Keys,
+    options: BulkOptions & CodecOption<unknown> = {},
   ): Promise<RecordId[]> {
-    const records = readyMany(payloads, keys)
-    const write = async () => storedIds(await this.#write(stream, records, options))
-    return await (this.#tracing?.send(stream, records, true, write) ?? write())
+    const { attributes, codec, ...rest } = options
+    const records = readyMany(payloads as Iterable<Payload>, keys, attributes, readyWith(conversionsOf(codec)?.encode))
+    return await this.#send(stream, records, true, rest, storedIds)
+  }
+
+  async #send<Ids>(
+    stream: string,
+    records: Ready[],
+    isBulk: boolean,
+    options: Omit<DirectOptions, 'key' | 'attributes'>,
+    idsOf: (outcomes: Outcome[]) => Ids,
+  ): Promise<Ids> {
+    const submit = (left: CallOptions) => {
+      const write = async () => idsOf(await this.#write(stream, records, { ...options, ...left }))
+      return this.#tracing?.send(stream, records, isBulk, write) ?? write()
+    }
+    if (!records.some((record) => record.pending !== undefined)) return await submit({})
+    return await new AppendQueue({ stream }).run(records, options, submit)
   }
 
   async #write(
@@ -302,6 +343,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     maxBatches = 1,
     { waitMs = 0, ...options }: { waitMs?: number | undefined } & CallOptions = {},
   ): Promise<ReceivedBatch[]> {
+    warnOfUnknown('readShardReader', options, ['waitMs', 'signal', 'timeoutMs'])
     const batches = await ask<NativeBatch[]>(this.#keepAlive, `read shard reader "${readerId}"`, options, (...to) =>
       this.#native.readShardReader(...to, readerId, maxBatches, waitMs),
     )
@@ -316,16 +358,25 @@ export class HStreamClient extends Calls implements AsyncDisposable {
    * its `LIMIT`, or when you leave the loop, call `close` or abort `signal`. Use `select` to read only the stored
    * records, and `executeQuery` for other statements.
    *
-   * The server binds `params` to the placeholders, so the values need no quoting.
+   * The server binds `params` to the placeholders, so the values need no quoting. The option `codec` validates and
+   * converts each row. Without it, `T` is only an assertion.
    *
    * Rejects with `InvalidArgumentError` if a parameter has no SQL type, the statement is not a `SELECT` or the server
    * rejects it (the message has the position), `NotFoundError` for an unknown stream or view, or `UnimplementedError`
    * if the server does not support queries or parameters.
    */
-  query(sql: string, options?: QueryOptions): PendingRows
+  query<T = Row>(sql: string, options?: QueryOptions & CodecOption<T>): PendingRows<T>
   /** Starts a `SELECT` with values for its placeholders: an array for `$1` and `?`, an object for `$name` and `:name`. */
-  query(sql: string, params: QueryParameters | null | undefined, options?: QueryOptions): PendingRows
-  query(sql: string, params?: QueryParameters | null, options?: QueryOptions): PendingRows {
+  query<T = Row>(
+    sql: string,
+    params: QueryParameters | null | undefined,
+    options?: QueryOptions & CodecOption<T>,
+  ): PendingRows<T>
+  query<T = Row>(
+    sql: string,
+    params?: QueryParameters | null,
+    options?: QueryOptions & CodecOption<T>,
+  ): PendingRows<T> {
     return Rows.start(this.#native, this.#keepAlive, false, sql, params, options)
   }
 
@@ -337,10 +388,18 @@ export class HStreamClient extends Calls implements AsyncDisposable {
    *
    * Rejects with `InvalidArgumentError` if the statement has `EMIT CHANGES` or exceeds its memory limit.
    */
-  select(sql: string, options?: QueryOptions): PendingRows
+  select<T = Row>(sql: string, options?: QueryOptions & CodecOption<T>): PendingRows<T>
   /** Reads stored data, with values for the statement's placeholders. */
-  select(sql: string, params: QueryParameters | null | undefined, options?: QueryOptions): PendingRows
-  select(sql: string, params?: QueryParameters | null, options?: QueryOptions): PendingRows {
+  select<T = Row>(
+    sql: string,
+    params: QueryParameters | null | undefined,
+    options?: QueryOptions & CodecOption<T>,
+  ): PendingRows<T>
+  select<T = Row>(
+    sql: string,
+    params?: QueryParameters | null,
+    options?: QueryOptions & CodecOption<T>,
+  ): PendingRows<T> {
     return Rows.start(this.#native, this.#keepAlive, true, sql, params, options)
   }
 
@@ -366,8 +425,12 @@ export class HStreamClient extends Calls implements AsyncDisposable {
    *
    * Inside a handler of one of its consumers it resolves immediately, and the client closes after the handler ends.
    */
-  async close({ timeoutMs = CLOSE_TIMEOUT_MS }: { timeoutMs?: number | undefined } = {}): Promise<void> {
-    const closed = ask<void>(this.#keepAlive, 'close client', undefined, (to) => this.#native.close(to, timeoutMs))
+  async close(options: { timeoutMs?: number | undefined } = {}): Promise<void> {
+    warnOfUnknown('close', options, ['timeoutMs'])
+    const { timeoutMs = CLOSE_TIMEOUT_MS } = options
+    const closed = AppendQueue.beforeClose(this.#keepAlive, timeoutMs, (leftMs) =>
+      ask<void>(this.#keepAlive, 'close client', undefined, (to) => this.#native.close(to, leftMs)),
+    )
     const handler = callingHandler(this.#keepAlive)
     if (handler !== undefined) return handler.leave(closed.finally(this.#stopServing))
     try {

@@ -1,13 +1,13 @@
 /** Codecs, which convert between an application's values and payloads. */
-import { types } from 'node:util'
-
+import { snapshotOf } from './equality.js'
 import { CodecError, InvalidArgumentError, withCause } from './errors.js'
-import { replaceLabels, withLabels } from './labels.js'
+import { encodeFields, type Encoded } from './fields.js'
+import { nativeContentOf, withLabels } from './labels.js'
 import type { RecordId } from './record-id.js'
+import { SchemaCodec, isThenable } from './schema-codec.js'
+import { textOfIssues, type StandardSchema, type Validation } from './standard-schema.js'
+import { AsyncValue, Validations, type MaybeAsync } from './validations.js'
 import { describe, isBytes, messageOf, refuse } from './values.js'
-
-/** The number of a validator's issues that an error message names. */
-const MAX_ISSUES = 5
 
 /** Converts values of type `T` to payloads and back. */
 export interface Codec<T> {
@@ -25,79 +25,92 @@ export interface ProtobufType<T> {
   decode(bytes: Uint8Array): T
 }
 
-/** A validator that implements [Standard Schema](https://standardschema.dev), such as one of zod, valibot or ArkType. */
-export interface StandardSchema<T> {
-  /** The standard's properties. */
-  readonly '~standard': {
-    readonly validate: (value: unknown) => Validation<T> | Promise<Validation<T>>
-  }
-}
-
-type Validation<T> = { readonly value: T; readonly issues?: undefined } | { readonly issues: readonly Issue[] }
-
-interface Issue {
-  readonly message: string
-  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined
-}
-
-/** The option that gives a producer, a consumer or a reader the record type `T`. */
+/** The option that gives a producer, an append, a consumer, a reader or a query the type `T`. */
 export interface CodecOption<T> {
   /**
-   * Encodes appended values and decodes `record.value`. A Standard Schema validates when it decodes. In structured
-   * records, a `Date`, a `Decimal`, a `bigint` and bytes are stored with their SQL types.
+   * Encodes appended values, and decodes `record.value` and rows. With a Standard Schema, an append fails unless the
+   * schema reads the value back equal. In structured records, a `Date`, a `Decimal`, a `bigint` and bytes are stored
+   * with their SQL types.
    */
   codec?: StandardSchema<T> | ProtobufType<T> | Codec<T> | undefined
 }
 
 /** The parts of a record that a decoder reads. */
-interface Encoded {
-  id: RecordId
+export interface Stored {
+  /** A row has no id. */
+  id?: RecordId
   type: 'raw' | 'hrecord'
-  payload: Buffer
+  payload?: Buffer
   json(): unknown
 }
 
 /** Returns a payload for the outbox, or throws `InvalidArgumentError`. */
-export type Encoder = (value: unknown) => unknown
-/** Returns the value or an `AsyncValue`, or throws `CodecError`. */
-export type Decoder = (record: Encoded) => unknown
+export type Encoder = (value: unknown) => MaybeAsync<Encoded>
 
-/** The pending result of an asynchronous validator. */
-export class AsyncValue {
-  constructor(readonly promise: Promise<unknown>) {}
+export interface Decoder {
+  /** Returns the value or an `AsyncValue`, or throws `CodecError`. */
+  (record: Stored): unknown
+  /** Set if the result can be an `AsyncValue`. */
+  validations?: Validations
+}
 
-  /** Discards the result, and returns the error for a caller that cannot wait. */
-  refuse(id: RecordId): InvalidArgumentError {
-    this.promise.catch(() => undefined)
-    return refuse(`record ${id} cannot be decoded here: only runRecords can wait for an asynchronous schema`)
-  }
+export interface Conversions {
+  encode: Encoder
+  decode: Decoder
+  /** Returns the bytes or the JSON of a value, without a schema's checks. */
+  store(value: unknown): unknown
 }
 
 /** Validates the option `codec`. Returns `undefined` if it is not set. */
-export function conversionsOf(codec: unknown): { encode: Encoder; decode: Decoder } | undefined {
+export function conversionsOf(codec: unknown): Conversions | undefined {
   if (codec === undefined || codec === null) return undefined
   const given = Object(codec) as Partial<StandardSchema<unknown> & Codec<unknown>>
   // First, because zod's schemas also have `encode` and `decode`.
-  const standard = given['~standard']
-  if (typeof standard?.validate === 'function') return { encode: encoder(withLabels), decode: validator(standard) }
+  if (typeof given['~standard']?.validate === 'function') return withSchema(given as StandardSchema<unknown>)
   if (typeof given.encode !== 'function' || typeof given.decode !== 'function') {
     throw refuse(
       `a codec is a Standard Schema, or has the methods encode and decode; this ${describe(codec)} is neither`,
     )
   }
   const own = given as Codec<unknown>
-  return { encode: encoder((value) => encodeWith(own, value)), decode: decoder(own) }
+  const store = refusing((value) => encodeWith(own, value))
+  const encode = (value: unknown) => {
+    const stored = store(value)
+    return isBytes(stored) ? { payload: stored, hrecord: false } : encodeFields(stored)
+  }
+  return { encode, decode: decoder(own), store }
 }
 
-function encoder(encode: Encoder): Encoder {
+function withSchema(schema: StandardSchema<unknown>): Conversions {
+  const codec = SchemaCodec.of(schema)
+  const encode = refusing((value) => codec.encode(value))
+  const decode = validator(codec)
+  const store = refusing((value) => codec.store(value))
+  if (!codec.mayWait) return { encode, decode, store }
+  const validations = new Validations()
+  const encodeInTurn = (value: unknown) => {
+    const given = validations.isFull ? snapshotOf(value) : value
+    return validations.run(() => {
+      const encoded = encode(given)
+      return encoded instanceof AsyncValue ? new AsyncValue(encoded.promise.catch(throwRefusal)) : encoded
+    })
+  }
+  return { encode: encodeInTurn, decode: Object.assign(decode, { validations }), store }
+}
+
+function refusing<T>(encode: (value: unknown) => T): (value: unknown) => T {
   return (value) => {
     try {
       return encode(value)
     } catch (error) {
-      if (error instanceof InvalidArgumentError) throw error
-      throw withCause(refuse(`the codec cannot encode the value: ${messageOf(error)}`), error)
+      return throwRefusal(error)
     }
   }
+}
+
+function throwRefusal(error: unknown): never {
+  if (error instanceof InvalidArgumentError) throw error
+  throw withCause(refuse(`the codec cannot encode the value: ${messageOf(error)}`), error)
 }
 
 function encodeWith(codec: Codec<unknown> & { verify?(message: unknown): unknown }, value: unknown): unknown {
@@ -115,38 +128,61 @@ function decoder(codec: Codec<unknown>): Decoder {
   return (record) => {
     try {
       return codec.decode(
-        record.type === 'raw' ? record.payload : (replaceLabels(record.json()) as Record<string, unknown>),
+        record.type === 'raw' ? record.payload! : (nativeContentOf(record.json()) as Record<string, unknown>),
       )
     } catch (error) {
-      throw invalid(record.id, messageOf(error), error)
+      throw invalid(record, messageOf(error), error)
     }
   }
 }
 
-function validator(standard: StandardSchema<unknown>['~standard']): Decoder {
+function validator(codec: SchemaCodec): Decoder {
   return (record) => {
-    const fail = (error: unknown): never => {
-      throw invalid(record.id, messageOf(error), error)
-    }
     let result: Validation<unknown> | Promise<Validation<unknown>>
     try {
-      result = standard.validate(replaceLabels(record.json()))
+      result = codec.decode(record.json())
     } catch (error) {
-      return fail(error)
+      throw invalid(record, messageOf(error), error)
     }
-    if (types.isPromise(result)) return new AsyncValue(result.then((result) => valueOf(record.id, result), fail))
-    return valueOf(record.id, result)
+    return isThenable(result) ? new AsyncValue(valueLater(record, result)) : valueOf(record, result)
   }
 }
 
-function valueOf(id: RecordId, result: Validation<unknown>): unknown {
-  if (!result.issues) return result.value
-  const named = result.issues.slice(0, MAX_ISSUES).map(({ message, path = [] }) => {
-    const field = path.map((step) => String(typeof step === 'object' ? step.key : step)).join('.')
-    return field === '' ? message : `field "${field}": ${message}`
+function valueLater(record: Stored, result: Promise<Validation<unknown>>): Promise<unknown> {
+  return result.then(
+    (result) => valueOf(record, result),
+    (error: unknown) => Promise.reject(invalid(record, messageOf(error), error)),
+  )
+}
+
+function valueOf(record: Stored, result: Validation<unknown>): unknown {
+  if (result.issues) throw invalid(record, textOfIssues(result.issues), result.issues)
+  return result.value
+}
+
+/** The exception of a decoder, in the place of a value. */
+export class Undecoded {
+  constructor(readonly error: unknown) {}
+}
+
+/** Decodes records or rows, and passes each value or `Undecoded` to `keep`. Returns a promise if it has to wait. */
+export function decodeAll(
+  decode: Decoder,
+  records: readonly Stored[],
+  keep: (index: number, value: unknown, hasWaited: boolean) => void,
+): Promise<unknown> | undefined {
+  const waiting: Promise<void>[] = []
+  records.forEach((record, index) => {
+    const fail = (error: unknown) => keep(index, new Undecoded(error), false)
+    try {
+      const value = decode.validations ? decode.validations.run(() => decode(record)) : decode(record)
+      if (value instanceof AsyncValue) waiting.push(value.promise.then((value) => keep(index, value, true), fail))
+      else keep(index, value, false)
+    } catch (error) {
+      fail(error)
+    }
   })
-  if (result.issues.length > MAX_ISSUES) named.push(`${result.issues.length - MAX_ISSUES} more issues`)
-  throw invalid(id, named.join('; '), result.issues)
+  return waiting.length > 0 ? Promise.all(waiting) : undefined
 }
 
 const invalidRecords = new WeakSet<object>()
@@ -156,8 +192,10 @@ export function isInvalidRecord(error: unknown): boolean {
   return invalidRecords.has(error as object)
 }
 
-function invalid(id: RecordId, reason: string, cause: unknown): CodecError {
-  const error = withCause(new CodecError(`record ${id} is invalid: ${reason}`, { kind: 'codec' }), cause)
-  invalidRecords.add(error)
+function invalid({ id }: Stored, reason: string, cause: unknown): CodecError {
+  const subject = id === undefined ? 'a row of the query' : `record ${id}`
+  const error = withCause(new CodecError(`${subject} is invalid: ${reason}`, { kind: 'codec' }), cause)
+  // A handler that fails on the row of its own query may be retried.
+  if (id !== undefined) invalidRecords.add(error)
   return error
 }

@@ -7,7 +7,7 @@ import type { CallOptions } from './calls.js'
 import { conversionsOf, type CodecOption } from './codec.js'
 import { Emitter, eventOf, type ConsumerEvents, type ConsumerState, type HandlerFailure } from './events.js'
 import { logFailure } from './failures.js'
-import { callingHandler, type Runner } from './handler-call.js'
+import { callingHandler, noteRejection, type Runner } from './handler-call.js'
 import type { HandlerContext } from './handler-call.js'
 import { runHandlers, type RunOptions } from './handlers.js'
 import type { NativeBatch, NativeClient, NativeConsumer } from './native.js'
@@ -19,6 +19,7 @@ import { onSignal } from './signals.js'
 import { readableOf, type ReadableOptions } from './streams.js'
 import type { Tracing } from './tracing.js'
 import { fromText, refuse, toText } from './values.js'
+import { warnOfUnknown } from './warnings.js'
 
 /** Default timeout of `stop`, in milliseconds. */
 const STOP_TIMEOUT_MS = 30_000
@@ -111,7 +112,7 @@ export class Consumer<T = unknown>
       (...to) => client.consumer(...to, subscription, text, listener),
     )
     consumer.#native = inner
-    consumer.#source = { acker: wrapAcker(inner.acker()), decode }
+    consumer.#source = { acker: wrapAcker(inner.acker(), noteRejection), decode }
     // It may have been aborted while the consumer started.
     if (signal?.aborted) consumer.#abort()
     else if (signal) consumer.#forgetSignal = onAbort(signal, consumer.#abort)
@@ -135,11 +136,16 @@ export class Consumer<T = unknown>
 
   /** Resolves with the next batch, or `null` once the consumer is stopped. */
   async nextBatch(options?: CallOptions): Promise<ReceivedBatch<T> | null> {
+    warnOfUnknown('nextBatch', options)
     const what = `consume subscription "${this.subscription}"`
-    const batch = await ask<NativeBatch | null>(this.#keepAlive, what, options, (...to) =>
+    const received = await ask<NativeBatch | null>(this.#keepAlive, what, options, (...to) =>
       this.#native.nextBatch(...to),
     )
-    return batch ? ReceivedBatch.of<T>(batch, this.#source) : null
+    if (!received) return null
+    const batch = ReceivedBatch.of<T>(received, this.#source)
+    const validation = ReceivedBatch.validate(batch)
+    if (validation !== undefined) await validation
+    return batch
   }
 
   /**
@@ -236,12 +242,13 @@ export class Consumer<T = unknown>
   }
 
   /** Like `record.reject`, for records or their ids. */
-  reject(records: Records, reason: string): void {
+  reject(records: Records, reason: unknown): void {
     for (const [ids, delivery] of columnsOf(records)) ackerOf(this.#source).reject(ids, delivery, reason)
   }
 
   /** Resolves when all earlier acknowledgements have been sent. */
   async flushAcks(options?: CallOptions): Promise<void> {
+    warnOfUnknown('flushAcks', options)
     await ask(this.#keepAlive, 'flush acks', options, (...to) => this.#native.flushAcks(...to))
   }
 
@@ -252,7 +259,9 @@ export class Consumer<T = unknown>
    * Inside a handler of this consumer it resolves immediately, and the consumer leaves after the handler ends. The
    * report is then final once `run` has settled.
    */
-  stop({ timeoutMs = STOP_TIMEOUT_MS }: { timeoutMs?: number | undefined } = {}): Promise<StopReport> {
+  stop(options: { timeoutMs?: number | undefined } = {}): Promise<StopReport> {
+    warnOfUnknown('stop', options, ['timeoutMs'])
+    const { timeoutMs = STOP_TIMEOUT_MS } = options
     // A long-lived signal must not keep stopped consumers in memory.
     this.#forgetSignal?.()
     const stopped = ask<StopReport>(this.#keepAlive, 'stop consumer', undefined, (to) =>
@@ -272,7 +281,9 @@ export class Consumer<T = unknown>
    * No further handler starts, and `run` resolves when the running ones have finished. A loop over the consumer ends,
    * and can still acknowledge its last batch. Close the client afterwards. A second signal ends the process.
    */
-  stopOnSignal({ timeoutMs = STOP_TIMEOUT_MS }: { timeoutMs?: number | undefined } = {}): this {
+  stopOnSignal(options: { timeoutMs?: number | undefined } = {}): this {
+    warnOfUnknown('stopOnSignal', options, ['timeoutMs'])
+    const { timeoutMs = STOP_TIMEOUT_MS } = options
     if (typeof timeoutMs !== 'number' || !(timeoutMs >= 0)) {
       throw refuse(`timeoutMs: ${String(timeoutMs)} is not a valid number of milliseconds`)
     }

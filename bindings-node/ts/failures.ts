@@ -3,6 +3,7 @@ import { inspect } from 'node:util'
 
 import type { HandlerFailure } from './events.js'
 import { log } from './logger.js'
+import { warn } from './warnings.js'
 
 const ACTIONS = ['skip', 'acknowledge', 'nack', 'reject', 'stop']
 
@@ -33,7 +34,12 @@ export async function decide<T>(
 ): Promise<FailureAction | undefined> {
   try {
     const action = await onFailure?.(failure)
-    if (typeof action === 'number') return action
+    if (typeof action === 'number') {
+      if (action >= 0 && action < Infinity) return action
+      const effect = action === Infinity ? 'retries and onError apply' : 'the handler is retried at once'
+      warn(`onFailure of subscription "${subscription}" returned a negative or non-finite delay, so ${effect}`)
+      return action
+    }
     // A callback that only logs may return its logger.
     if (typeof action !== 'string') return undefined
     if (ACTIONS.includes(action)) return action as FailureAction

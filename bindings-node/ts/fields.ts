@@ -4,10 +4,28 @@
 import { types } from 'node:util'
 
 import { HStreamError } from './errors.js'
+import { SqlText } from './sql-times.js'
+import { exactTextOf, isReadBytes, storedBinary, storedInteger } from './stored-forms.js'
+import { encodeStruct } from './struct-encoder.js'
 import { describe, isOpaque, isPlain, refuse } from './values.js'
 
 /** Exceeds the maximum depth of an HRecord, and ends the check of a cycle. */
 const MAX_DEPTH = 32
+
+/** The payload of a record. */
+export interface Encoded {
+  /** For an HRecord: its encoded bytes, or JSON text for the core to encode. */
+  payload: Uint8Array | string
+  hrecord: boolean
+}
+
+/** Encodes the JSON that a codec has made of a value. */
+export function encodeFields(stored: unknown): Encoded {
+  if (!isPlain(stored)) {
+    throw refuse(`a typed record is stored as an object with fields or as bytes, not as ${describe(stored)}`)
+  }
+  return { payload: encodeStruct(stored) ?? hrecordJson(stored), hrecord: true }
+}
 
 export function hrecordJson(payload: object): string {
   let text: string | undefined
@@ -27,7 +45,7 @@ function isJson(value: unknown, depth: number): boolean {
   if (typeof value === 'number') return Number.isFinite(value)
   if (typeof value === 'string' || typeof value === 'boolean' || value === undefined || value === null) return true
   if (typeof value !== 'object' || depth > MAX_DEPTH) return false
-  if ('toJSON' in value) return types.isDate(value) && !Number.isNaN(value.getTime())
+  if ('toJSON' in value) return types.isDate(value) && !Number.isNaN(value.getTime()) && !exactTextOf(value)
   if (Array.isArray(value)) return value.every((item) => isJson(item, depth + 1))
   if (!isPlain(value)) return false
   for (const name in value) {
@@ -50,12 +68,14 @@ function converter(): (this: Record<string, unknown>, name: string, value: unkno
     }
     const original = this[name]
     if (types.isDate(original) && Number.isNaN(original.getTime())) fail('the Date is invalid')
+    const exact = typeof original === 'object' ? exactFormOf(original) : undefined
+    if (exact !== undefined) return exact
     if (given === undefined && original !== undefined) fail('its toJSON gives nothing')
     const value: unknown = types.isBoxedPrimitive(given) ? given.valueOf() : given
     if (!name.isWellFormed() || (typeof value === 'string' && !value.isWellFormed()))
       fail('it has half a surrogate pair')
     if (typeof value === 'number' && !Number.isFinite(value)) fail(`JSON has no ${value}; write null or a string`)
-    if (typeof value === 'bigint') fail('it is a bigint; write a number or a string')
+    if (typeof value === 'bigint') return storedInteger(value)
     // A function in an object is a method, not a field.
     if (typeof value === 'symbol' || (typeof value === 'function' && isItem)) fail(`it is a ${typeof value}`)
     if (typeof value !== 'object' || value === null) return value
@@ -64,6 +84,16 @@ function converter(): (this: Record<string, unknown>, name: string, value: unkno
     paths.set(result, path)
     return result
   }
+}
+
+/** Returns the stored form of a value of which JSON would lose the type or some digits. */
+function exactFormOf(value: object | null): unknown {
+  if (value instanceof SqlText) return value.stored()
+  if (types.isDate(value)) return exactTextOf(value)
+  if (isReadBytes(value)) return storedBinary(value)
+  if (types.isAnyArrayBuffer(value)) return storedBinary(new Uint8Array(value))
+  if (types.isDataView(value)) return storedBinary(new Uint8Array(value.buffer, value.byteOffset, value.byteLength))
+  return undefined
 }
 
 function convertObject(value: object, fail: (reason: string) => never): object {

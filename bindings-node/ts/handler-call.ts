@@ -2,12 +2,14 @@
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks'
 import { setTimeout as sleep } from 'node:timers/promises'
 
+import type { RejectionObserver } from './acker.js'
 import { ReceivedBatch, type Source } from './batch.js'
 import { TimeoutError } from './errors.js'
 import type { HandlerFailure } from './events.js'
 import { decide, type FailureAction } from './failures.js'
 import type { NativeConsumer } from './native.js'
 import type { KeepAlive } from './port.js'
+import { idsOf } from './record-id.js'
 import { BatchRecord } from './record.js'
 import type { Tracing } from './tracing.js'
 
@@ -65,6 +67,9 @@ export function callingHandler(of: NativeConsumer | KeepAlive): HandlerCall | un
   return call?.isRunningFor(of) ? call : undefined
 }
 
+/** Tells the calling handler's span about a `reject`. @internal */
+export const noteRejection: RejectionObserver = (ids, reason) => calls.getStore()?.noteRejection(ids, reason)
+
 /** Each call is a resource of its own, so that `enterWith` in a handler does not affect later calls. @internal */
 export class HandlerCall extends AsyncResource {
   readonly #run: Run
@@ -75,6 +80,7 @@ export class HandlerCall extends AsyncResource {
   readonly #signal: AbortSignal
   #isRunning = false
   #abandoned: string[] | undefined
+  #rejection: string | undefined
 
   constructor(run: Run, batch: ReceivedBatch, position: number | undefined, tries: number, signal: AbortSignal) {
     super('hstreamdb.handler')
@@ -92,6 +98,13 @@ export class HandlerCall extends AsyncResource {
   /** Registers a call that completes only after the handler. The run waits for it instead of the handler. */
   leave(call: Promise<unknown>): void {
     this.#run.left.push(call.catch(() => undefined))
+  }
+
+  /** Keeps the reason of the first `reject` of the call's own records, for its span. */
+  noteRejection(ids: BigUint64Array, reason: string): void {
+    if (this.#run.tracing === undefined || this.#rejection !== undefined) return
+    const own = new Set(this.#ids())
+    if (idsOf(ids).some((id) => own.has(String(id)))) this.#rejection = reason
   }
 
   /** Calls the handler. A thenable result is returned as a `Promise`. */
@@ -162,16 +175,21 @@ export class HandlerCall extends AsyncResource {
   #invoke(): unknown {
     const { handler, source } = this.#run
     const context = { tries: this.#tries, signal: this.#signal }
-    if (this.#position === undefined) return handler(this.#batch as never, context)
-    const record = this.#batch.records[this.#position] as BatchRecord<unknown>
-    const decoding = source.decode && BatchRecord.decode(record)
-    return decoding ? decoding.then(() => handler(record as never, context)) : handler(record as never, context)
+    const record =
+      this.#position === undefined ? undefined : (this.#batch.records[this.#position] as BatchRecord<unknown>)
+    const decoding = source.decode && (record ? BatchRecord.decode(record) : ReceivedBatch.validate(this.#batch))
+    const given = (record ?? this.#batch) as never
+    return decoding ? decoding.then(() => handler(given, context)) : handler(given, context)
   }
 
   async #trace(tracing: Tracing): Promise<unknown> {
     let result: unknown
-    const handle = async () => (result = await this.#invoke())
-    await tracing.process(this.#run.subscription, this.#records(), this.#position === undefined, handle)
+    const handle = async () => {
+      result = await this.#invoke()
+      return this.#rejection
+    }
+    const { subscription, consumer } = this.#run
+    await tracing.process({ subscription, ...consumer.origin() }, this.#records(), this.#position === undefined, handle)
     return result
   }
 

@@ -1,87 +1,156 @@
-/** Converts between the values of a typed record and the type labels that store them, such as `{ $timestamp: … }`. */
+/**
+ * Converts between the values of a typed record and the type labels that store them, such as `{ $timestamp: … }`.
+ *
+ * No function changes its argument. Each copies only the parts that differ, so plain JSON costs no allocation.
+ */
 import { types } from 'node:util'
 
 import { Decimal } from './decimal.js'
 import { native } from './errors.js'
 import { binding } from './native.js'
 import { rowsOf } from './row-values.js'
-import { isBytes, isOpaque, isPlain, refuse } from './values.js'
+import { SqlText } from './sql-times.js'
+import { parseDate, readBytes, storedBinary, storedDate, storedInteger } from './stored-forms.js'
+import { hasHiddenContent, isBytes, isPlain, refuse } from './values.js'
 
 /** Maximum nesting depth of an HRecord. It also ends a cycle. */
 const MAX_DEPTH = 30
-const TIMESTAMP = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?Z$/
 
-/** Returns a copy with labels for dates, decimals, bytes and large integers. The outbox checks all other values. */
-export function withLabels(value: unknown, path: (string | number)[] = []): unknown {
-  if (typeof value === 'bigint') return integer(value)
+/** The names and indexes that lead to a field. */
+export type Path = (string | number)[]
+
+/** Returns a value with labels for times, decimals, bytes and large integers. `encodeFields` checks all other values. */
+export function withLabels(value: unknown, path: Path = []): unknown {
+  if (typeof value === 'bigint') return storedInteger(value)
   if (typeof value !== 'object' || value === null) return value
+  if (isPlain(value)) return labelFields(value, 'toJSON' in value ? { ...value } : undefined, path)
+  if (Array.isArray(value)) return labelItems(value, path)
   if (value instanceof Decimal) return { $numberDecimal: value.digits }
-  if (types.isDate(value)) return timestamp(value, path)
-  if (isBytes(value)) return { $binary: { base64: Buffer.from(value).toString('base64'), subType: '00' } }
-  if (path.length >= MAX_DEPTH) throw invalid(path, `it is nested deeper than ${MAX_DEPTH} levels, or contains itself`)
-  if (typeof (value as { toJSON?: unknown }).toJSON === 'function' && !isPlain(value) && !Array.isArray(value))
-    return value
-  if (Array.isArray(value) || types.isSet(value)) return Array.from(value, (item, index) => inner(item, index, path))
+  if (value instanceof SqlText) return value.stored()
+  if (types.isDate(value)) {
+    if (Number.isNaN(value.getTime())) throw unstorable(path, 'the Date is invalid')
+    return storedDate(value)
+  }
+  if (isBytes(value)) return storedBinary(value)
+  if (typeof (value as { toJSON?: unknown }).toJSON === 'function') return value
+  if (types.isSet(value)) return labelItems([...value], path)
   if (types.isMap(value)) return new Map(Array.from(value, ([key, item]) => [key, inner(item, String(key), path)]))
-  if (types.isTypedArray(value) || types.isNativeError(value) || types.isBoxedPrimitive(value) || isOpaque(value))
-    return value
-  const copy: Record<string, unknown> = { ...value }
-  for (const name of Object.keys(copy)) copy[name] = inner(copy[name], name, path)
-  return copy
+  if (hasHiddenContent(value)) return value
+  const copy = { ...value }
+  return labelFields(copy, copy, path)
 }
 
-function inner(value: unknown, step: string | number, path: (string | number)[]): unknown {
+function labelFields(fields: Record<string, unknown>, copy: Record<string, unknown> | undefined, path: Path): object {
+  for (const name in fields) {
+    const field = fields[name]
+    if (typeof field === 'string' || typeof field === 'number' || typeof field === 'boolean') continue
+    const labelled = inner(field, name, path)
+    if (labelled === undefined) delete (copy ??= { ...fields })[name]
+    else if (labelled !== field) (copy ??= { ...fields })[name] = labelled
+  }
+  return copy ?? fields
+}
+
+function labelItems(items: unknown[], path: Path): unknown[] {
+  return mapItems('toJSON' in items ? [...items] : items, (item, index) => inner(item, index, path) ?? null)
+}
+
+function inner(value: unknown, step: string | number, path: Path): unknown {
+  if (path.length >= MAX_DEPTH)
+    throw unstorable(path, `it is nested deeper than ${MAX_DEPTH} levels, or contains itself`)
   path.push(step)
   const labelled = withLabels(value, path)
   path.pop()
   return labelled
 }
 
-function integer(value: bigint): unknown {
-  const number = Number(value)
-  if (Number.isSafeInteger(number)) return number
-  return BigInt.asIntN(64, value) === value ? { $numberLong: String(value) } : { $numberDecimal: String(value) }
-}
-
-function timestamp(date: Date, path: (string | number)[]): unknown {
-  if (Number.isNaN(date.getTime())) throw invalid(path, 'the Date is invalid')
-  return { $timestamp: date.toISOString().replace('.000Z', 'Z') }
-}
-
-function invalid(path: (string | number)[], reason: string): Error {
+/** Returns the error for a field that an append refuses. */
+export function unstorable(path: Path, reason: string): Error {
   const steps = path.map((step, index) => (typeof step === 'number' ? `[${step}]` : index > 0 ? `.${step}` : step))
   return refuse(
     `${path.length > 0 ? `field ${JSON.stringify(steps.join(''))}` : 'the value'} cannot be stored: ${reason}`,
   )
 }
 
-/** Replaces the labels in the fields or items of parsed JSON with native values, in place. */
-export function replaceLabels(holder: unknown): unknown {
-  if (typeof holder !== 'object' || holder === null) return holder
-  const fields = holder as Record<string, unknown>
-  for (const name of Object.keys(fields)) {
-    const value = fields[name]
-    if (typeof value !== 'object' || value === null) continue
-    const names = Array.isArray(value) ? [] : Object.keys(value)
-    const isLabel = names.length === 1 && names[0]!.startsWith('$')
-    fields[name] = isLabel ? valueOf(names[0]!, value as Record<string, unknown>) : replaceLabels(value)
+/** Like `map`, but returns the same array if no item changes. */
+export function mapItems(items: unknown[], convert: (item: unknown, index: number) => unknown): unknown[] {
+  let copy: unknown[] | undefined
+  for (let index = 0; index < items.length; index += 1) {
+    const converted = convert(items[index], index)
+    if (converted !== items[index]) (copy ??= [...items])[index] = converted
   }
-  return holder
+  return copy ?? items
+}
+
+/** Converts each field. Returns the same object if none changes. */
+export function mapFields(fields: Record<string, unknown>, convert: (field: unknown, name: string) => unknown): object {
+  let copy: Record<string, unknown> | undefined
+  for (const name in fields) {
+    const field = fields[name]
+    const converted = convert(field, name)
+    if (converted !== field) (copy ??= { ...fields })[name] = converted
+  }
+  return copy ?? fields
+}
+
+/** Returns the name of an object's only field, if it starts with a dollar sign. */
+export function labelNameOf(object: object): string | undefined {
+  let found: string | undefined
+  for (const name in object) {
+    if (found !== undefined || name[0] !== '$') return undefined
+    found = name
+  }
+  return found
+}
+
+/** Returns stored JSON with native values for its labels. */
+export function nativeOf(stored: unknown): unknown {
+  if (typeof stored !== 'object' || stored === null) return stored
+  const label = isPlain(stored) ? labelNameOf(stored) : undefined
+  return label === undefined ? nativeContentOf(stored) : valueOf(label, stored as Record<string, unknown>)
+}
+
+/** Like `nativeOf`, for a whole record, which is never a label itself. */
+export function nativeContentOf(stored: unknown): unknown {
+  if (Array.isArray(stored)) return mapItems(stored, nativeOf)
+  return isPlain(stored) ? mapFields(stored, nativeOf) : stored
 }
 
 /** Reads the most common forms directly, and leaves all others to the core. */
 function valueOf(label: string, object: Record<string, unknown>): unknown {
-  const text = object[label]
-  if (typeof text === 'string') {
-    if (label === '$numberLong' && /^-?[1-9]\d{0,14}$/.test(text)) return Number(text)
-    if (label === '$numberDecimal' && Decimal.isValid(text)) return new Decimal(text)
-    const [, seconds, fraction = ''] = (label === '$timestamp' && TIMESTAMP.exec(text)) || []
-    const date = seconds && new Date(`${seconds}.${fraction.padEnd(3, '0').slice(0, 3)}Z`)
-    // `Date` moves a day such as 30 February into the next month.
-    if (date && date.getUTCDate() === Number(seconds.slice(8, 10))) return date
-  }
+  const content = object[label]
+  const direct =
+    typeof content === 'string' ? valueOfText(label, content) : label === '$binary' ? bytesOf(content) : undefined
+  if (direct !== undefined) return direct
   const payload = Buffer.from(JSON.stringify({ value: object }))
   const { value } = rowsOf(native(() => binding.payloadRow(payload, false, true)))[0]!
   // An ordinary object, such as `{ $ref: … }`, can contain labels.
-  return isPlain(value) ? replaceLabels(object) : value
+  return isPlain(value) ? nativeContentOf(object) : value
+}
+
+function valueOfText(label: string, text: string): unknown {
+  switch (label) {
+    case '$numberLong':
+      if (!/^-?[1-9]\d{0,17}$/.test(text)) return undefined
+      return Number.isSafeInteger(Number(text)) ? Number(text) : BigInt(text)
+    case '$numberDecimal':
+      return Decimal.isValid(text) ? new Decimal(text) : undefined
+    case '$timestamp':
+      return text.endsWith('Z') ? parseDate(text) : undefined
+    case '$date':
+      return text.length === 10 ? parseDate(text) : undefined
+    case '$time':
+    case '$interval':
+      return text
+  }
+  return undefined
+}
+
+function bytesOf(content: unknown): Buffer | undefined {
+  if (!isPlain(content) || Object.keys(content).length !== 2) return undefined
+  const { base64, subType } = content
+  if (typeof base64 !== 'string' || typeof subType !== 'string') return undefined
+  const bytes = readBytes(base64)
+  // `Buffer` skips characters that are not Base64.
+  return bytes.toString('base64') === base64 ? bytes : undefined
 }

@@ -5,6 +5,7 @@ import { native } from './errors.js'
 import { binding, type Question } from './native.js'
 import { port, serve } from './port.js'
 import { describe, refuse } from './values.js'
+import { warnOfUnknown } from './warnings.js'
 
 const LEVELS = ['debug', 'info', 'warn', 'error'] as const
 
@@ -27,10 +28,9 @@ let receiver: number | undefined
  * The lines about connections and sessions belong to the process. With worker threads, they go to the logger that was
  * set last.
  */
-export function setLogger(
-  to: Logger | null | undefined,
-  { level = 'warn' }: { level?: LogLevel | undefined } = {},
-): void {
+export function setLogger(to: Logger | null | undefined, options: { level?: LogLevel | undefined } = {}): void {
+  warnOfUnknown('setLogger', options, ['level'])
+  const { level = 'warn' } = options
   const next = to ?? STDERR
   const missing = LEVELS.find((name) => typeof next[name] !== 'function')
   if (missing) throw refuse(`a logger has the methods ${LEVELS.join(', ')}; this ${describe(to)} lacks ${missing}`)

@@ -98,6 +98,7 @@ export interface NativeProducer {
   flush(...call: [...CallTarget, key?: string]): void
   close(to: number, timeoutMs: number): void
   pending(): [number, number]
+  lastSequence(): bigint | null
   observe(): void
 }
 
@@ -107,6 +108,13 @@ export interface NativeAcker {
   postpone(ids: BigUint64Array, delivery: number, delayMs: number): void
   extend(ids: BigUint64Array, delivery: number): void
   reject(ids: BigUint64Array, delivery: number, reason: string): void
+}
+
+/** Where the records of a consumer come from, as far as that is known. */
+export interface NativeOrigin {
+  stream?: string
+  host?: string
+  port?: number
 }
 
 export interface NativeConsumer {
@@ -120,6 +128,7 @@ export interface NativeConsumer {
   resume(): void
   drain(timeoutMs: number): void
   acker(): NativeAcker
+  origin(): NativeOrigin
   flushAcks(...call: CallTarget): void
   stop(to: number, timeoutMs: number): void
 }

@@ -1,12 +1,14 @@
 /** Validates appended records and buffers copies of them, to pass many to the core in one call. */
 import type { Encoder } from './codec.js'
 import { InvalidArgumentError } from './errors.js'
-import { hrecordJson } from './fields.js'
+import { hrecordJson, type Encoded } from './fields.js'
 import type { NativeColumn, NativeRecords } from './native.js'
-import { isReceived } from './record.js'
+import { BatchRecord, isReceived } from './record.js'
 import { encodeStruct } from './struct-encoder.js'
 import { MAX_BYTES_PER_UNIT, writeUtf8 } from './utf8.js'
+import { AsyncValue, type MaybeAsync } from './validations.js'
 import { checkUnicode, describe, isBytes, isPlain, refuse, textPairs } from './values.js'
+import { warn } from './warnings.js'
 
 /** A record's payload. Bytes are stored unchanged, a string as UTF-8, and a plain object as an HRecord. */
 export type Payload = Uint8Array | string | { readonly [key: string]: unknown }
@@ -24,6 +26,12 @@ export type Fields = object & {
 
 /** Attributes as an object or as pairs, such as a `Map` or the attributes of a received record. */
 export type Attributes = Readonly<Record<string, string>> | Iterable<readonly [string, string]>
+
+/** The option of `appendMany` for attributes. */
+export interface BulkAttributes {
+  /** The attributes for all records, or a list with those of each. They replace the attributes of received records. */
+  attributes?: Attributes | readonly (Attributes | undefined)[] | undefined
+}
 
 /** Options of one appended record. */
 export interface AppendOptions {
@@ -149,18 +157,20 @@ export class Outbox {
 }
 
 /** A validated record. */
-export interface Ready {
-  /** For an HRecord: its encoded bytes, or JSON text for the core to encode. */
-  payload: Uint8Array | string
+export interface Ready extends Encoded {
   key: string
-  hrecord: boolean
   attributes: string[][]
   /** Why the record cannot be stored. Only this record fails, with an `error` event, as if the core had rejected it. */
   refusal?: string
   sequence?: bigint
+  /** Resolves when an asynchronous schema has set the payload or the refusal. */
+  pending?: Promise<unknown>
 }
 
 const NO_ATTRIBUTES: string[][] = []
+const CHANGED_VALUE =
+  'a received record is appended with its original payload, although its value was changed; to store the change, ' +
+  'write append(record.value, { key: record.key, attributes: record.attributes })'
 
 /** Validates a record's types and text. The core checks the rest. */
 export function ready(payload: Payload | Fields, givenKey: AppendOptions['key'], givenAttributes?: Attributes): Ready {
@@ -178,7 +188,10 @@ export function ready(payload: Payload | Fields, givenKey: AppendOptions['key'],
     if (typeof payload === 'string')
       return { payload: checkUnicode(payload, 'the payload'), key, hrecord: false, attributes }
     if (isRaw) return { payload, key, hrecord: false, attributes }
-    if (received) return { payload: received.payload, key, hrecord: received.type === 'hrecord', attributes }
+    if (received) {
+      if (BatchRecord.isChanged(received)) warn(CHANGED_VALUE)
+      return { payload: received.payload, key, hrecord: received.type === 'hrecord', attributes }
+    }
     const encoded = encodeStruct(payload as Record<string, unknown>)
     return { payload: encoded ?? hrecordJson(payload), key, hrecord: true, attributes }
   } catch (error) {
@@ -192,20 +205,35 @@ function refused(error: unknown): Ready {
 }
 
 /** Like `ready`, for the values of a codec. A received record is forwarded as it is. */
-export function readyWith(encode: Encoder): typeof ready {
+export function readyWith(encode: Encoder | undefined): typeof ready {
+  if (encode === undefined) return ready
   return (value, key, attributes) => {
     if (isReceived(value)) return ready(value, key, attributes)
-    let payload: unknown
+    let encoded: MaybeAsync<Encoded>
     try {
-      payload = encode(value)
-      if (!isBytes(payload) && !isPlain(payload)) {
-        throw refuse(`a typed record is stored as an object with fields or as bytes, not as ${describe(payload)}`)
-      }
+      encoded = encode(value)
     } catch (error) {
       return refused(error)
     }
-    return ready(payload, key, attributes)
+    const record = ready('', key, attributes)
+    if (record.refusal !== undefined) return record
+    if (encoded instanceof AsyncValue) record.pending = fillLater(record, encoded)
+    else fill(record, encoded)
+    return record
   }
+}
+
+function fill(record: Ready, { payload, hrecord }: Encoded): void {
+  record.payload = payload
+  record.hrecord = hrecord
+}
+
+function fillLater(record: Ready, { promise }: AsyncValue<Encoded>): Promise<unknown> {
+  const filled = promise.then(
+    (encoded) => fill(record, encoded),
+    (error: unknown) => Object.assign(record, refused(error)),
+  )
+  return new AsyncValue<unknown>(filled).promise
 }
 
 const OPTIONS = ['key', 'attributes', 'signal', 'timeoutMs', 'sequence']
@@ -223,21 +251,38 @@ export function checkOptions(options: AppendOptions | undefined): void {
   }
 }
 
-/** Validates many payloads, with one key for all or one per payload. */
+/** Validates many payloads, with one key and one set of attributes for all, or one per payload. */
 export function readyMany(
   payloads: Iterable<Payload | Fields>,
   keys: string | null | undefined | readonly (string | null)[],
-  readyOne = ready,
+  attributes: BulkAttributes['attributes'],
+  readyOne: typeof ready,
 ): Ready[] {
   // A string is iterable too, and would become one record per character.
   if (typeof payloads !== 'object' || payloads === null) {
     throw refuse('appendMany takes a list of payloads; append takes a single one')
   }
   const list = [...payloads]
+  const attributesOf = attributesByIndex(attributes, list.length)
   if (keys === undefined || keys === null || typeof keys === 'string')
-    return list.map((payload) => readyOne(payload, keys))
+    return list.map((payload, index) => readyOne(payload, keys, attributesOf(index)))
   if (keys.length !== list.length) throw refuse(`${list.length} payloads need as many keys, not ${keys.length}`)
-  return list.map((payload, index) => readyOne(payload, keys[index] ?? null))
+  return list.map((payload, index) => readyOne(payload, keys[index] ?? null, attributesOf(index)))
+}
+
+function attributesByIndex(
+  given: BulkAttributes['attributes'],
+  count: number,
+): (index: number) => Attributes | undefined {
+  if (given === undefined || given === null) return () => undefined
+  const isPair = (item: unknown) => Array.isArray(item) && typeof item[0] === 'string'
+  if (Array.isArray(given) && !given.every(isPair)) {
+    if (given.length !== count) throw refuse(`${count} payloads need as many sets of attributes, not ${given.length}`)
+    return (index) => given[index] as Attributes | undefined
+  }
+  // An iterator can be read only once.
+  const shared = textPairs(given)
+  return () => shared
 }
 
 /** Validates a sequence number. */

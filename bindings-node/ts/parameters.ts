@@ -1,6 +1,9 @@
 /** Serialises the parameters of a query. `src/parameters.rs` is the counterpart, and reports the refused values. */
 import { types } from 'node:util'
 
+import { Decimal } from './decimal.js'
+import { SqlText } from './sql-times.js'
+import { exactTextOf, storedDate } from './stored-forms.js'
 import { describe, isBytes, isPlain, refuse } from './values.js'
 
 /** The core's `MAX_PARAMETER_DEPTH`. It also ends a cycle. */
@@ -9,8 +12,8 @@ const MAX_DEPTH = 30
 /**
  * The values of a statement's placeholders: an array for `$1` and `?`, or an object or a `Map` for `$name` and `:name`.
  *
- * A value is null, a boolean, a number, a bigint, a string, a `Date`, a `Uint8Array`, or an array, `Set`, plain object
- * or `Map` of such values.
+ * A value is null, a boolean, a number, a bigint, a string, a `Date`, a `Uint8Array`, a `Decimal`, a `SqlDate`,
+ * `SqlTime` or `SqlInterval`, or an array, `Set`, plain object or `Map` of such values.
  */
 export type QueryParameters = readonly unknown[] | object
 
@@ -22,7 +25,7 @@ export function parametersText(params: QueryParameters | null | undefined): stri
   throw refuse(`parameters are an array or a plain object, not ${describe(params)}; write [value] for one value`)
 }
 
-/** Writes each value as JSON, or as `[tag, content]`. It skips the values after the first that it refuses. */
+/** Writes each value as JSON, as a type label, or as `[tag, content]`. It skips the values after the first that it refuses. */
 class Writer {
   #hasRefused = false
 
@@ -62,7 +65,9 @@ class Writer {
   }
 
   #writeObject(value: object, depth: number): unknown {
-    if (types.isDate(value)) return ['date', value.getTime()]
+    if (types.isDate(value)) return exactTextOf(value) ? storedDate(value) : ['date', value.getTime()]
+    if (value instanceof Decimal) return { $numberDecimal: value.digits }
+    if (value instanceof SqlText) return value.stored()
     if (isBytes(value)) return ['bytes', Buffer.from(value).toString('base64')]
     if (depth > MAX_DEPTH) return this.#refuse(`arrays and objects are nested deeper than ${MAX_DEPTH}`)
     if (Array.isArray(value) || types.isSet(value)) return ['array', this.items(value, depth)]

@@ -1,8 +1,11 @@
 /** Turns native calls into promises. The native module delivers all results and events through one function. */
 import type { CallOptions } from './calls.js'
-import { CancelledError, fromJson, native, withCause } from './errors.js'
+import { CancelledError, TimeoutError, fromJson, native, withCause, type HStreamError } from './errors.js'
 import { binding, type NativeLimits } from './native.js'
 import { describe, refuse } from './values.js'
+
+/** Maximum delay of a timer, in milliseconds. */
+const MAX_TIMER_MS = 2 ** 31 - 1
 
 type Receiver = (value: unknown, error: string | null) => void
 
@@ -103,9 +106,33 @@ export async function ask<T>(
 }
 
 /** Refuses a timeout that is not a number. */
-export function checkTimeout(timeoutMs: unknown): void {
+function checkTimeout(timeoutMs: unknown): void {
   if (timeoutMs !== undefined && typeof timeoutMs !== 'number') {
     throw refuse(`timeoutMs is a number, not ${describe(timeoutMs)}`)
+  }
+}
+
+/** Refuses the limits of a wait in JavaScript if they are invalid or have passed. */
+export function checkLimits(what: string, { signal, timeoutMs }: CallOptions): void {
+  if (signal?.aborted) throw cancelled(`${what}: aborted before it began`, signal, false)
+  checkTimeout(timeoutMs)
+  if (timeoutMs !== undefined && !(timeoutMs >= 0))
+    throw refuse(`timeoutMs: ${timeoutMs} is not a valid number of milliseconds`)
+}
+
+/** Calls `giveUp` when the signal is aborted or the time is over. Returns a function that ends the watch. */
+export function watchLimits(
+  what: string,
+  { signal, timeoutMs }: CallOptions,
+  giveUp: (error: (mayHaveBeenApplied: boolean) => HStreamError) => void,
+): () => void {
+  const forget = signal && onAbort(signal, () => giveUp((applied) => cancelled(`${what}: aborted`, signal, applied)))
+  const late = `${what}: timed out: it did not end within ${timeoutMs} ms`
+  const timeOut = () => giveUp((mayHaveBeenApplied) => new TimeoutError(late, { kind: 'timeout', mayHaveBeenApplied }))
+  const timer = timeoutMs === undefined ? undefined : setTimeout(timeOut, Math.min(timeoutMs, MAX_TIMER_MS))
+  return () => {
+    forget?.()
+    clearTimeout(timer)
   }
 }
 

@@ -2,9 +2,10 @@
 import type { Writable } from 'node:stream'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 
+import { AppendQueue } from './append-queue.js'
 import type { CallOptions } from './calls.js'
 import { conversionsOf, type CodecOption } from './codec.js'
-import { TimeoutError, fromNative, native, type HStreamError } from './errors.js'
+import { OverloadedError, fromNative, native, type HStreamError } from './errors.js'
 import { Emitter, eventOf, type BatchReport, type ProducerEvents } from './events.js'
 import { log } from './logger.js'
 import type { Appended, InvalidRecord, NativeClient, NativeProducer } from './native.js'
@@ -18,22 +19,24 @@ import {
   readyWith,
   sequenceOf,
   type AppendOptions,
+  type BulkAttributes,
   type Fields,
   type Payload,
   type Ready,
 } from './outbox.js'
 import { PendingAppends, Failure, type Outcome, idOf, outcomesOf, storedIds } from './outcome.js'
-import { ask, cancelled, checkTimeout, listen, onAbort, type KeepAlive } from './port.js'
+import { ask, checkLimits, listen, watchLimits, type KeepAlive } from './port.js'
 import type { ReceivedRecord, RecordId } from './record.js'
 import { writableOf, type PayloadSink, type WritableOptions } from './streams.js'
 import type { Tracing } from './tracing.js'
 import { countUnresolved } from './unresolved.js'
-import { messageOf, refuse, toText } from './values.js'
+import { messageOf, toText } from './values.js'
+import { CALL_OPTIONS, warnOfUnknown } from './warnings.js'
 
-/** Maximum delay of a timer, in milliseconds. */
-const MAX_TIMER_MS = 2 ** 31 - 1
 /** Default timeout of `close`, in milliseconds. */
 const CLOSE_TIMEOUT_MS = 30_000
+
+const BULK_OPTIONS = ['attributes', 'sequences', ...CALL_OPTIONS]
 
 const ignore = () => undefined
 
@@ -55,6 +58,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   #keepAlive: KeepAlive
   #tracing: Tracing | undefined
   #ready = ready
+  #queue: AppendQueue
   #outbox = new Outbox()
   #pendingAppends = new PendingAppends()
   #isScheduled = false
@@ -71,6 +75,12 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
     this.#tracing = tracing
     this.stream = stream
     this.#keepAlive = keepAlive
+    this.#queue = new AppendQueue({
+      stream,
+      keepAlive,
+      drained: () => this.#isFull || this.tell('drain', undefined),
+      dropped: (error) => this.#drop(error),
+    })
   }
 
   /** @internal */
@@ -83,8 +93,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   ): Promise<Producer<T>> {
     const { signal, timeoutMs, codec, ...settings } = options
     const producer = new Producer<T>(stream, keepAlive, tracing)
-    const encode = conversionsOf(codec)?.encode
-    if (encode !== undefined) producer.#ready = readyWith(encode)
+    producer.#ready = readyWith(conversionsOf(codec)?.encode)
     const observer = listen(producer, (producer, text: string) =>
       producer.tell('batch', eventOf(text)[1] as BatchReport),
     )
@@ -102,20 +111,37 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
    * each call.
    *
    * At the flow-control limit, records queue in the client. Beyond 256 MiB or a million queued records, the call
-   * rejects with `OverloadedError`. With `whenFull: 'fail'` it rejects instead of queueing.
+   * rejects with `OverloadedError`. With `whenFull: 'fail'` it rejects instead of queueing. Up to 250,000 records wait
+   * for an asynchronous schema.
    */
   append(payload: T | ReceivedRecord, options?: AppendOptions): Promise<RecordId> {
     let record: Ready | undefined
     try {
       checkOptions(options)
+      const isQueued = this.#queue.isBusy
+      if (isQueued) this.#checkRoom()
       record = this.#ready(payload as Payload, options?.key, options?.attributes)
       if (options?.sequence !== undefined) record.sequence = sequenceOf(options.sequence)
+      if (isQueued || record.pending !== undefined) return this.#watched(this.#appendInTurn(record, options))
       return this.#watched(this.#tracing === undefined ? this.#append(record, options) : this.#traced(record, options))
     } catch (error) {
       // An invalid record fails alone.
       if (record !== undefined && options?.sequence !== undefined) this.#stopIfNamed(error)
       return this.#watched(Promise.reject(this.#refused(error)))
     }
+  }
+
+  #appendInTurn(record: Ready, options: AppendOptions | undefined): Promise<RecordId> {
+    return this.#queue.run([record], options, (left) =>
+      this.#tracing === undefined ? this.#append(record, left) : this.#traced(record, left),
+    )
+  }
+
+  /** Throws if no further record can wait for an asynchronous schema. */
+  #checkRoom(): void {
+    const error = this.#queue.refusal()
+    if (error instanceof OverloadedError) this.#stopIfNamed(error)
+    if (error !== undefined) throw this.#refused(error)
   }
 
   #append(record: Ready, options: AppendOptions | undefined): Promise<RecordId> {
@@ -145,46 +171,67 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   appendMany(
     payloads: Iterable<T | ReceivedRecord>,
     keys?: string | null | readonly (string | null)[],
-    options?: CallOptions & { sequences?: ArrayLike<number | bigint> | undefined },
+    options?: CallOptions & BulkAttributes & { sequences?: ArrayLike<number | bigint> | undefined },
   ): Promise<RecordId[]> {
     const append = async () => {
-      const records = this.#readyMany(payloads as Iterable<Payload>, keys, options?.sequences)
+      warnOfUnknown('appendMany', options, BULK_OPTIONS)
+      const records = this.#readyMany(payloads as Iterable<Payload>, keys, options?.attributes, options?.sequences)
       if (records.length === 0) return []
-      const isRevocable = options?.signal !== undefined || options?.timeoutMs !== undefined
-      const push = async () =>
-        storedIds(await (isRevocable ? this.#pushRevocable(records, options) : this.#pushMany(records)))
-      return await (this.#tracing?.send(this.stream, records, true, push) ?? push())
+      const submit = (left: CallOptions | undefined) => {
+        const isRevocable = left?.signal !== undefined || left?.timeoutMs !== undefined
+        const push = async () =>
+          storedIds(await (isRevocable ? this.#pushRevocable(records, left) : this.#pushMany(records)))
+        return this.#tracing?.send(this.stream, records, true, push) ?? push()
+      }
+      const isQueued = this.#queue.isBusy || records.some((record) => record.pending !== undefined)
+      return await (isQueued ? this.#queue.run(records, options, submit) : submit(options))
     }
     return this.#watched(append())
   }
 
   /**
-   * Like `append`, but returns `undefined` while earlier records are waiting for buffer space. The `drain` event then
-   * signals when to continue. Use it for sources that can pause, such as sockets.
+   * Like `append`, but returns `undefined` while earlier records are waiting for buffer space, or a thousand for an
+   * asynchronous schema. The `drain` event then signals when to continue. Use it for sources that can pause, such as sockets.
    */
   tryAppend(payload: T | ReceivedRecord, options?: AppendOptions): Promise<RecordId> | undefined {
-    return this.#isFull ? undefined : this.append(payload, options)
+    return this.#isFull || this.#queue.isFull ? undefined : this.append(payload, options)
   }
 
   /**
    * Resolves when all earlier records are stored or have failed. Rejects with the first error since the last `flush`.
    */
   async flush(options?: CallOptions): Promise<void> {
-    this.#handOver()
-    await ask(this.#keepAlive, `flush stream "${this.stream}"`, options, (...to) => this.#native.flush(...to))
+    await this.#flush(undefined, options)
   }
 
   /** Like `flush`, but only for the shard of `key`. */
   async flushKey(key: string, options?: CallOptions): Promise<void> {
-    this.#handOver()
-    await ask(this.#keepAlive, `flush stream "${this.stream}"`, options, (...to) => this.#native.flush(...to, key))
+    await this.#flush(key, options)
+  }
+
+  #flush(key: string | undefined, options: CallOptions | undefined): Promise<unknown> {
+    warnOfUnknown('flush', options)
+    const flush = (left: CallOptions | undefined) => {
+      this.#handOver()
+      return ask(this.#keepAlive, `flush stream "${this.stream}"`, left, (...to) => this.#native.flush(...to, key))
+    }
+    return this.#queue.isBusy ? this.#queue.run([], options, flush) : flush(options)
   }
 
   /** The number and size of the records that are not yet stored or failed. */
   get pending(): { records: number; bytes: number } {
     this.#handOver()
     const [records, bytes] = native(() => this.#native.pending())
-    return { records, bytes }
+    return { records: records + this.#queue.length, bytes }
+  }
+
+  /**
+   * The highest sequence number that any shard has stored for the producer's name, if there is one.
+   *
+   * With several shards, lower numbers can be missing after an interrupted run.
+   */
+  get lastSequence(): bigint | undefined {
+    return native(() => this.#native.lastSequence()) ?? undefined
   }
 
   /**
@@ -195,14 +242,19 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
    * A failed append that has neither a rejection handler nor an `error` listener is an unhandled rejection. Node.js
    * reports it before the close resolves, and by default ends the process with that error.
    */
-  close({ timeoutMs = CLOSE_TIMEOUT_MS }: { timeoutMs?: number | undefined } = {}): Promise<CloseReport> {
-    this.#handOver()
-    this.#closing ??= ask<CloseReport>(this.#keepAlive, `close stream "${this.stream}"`, undefined, (to) =>
-      this.#native.close(to, timeoutMs),
-    ).then(async (report) => {
+  close(options: { timeoutMs?: number | undefined } = {}): Promise<CloseReport> {
+    warnOfUnknown('close', options, ['timeoutMs'])
+    const { timeoutMs = CLOSE_TIMEOUT_MS } = options
+    const close = (leftMs: number) => {
+      this.#handOver()
+      const what = `close stream "${this.stream}"`
+      return ask<CloseReport>(this.#keepAlive, what, undefined, (to) => this.#native.close(to, leftMs))
+    }
+    this.#closing ??= this.#queue.beforeClose(timeoutMs, close).then(async (report) => {
+      const failed = report.failed + this.#invalid + this.#queue.abandoned
       // Node.js reports the unhandled rejections of failed appends first, even if the program exits right after the close.
-      if (report.failed + report.unresolved + this.#invalid > 0) await nextTurn()
-      return { ...report, failed: report.failed + this.#invalid }
+      if (failed + report.unresolved > 0) await nextTurn()
+      return { ...report, failed }
     })
     return this.#closing
   }
@@ -224,16 +276,24 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   #readyMany(
     payloads: Iterable<Payload>,
     keys: Parameters<typeof readyMany>[1],
+    attributes: BulkAttributes['attributes'],
     sequences: ArrayLike<number | bigint> | undefined,
   ): Ready[] {
+    this.#checkRoom()
     try {
-      const records = readyMany(payloads, keys, this.#ready)
+      const records = readyMany(payloads, keys, attributes, this.#ready)
       if (sequences !== undefined) addSequences(records, sequences)
       return records
     } catch (error) {
       if (sequences !== undefined) this.#stopIfNamed(error)
       throw this.#refused(error)
     }
+  }
+
+  /** Reports a call whose valid records are not submitted. */
+  #drop(error: unknown): void {
+    this.#stopIfNamed(error)
+    this.#refused(error)
   }
 
   /** Stops a named producer, because valid records were refused. The earlier records are submitted first. */
@@ -302,35 +362,25 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   }
 
   /** Submits the records in their own native call, so that they can be withdrawn separately. */
-  #pushRevocable(records: Ready[], { signal, timeoutMs }: CallOptions): Promise<Outcome[]> {
+  #pushRevocable(records: Ready[], options: CallOptions): Promise<Outcome[]> {
     const what = `append to stream "${this.stream}"`
     try {
-      if (signal?.aborted) throw cancelled(`${what}: aborted before it began`, signal, false)
-      checkTimeout(timeoutMs)
-      if (timeoutMs !== undefined && !(timeoutMs >= 0))
-        throw refuse(`timeoutMs: ${timeoutMs} is not a valid number of milliseconds`)
+      checkLimits(what, options)
     } catch (error) {
-      this.#stopIfNamed(error)
-      throw this.#refused(error)
+      this.#drop(error)
+      throw error
     }
     this.#handOver()
     records.forEach((record) => this.#outbox.push(record))
     const outcomes = this.#pendingAppends.many(records.length)
     const posted = this.#handOver(true)
     return new Promise((resolve) => {
-      const giveUp = (error: (mayHaveBeenApplied: boolean) => HStreamError) => {
+      const forget = watchLimits(what, options, (error) => {
         const failure = new Failure(error(!posted?.takeBack()))
         resolve(records.map(() => failure))
-      }
-      const forget =
-        signal && onAbort(signal, () => giveUp((applied) => cancelled(`${what}: aborted`, signal, applied)))
-      const late = `${what}: timed out: it did not end within ${timeoutMs} ms`
-      const timeOut = () =>
-        giveUp((mayHaveBeenApplied) => new TimeoutError(late, { kind: 'timeout', mayHaveBeenApplied }))
-      const timer = timeoutMs === undefined ? undefined : setTimeout(timeOut, Math.min(timeoutMs, MAX_TIMER_MS))
+      })
       void outcomes.then((outcomes) => {
-        forget?.()
-        clearTimeout(timer)
+        forget()
         resolve(outcomes)
       })
     })

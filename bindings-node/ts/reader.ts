@@ -9,6 +9,7 @@ import { ask, type KeepAlive } from './port.js'
 import { StreamPosition } from './position.js'
 import { readableOf, type ReadableOptions } from './streams.js'
 import { fromText, refuse } from './values.js'
+import { warnOfUnknown } from './warnings.js'
 
 /** Records of a shard that a reader skipped because they are no longer available. */
 export interface ReadGap {
@@ -73,10 +74,13 @@ abstract class Reading<T> implements AsyncDisposable {
   /** Up to `maxBatches` batches. @internal */
   protected async batches(maxBatches: number, options?: CallOptions): Promise<ReceivedBatch<T>[]> {
     if (!Number.isInteger(maxBatches) || maxBatches < 1) throw refuse(`${maxBatches} batches cannot be read`)
-    const batches = await this.#signal.read(() =>
+    warnOfUnknown('a read', options)
+    const received = await this.#signal.read(() =>
       ask<NativeBatch[]>(this.#keepAlive, 'read', options, (...to) => this.#native.read(...to, maxBatches)),
     )
-    return batches.map((batch) => ReceivedBatch.of<T>(batch, this.#source))
+    const batches = received.map((batch) => ReceivedBatch.of<T>(batch, this.#source))
+    if (this.#source.decode?.validations) await Promise.all(batches.map(ReceivedBatch.validate))
+    return batches
   }
 
   /** Closes the reader and ends any pending read. Idempotent. */

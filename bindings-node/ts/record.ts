@@ -2,12 +2,16 @@
 import { isUtf8 } from 'node:buffer'
 
 import { ackerOf, type Acker } from './acker.js'
-import { AsyncValue, type Decoder } from './codec.js'
+import { Undecoded, decodeAll, type Decoder } from './codec.js'
+import { differenceOf, snapshotOf } from './equality.js'
 import { CodecError, native } from './errors.js'
 import { binding, type NativeBatch } from './native.js'
 import { idColumn, idsOf, type RecordId } from './record-id.js'
 import type { Row } from './resources.js'
 import { rowsOf, type RowOptions } from './row-values.js'
+import { AsyncValue } from './validations.js'
+import { refuse } from './values.js'
+import { warnOfUnknown } from './warnings.js'
 
 export { RecordId } from './record-id.js'
 
@@ -30,6 +34,10 @@ export interface ReceivedRecord<T = unknown> {
   readonly value: T
   /** The server's count of deliveries, starting at 1. Undefined for readers, and for servers that do not report it. */
   readonly deliveryCount: number | undefined
+  /** When the server stored the record. */
+  readonly publishTime: Date
+  /** Returns the value of an attribute, or `undefined` if the record has none of this name. */
+  attribute(name: string): string | undefined
   /** Returns the object of an HRecord, or parses a raw payload as JSON. */
   json(): unknown
   /**
@@ -59,10 +67,12 @@ export interface ReceivedRecord<T = unknown> {
    */
   extend(): void
   /**
-   * Moves the record to the dead-letter stream, with `reason` as its attribute `dead-letter-reason`. Throws
-   * `FailedPreconditionError` if the subscription has no such stream or the server cannot reject.
+   * Moves the record to the dead-letter stream, with `reason` as its attribute `dead-letter-reason`. The reason is a
+   * string or an exception, which gives its name and message.
+   *
+   * Throws `FailedPreconditionError` if the subscription has no such stream or the server cannot reject.
    */
-  reject(reason: string): void
+  reject(reason: unknown): void
 }
 
 type Attributes = ReadonlyArray<readonly [string, string]>
@@ -83,8 +93,11 @@ export interface Origin {
   decode: Decoder | undefined
   deliveryCount: number | undefined
   delivery: number
+  publishTimeMs: number
   /** The decoded values by index. They are kept here, so that a record without a codec needs no field for one. */
-  values?: Map<number, unknown>
+  values?: unknown[]
+  /** Copies of the values that an asynchronous schema has decoded, to notice changes. */
+  originals?: Map<number, unknown>
 }
 
 /** @internal */
@@ -121,20 +134,49 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
   }
 
   get value(): T {
-    const values = (this.#origin.values ??= new Map())
-    if (!values.has(this.#index)) {
+    const values = (this.#origin.values ??= [])
+    if (!(this.#index in values)) {
       const value = this.#decoded()
-      if (value instanceof AsyncValue) throw value.refuse(this.id)
-      values.set(this.#index, value)
+      // Only `runRecords` decodes records singly, so this is a record of a failure whose validation has not ended.
+      if (value instanceof AsyncValue) throw refuse(`the asynchronous schema has not yet validated record ${this.id}`)
+      values[this.#index] = value
     }
-    return values.get(this.#index) as T
+    const value = values[this.#index]
+    if (value instanceof Undecoded) throw value.error
+    return value as T
   }
 
-  /** Decodes `value` ahead of a handler. Returns a promise only if the validator is asynchronous. */
+  /** Decodes `value` ahead of a handler, or throws. Returns a promise only if the validator is asynchronous. */
   static decode(record: BatchRecord<unknown>): Promise<unknown> | undefined {
-    const keep = (value: unknown) => void (record.#origin.values ??= new Map()).set(record.#index, value)
     const value = record.#decoded()
-    return value instanceof AsyncValue ? value.promise.then(keep) : keep(value)
+    if (!(value instanceof AsyncValue)) return void record.#keep(value, false)
+    const keepError = (error: unknown) => (record.#keep(new Undecoded(error), false), Promise.reject(error))
+    return value.promise.then((value) => record.#keep(value, true), keepError)
+  }
+
+  /** Decodes the values of a batch. Each error is kept for the access to its value. */
+  static decodeAll(records: readonly BatchRecord<unknown>[], decode: Decoder): Promise<unknown> | undefined {
+    return decodeAll(decode, records, (index, value, hasWaited) => records[index]!.#keep(value, hasWaited))
+  }
+
+  #keep(value: unknown, hasWaited: boolean): void {
+    ;(this.#origin.values ??= [])[this.#index] = value
+    if (hasWaited) (this.#origin.originals ??= new Map()).set(this.#index, snapshotOf(value))
+  }
+
+  /** Whether the application has changed `value`, so that it no longer matches the payload. */
+  static isChanged(record: BatchRecord<unknown>): boolean {
+    const { values, originals } = record.#origin
+    const value = values?.[record.#index]
+    if (typeof value !== 'object' || value instanceof Undecoded) return false
+    try {
+      const original = originals?.get(record.#index) ?? record.#decoded()
+      if (original instanceof AsyncValue) return false
+      return (differenceOf(value, original) ?? differenceOf(original, value)) !== undefined
+    } catch {
+      // The payload can be forwarded even if the codec refuses it now.
+      return false
+    }
   }
 
   /** Returns the number of the record's delivery. */
@@ -152,7 +194,16 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
     return this.#origin.deliveryCount
   }
 
+  get publishTime(): Date {
+    return new Date(this.#origin.publishTimeMs)
+  }
+
+  attribute(name: string): string | undefined {
+    return this.attributes.find((pair) => pair[0] === name)?.[1]
+  }
+
   row(options?: RowOptions): Row {
+    warnOfUnknown('row', options, ['native'])
     return rowsOf(native(() => binding.payloadRow(this.payload, this.type === 'hrecord', options?.native ?? false)))[0]!
   }
 
@@ -172,7 +223,7 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
     ackerOf(this.#origin).extend(idColumn([this.id]), this.#origin.delivery)
   }
 
-  reject(reason: string): void {
+  reject(reason: unknown): void {
     ackerOf(this.#origin).reject(idColumn([this.id]), this.#origin.delivery, reason)
   }
 }
@@ -202,7 +253,7 @@ export function recordsOf<T>(batch: NativeBatch, origin: Origin): ReceivedRecord
 }
 
 /** Whether a value is a record that this package has delivered. @internal */
-export const isReceived = (value: unknown): value is ReceivedRecord => value instanceof BatchRecord
+export const isReceived = (value: unknown): value is BatchRecord<unknown> => value instanceof BatchRecord
 
 const TRACE_ATTRIBUTES = ['traceparent', 'tracestate', 'baggage']
 

@@ -1,38 +1,58 @@
 /** Parses the rows that `src/row_values.rs` writes. */
 import type { Row } from './resources.js'
+import { readBytes, readDate } from './stored-forms.js'
 import { withJsonForBigInts } from './to-json.js'
 
 /** Selects the values of rows. */
 export interface RowOptions {
   /**
    * Gives a `TIMESTAMP` or `DATE` as a `Date`, a `BYTEA` as a `Buffer`, and every `DECIMAL` as a string of its digits.
+   * An unchanged `Date` keeps its SQL type and its microseconds as a parameter or in an append.
    * Default: JSON values, with times as ISO 8601 strings and bytes as Base64.
    */
   native?: boolean | undefined
 }
 
-const MAKERS = {
-  bigint: (digits: string) => BigInt(digits),
-  number: (text: string) => Number(text),
-  string: (text: string) => text,
-  bytes: (base64: string) => Buffer.from(base64, 'base64'),
-  date: (milliseconds: number) => new Date(milliseconds),
+/** Each function takes the content of a replacement, and the plain JSON value at its place. */
+const NATIVE = {
+  bigint: (digits: string): unknown => BigInt(digits),
+  number: (text: string): unknown => Number(text),
+  string: (digits: string): unknown => digits,
+  bytes: (base64: string): unknown => readBytes(base64),
+  date: (milliseconds: number, text: string): unknown => readDate(new Date(milliseconds), text),
+}
+
+const LABELLED: typeof NATIVE = {
+  bigint: ($numberLong) => ({ $numberLong }),
+  number: ($numberDouble) => ({ $numberDouble }),
+  string: ($numberDecimal) => ({ $numberDecimal }),
+  bytes: (base64) => ({ $binary: { base64, subType: '00' } }),
+  date: (_, text) => (text.includes(':') ? { $timestamp: text } : { $date: text }),
 }
 
 interface Written {
   rows: Row[]
-  replacements: [path: (string | number)[], kind: keyof typeof MAKERS, content: never][]
+  replacements: [path: (string | number)[], kind: keyof typeof NATIVE, content: never][]
 }
 
 /** @internal */
 export function rowsOf(text: string): Row[] {
+  return parse(text, NATIVE)
+}
+
+/** Returns native rows with type labels, as a codec expects them. @internal */
+export function labelledRowsOf(text: string): Row[] {
+  return parse(text, LABELLED)
+}
+
+function parse(text: string, makers: typeof NATIVE): Row[] {
   const { rows, replacements } = JSON.parse(text) as Written
   for (const [path, kind, content] of replacements) {
     const name = path.pop()!
-    const holder = path.reduce<object>((inner, step) => (inner as Record<string, object>)[step]!, rows)
-    ;(holder as Record<string, unknown>)[name] = MAKERS[kind](content)
+    const holder = path.reduce<object>((inner, step) => (inner as Record<string, object>)[step]!, rows) as Row
+    const value = (holder[name] = makers[kind](content, holder[name] as string))
     // It may already be set, or be the name of a column.
-    if (kind === 'bigint' && !('toJSON' in holder)) withJsonForBigInts(holder)
+    if (typeof value === 'bigint' && !('toJSON' in holder)) withJsonForBigInts(holder)
   }
   return rows
 }

@@ -1,13 +1,15 @@
 /** The `Rows` class, which iterates over the result of a query. */
 import type { CallOptions } from './calls.js'
+import { Undecoded, conversionsOf, decodeAll, type CodecOption, type Decoder } from './codec.js'
 import { native } from './errors.js'
 import { HandleSignal } from './handle-signal.js'
 import type { NativeClient, NativeRows } from './native.js'
 import { parametersText, type QueryParameters } from './parameters.js'
 import { ask, type KeepAlive } from './port.js'
 import type { Row } from './resources.js'
-import { rowsOf, type RowOptions } from './row-values.js'
+import { labelledRowsOf, rowsOf, type RowOptions } from './row-values.js'
 import { describe, isPlain, refuse } from './values.js'
+import { warn, warnOfUnknown } from './warnings.js'
 
 /** A reason why the result of a query may be incomplete or out of date, such as dropped rows or a paused view. */
 export interface QueryWarning {
@@ -36,17 +38,42 @@ export interface QueryOptions extends CallOptions, RowOptions {
 }
 
 /** A query that is starting. Await it for the `Rows`, or read from it directly. */
-export interface PendingRows extends Promise<Rows>, AsyncIterable<Row> {
+export interface PendingRows<T = Row> extends Promise<Rows<T>>, AsyncIterable<T> {
   /** See `Rows.all`. */
-  all(): Promise<Row[]>
+  all(): Promise<T[]>
 }
 
-const OPTION_NAMES: readonly string[] = ['signal', 'timeoutMs', 'native', 'onWarning'] satisfies (keyof QueryOptions)[]
+type Options = QueryOptions & CodecOption<unknown>
+
+const OPTION_NAMES: readonly string[] = [
+  'signal',
+  'timeoutMs',
+  'native',
+  'onWarning',
+  'codec',
+] satisfies (keyof Options)[]
 
 /** Whether the last of two arguments is the options: it has an option's name, and no name of a placeholder. */
 function isOptions(sql: string, argument: unknown): boolean {
   if (!isPlain(argument) || !Object.keys(argument).some((name) => OPTION_NAMES.includes(name))) return false
-  return !Array.from(String(sql).matchAll(/[$:](\w+)/g)).some(([, name]) => Object.hasOwn(argument, name!))
+  return !placeholdersOf(sql).some((name) => Object.hasOwn(argument, name))
+}
+
+function placeholdersOf(sql: string): string[] {
+  return Array.from(String(sql).matchAll(/[$:](\w+)/g), ([, name]) => name!)
+}
+
+/** Warns about the names in a last argument of parameters that were probably meant as options. */
+function warnOfUnused(sql: string, params: unknown): void {
+  if (!isPlain(params)) return
+  const [used, names] = [placeholdersOf(sql), Object.keys(params)]
+  const hasParameter = names.some((name) => used.includes(name))
+  for (const name of names) {
+    if (used.includes(name) || /^\d+$/.test(name) || (hasParameter && !OPTION_NAMES.includes(name))) continue
+    warn(
+      `a query ignores the unused parameter "${name}"; its options, which follow the parameters, are ${OPTION_NAMES.join(', ')}`,
+    )
+  }
 }
 
 function emitWarning({ message, reason }: QueryWarning): void {
@@ -58,16 +85,27 @@ function emitWarning({ message, reason }: QueryWarning): void {
  *
  * Rows arrive in order and exactly once, even across reconnects. Prefetching is bounded. Integers outside the safe
  * range of `number` are `bigint`. An error that ends the query rejects every read until `close`.
+ *
+ * `T` is the type of the `codec`. A row that it refuses ends the query with `CodecError`, after the rows before it.
  */
-export class Rows implements AsyncIterable<Row>, AsyncDisposable {
+export class Rows<T = Row> implements AsyncIterable<T>, AsyncDisposable {
   #native: NativeRows
   #keepAlive: KeepAlive
   #signal: HandleSignal
   #onWarning: (warning: QueryWarning) => void
   /** The rows of the current batch that the iterator has not returned yet, in reverse order. */
-  #left: Row[] = []
+  #left: T[] = []
+  #decode: Decoder | undefined
+  /** The row that has ended the query. */
+  #invalid: Undecoded | undefined
 
-  private constructor(inner: NativeRows, keepAlive: KeepAlive, { signal, onWarning }: QueryOptions) {
+  private constructor(
+    inner: NativeRows,
+    keepAlive: KeepAlive,
+    decode: Decoder | undefined,
+    { signal, onWarning }: QueryOptions,
+  ) {
+    this.#decode = decode
     this.#native = inner
     this.#keepAlive = keepAlive
     this.#onWarning = onWarning ?? emitWarning
@@ -75,44 +113,47 @@ export class Rows implements AsyncIterable<Row>, AsyncDisposable {
   }
 
   /** @internal */
-  static start(
+  static start<T>(
     client: NativeClient,
     keepAlive: KeepAlive,
     stored: boolean,
     sql: string,
     params: QueryParameters | null | undefined,
-    options: QueryOptions | undefined,
-  ): PendingRows {
-    const started =
-      options === undefined && isOptions(sql, params)
-        ? Rows.#start(client, keepAlive, stored, sql, undefined, params as QueryOptions)
-        : Rows.#start(client, keepAlive, stored, sql, params, options ?? {})
+    options: Options | undefined,
+  ): PendingRows<T> {
+    if (options === undefined) {
+      if (isOptions(sql, params)) [params, options] = [undefined, params as Options]
+      else warnOfUnused(sql, params)
+    }
+    const started = Rows.#start<T>(client, keepAlive, stored, sql, params, options ?? {})
     return Object.assign(started, {
       all: async () => (await started).all(),
-      [Symbol.asyncIterator]: (): AsyncIterator<Row, undefined> => {
+      [Symbol.asyncIterator]: (): AsyncIterator<T, undefined> => {
         const iterator = started.then((rows) => rows[Symbol.asyncIterator]())
         return { next: async () => (await iterator).next(), return: async () => (await iterator).return!() }
       },
     })
   }
 
-  static async #start(
+  static async #start<T>(
     client: NativeClient,
     keepAlive: KeepAlive,
     stored: boolean,
     sql: string,
     params: QueryParameters | null | undefined,
-    options: QueryOptions,
-  ): Promise<Rows> {
+    options: Options,
+  ): Promise<Rows<T>> {
     if (typeof options !== 'object') throw refuse(`options are an object, not ${describe(options)}`)
     if (typeof (options.onWarning ?? emitWarning) !== 'function') {
       throw refuse(`onWarning is a function, not ${describe(options.onWarning)}`)
     }
+    warnOfUnknown(stored ? 'select' : 'query', options, OPTION_NAMES)
+    const decode = conversionsOf(options.codec)?.decode
     const text = parametersText(params)
     const inner = await ask<NativeRows>(keepAlive, 'query', options, (...to) =>
-      client.query(...to, sql, text, options.native ?? false, stored),
+      client.query(...to, sql, text, decode !== undefined || (options.native ?? false), stored),
     )
-    return new Rows(inner, keepAlive, options)
+    return new Rows<T>(inner, keepAlive, decode, options)
   }
 
   /**
@@ -134,7 +175,8 @@ export class Rows implements AsyncIterable<Row>, AsyncDisposable {
   }
 
   /** Waits for at least one row and resolves with all available rows, or `null` after the last row or `close`. */
-  async nextBatch(options?: CallOptions): Promise<Row[] | null> {
+  async nextBatch(options?: CallOptions): Promise<T[] | null> {
+    warnOfUnknown('nextBatch', options)
     if (this.#left.length > 0) return this.#left.splice(0).reverse()
     const rows = await this.#signal.read(() => this.#read(options))
     if (rows.length > 0) return rows
@@ -142,14 +184,29 @@ export class Rows implements AsyncIterable<Row>, AsyncDisposable {
     return null
   }
 
-  async #read(options: CallOptions | undefined): Promise<Row[]> {
+  async #read(options: CallOptions | undefined): Promise<T[]> {
     for (;;) {
+      if (this.#invalid) throw this.#invalid.error
       const text = await ask<string | null>(this.#keepAlive, 'read rows', options, (...to) =>
         this.#native.nextBatch(...to),
       )
-      if (text !== null) return rowsOf(text)
+      if (text !== null) return this.#decode ? this.#decoded(this.#decode, text) : (rowsOf(text) as T[])
       for (const warning of JSON.parse(this.#native.takeWarnings()) as QueryWarning[]) this.#onWarning(warning)
     }
+  }
+
+  /** Returns the values of the rows up to the first invalid one. */
+  async #decoded(decode: Decoder, text: string): Promise<T[]> {
+    const rows = labelledRowsOf(text).map((row) => ({ type: 'hrecord' as const, json: () => row }))
+    const values = new Array<unknown>(rows.length)
+    await decodeAll(decode, rows, (index, value) => (values[index] = value))
+    const end = values.findIndex((value) => value instanceof Undecoded)
+    if (end < 0) return values as T[]
+    const invalid = (this.#invalid = values[end] as Undecoded)
+    // The row is the error to report. If the removal fails, `close` retries it.
+    await this.#end().catch(() => undefined)
+    if (end === 0) throw invalid.error
+    return values.slice(0, end) as T[]
   }
 
   /**
@@ -157,10 +214,10 @@ export class Rows implements AsyncIterable<Row>, AsyncDisposable {
    *
    * Rejects with `InvalidArgumentError` for a push query without `LIMIT`.
    */
-  async all(): Promise<Row[]> {
+  async all(): Promise<T[]> {
     try {
       native(() => this.#native.checkFinite())
-      const batches: Row[][] = []
+      const batches: T[][] = []
       for (let batch; (batch = await this.nextBatch()) !== null;) batches.push(batch)
       return batches.flat()
     } catch (error) {
@@ -170,13 +227,12 @@ export class Rows implements AsyncIterable<Row>, AsyncDisposable {
     }
   }
 
-  [Symbol.asyncIterator](): AsyncIterator<Row, undefined> {
+  [Symbol.asyncIterator](): AsyncIterator<T, undefined> {
     return {
       next: async () => {
         // Reversed, because `pop` takes constant time.
         if (this.#left.length === 0) this.#left = (await this.nextBatch())?.reverse() ?? []
-        const value = this.#left.pop()
-        return value === undefined ? { done: true, value } : { done: false, value }
+        return this.#left.length === 0 ? { done: true, value: undefined } : { done: false, value: this.#left.pop()! }
       },
       return: async () => {
         await this.close()
@@ -191,6 +247,7 @@ export class Rows implements AsyncIterable<Row>, AsyncDisposable {
    */
   async close(): Promise<void> {
     this.#signal.forget()
+    this.#invalid = undefined
     await this.#end()
   }
 

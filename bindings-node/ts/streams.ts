@@ -4,6 +4,7 @@ import { Readable, Writable } from 'node:stream'
 import type { ReceivedBatch } from './batch.js'
 import type { AppendOptions, Attributes, Payload } from './outbox.js'
 import type { ReceivedRecord } from './record.js'
+import { warnOfUnknown } from './warnings.js'
 
 /** Options of `producer.toWritable`. */
 export interface WritableOptions<T = Payload> {
@@ -11,6 +12,8 @@ export interface WritableOptions<T = Payload> {
   key?: ((payload: T) => string | null | undefined) | undefined
   /** Returns the attributes for a payload. Default: none. */
   attributes?: ((payload: T) => Attributes | undefined) | undefined
+  /** Returns the sequence number for a payload, which a producer with a `name` needs. */
+  sequence?: ((payload: T) => number | bigint) | undefined
   /** Number of payloads that the stream buffers before it signals back-pressure. Default: 16. */
   highWaterMark?: number | undefined
 }
@@ -30,7 +33,8 @@ export interface PayloadSink {
 }
 
 export function writableOf(sink: PayloadSink, options: WritableOptions = {}): Writable {
-  const { key, attributes, highWaterMark } = options
+  warnOfUnknown('toWritable', options, ['key', 'attributes', 'sequence', 'highWaterMark'])
+  const { key, attributes, sequence, highWaterMark } = options
   const writable = new Writable({
     objectMode: true,
     highWaterMark,
@@ -38,7 +42,11 @@ export function writableOf(sink: PayloadSink, options: WritableOptions = {}): Wr
       const append = () => {
         if (writable.destroyed) return
         try {
-          const appended = sink.tryAppend(payload, { key: key?.(payload), attributes: attributes?.(payload) })
+          const appended = sink.tryAppend(payload, {
+            key: key?.(payload),
+            attributes: attributes?.(payload),
+            sequence: sequence?.(payload),
+          })
           if (appended === undefined) return void sink.once('drain', append)
           appended.catch((error: Error) => writable.destroy(error))
           done()
@@ -63,6 +71,8 @@ export interface BatchSource {
 }
 
 export function readableOf(source: BatchSource, options: ReadableOptions = {}): Readable {
+  // `Readable.from` applies these.
+  warnOfUnknown('toReadable', options, ['highWaterMark', 'signal', 'objectMode', 'autoDestroy', 'emitClose'])
   let records: Iterator<ReceivedRecord> = [][Symbol.iterator]()
   // Not a generator, whose `return` would wait for a pending `next`.
   const iterator = {

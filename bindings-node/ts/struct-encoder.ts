@@ -4,6 +4,7 @@
  */
 import { types } from 'node:util'
 
+import { exactTextOf } from './stored-forms.js'
 import { MAX_BYTES_PER_UNIT, writeUtf8 } from './utf8.js'
 import { isPlain } from './values.js'
 
@@ -110,7 +111,8 @@ class StructEncoder {
 
   #nested(value: object, depth: number): boolean {
     if ('toJSON' in value) {
-      const text: unknown = types.isDate(value) && value.toJSON === Date.prototype.toJSON && value.toJSON()
+      const text: unknown =
+        types.isDate(value) && value.toJSON === Date.prototype.toJSON && (exactTextOf(value) ?? value.toJSON())
       if (typeof text !== 'string' || !text.isWellFormed()) return false
       this.#text(Tag.Text, text)
       return true

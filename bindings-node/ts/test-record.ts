@@ -1,14 +1,15 @@
 /** Records for the unit tests of handlers. */
-import { LATEST_DELIVERY } from './acker.js'
+import { LATEST_DELIVERY, reasonOf } from './acker.js'
 import { conversionsOf, type CodecOption } from './codec.js'
 import { native } from './errors.js'
-import { hrecordJson } from './fields.js'
+import { encodeFields, hrecordJson } from './fields.js'
 import { withLabels } from './labels.js'
 import { binding } from './native.js'
-import { ready, readyWith, type Attributes, type Payload } from './outbox.js'
+import { ready, type Attributes } from './outbox.js'
 import { RecordId } from './record-id.js'
 import { BatchRecord, withTraceContext, type Origin, type ReceivedRecord } from './record.js'
 import { isBytes, refuse } from './values.js'
+import { warnOfUnknown } from './warnings.js'
 
 /** Options of `testRecord`. The `codec` only encodes the payload. */
 export interface TestRecordOptions<T> extends CodecOption<T> {
@@ -20,6 +21,8 @@ export interface TestRecordOptions<T> extends CodecOption<T> {
   id?: RecordId | undefined
   /** Default: 1. */
   deliveryCount?: number | undefined
+  /** Default: now. */
+  publishTime?: Date | undefined
 }
 
 /** A call of `ack`, `nack`, `postpone` or `reject`. */
@@ -37,12 +40,17 @@ export interface TestRecord<T> extends ReceivedRecord<T> {
 
 /** Returns a received record with this `value`, to pass to a handler. Throws if the value cannot be stored. */
 export function testRecord<T>(value: T, options: TestRecordOptions<T> = {}): TestRecord<T> {
-  const { id = new RecordId(0n, 0n, 0), deliveryCount = 1 } = options
+  warnOfUnknown('testRecord', options, ['codec', 'key', 'attributes', 'id', 'deliveryCount', 'publishTime'])
+  const { id = new RecordId(0n, 0n, 0), deliveryCount = 1, publishTime = new Date() } = options
   const conversions = conversionsOf(options.codec)
   const isRaw = conversions === undefined && (typeof value === 'string' || isBytes(value))
-  const stored = isRaw ? value : (conversions?.encode ?? withLabels)(value)
-  const convert = isRaw ? ready : readyWith(() => stored)
-  const { payload, key, hrecord, attributes, refusal } = convert(value as Payload, options.key, options.attributes)
+  const stored = isRaw ? value : (conversions?.store ?? withLabels)(value)
+  const hrecord = !isRaw && !isBytes(stored) && encodeFields(stored).hrecord
+  const { payload, key, attributes, refusal } = ready(
+    hrecord ? '' : (stored as string | Uint8Array),
+    options.key,
+    options.attributes,
+  )
   if (refusal !== undefined) throw refuse(refusal)
   const json = hrecord ? hrecordJson(stored as object) : ''
   const bytes = hrecord ? native(() => binding.hrecordPayload(json)) : Buffer.from(payload)
@@ -54,11 +62,12 @@ export function testRecord<T>(value: T, options: TestRecordOptions<T> = {}): Tes
       nack: (_ids, _delivery, delayMs) => settlements.push({ action: 'nack', delayMs }),
       postpone: (_ids, _delivery, delayMs) => settlements.push({ action: 'postpone', delayMs }),
       extend: () => undefined,
-      reject: (_ids, _delivery, reason) => settlements.push({ action: 'reject', reason }),
+      reject: (_ids, _delivery, reason) => settlements.push({ action: 'reject', reason: reasonOf(reason) }),
     },
     decode: () => value,
     deliveryCount,
     delivery: LATEST_DELIVERY,
+    publishTimeMs: publishTime.getTime(),
   }
   const pairs = [...new Map(attributes as [string, string][])].sort(([one], [other]) => (one < other ? -1 : 1))
   return Object.assign(new BatchRecord<T>(id, key, bytes, withTraceContext(pairs), origin, 0), { settlements })

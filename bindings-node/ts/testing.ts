@@ -5,6 +5,8 @@ import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import path from 'node:path'
 
+import { warnOfUnknown } from './warnings.js'
+
 export { testRecord, type Settlement, type TestRecord, type TestRecordOptions } from './test-record.js'
 
 /** Options of `startServer`. */
@@ -31,6 +33,7 @@ const ADVICE =
  * The server exits on `stop` or with this process, even after a crash. It does not keep this process alive.
  */
 export async function startServer(options: ServerOptions = {}): Promise<Server> {
+  warnOfUnknown('startServer', options, ['port', 'dataDir', 'args', 'binary'])
   const binary = options.binary ?? findBinary()
   const args = ['--for-tests', '--port', String(options.port ?? 0)]
   if (options.dataDir !== undefined) args.push('--data-dir', options.dataDir)

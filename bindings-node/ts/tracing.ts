@@ -3,7 +3,7 @@ import type * as Api from '@opentelemetry/api'
 
 import type { ReceivedBatch } from './batch.js'
 import { FailedPreconditionError, HStreamError, withCause } from './errors.js'
-import { binding } from './native.js'
+import { binding, type NativeOrigin } from './native.js'
 import type { Ready } from './outbox.js'
 import { RecordId } from './record-id.js'
 import type { ReceivedRecord } from './record.js'
@@ -63,12 +63,23 @@ export class Tracing {
     }
   }
 
-  /** Runs one call of a handler in a span. The span of a single record continues the record's trace. */
-  async process(subscription: string, batch: ReceivedBatch, isBulk: boolean, handle: () => unknown): Promise<void> {
+  /**
+   * Runs one call of a handler in a span. The span of a single record continues the record's trace.
+   *
+   * @param handle resolves with the reason if the handler has rejected a record.
+   */
+  async process(
+    { subscription, stream, host, port }: NativeOrigin & { subscription: string },
+    batch: ReceivedBatch,
+    isBulk: boolean,
+    handle: () => Promise<string | undefined>,
+  ): Promise<void> {
     const { context, trace, SpanKind } = this.#api
     const records = readable(batch)
     const attributes = {
       ...operation('process'),
+      ...(stream !== undefined && { 'messaging.destination.name': stream }),
+      ...(host !== undefined && { 'server.address': host, 'server.port': port }),
       'messaging.destination.subscription.name': subscription,
       'messaging.destination.partition.id': String(batch.shardId),
     }
@@ -78,9 +89,10 @@ export class Tracing {
     const sender = isBulk ? undefined : contexts[0]
     const parent = sender ? trace.setSpanContext(context.active(), sender) : trace.deleteSpan(context.active())
     const options = { kind: SpanKind.CONSUMER, attributes, links: linksTo(contexts) }
-    const span = this.#tracer.startSpan(`process ${subscription}`, options, parent)
+    const span = this.#tracer.startSpan(stream === undefined ? 'process' : `process ${stream}`, options, parent)
     try {
-      await context.with(trace.setSpan(parent, span), handle)
+      const rejection = await context.with(trace.setSpan(parent, span), handle)
+      if (rejection !== undefined) this.#setError(span, 'rejected', rejection)
     } catch (error) {
       this.#fail(span, error, nameOf(error))
       throw error
@@ -92,6 +104,10 @@ export class Tracing {
   #fail(span: Api.Span, error: unknown, type: string): void {
     const message = messageOf(error)
     span.recordException({ name: nameOf(error), message, stack: (error as Error | null | undefined)?.stack })
+    this.#setError(span, type, message)
+  }
+
+  #setError(span: Api.Span, type: string, message: string): void {
     span.setAttribute('error.type', type)
     span.setStatus({ code: this.#api.SpanStatusCode.ERROR, message })
   }

@@ -25,6 +25,11 @@ export function isOpaque(value: object): boolean {
   return !isPlain(value) && Object.keys(value).length === 0
 }
 
+/** Whether an instance's content is more than its enumerable fields. */
+export function hasHiddenContent(value: object): boolean {
+  return types.isTypedArray(value) || types.isNativeError(value) || types.isBoxedPrimitive(value) || isOpaque(value)
+}
+
 /** Refuses a string that UTF-8 cannot hold. */
 export function checkUnicode(text: string, what: string): string {
   if (!text.isWellFormed()) throw refuse(`${what} is not Unicode: it has half a surrogate pair`)
@@ -158,4 +163,10 @@ export function messageOf(thrown: unknown): string {
   if (typeof message === 'string') return message
   // `String` fails for an object without a prototype.
   return isPlain(thrown) ? inspect(thrown) : String(thrown)
+}
+
+/** Returns the class and message of an exception. They become the reason of a dead letter. */
+export function summaryOf(error: unknown): string {
+  const name = (error as Error | null | undefined)?.name
+  return typeof name === 'string' ? `${name}: ${messageOf(error)}` : messageOf(error)
 }

@@ -7,7 +7,7 @@ import { inNextTurn, isTurnOver } from './event-loop.js'
 import { HandlerCall, NO_GENERATOR, type Run } from './handler-call.js'
 import type { Cancellation, NativeWorker } from './native.js'
 import type { SharedBatch, SharedBatches } from './shared-batches.js'
-import { messageOf, refuse } from './values.js'
+import { refuse, summaryOf } from './values.js'
 
 /** The results of a step. Any other result is the position of a record, in a call that is otherwise like the last. */
 const enum Step {
@@ -151,10 +151,4 @@ function reasonFor(cancellation: Cancellation): DOMException | undefined {
   return cancellation === 'timeout'
     ? new DOMException('the handler has exceeded maxAckExtensionMs', 'TimeoutError')
     : new DOMException('the consumer has lost its lease, or the subscription was moved or recreated', 'AbortError')
-}
-
-/** Returns the class and message of an exception. They become the reason of a dead letter. */
-function summaryOf(error: unknown): string {
-  const name = (error as Error | null | undefined)?.name
-  return typeof name === 'string' ? `${name}: ${messageOf(error)}` : messageOf(error)
 }

@@ -39,7 +39,7 @@ pub fn files() -> Vec<GeneratedFile> {
 const RESOURCES_HEAD: &str = "\
 /** Results of the management calls. */
 import type { HStreamError } from './errors.js'
-import type { RecordId } from './record.js'
+import type { RecordId } from './record-id.js'
 
 /** A result row of a query: JSON values by column name. */
 export interface Row {
@@ -51,7 +51,7 @@ const CALLS_HEAD: &str = "\
 /** Management calls. */
 import { Emitter, type ClientEvents } from './events.js'
 import type { Offset, PolledReaderOptions, StreamOptions, SubscriptionOptions } from './options.js'
-import type { RecordId } from './record.js'
+import type { RecordId } from './record-id.js'
 ";
 
 const CALL_OPTIONS: &str = "
@@ -257,7 +257,7 @@ fn given(shape: Shape) -> String {
 const OPTIONS_HEAD: &str = "\
 /** Options of clients, streams, subscriptions, producers, consumers, handlers and readers. */
 import type { StreamPosition } from './position.js'
-import type { RecordId } from './record.js'
+import type { RecordId } from './record-id.js'
 
 /**
  * A position in a stream: either end, a record id or its text, or the first record at or after a time. A time is a

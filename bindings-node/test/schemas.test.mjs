@@ -1,0 +1,224 @@
+// Tests that Standard Schemas read back what they accept, and that they read the forms of other writers.
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+
+import * as v from 'valibot'
+import * as yup from 'yup'
+import { z } from 'zod'
+import * as mini from 'zod/mini'
+import { z as z3 } from 'zod/v3'
+
+import { Decimal, SqlDate, SqlInterval, SqlTime } from '../dist/index.js'
+import { client, firstRecords, queue } from './queue.mjs'
+
+let streams = 0
+
+/** Appends one value with the codec `writer`, and reads the record with `reader`. */
+async function stored(value, writer, reader = writer) {
+  const stream = `values-${(streams += 1)}`
+  await client.createStream(stream)
+  await client.append(stream, value, { codec: writer ?? undefined })
+  return (await firstRecords(stream, 1, { codec: reader }))[0]
+}
+
+const cents = (lib) =>
+  lib.codec(lib.int(), lib.number(), { decode: (n) => n / 100, encode: (n) => Math.round(n * 100) })
+const ISO = '2026-01-31T13:00:00.000Z'
+const FINE = '2026-01-31T13:00:00.123456Z'
+
+test('a schema that converts in both directions stores its input type', async () => {
+  const time = z.codec(z.iso.datetime(), z.date(), {
+    decode: (text) => new Date(text),
+    encode: (at) => at.toISOString(),
+  })
+  const slow = z.codec(z.string(), z.number(), { decode: async (text) => +text, encode: async (n) => `${n}` })
+  for (const [field, value, json] of [
+    [cents(z), 12.5, 1250],
+    [time, new Date(ISO), ISO],
+    [slow, 7, '7'],
+    [z.stringbool(), true, 'true'],
+    [z.int64(), 5n, 5],
+    [z.set(cents(z)), new Set([2, 1]), [200, 100]],
+    [z.map(z.boolean(), z.date()), new Map([[true, new Date(0)]]), { true: { $timestamp: '1970-01-01T00:00:00Z' } }],
+    [z.array(z.int().optional()), [1, undefined], [1, null]],
+    [z.string().transform((text) => text.trim()), 'a', 'a'],
+    [z.lazy(() => cents(z)), 1, 100],
+    [z.object({ a: z.bigint() }).and(z.object({ b: z.set(z.date()) })), { a: 1n, b: new Set() }, { a: 1, b: [] }],
+  ]) {
+    const record = await stored({ field: value }, z.object({ field }))
+    assert.deepEqual([record.value, record.json()], [{ field: value }, { field: json }])
+  }
+  assert.deepEqual((await stored({ a: 12 }, mini.object({ a: cents(mini) }))).json(), { a: 1200 })
+})
+
+test('a value that would not come back is refused with its field', async () => {
+  class Account {
+    get owner() {
+      return 'me'
+    }
+    id = 1
+  }
+  const mutating = z.preprocess((given) => Object.assign(given, { n: given.n + 1 }), z.object({ n: z.int() }))
+  for (const [codec, value, message] of [
+    [z.object({ a: z.number().transform((n) => n * 100) }), { a: 1250 }, /field "a" .*another value/],
+    [z3.object({ a: z3.number().transform((n) => n * 100) }), { a: 1250 }, /field "a" .*another value/],
+    [z.object({ a: cents(z) }), { a: 0.125 }, /field "a" .*another value/],
+    [z.object({ a: cents(z) }), { a: 'x' }, /field "a": .*number/],
+    [z.object({ a: z.uuid() }), { a: 'x' }, /field "a": Invalid UUID/],
+    [z.object({ a: z.array(z.object({})) }), { a: [{ passwordHash: 'x' }] }, /field "a\[0\]\.passwordHash" .*remove/],
+    [z.object({ a: z.union([z.number(), z.bigint()]) }), { a: 5n }, /field "a" .*number instead of bigint/],
+    [z.object({ a: z.any() }), { a: { $numberLong: '7' } }, /field "a" .*type label/],
+    [z.object({ a: z.any() }), { a: new URL('https://example.com') }, /field "a" .*string instead of URL/],
+    [z.object({ a: z.int().catch(0) }), { a: 'x' }, /field "a"/],
+    [z.object({ id: z.int(), owner: z.string().optional() }), new Account(), /field "owner"/],
+    [z.object({ a: mutating }), { a: { n: 1 } }, /field "a.n"/],
+    [v.object({ a: v.pipe(v.string(), v.transform(Number)) }), { a: 5 }, /field "a": .*string/],
+    [yup.object({ a: yup.string().trim() }), { a: ' x' }, /field "a" .*another value/],
+    [yup.object({ a: yup.number().min(2) }), { a: 1 }, /field "a": /],
+  ]) {
+    await assert.rejects(stored(value, codec), { name: 'InvalidArgumentError', message })
+  }
+})
+
+test('instances, defaults, undefined fields and recursive schemas are accepted', async () => {
+  class Order {
+    id = 1
+    note = undefined
+    get title() {
+      return `order ${this.id}`
+    }
+  }
+  const Orders = z.object({ id: z.int(), note: z.string().optional(), price: cents(z).default(1) })
+  assert.deepEqual((await stored(new Order(), Orders)).value, { id: 1, price: 1 })
+  const Tree = z.object({
+    n: z.bigint(),
+    get children() {
+      return z.array(Tree)
+    },
+  })
+  const tree = Object.freeze({ n: 1n, children: [{ n: 2n, children: [] }] })
+  assert.deepEqual((await stored(tree, Tree)).value, tree)
+  const given = { tags: ['a'] }
+  await stored(given, z.object({ tags: z.any().readonly() }))
+  assert.ok(!Object.isFrozen(given.tags))
+})
+
+test('a declared type accepts the forms of other writers, where nothing is lost', async () => {
+  const cases = [
+    [z.date(), '2026-01-31T14:00:00+01:00', new Date(ISO)],
+    [z.date(), '2026-01-31T13:00:00', new Date(ISO)],
+    [z.date(), '2026-02-30'],
+    [z.bigint(), '9007199254740993', 9007199254740993n],
+    [z.bigint(), 1.5],
+    [z.number(), { $numberDecimal: '12.50' }, 12.5],
+    [z.number(), { $numberDecimal: '0.33333333333333333333' }],
+    [z.number(), '7'],
+    [z.instanceof(Decimal), '12.50', new Decimal('12.50')],
+    [z.instanceof(Decimal), { $numberLong: '7' }, new Decimal('7')],
+    [z.instanceof(SqlDate), { $timestamp: '2026-01-31T00:00:00Z' }, new SqlDate('2026-01-31')],
+    [z.instanceof(SqlDate), '2026-01-31T00:00:00.000Z', new SqlDate('2026-01-31')],
+    [z.instanceof(SqlDate), { $timestamp: '2026-01-31T00:00:00.000001Z' }],
+    [z.instanceof(SqlInterval), 'PT1.5S', new SqlInterval('PT1.5S')],
+    [z.iso.date(), { $date: '2026-01-31' }, '2026-01-31'],
+    [z.iso.datetime(), { $timestamp: FINE }, FINE],
+    [z.union([z.date(), z.string()]), ISO, ISO],
+  ]
+  for (const [field, json, expected] of cases) {
+    const record = await stored({ field: json }, null, z.object({ field }))
+    if (expected === undefined) assert.throws(() => record.value, { name: 'CodecError' })
+    else assert.deepEqual(record.value, { field: expected })
+  }
+})
+
+const FOREIGN = {
+  day: { $date: '2026-01-31' },
+  at: { $timestamp: FINE },
+  time: { $time: '13:00:00.000001' },
+  span: { $interval: 'P1DT1.5S' },
+  price: { $numberDecimal: '12.50' },
+  big: { $numberLong: '9007199254740993' },
+  logo: { $binary: { base64: 'AAE=', subType: '00' } },
+}
+const foreign = (z, date) =>
+  z.object({
+    day: date,
+    at: date,
+    time: z.instanceof(SqlTime),
+    span: z.instanceof(SqlInterval),
+    price: z.instanceof(Decimal),
+    big: z.bigint(),
+    logo: z.instanceof(Buffer),
+  })
+
+test('values of other languages are appended again without loss', async () => {
+  for (const codec of [foreign(z, z.date()), foreign(z, z.coerce.date()), foreign(z3, z3.date())]) {
+    const { value } = await stored(FOREIGN, null, codec)
+    assert.deepEqual((await stored(value, codec)).json(), FOREIGN)
+    const plain = { ...FOREIGN, day: '2026-01-31', at: FINE, price: '12.50' }
+    assert.deepEqual((await stored(value, null)).json(), plain)
+    assert.deepEqual((await stored({ at: value.at }, null)).json(), { at: FINE })
+    value.at.setUTCMilliseconds(0)
+    assert.deepEqual((await stored(value, codec)).json().at, { $timestamp: '2026-01-31T13:00:00Z' })
+  }
+})
+
+test('a label of a date or time can still stand for its value', async () => {
+  const { day, time, span } = FOREIGN
+  const record = await stored({ day, time, span }, z.object({ day: z.any(), time: z.unknown(), span: z.any() }))
+  assert.deepEqual(record.json(), { day, time, span })
+  for (const [Class, wrong] of [
+    [SqlDate, '2026-02-30'],
+    [SqlTime, '24:00:00'],
+    [SqlInterval, 'PT'],
+    [SqlInterval, 5],
+  ]) {
+    assert.throws(() => new Class(wrong), { name: 'InvalidArgumentError' })
+  }
+})
+
+test('every value that a client returns finds its record as a parameter', async () => {
+  const codec = foreign(z, z.date())
+  await queue('found', [FOREIGN])
+  const [record] = await firstRecords('found', 1, { codec })
+  await queue('copied', [record.value])
+  const select = async (options) => (await client.select('SELECT * FROM found', options).all())[0]
+  const rows = [
+    record.value,
+    record.json(),
+    record.row({ native: true }),
+    await select({ codec }),
+    await select({ native: true }),
+  ]
+  const finds = async (stream, name, value) => {
+    const found = await client.select(`SELECT 1 AS one FROM ${stream} WHERE "${name}" = $1`, [value]).all()
+    assert.equal(found.length, 1, `${name} of ${stream} as ${JSON.stringify(String(value))}`)
+  }
+  for (const name of Object.keys(FOREIGN)) {
+    for (const row of rows) await finds('found', name, row[name])
+    await finds('copied', name, record.value[name])
+  }
+})
+
+test('a codec converts rows, and an invalid row ends the query after the rows before it', async () => {
+  await queue(
+    'rows',
+    [1, 2, 'three', 4].map((n) => ({ n, price: { $numberDecimal: '1.50' } })),
+  )
+  const sum = z.object({ total: z.instanceof(Decimal), count: z.bigint() })
+  const totals = client.select('SELECT SUM(price) AS total, COUNT(*) AS count FROM rows', { codec: sum })
+  assert.deepEqual(await totals.all(), [{ total: new Decimal('6.00'), count: 4n }])
+  const zero = z.object({ n: z.int() }).transform(({ n }) => (n === 0 ? undefined : n))
+  for await (const value of client.query('SELECT $1 AS n', [0], { codec: zero })) assert.equal(value, undefined)
+  for (const codec of [z.object({ n: z.int() }), yup.object({ n: yup.number() })]) {
+    const rows = await client.select('SELECT n FROM rows', { codec })
+    const seen = []
+    const invalid = { name: 'CodecError', message: /a row of the query is invalid: field "n"/ }
+    await assert.rejects(async () => {
+      for await (const { n } of rows) seen.push(n)
+    }, invalid)
+    assert.deepEqual(seen, [1, 2])
+    await assert.rejects(rows.nextBatch(), invalid)
+    await rows.close()
+    assert.equal(await rows.nextBatch(), null)
+  }
+})
