@@ -12,7 +12,7 @@ import { z } from 'zod'
 
 const TRACE = '4bf92f3577b34da6a3ce929d0e0e4736'
 const codec = z.looseObject({})
-const attribute = (record: ReceivedRecord, name: string) => new Map(record.attributes).get(name) ?? ''
+const attribute = (record: ReceivedRecord, name: string) => record.attribute(name) ?? ''
 
 test('a good order gets an invoice in its trace, and bad orders become dead letters', async (t) => {
   const server = await startServer()
