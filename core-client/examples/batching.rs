@@ -34,7 +34,6 @@ pub async fn run(url: &str) -> Result<()> {
         // At most 64 MiB may be unacknowledged. At the limit, `append_many` waits.
         .flow_control_bytes(64 << 20)
         .when_full(WhenFull::Wait)
-        .build()
         .await?;
 
     let started = Instant::now();
@@ -56,7 +55,7 @@ pub async fn run(url: &str) -> Result<()> {
     println!("{stored} records stored in {seconds:.2} s, {:.0} per second", stored as f64 / seconds);
 
     // With `WhenFull::Fail`, an append at the limit fails instead of waiting.
-    let small = client.producer(stream).flow_control_records(10).when_full(WhenFull::Fail).build().await?;
+    let small = client.producer(stream).flow_control_records(10).when_full(WhenFull::Fail).await?;
     let too_many: RecordBatch =
         (0..10).map(|_| hstreamdb::Record::raw("x")).collect::<Vec<_>>().iter().collect();
     let first = small.append_many(too_many.clone()).await?;

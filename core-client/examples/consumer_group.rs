@@ -6,7 +6,8 @@
 //! `cargo run --example consumer_group`, with a server at `HSTREAM_URL` (default `hstream://127.0.0.1:6570`).
 
 use hstreamdb::{
-    Client, DeleteStreamOptions, Record, Result, RunOptions, StartFrom, StreamOptions, SubscriptionOptions,
+    Client, DeleteStreamOptions, DeleteSubscriptionOptions, HandlerResult, Record, Result, RunOptions,
+    StartFrom, StreamOptions, SubscriptionOptions,
 };
 use std::{
     collections::{BTreeMap, HashSet},
@@ -27,19 +28,18 @@ pub async fn run(url: &str) -> Result<()> {
     let client = Client::connect(url).await?;
     let (stream, subscription) = ("consumer-group", "consumer-group-sub");
     // Clean up after an earlier run. A subscription outlives its stream.
-    if client.subscription_exists(subscription).await? {
-        client.delete_subscription(subscription, true).await?;
-    }
+    let in_any_case = DeleteSubscriptionOptions::new().force(true).ignore_missing(true);
+    client.delete_subscription_with(subscription, in_any_case).await?;
     client.delete_stream(stream, DeleteStreamOptions::new().force(true).ignore_missing(true)).await?;
     client.create_stream(stream, StreamOptions::new().shard_count(8)).await?;
-    let options = SubscriptionOptions::new().offset(StartFrom::Earliest).ack_timeout_secs(60);
+    let options = SubscriptionOptions::new().offset(StartFrom::Earliest).ack_timeout(Duration::from_secs(60));
     client.create_subscription(subscription, stream, options).await?;
 
     // In production, each worker is a separate process.
     let (done, mut numbers) = mpsc::unbounded_channel();
     let mut workers = Vec::new();
     for name in ["worker-1", "worker-2"] {
-        let consumer = client.consumer(subscription).name(name).start().await?;
+        let consumer = client.consumer(subscription).name(name).await?;
         let (handled, done) = (consumer.clone(), done.clone());
         // Handle up to four shards concurrently, one batch per shard. A failed record is retried twice. If it still
         // fails, the server redelivers it after the ack timeout.
@@ -52,14 +52,14 @@ pub async fn run(url: &str) -> Result<()> {
                         // Records with the same key arrive in order. Returning `Ok` acknowledges the record.
                         let number: usize = str::from_utf8(&record.payload)?.parse()?;
                         done.send((name, number))?;
-                        Ok::<(), Box<dyn std::error::Error + Send + Sync>>(())
+                        HandlerResult::Ok(())
                     }
                 })
                 .await
         });
         workers.push((consumer, task));
     }
-    let producer = client.producer(stream).build().await?;
+    let producer = client.producer(stream).await?;
     let mut receipts = Vec::new();
     for number in 0..RECORDS {
         let record = Record::raw(number.to_string()).with_key(format!("key-{}", number % 100));

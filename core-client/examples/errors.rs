@@ -31,7 +31,7 @@ pub async fn run(url: &str) -> Result<()> {
     explain(&client.create_stream(stream, StreamOptions::new()).await.expect_err("it exists"));
 
     // The client rejects an oversized record without sending it.
-    let producer = client.producer(stream).build().await?;
+    let producer = client.producer(stream).await?;
     explain(&producer.append(Record::raw(vec![0; 2 << 20])).await.expect_err("above 1 MiB"));
 
     // Handle a failed append.

@@ -101,7 +101,7 @@ pub async fn run(url: &str, metrics: &Arc<Prometheus>) -> Result<()> {
     let stream = "metrics";
     client.delete_stream(stream, DeleteStreamOptions::new().force(true).ignore_missing(true)).await?;
     client.create_stream(stream, StreamOptions::new()).await?;
-    let producer = client.producer(stream).build().await?;
+    let producer = client.producer(stream).await?;
     let mut receipts = Vec::new();
     for number in 0..1_000 {
         receipts.push(producer.append(Record::raw(format!("record {number}"))).await?);

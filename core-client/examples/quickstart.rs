@@ -12,23 +12,19 @@ async fn main() -> hstreamdb::Result<()> {
 
 pub async fn run(url: &str) -> hstreamdb::Result<()> {
     let client = Client::connect(url).await?;
-    if !client.stream_exists("orders").await? {
-        client.create_stream("orders", StreamOptions::new().shard_count(4)).await?;
-        let earliest = SubscriptionOptions::new().offset(StartFrom::Earliest);
-        client.create_subscription("billing", "orders", earliest).await?;
-    }
+    client.create_stream("orders", StreamOptions::new().shard_count(4).if_not_exists(true)).await?;
+    let earliest = SubscriptionOptions::new().offset(StartFrom::Earliest).if_not_exists(true);
+    client.create_subscription("billing", "orders", earliest).await?;
 
-    let producer = client.producer("orders").build().await?;
+    let producer = client.producer("orders").await?;
     let record = Record::hrecord_json(r#"{"item": "apples", "count": 2}"#)?.with_key("customer-7");
     let receipt = producer.append(record).await?;
     println!("stored as {}", receipt.await?);
 
-    let consumer = client.consumer("billing").start().await?;
-    if let Some(batch) = consumer.next_batch().await? {
-        for record in batch.records()? {
-            println!("received {} {}", record.key, record.to_json()?);
-        }
-        consumer.ack_batch(&batch)?;
+    let consumer = client.consumer("billing").await?;
+    if let Some(record) = consumer.next_record().await? {
+        println!("received {} {}", record.key, record.to_json()?);
+        record.ack()?;
     }
     client.close(Duration::from_secs(10)).await
 }

@@ -18,7 +18,7 @@ pub async fn run(url: &str) -> Result<()> {
     let stream = "replay";
     client.delete_stream(stream, DeleteStreamOptions::new().force(true).ignore_missing(true)).await?;
     client.create_stream(stream, StreamOptions::new().shard_count(3)).await?;
-    let producer = client.producer(stream).build().await?;
+    let producer = client.producer(stream).await?;
     let mut receipts = Vec::new();
     for number in 0..1_000u32 {
         let account = format!("account-{}", number % 7);
@@ -31,7 +31,7 @@ pub async fn run(url: &str) -> Result<()> {
     // Read all existing records. The end is fixed when the reader opens, so the loop ends even while producers
     // append. Records with the same key arrive in order; there is no order across shards.
     let mut balances: BTreeMap<String, u64> = BTreeMap::new();
-    let reader = client.stream_reader(stream).from(Offset::Earliest).until(Offset::Latest).open().await?;
+    let reader = client.stream_reader(stream).from(Offset::Earliest).until(Offset::Latest).await?;
     while let Some(batch) = reader.next_batch().await? {
         for record in batch.records()? {
             let amount: u64 = String::from_utf8_lossy(&record.payload).parse().unwrap_or(0);
@@ -44,7 +44,7 @@ pub async fn run(url: &str) -> Result<()> {
     let kept = reader.position().to_string();
     producer.append(Record::raw("5").with_key("account-3")).await?.await?;
     let since: StreamPosition = kept.parse()?;
-    let reader = client.stream_reader(stream).from(since).until(Offset::Latest).open().await?;
+    let reader = client.stream_reader(stream).from(since).until(Offset::Latest).await?;
     let mut later = 0;
     while let Some(batch) = reader.next_batch().await? {
         later += batch.len();
@@ -52,7 +52,7 @@ pub async fn run(url: &str) -> Result<()> {
     println!("{later} since then");
 
     // Read one key. The server filters the records.
-    let reader = client.key_reader(stream, "account-3").open().await?;
+    let reader = client.key_reader(stream, "account-3").await?;
     let mut seen = 0;
     while let Some(batch) = reader.next_batch().await? {
         seen += batch.len();
@@ -60,14 +60,14 @@ pub async fn run(url: &str) -> Result<()> {
     println!("account-3 has {seen} records");
 
     // Read in two parts, resuming from the saved position.
-    let reader = client.stream_reader(stream).max_batches(2).until(Offset::Latest).open().await?;
+    let reader = client.stream_reader(stream).max_batches(2).until(Offset::Latest).await?;
     let mut today = 0;
     while let Some(batch) = reader.next_batch().await? {
         today += batch.len();
     }
     let kept = reader.position().to_string();
     let position: StreamPosition = kept.parse()?;
-    let reader = client.stream_reader(stream).from(position).until(Offset::Latest).open().await?;
+    let reader = client.stream_reader(stream).from(position).until(Offset::Latest).await?;
     let mut tomorrow = 0;
     while let Some(batch) = reader.next_batch().await? {
         tomorrow += batch.len();

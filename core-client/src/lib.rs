@@ -4,6 +4,7 @@
 mod admin;
 #[cfg(test)]
 mod allocations;
+mod awaited;
 pub mod bindings;
 mod calls;
 mod cancel_safe;
@@ -35,17 +36,20 @@ mod value;
 pub use admin::{
     AdminAnswer, AlterStreamOptions, AlterSubscriptionOptions, BlockingRecord, ClusterDescription,
     ClusterRates, ClusterStats, Column, ConnectorInfo, ConnectorKind, ConnectorState, ConnectorTest,
-    ConsumerInfo, DeleteStreamOptions, NodeFailure, NodeStats, ParsedSql, QueryInfo, QueryKind, ResourceKind,
-    Row, Schema, ShardInfo, ShardLag, SourceColumn, SourceStream, StartFrom, Stat, StatRefusal, StatSubject,
-    StatUnit, StatValues, StreamInfo, StreamOptions, StreamRate, StreamReplicas, StreamRetention,
-    StreamStorage, SubscriptionInfo, SubscriptionLag, SubscriptionOptions, SubscriptionPolicy,
-    SubscriptionSettings, SubscriptionStatus, TaskState, ViewInfo,
+    ConsumerInfo, DeleteStreamOptions, DeleteSubscriptionOptions, NodeFailure, NodeStats, ParsedSql,
+    ProducerName, QueryInfo, QueryKind, ResourceKind, Row, Schema, SeekOptions, ShardInfo, ShardLag,
+    SourceColumn, SourceStream, StartFrom, Stat, StatRefusal, StatSubject, StatUnit, StatValues, StreamInfo,
+    StreamOptions, StreamRate, StreamReplicas, StreamRetention, StreamStorage, SubscriptionDetails,
+    SubscriptionInfo, SubscriptionLag, SubscriptionOptions, SubscriptionPolicy, SubscriptionSettings,
+    SubscriptionStatus, TaskState, ViewInfo,
 };
+pub use bytes::Bytes;
 pub use client::{Client, ClientBuilder};
 pub use cluster::{AuthToken, ClientEvent, Events, Node, NodeAddress, NodeState};
 pub use consumer::{
-    Acker, Batches, Consumer, ConsumerBuilder, ConsumerEvent, ConsumerState, ConsumerStats, Failure,
-    FailureAction, FailureReason, HandlerContext, OnFailure, OrderBy, RunOptions, StopReport,
+    Acker, Batches, Consumer, ConsumerBuilder, ConsumerEvent, ConsumerState, ConsumerStats, ConsumerStream,
+    Delivery, Failure, FailureAction, FailureReason, HandlerContext, HandlerResult, OnFailure, OrderBy,
+    RunOptions, StopReport,
 };
 pub use error::{Error, ErrorKind, Result};
 pub use hstreamdb_proto::label::{Interval, SqlValue, TypedRow};
@@ -61,12 +65,12 @@ pub use reader::{
     ReaderBuilder, ScanProgress, StreamPosition,
 };
 pub use record::{
-    HRecord, Offset, PayloadKind, ReceivedBatch, ReceivedRecord, Record, RecordBatch, RecordId,
+    Appended, HRecord, Offset, PayloadKind, ReceivedBatch, ReceivedRecord, Record, RecordBatch, RecordId,
 };
 pub use routing::ShardMap;
 pub use typed::{
-    Codec, CodecError, Protobuf, Serde, TypedBatch, TypedConsumer, TypedConsumerBuilder, TypedProducer,
-    TypedProducerBuilder, TypedRecord,
+    Codec, CodecError, Protobuf, Serde, TypedBatch, TypedConsumer, TypedConsumerBuilder, TypedDelivery,
+    TypedProducer, TypedProducerBuilder, TypedRecord, serialize_interval,
 };
 
 /// Former paths of the items in [`bindings`].

@@ -29,6 +29,7 @@ mod reader;
 mod reading_many_shards;
 mod reading_under_faults;
 mod receiving_over_links;
+mod record_streams;
 mod runtimes;
 mod sending_over_links;
 mod spans;

@@ -6,6 +6,7 @@ use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_testkit::eventually;
 use hstreamdb::{
     Client, Error, FailureAction, Offset, ReceivedRecord, Record, RecordBatch, RunOptions, Serde,
+    SubscriptionOptions,
 };
 use opentelemetry::{
     Context,
@@ -70,14 +71,15 @@ fn remote(flags: TraceFlags) -> Context {
 
 #[tokio::test]
 async fn a_trace_continues_from_the_append_into_the_handler() {
-    let (_node, client) = traced("one").await;
+    let (mut node, client) = traced("one").await;
+    node.subscription("reading-one", "one").await;
     let producer = client.producer("one").build().await.unwrap();
     let append = producer.append(Record::raw("abc").with_key("k")).with_context(remote(TraceFlags::SAMPLED));
     let id = append.await.unwrap().await.unwrap();
     // The span has ended by the time that the receipt resolves.
     let [send] = &finished("send one")[..] else { panic!("not one span") };
 
-    let consumer = client.consumer("one").start().await.unwrap();
+    let consumer = client.consumer("reading-one").start().await.unwrap();
     let handle = consumer.clone();
     let run = consumer.run_records(move |_, _| {
         handle.drain(WAIT_TIMEOUT);
@@ -95,18 +97,22 @@ async fn a_trace_continues_from_the_append_into_the_handler() {
     let sent = send.span_context.span_id();
     assert_eq!((process.parent_span_id, links(process)), (sent, vec![sent]));
     assert_eq!(finished("work of one")[0].parent_span_id, process.span_context.span_id());
-    for (span, operation, destination) in [(send, "send", "name"), (process, "process", "subscription.name")]
-    {
-        let expected = json!({
+    for (span, operation) in [(send, "send"), (process, "process")] {
+        let mut expected = json!({
             "messaging.system": "hstreamdb",
             "messaging.operation.name": operation,
             "messaging.operation.type": operation,
-            format!("messaging.destination.{destination}"): "one",
+            "messaging.destination.name": "one",
             "messaging.destination.partition.id": id.shard_id.to_string(),
             "messaging.message.id": id.to_string(),
             "messaging.message.body.size": "3",
             "messaging.hstreamdb.message.key": "k",
         });
+        if operation == "process" {
+            expected["messaging.destination.subscription.name"] = "reading-one".into();
+            expected["server.address"] = "127.0.0.1".into();
+            expected["server.port"] = node.address().port().to_string().into();
+        }
         assert_eq!(attributes(span), expected);
         assert_eq!((span.span_context.trace_id(), &span.status), (7.into(), &Status::Unset));
         assert_eq!(span.span_context.trace_state().header(), "shop=1");
@@ -184,6 +190,26 @@ async fn each_failed_handler_call_has_a_span_with_its_error() {
     assert_eq!(spans[3].status, Status::error("the database is down"));
     assert_eq!(spans[3].events[0].name, "exception");
     assert_eq!(spans[4].status, Status::Unset);
+}
+
+#[tokio::test]
+async fn a_rejection_fails_the_span_of_its_handler() {
+    let (mut node, client) = traced("rejecting").await;
+    node.stream("rejected", 1).await;
+    let options = SubscriptionOptions::new().dead_letter("rejected", 3);
+    client.create_subscription("strict", "rejecting", options).await.unwrap();
+    client.append("rejecting", Record::raw("a")).await.unwrap();
+    let consumer = client.consumer("strict").await.unwrap();
+    let run = consumer.run_records(async |_, context| {
+        global::tracer("application").in_span("validation", |_| context.reject("out of stock"))
+    });
+    let spans = tokio::select! {
+        ended = run => panic!("{ended:?}"),
+        spans = wait_for("process rejecting", 1) => spans,
+    };
+    assert_eq!(attributes(&spans[0])["error.type"], "rejected");
+    assert_eq!(spans[0].status, Status::error("out of stock"));
+    assert_eq!(finished("validation")[0].status, Status::Unset);
 }
 
 #[tokio::test]

@@ -164,9 +164,10 @@ async fn sql_computes_with_typed_values_and_its_results_decode() {
     // As doubles, 0.1 + 0.2 is not 0.3, and 2^53 + 1 is 2^53.
     let sql = "SELECT SUM(price) = DECIMAL '0.3' AS exact, CAST(SUM(price) AS STRING) AS total, \
                MIN(serial) AS serial, MAX(placed_at) - MIN(placed_at) AS period, \
-               COUNT(*) FILTER (WHERE id = $1) AS found \
+               COUNT(*) FILTER (WHERE id = $1 AND price = $2 AND serial = $3) AS found \
                FROM orders WHERE placed_at < TIMESTAMP '2026-01-31 14:00:03+01'";
-    let mut rows = client.select(sql, &Parameters::positional([order(2).id.to_string()])).await.unwrap();
+    let parameters = Parameters::from_serialize(&(order(2).id, order(2).price, order(2).serial)).unwrap();
+    let mut rows = client.select(sql, &parameters).await.unwrap();
     let expected =
         json!({"exact": true, "total": "0.30", "serial": order(1).serial, "period": "PT1S", "found": 1});
     assert_eq!(json!(soon(rows.next()).await.unwrap()), expected);

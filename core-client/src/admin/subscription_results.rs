@@ -30,7 +30,8 @@ described! {
 
 described! {
     /// The settings and the position of a subscription.
-    #[derive(Debug)]
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
     pub struct SubscriptionDetails {
         /// Id, unique in the cluster.
         pub id: String,
@@ -72,8 +73,18 @@ pub(crate) async fn create(
     stream: &str,
     options: SubscriptionOptions,
 ) -> Result<SubscriptionInfo> {
-    let policy = options.policy.clone();
-    Ok(with_policy(client.create_subscription(id, stream, options).await?, Some(policy)))
+    let (info, policy) = client.create_with_policy(id, stream, &options).await?;
+    Ok(with_policy(info, Some(policy)))
+}
+
+impl Client {
+    /// Returns the settings, the policy and the checkpoints of a subscription, as named fields.
+    ///
+    /// # Errors
+    /// As for [`get_subscription`](Client::get_subscription).
+    pub async fn describe_subscription(&self, id: &str) -> Result<SubscriptionDetails> {
+        get(self, id).await
+    }
 }
 
 pub(crate) async fn get(client: &Client, id: &str) -> Result<SubscriptionDetails> {

@@ -1,6 +1,10 @@
 //! Management of subscriptions, and listing of their consumers.
 
-use super::{policy::SubscriptionPolicy, timestamp_ms};
+use super::{
+    idempotent::Existing,
+    policy::{Selection, SubscriptionPolicy},
+    timestamp_ms,
+};
 use crate::{
     client::Client,
     cluster::{Target, unary},
@@ -11,6 +15,7 @@ use crate::{
     value::{described, words},
 };
 use hstreamdb_proto::api::{self, SpecialOffset};
+use hstreamdb_proto::management::ChosenSubscriptionSettings;
 use hstreamdb_proto::metadata::STORED_CHECKPOINTS;
 use tonic::Request;
 use tonic::metadata::MetadataValue;
@@ -48,24 +53,11 @@ named_enum! {
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[must_use]
 pub struct SubscriptionOptions {
-    ack_timeout_secs: i32,
-    max_unacked_records: i32,
-    offset: StartFrom,
-    pub(super) policy: SubscriptionPolicy,
-}
-
-impl Default for SubscriptionOptions {
-    fn default() -> Self {
-        SubscriptionOptions {
-            ack_timeout_secs: 600,
-            max_unacked_records: 10_000,
-            offset: StartFrom::Latest,
-            policy: SubscriptionPolicy::default(),
-        }
-    }
+    chosen: ChosenSubscriptionSettings,
+    if_not_exists: bool,
 }
 
 impl SubscriptionOptions {
@@ -77,58 +69,61 @@ impl SubscriptionOptions {
     /// Sets the ack timeout in seconds, after which the server redelivers an unacknowledged record. Default: 600;
     /// minimum: 1. Values above 2^31 - 1 are clamped.
     pub fn ack_timeout_secs(mut self, seconds: u32) -> Self {
-        self.ack_timeout_secs = i32::try_from(seconds).unwrap_or(i32::MAX);
+        self.chosen.ack_timeout_secs = Some(i32::try_from(seconds).unwrap_or(i32::MAX));
         self
     }
 
     /// Sets the number of unacknowledged records at which the server suspends delivery. Default: 10,000. With 0,
     /// nothing is delivered. Values above 2^31 - 1 are clamped.
     pub fn max_unacked_records(mut self, records: u32) -> Self {
-        self.max_unacked_records = i32::try_from(records).unwrap_or(i32::MAX);
+        self.chosen.max_unacked_records = Some(i32::try_from(records).unwrap_or(i32::MAX));
         self
     }
 
     /// Sets where the subscription starts. Default: [`StartFrom::Latest`].
     pub fn offset(mut self, offset: StartFrom) -> Self {
-        self.offset = offset;
+        self.chosen.offset = Some(match offset {
+            StartFrom::Earliest => SpecialOffset::Earliest,
+            StartFrom::Latest => SpecialOffset::Latest,
+        });
         self
     }
 
     /// Sets whether a consumer's unacknowledged records go to other consumers as soon as it disconnects, instead of
     /// after the ack timeout. Default: false. Requires server support.
     pub fn redeliver_on_disconnect(mut self, at_once: bool) -> Self {
-        self.policy.redeliver_on_disconnect = at_once;
+        self.chosen.redeliver_on_disconnect = Some(at_once);
         self
     }
 
     /// Sets a dead-letter stream, which must already exist. Requires server support.
     ///
-    /// A record that is still unacknowledged after `max_deliveries` deliveries (at least 1) moves to that stream and
-    /// counts as acknowledged. By default there is no limit.
+    /// A record that is still unacknowledged after `max_deliveries` deliveries moves to that stream and counts as
+    /// acknowledged. With 0 there is no limit, and only rejected records move there; that needs a server of release 0.7.
     pub fn dead_letter(mut self, stream: impl Into<String>, max_deliveries: u32) -> Self {
-        self.policy.dead_letter_stream = Some(stream.into());
-        self.policy.max_deliveries = max_deliveries;
+        self.chosen.dead_letter_stream = Some(stream.into());
+        self.chosen.max_deliveries = Some(max_deliveries);
         self
     }
 
     /// Sets the delay in milliseconds before a failed record is redelivered. It doubles with each further failure, up
     /// to [`backoff_max_ms`](Self::backoff_max_ms). Default: 0, no back-off; maximum: 24 hours. Requires server support.
     pub fn backoff_base_ms(mut self, ms: u32) -> Self {
-        self.policy.backoff_base_ms = ms;
+        self.chosen.backoff_base_ms = Some(ms);
         self
     }
 
     /// Sets the maximum delay in milliseconds before a redelivery, from [`backoff_base_ms`](Self::backoff_base_ms) to
     /// 24 hours. Default: 0, which means 10 minutes, or the base if that is longer. Requires server support.
     pub fn backoff_max_ms(mut self, ms: u32) -> Self {
-        self.policy.backoff_max_ms = ms;
+        self.chosen.backoff_max_ms = Some(ms);
         self
     }
 
     /// Sets whether the server holds a record back until all earlier records of its key are acknowledged or
     /// dead-lettered, so that no record overtakes a failed one. Default: false. Requires server support.
     pub fn strict_order(mut self, is_strict: bool) -> Self {
-        self.policy.strict_order = is_strict;
+        self.chosen.strict_order = Some(is_strict);
         self
     }
 
@@ -136,7 +131,17 @@ impl SubscriptionOptions {
     ///
     /// Records then run in no order, or with [`strict_order`](Self::strict_order) in order per key. Requires server support.
     pub fn shared(mut self, is_shared: bool) -> Self {
-        self.policy.shared = is_shared;
+        self.chosen.shared = Some(is_shared);
+        self
+    }
+
+    /// Sets whether the call succeeds if the subscription exists, and leaves it unchanged. Default: false.
+    ///
+    /// The stream and the options that were set are compared with the subscription. Another stream,
+    /// [`strict_order`](Self::strict_order) or [`shared`](Self::shared) is an error. Other differences are logged as a
+    /// `tracing` warning, or to stderr if the program has no subscriber.
+    pub fn if_not_exists(mut self, may_exist: bool) -> Self {
+        self.if_not_exists = may_exist;
         self
     }
 
@@ -147,27 +152,49 @@ impl SubscriptionOptions {
     pub fn set(mut self, name: &str, value: impl Into<OptionValue>) -> Result<Self> {
         let setting = Setting::new(OptionScope::Subscription, name, value)?;
         match setting.name() {
-            "ack_timeout_secs" => self.ack_timeout_secs = setting.integer()?,
-            "max_unacked_records" => self.max_unacked_records = setting.integer()?,
+            "ack_timeout_secs" => self.chosen.ack_timeout_secs = Some(setting.integer()?),
+            "max_unacked_records" => self.chosen.max_unacked_records = Some(setting.integer()?),
             "offset" => {
-                self.offset = match setting.text()?.as_str() {
+                self = self.offset(match setting.text()?.as_str() {
                     "earliest" => StartFrom::Earliest,
                     _ => StartFrom::Latest,
-                }
+                });
             }
-            "redeliver_on_disconnect" => self.policy.redeliver_on_disconnect = setting.bool()?,
-            "max_deliveries" => self.policy.max_deliveries = setting.integer()?,
+            "if_not_exists" => self.if_not_exists = setting.bool()?,
+            "redeliver_on_disconnect" => self.chosen.redeliver_on_disconnect = Some(setting.bool()?),
+            "max_deliveries" => self.chosen.max_deliveries = Some(setting.integer()?),
             // An empty name is not a valid stream name, so it unsets the option.
-            "dead_letter_stream" => {
-                self.policy.dead_letter_stream = Some(setting.text()?).filter(|name| !name.is_empty());
-            }
-            "backoff_base_ms" => self.policy.backoff_base_ms = setting.integer()?,
-            "backoff_max_ms" => self.policy.backoff_max_ms = setting.integer()?,
-            "shared" => self.policy.shared = setting.bool()?,
-            "strict_order" => self.policy.strict_order = setting.bool()?,
+            "dead_letter_stream" => self.chosen.dead_letter_stream = Some(setting.text()?),
+            "backoff_base_ms" => self.chosen.backoff_base_ms = Some(setting.integer()?),
+            "backoff_max_ms" => self.chosen.backoff_max_ms = Some(setting.integer()?),
+            "shared" => self.chosen.shared = Some(setting.bool()?),
+            "strict_order" => self.chosen.strict_order = Some(setting.bool()?),
             _ => return Err(setting.refuse("this option is not implemented; this is a bug in the client")),
         }
         Ok(self)
+    }
+
+    /// Returns the settings of a new subscription, with the defaults filled in.
+    fn request(&self, id: &str, stream: &str) -> (api::Subscription, SubscriptionPolicy) {
+        let chosen = &self.chosen;
+        let subscription = api::Subscription {
+            subscription_id: id.to_owned(),
+            stream_name: stream.to_owned(),
+            ack_timeout_seconds: chosen.ack_timeout_secs.unwrap_or(600),
+            max_unacked_records: chosen.max_unacked_records.unwrap_or(10_000),
+            offset: chosen.offset.unwrap_or(SpecialOffset::Latest) as i32,
+            creation_time: None,
+        };
+        let policy = SubscriptionPolicy {
+            redeliver_on_disconnect: chosen.redeliver_on_disconnect.unwrap_or(false),
+            max_deliveries: chosen.max_deliveries.unwrap_or(0),
+            dead_letter_stream: chosen.dead_letter_stream.clone().filter(|name| !name.is_empty()),
+            backoff_base_ms: chosen.backoff_base_ms.unwrap_or(0),
+            backoff_max_ms: chosen.backoff_max_ms.unwrap_or(0),
+            strict_order: chosen.strict_order.unwrap_or(false),
+            shared: chosen.shared.unwrap_or(false),
+        };
+        (subscription, policy)
     }
 }
 
@@ -224,44 +251,70 @@ described! {
 }
 
 impl Client {
-    /// Creates a subscription to a stream.
+    /// Creates a subscription to a stream. With [`if_not_exists`](SubscriptionOptions::if_not_exists), returns the
+    /// existing subscription if there is one.
     ///
     /// # Errors
-    /// - `AlreadyExists`, `InvalidArgument`.
-    /// - `FailedPrecondition` if the stream does not exist.
+    /// - `AlreadyExists` unless `if_not_exists` is set, `InvalidArgument`.
+    /// - `FailedPrecondition` if the stream does not exist, or if `if_not_exists` is set and the subscription has another
+    ///   stream, order or sharing.
     /// - `NotFound` if the dead-letter stream does not exist.
     /// - `Unimplemented` if the server does not support one of the options.
-    /// - `OutcomeUnknown` if the connection broke after the request was sent. The client does not retry in that
-    ///   case.
+    /// - `OutcomeUnknown` if the connection broke after the request was sent. Only with `if_not_exists` does the client
+    ///   retry instead.
     pub async fn create_subscription(
         &self,
         id: &str,
         stream: &str,
         options: SubscriptionOptions,
     ) -> Result<SubscriptionInfo> {
-        let offset = match options.offset {
-            StartFrom::Earliest => SpecialOffset::Earliest,
-            StartFrom::Latest => SpecialOffset::Latest,
-        };
-        let request = api::Subscription {
-            subscription_id: id.to_owned(),
-            stream_name: stream.to_owned(),
-            ack_timeout_seconds: options.ack_timeout_secs,
-            max_unacked_records: options.max_unacked_records,
-            offset: offset as i32,
-            creation_time: None,
-        };
-        let policy = options.policy.to_metadata();
-        let target = if policy.is_empty() { Target::Any } else { self.node_for(&options.policy, id).await? };
-        let created = self
-            .cluster
-            .call(Operation::once("create subscription"), Some(id), target, |mut client| {
-                let mut request = Request::new(request.clone());
-                *request.metadata_mut() = policy.clone();
-                async move { client.create_subscription(request).await }
-            })
-            .await?;
-        Ok(created.into())
+        Ok(self.create_with_policy(id, stream, &options).await?.0)
+    }
+
+    /// Creates a subscription, and also returns its policy.
+    pub(super) async fn create_with_policy(
+        &self,
+        id: &str,
+        stream: &str,
+        options: &SubscriptionOptions,
+    ) -> Result<(SubscriptionInfo, SubscriptionPolicy)> {
+        const OPERATION: &str = "create subscription";
+        let (request, policy) = options.request(id, stream);
+        let create = |operation| self.send_subscription(operation, &request, &policy);
+        if !options.if_not_exists {
+            return create(Operation::once(OPERATION)).await;
+        }
+        let inspect = || self.existing_subscription(id, stream, &options.chosen);
+        self.create_unless_exists(|| create(Operation::repeatable(OPERATION)), inspect).await
+    }
+
+    async fn send_subscription(
+        &self,
+        operation: Operation,
+        request: &api::Subscription,
+        policy: &SubscriptionPolicy,
+    ) -> Result<(SubscriptionInfo, SubscriptionPolicy)> {
+        let (id, keys) = (request.subscription_id.as_str(), policy.to_metadata());
+        let target = if keys.is_empty() { Target::Any } else { self.node_for(policy, id).await? };
+        let created = self.cluster.call(operation, Some(id), target, |mut client| {
+            let mut request = Request::new(request.clone());
+            *request.metadata_mut() = keys.clone();
+            async move { client.create_subscription(request).await }
+        });
+        Ok((created.await?.into(), policy.clone()))
+    }
+
+    async fn existing_subscription(
+        &self,
+        id: &str,
+        stream: &str,
+        chosen: &ChosenSubscriptionSettings,
+    ) -> Result<Existing<(SubscriptionInfo, SubscriptionPolicy)>> {
+        let subscription = self.request_subscription(id, false).await?.subscription.unwrap_or_default();
+        let policy = self.reported_policies(Selection::One(id)).await?.pop().unwrap_or_default();
+        let comparison = chosen.compare(stream, &subscription, &policy);
+        let resource = (subscription.into(), SubscriptionPolicy::from_wire(policy).1);
+        Ok(Existing { resource, comparison, may_be_incomplete: false })
     }
 
     /// Finds a node that supports the policy.
@@ -302,6 +355,7 @@ impl Client {
 
     /// Returns the settings of a subscription and its committed checkpoints, as
     /// [`subscription_offsets`](Client::subscription_offsets) does.
+    /// [`describe_subscription`](Client::describe_subscription) returns them as named fields.
     ///
     /// # Errors
     /// `NotFound`, `Unavailable`, `Timeout`, `Closed`.
@@ -435,10 +489,11 @@ mod tests {
             .backoff_max_ms(6)
             .strict_order(true)
             .dead_letter("dead", 3);
-        assert_eq!(from_table.max_unacked_records, i32::MAX);
+        assert_eq!(from_table.chosen.max_unacked_records, Some(i32::MAX));
         for row in option_table().iter().filter(|row| row.scope == OptionScope::Subscription) {
             from_table = from_table.set(row.name, row.default).unwrap();
         }
-        assert_eq!(from_table, SubscriptionOptions::default());
+        assert_eq!(from_table.request("id", "s"), SubscriptionOptions::default().request("id", "s"));
+        assert!(!from_table.if_not_exists);
     }
 }

@@ -20,6 +20,9 @@ const WITHOUT_ROW: &[&str] = &[
     "list_streams_with_prefix",
     "list_subscriptions_with_prefix",
     "subscription_policy",
+    "describe_subscription",
+    "delete_subscription_with",
+    "seek_subscription_with",
     "create_query_with_namespace",
     "execute_view_query_with_namespace",
 ];

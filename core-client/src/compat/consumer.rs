@@ -65,7 +65,7 @@ impl ConsumerStream {
 async fn next(consumer: &Consumer, error: &Mutex<Option<Error>>) -> Option<ReceivedRecord> {
     loop {
         let (batch, positions) =
-            consumer.next_record().await.map_err(|reason| *error.lock() = Some(reason)).ok()??;
+            consumer.next_position().await.map_err(|reason| *error.lock() = Some(reason)).ok()??;
         match batch.record(positions.start) {
             Ok(record) => return Some(record),
             // Leave it unacknowledged, because another client may be able to decode it.

@@ -1,10 +1,10 @@
 //! [`Batches`]: a consumer as a `Stream`.
 
 use super::Consumer;
+use super::stream::ConsumerStream;
 use crate::error::Result;
 use crate::record::ReceivedBatch;
-use futures::Stream;
-use futures::stream::{BoxStream, StreamExt as _};
+use futures::{Stream, StreamExt as _};
 use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -14,15 +14,11 @@ use std::task::{Context, Poll};
 /// The stream ends when the consumer stops. If an error stopped the consumer, that error is the last item.
 ///
 /// The stream takes a batch only when polled, so dropping it loses nothing.
-pub struct Batches(BoxStream<'static, Result<ReceivedBatch>>);
+pub struct Batches(ConsumerStream<ReceivedBatch>);
 
 impl Batches {
-    pub(super) fn new(consumer: Consumer) -> Self {
-        let next = |consumer: Consumer| async move {
-            let item = consumer.next_batch().await.transpose()?;
-            Some((item, consumer))
-        };
-        Batches(futures::stream::unfold(consumer, next).boxed())
+    pub(super) fn new(consumer: &Consumer) -> Self {
+        Batches(ConsumerStream::new(consumer, |consumer| async move { consumer.next_batch().await }))
     }
 }
 
@@ -30,7 +26,7 @@ impl Stream for Batches {
     type Item = Result<ReceivedBatch>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.as_mut().poll_next(context)
+        self.0.poll_next_unpin(context)
     }
 }
 

@@ -8,6 +8,7 @@ mod assembler;
 mod batches;
 mod builder;
 mod deliveries;
+mod delivery;
 mod demand;
 mod drain;
 mod event;
@@ -22,15 +23,21 @@ mod pause;
 mod pull;
 mod session;
 mod settings;
+mod settlement;
 mod shared;
 mod store_check;
+mod stream;
 mod worker;
 
 pub use acker::Acker;
 pub use batches::Batches;
 pub use builder::ConsumerBuilder;
+pub use delivery::Delivery;
 pub use event::{ConsumerEvent, ConsumerSink, ConsumerState, StopReport};
-pub use handler::{Failure, FailureAction, FailureReason, HandlerContext, OnFailure, OrderBy, RunOptions};
+pub use handler::{
+    Failure, FailureAction, FailureReason, HandlerContext, HandlerResult, OnFailure, OrderBy, RunOptions,
+};
+pub use stream::ConsumerStream;
 
 use crate::client::Client;
 use crate::cluster::{Closable, HandlerSpawner, NodeAddress, OutageCause, with_timers};
@@ -85,12 +92,12 @@ const MAX_WAIT: Duration = Duration::from_secs(10 * 365 * 86_400);
 /// client.create_subscription("billing", "orders", SubscriptionOptions::new()).await?;
 /// client.append("orders", Record::raw("order 1")).await?;
 ///
-/// let consumer = client.consumer("billing").start().await?;
+/// let consumer = client.consumer("billing").await?;
 /// if let Some(batch) = consumer.next_batch().await? {
 ///     for record in batch.decoded()? {
 ///         assert_eq!(record.payload, "order 1");
 ///     }
-///     consumer.ack_batch(&batch)?;
+///     batch.ack()?;
 /// }
 ///
 /// let report = consumer.stop(Duration::from_secs(30)).await?;
@@ -162,7 +169,7 @@ impl Consumer {
     }
 
     /// Like [`next_batch`](Self::next_batch), for one record. Returns its batch and its position.
-    pub(crate) async fn next_record(&self) -> Result<Option<(ReceivedBatch, Range<usize>)>> {
+    pub(crate) async fn next_position(&self) -> Result<Option<(ReceivedBatch, Range<usize>)>> {
         Ok(self.limited(self.0.shared.pull(|| 1)).await?.map(|taken| (taken.batch, taken.positions)))
     }
 
@@ -202,7 +209,7 @@ impl Consumer {
 
     /// Returns the batches as a [`futures::Stream`](futures::Stream). The stream keeps the consumer alive.
     pub fn batches(&self) -> Batches {
-        Batches::new(self.clone())
+        Batches::new(self)
     }
 
     /// Returns a handle that acknowledges this consumer's records from any task.

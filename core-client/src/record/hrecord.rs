@@ -8,8 +8,8 @@ use std::{fmt, str::FromStr};
 
 /// A JSON object stored as a protobuf `Struct`, which every HStreamDB client can read.
 ///
-/// Numbers are stored as IEEE doubles. An integer that a double cannot represent exactly (most above 2^53) is
-/// rejected; write it as a string. The order of the fields is not preserved.
+/// Numbers are stored as IEEE doubles. An integer that a double cannot represent exactly (most above 2^53) gets a
+/// type label from [`from_serialize`](Self::from_serialize), and is rejected in JSON text. The order of the fields is not preserved.
 ///
 /// ```
 /// # fn main() -> hstreamdb::Result<()> {
@@ -44,11 +44,11 @@ impl HRecord {
     }
 
     /// Converts a value that serialises to a JSON object, such as a struct or a map with string keys. NaN and
-    /// infinities become null.
+    /// infinities become null. An integer that a double cannot represent exactly gets a type label, which
+    /// [`deserialize`](Self::deserialize) reads back.
     ///
     /// # Errors
-    /// `InvalidArgument` if the value is not a JSON object, is nested deeper than 30 levels, or has an integer that
-    /// a double cannot represent exactly.
+    /// `InvalidArgument` if the value is not a JSON object, or is nested deeper than 30 levels.
     pub fn from_serialize<T: Serialize + ?Sized>(value: &T) -> Result<Self> {
         structured::from_serialize(value).map(|payload| HRecord { payload })
     }
@@ -168,19 +168,33 @@ mod tests {
     fn integers_come_back_with_all_digits_or_are_refused() {
         let exact = r#"{"a":9007199254740992,"b":73314510714175488,"c":-9223372036854775808}"#;
         assert_eq!(round_trip(exact), exact);
-        let refused = [
-            HRecord::from_json(r#"{"ids":[1,9007199254740993]}"#),
-            HRecord::from_serialize(&std::collections::HashMap::from([("ids", [1, (1_u64 << 53) + 1])])),
-        ];
-        for refused in refused {
-            let refused = refused.unwrap_err();
-            assert_eq!(refused.kind(), ErrorKind::InvalidArgument);
-            assert!(refused.message().contains(r#"9007199254740993 in "ids""#), "{refused}");
-            assert!(refused.message().starts_with(r#"field "ids[1]": "#), "{refused}");
-        }
+        let refused = HRecord::from_json(r#"{"ids":[1,9007199254740993]}"#).unwrap_err();
+        assert_eq!(refused.kind(), ErrorKind::InvalidArgument);
+        assert!(refused.message().contains(r#"9007199254740993 in "ids""#), "{refused}");
+        assert!(refused.message().starts_with(r#"field "ids[1]": "#), "{refused}");
         // As JavaScript writes 2^60.
         let double = structured::from_json_of_doubles(r#"{"n":1152921504606847000}"#).unwrap();
         assert_eq!(HRecord::decode(&double).unwrap().to_json(), r#"{"n":1152921504606846976}"#);
+    }
+
+    #[test]
+    fn integers_that_a_double_would_round_get_a_label_and_come_back() {
+        use std::collections::BTreeMap;
+        let ids = BTreeMap::from([("ids".to_owned(), (1_u64 << 60, (1_i64 << 53) + 1, u64::MAX, u128::MAX))]);
+        let hrecord = HRecord::from_serialize(&ids).unwrap();
+        let expected = serde_json::json!({"ids": [
+            1_u64 << 60,
+            {"$numberLong": "9007199254740993"},
+            {"$numberDecimal": u64::MAX.to_string()},
+            {"$numberDecimal": u128::MAX.to_string()},
+        ]});
+        assert_eq!(hrecord.deserialize::<serde_json::Value>().unwrap(), expected);
+        assert_eq!(hrecord.deserialize::<BTreeMap<_, _>>().unwrap(), ids);
+        let by_number = BTreeMap::from([(7_u8, i64::MAX)]);
+        assert_eq!(
+            HRecord::from_serialize(&by_number).unwrap().deserialize::<BTreeMap<_, _>>().unwrap(),
+            by_number
+        );
     }
 
     #[test]

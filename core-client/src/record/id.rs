@@ -27,7 +27,42 @@ pub struct RecordId {
     pub batch_index: u32,
 }
 
+/// What an append did with a record. Returned by [`RecordId::appended`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Appended {
+    /// The record was stored with this id.
+    Stored(RecordId),
+    /// A [named producer](crate::ProducerBuilder::name) skipped the record, because an earlier instance had stored it.
+    Duplicate {
+        /// The shard that has the record. Its position there is not known.
+        shard_id: u64,
+    },
+}
+
 impl RecordId {
+    /// Tells a stored record from a skipped duplicate, for the result of an append.
+    ///
+    /// ```no_run
+    /// # async fn example(receipt: hstreamdb::Receipt) -> hstreamdb::Result<()> {
+    /// use hstreamdb::Appended;
+    ///
+    /// match receipt.await?.appended() {
+    ///     Appended::Stored(id) => println!("stored as {id}"),
+    ///     Appended::Duplicate { .. } => println!("an earlier run has stored it"),
+    ///     _ => {}
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn appended(self) -> Appended {
+        if self.is_duplicate() {
+            Appended::Duplicate { shard_id: self.shard_id }
+        } else {
+            Appended::Stored(self)
+        }
+    }
+
     /// Returns whether a [named producer](crate::ProducerBuilder::name) skipped the record, because an earlier instance
     /// had stored it. Only the shard of such an id is known; its batch id is 0.
     pub fn is_duplicate(&self) -> bool {
@@ -78,6 +113,13 @@ mod tests {
         assert_eq!("7-1000000000000000001-42".parse::<RecordId>().unwrap(), id);
         assert!(RecordId { batch_index: 9, ..id } < RecordId { batch_index: 10, ..id });
         assert_eq!(RecordId::from(id.to_wire()), id);
+    }
+
+    #[test]
+    fn a_skipped_duplicate_can_be_matched() {
+        let id = RecordId { shard_id: 7, batch_id: 1, batch_index: 0 };
+        assert_eq!(id.appended(), Appended::Stored(id));
+        assert_eq!(RecordId::duplicate(7).appended(), Appended::Duplicate { shard_id: 7 });
     }
 
     #[test]

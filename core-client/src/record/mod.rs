@@ -15,7 +15,7 @@ pub(crate) use batch::Records;
 pub use batch::{RecordBatch, RecordView};
 pub use content::{BatchContent, RecordLocation};
 pub use hrecord::HRecord;
-pub use id::RecordId;
+pub use id::{Appended, RecordId};
 pub use invalid::InvalidRecord;
 pub use offset::Offset;
 pub(crate) use received::DecodeWatch;

@@ -7,17 +7,21 @@ use hstreamdb_proto::{api, directives::Directive, label::TypedRow, leases};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value as Json};
 use std::{
+    any::Any,
     fmt,
     ops::Range,
     sync::{
         Arc, OnceLock, Weak,
         atomic::{AtomicU64, Ordering},
     },
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 /// A batch of records from a consumer or a reader.
 ///
-/// Cloning is cheap, and clones share the decoded records.
+/// Cloning is cheap, and clones share the decoded records. [`records`](Self::records) returns owned records, and
+/// [`decoded`](Self::decoded) borrows them. The outcomes, such as [`ack`](Self::ack), fail with `FailedPrecondition`
+/// for a reader's batch.
 ///
 /// ```
 /// # #[tokio::main]
@@ -62,8 +66,8 @@ struct Inner {
     decoded: OnceLock<Vec<ReceivedRecord>>,
 }
 
-/// Receives a notification when a batch fails to decode.
-pub(crate) trait DecodeWatch: Send + Sync {
+/// The consumer of a batch, which is notified when the batch fails to decode.
+pub(crate) trait DecodeWatch: Any + Send + Sync {
     /// Called at most once per batch.
     fn unreadable(&self, ids: &[RecordId], error: &Error);
 }
@@ -163,6 +167,11 @@ impl ReceivedRecord {
     /// Those of [`to_hrecord`](Self::to_hrecord), and `Codec` if the object does not match `T`.
     pub fn deserialize<T: DeserializeOwned>(&self) -> Result<T> {
         self.decode(|payload| structured::deserialize(payload))
+    }
+
+    /// Returns the time of the append, set by the server.
+    pub fn publish_time(&self) -> SystemTime {
+        system_time(self.publish_time_ms)
     }
 
     /// Returns the value of an attribute.
@@ -276,6 +285,11 @@ impl ReceivedBatch {
         }))
     }
 
+    /// Returns the consumer that has received the records, or `None` for a reader's batch.
+    pub(crate) fn watch(&self) -> Option<&Weak<dyn DecodeWatch>> {
+        self.0.source.as_ref().map_or(self.0.watch.as_ref(), |(source, _)| source.watch())
+    }
+
     /// Distinguishes this delivery from other deliveries of the same records. It is 0 for a reader's batch.
     pub(crate) fn delivery_number(&self) -> u64 {
         self.0.delivery_number.load(Ordering::Relaxed)
@@ -329,6 +343,11 @@ impl ReceivedBatch {
     /// Returns the time of the append in milliseconds since the Unix epoch, set by the server.
     pub fn publish_time_ms(&self) -> i64 {
         self.0.publish_time_ms
+    }
+
+    /// Returns the time of the append, set by the server.
+    pub fn publish_time(&self) -> SystemTime {
+        system_time(self.0.publish_time_ms)
     }
 
     /// Returns the size in bytes of the batch as received, possibly compressed.
@@ -429,4 +448,11 @@ impl fmt::Debug for ReceivedBatch {
             .field("encoded_bytes", &self.encoded_bytes())
             .finish_non_exhaustive()
     }
+}
+
+/// Converts milliseconds since the Unix epoch. A time that the platform cannot represent becomes the epoch.
+fn system_time(ms: i64) -> SystemTime {
+    let distance = Duration::from_millis(ms.unsigned_abs());
+    let time = if ms < 0 { UNIX_EPOCH.checked_sub(distance) } else { UNIX_EPOCH.checked_add(distance) };
+    time.unwrap_or(UNIX_EPOCH)
 }

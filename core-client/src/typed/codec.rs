@@ -1,6 +1,7 @@
 //! The [`Codec`] trait, and its implementations for serde and protobuf.
 
-use crate::record::{PayloadKind, ReceivedRecord, Record, structured};
+use super::read_back;
+use crate::record::{PayloadKind, ReceivedRecord, Record};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{any::type_name, error::Error as StdError, fmt, marker::PhantomData, sync::Arc};
 
@@ -94,6 +95,9 @@ stateless_codec! {
     /// keep their values and get their SQL types. NaN and infinities are refused. The codec also decodes the results
     /// of queries, and raw records that are JSON objects.
     ///
+    /// A value that would not decode, or would decode to a value that serialises differently, is refused. The codec
+    /// cannot see what the type does not serialise, such as a field with `#[serde(skip)]`.
+    ///
     /// ```
     /// use hstreamdb::{Codec, ReceivedRecord, Serde};
     /// use rust_decimal::Decimal;
@@ -114,14 +118,11 @@ impl<T: Serialize + DeserializeOwned + 'static> Codec for Serde<T> {
     type Value = T;
 
     fn encode(&self, value: &T) -> Result<Record, CodecError> {
-        Ok(Record::structured(structured::encode_labelled(value)?))
+        Ok(Record::structured(read_back::encode(value)?))
     }
 
     fn decode(&self, record: &ReceivedRecord) -> Result<T, CodecError> {
-        Ok(match record.kind {
-            PayloadKind::HRecord => structured::decode_labelled(&record.payload)?,
-            PayloadKind::Raw => structured::decode_labelled_json(&record.payload)?,
-        })
+        Ok(read_back::decode(record.kind, &record.payload)?)
     }
 }
 

@@ -2,10 +2,10 @@
 
 use super::{
     codec::{Codec, CodecError, SharedCodec},
-    record::{TypedBatch, TypedRecord},
+    record::{TypedBatch, TypedDelivery, TypedRecord},
 };
 use crate::{
-    consumer::{Consumer, ConsumerBuilder, HandlerContext, RunOptions},
+    consumer::{Consumer, ConsumerBuilder, ConsumerStream, HandlerContext, RunOptions},
     error::Result,
     record::InvalidRecord,
 };
@@ -41,16 +41,16 @@ impl<T> TypedConsumerBuilder<T> {
 ///
 /// ```no_run
 /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
-/// use hstreamdb::Serde;
+/// use hstreamdb::{HandlerResult, Serde};
 ///
 /// #[derive(serde::Serialize, serde::Deserialize)]
 /// struct Order { item: String, quantity: u32 }
 ///
-/// let orders = client.consumer("billing").codec(Serde::<Order>::new()).start().await?;
+/// let orders = client.consumer("billing").codec(Serde::<Order>::new()).await?;
 /// orders
-///     .run_records(|order, _context| async move {
+///     .run_records(async |order, _context| -> HandlerResult {
 ///         println!("{} ordered {} {}", order.key, order.value.quantity, order.value.item);
-///         Ok::<_, hstreamdb::Error>(())
+///         Ok(())
 ///     })
 ///     .await
 /// # }
@@ -68,6 +68,46 @@ impl<T: 'static> TypedConsumer<T> {
     /// As for [`Consumer::next_batch`].
     pub async fn next_batch(&self) -> Result<Option<TypedBatch<T>>> {
         Ok(self.consumer.next_batch().await?.map(|batch| TypedBatch { batch, codec: self.codec.clone() }))
+    }
+
+    /// Like [`Consumer::batches`], with typed records. `batches` itself yields the undecoded batches.
+    pub fn typed_batches(&self) -> ConsumerStream<TypedBatch<T>> {
+        ConsumerStream::new(self, |consumer| async move { consumer.next_batch().await })
+    }
+
+    /// Like [`Consumer::next_record`], with a typed record.
+    ///
+    /// # Errors
+    /// As for [`Consumer::next_record`]. An invalid record fails only in [`TypedDelivery::value`].
+    pub async fn next_record(&self) -> Result<Option<TypedDelivery<T>>> {
+        let delivery = self.consumer.next_record().await?;
+        Ok(delivery.map(|delivery| TypedDelivery { delivery, codec: self.codec.clone() }))
+    }
+
+    /// Like [`Consumer::records`], with typed records.
+    ///
+    /// ```no_run
+    /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
+    /// # #[derive(serde::Serialize, serde::Deserialize)]
+    /// # struct Order { item: String }
+    /// use futures::TryStreamExt;
+    /// use hstreamdb::Serde;
+    ///
+    /// let mut orders = client.consumer("billing").codec(Serde::<Order>::new()).await?.records();
+    /// while let Some(record) = orders.try_next().await? {
+    ///     match record.value() {
+    ///         Ok(order) => {
+    ///             println!("{} ordered {}", record.key, order.item);
+    ///             record.ack()?;
+    ///         }
+    ///         Err(invalid) => record.reject(invalid.message())?,
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn records(&self) -> ConsumerStream<TypedDelivery<T>> {
+        ConsumerStream::new(self, |consumer| async move { consumer.next_record().await })
     }
 
     /// Like [`Consumer::run`], with typed records.

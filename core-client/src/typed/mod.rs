@@ -2,12 +2,19 @@
 
 mod codec;
 mod consumer;
+mod failing_field;
+mod interval;
+mod parameters;
 mod producer;
+mod read_back;
+#[cfg(test)]
+mod read_back_tests;
 mod record;
 #[cfg(test)]
 mod tests;
 
 pub use codec::{Codec, CodecError, Protobuf, Serde};
 pub use consumer::{TypedConsumer, TypedConsumerBuilder};
+pub use interval::serialize_interval;
 pub use producer::{TypedProducer, TypedProducerBuilder};
-pub use record::{TypedBatch, TypedRecord};
+pub use record::{TypedBatch, TypedDelivery, TypedRecord};

@@ -17,7 +17,7 @@ impl ProducerBuilder {
 
 /// Creates a [`TypedProducer`]. Returned by [`ProducerBuilder::codec`].
 #[derive(Debug)]
-#[must_use = "a builder does nothing until build() is awaited"]
+#[must_use = "a builder does nothing until it is awaited"]
 pub struct TypedProducerBuilder<T> {
     builder: ProducerBuilder,
     codec: SharedCodec<T>,
@@ -43,7 +43,7 @@ impl<T> TypedProducerBuilder<T> {
 /// #[derive(serde::Serialize, serde::Deserialize)]
 /// struct Order { item: String, quantity: u32 }
 ///
-/// let orders = client.producer("orders").codec(Serde::<Order>::new()).build().await?;
+/// let orders = client.producer("orders").codec(Serde::<Order>::new()).await?;
 /// let id = orders.append("customer-7", &Order { item: "apples".into(), quantity: 2 }).await?.await?;
 /// # Ok(())
 /// # }

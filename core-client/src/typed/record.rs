@@ -1,7 +1,8 @@
-//! [`TypedRecord`] and [`TypedBatch`]: received records with their decoded values.
+//! [`TypedRecord`], [`TypedBatch`] and [`TypedDelivery`]: received records with their decoded values.
 
 use super::codec::SharedCodec;
 use crate::{
+    consumer::Delivery,
     error::{Error, ErrorKind, Result},
     record::{InvalidRecord, ReceivedBatch, ReceivedRecord, Record},
 };
@@ -47,7 +48,7 @@ impl<T> From<TypedRecord<T>> for Record {
     }
 }
 
-/// A received batch whose records are decoded on access. It dereferences to the batch, for the ids.
+/// A received batch whose records are decoded on access. It dereferences to the batch, for the ids and the outcomes.
 #[derive(Debug, Clone)]
 pub struct TypedBatch<T> {
     pub(super) batch: ReceivedBatch,
@@ -61,13 +62,8 @@ impl<T: 'static> TypedBatch<T> {
     /// Those of [`ReceivedBatch::decoded`].
     pub fn records(&self) -> Result<impl ExactSizeIterator<Item = Result<TypedRecord<T>>> + use<T>> {
         let codec = self.codec.clone();
-        Ok(self.batch.records()?.into_iter().map(move |record| match codec.0.decode(&record) {
-            Ok(value) => Ok(TypedRecord { value, record }),
-            Err(error) => Err(Error::new(ErrorKind::Codec, "decode record")
-                .with_resource(record.id.to_string())
-                .with_message(error.to_string())
-                .with_source(InvalidRecord::new(error))),
-        }))
+        let typed = move |record| decode(&codec, &record).map(|value| TypedRecord { value, record });
+        Ok(self.batch.records()?.into_iter().map(typed))
     }
 }
 
@@ -77,4 +73,47 @@ impl<T> Deref for TypedBatch<T> {
     fn deref(&self) -> &ReceivedBatch {
         &self.batch
     }
+}
+
+/// A pulled record that is decoded on access, so that an invalid one can still get an outcome. It dereferences to the
+/// [`Delivery`].
+#[derive(Debug)]
+#[must_use = "a record that has no outcome is delivered again"]
+pub struct TypedDelivery<T> {
+    pub(super) delivery: Delivery,
+    pub(super) codec: SharedCodec<T>,
+}
+
+impl<T: 'static> TypedDelivery<T> {
+    /// Decodes the payload.
+    ///
+    /// # Errors
+    /// `Codec` if the record is invalid.
+    pub fn value(&self) -> Result<T> {
+        decode(&self.codec, &self.delivery)
+    }
+}
+
+impl<T> Deref for TypedDelivery<T> {
+    type Target = Delivery;
+
+    fn deref(&self) -> &Delivery {
+        &self.delivery
+    }
+}
+
+/// Converts the record for appending again, with the payload that was received.
+impl<T> From<&TypedDelivery<T>> for Record {
+    fn from(typed: &TypedDelivery<T>) -> Self {
+        Record::from(&typed.delivery)
+    }
+}
+
+fn decode<T: 'static>(codec: &SharedCodec<T>, record: &ReceivedRecord) -> Result<T> {
+    codec.0.decode(record).map_err(|error| {
+        Error::new(ErrorKind::Codec, "decode record")
+            .with_resource(record.id.to_string())
+            .with_message(error.to_string())
+            .with_source(InvalidRecord::new(error))
+    })
 }

@@ -146,7 +146,8 @@ fn a_mismatch_names_the_field() {
     let error = read::<Vec<One<u8>>>(json!([{"v": 1}, {"v": 256}])).unwrap_err();
     assert_eq!(error, r#"field "v[1].v": invalid value: integer `256`, expected u8"#);
     assert_eq!(read::<One<u8>>(json!({})).unwrap_err(), r#"field "v": missing field `v`"#);
-    for lossy in [json!({"$numberDecimal": "7.5"}), json!({"$numberDouble": "7.5"}), json!(7.5), json!("7")] {
+    for lossy in [json!({"$numberDecimal": "7.5"}), json!({"$numberDouble": "7.5"}), json!(7.5), json!("7.5")]
+    {
         assert!(read::<i64>(lossy).unwrap_err().starts_with(r#"field "v": invalid type"#));
     }
     let error = Serde::<Json>::new().decode(&Record::raw("secret").into()).unwrap_err();

@@ -1,11 +1,14 @@
 """Measures structured records in every language, beside JSON text as bytes and beside Kafka's clients.
 
+Each language's codecs are compared with their library's own JSON functions and raw records.
+
 Each program prints the rate and the client's CPU time of its workloads, and fails unless all records come back.
 """
 
 import argparse
 import json
 import os
+import re
 import subprocess
 from contextlib import ExitStack
 from statistics import median
@@ -17,6 +20,11 @@ BENCHES = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 RECORDS, QUICK_RECORDS = 500_000, 100_000
 OURS, KAFKA = "HStreamDB", "Kafka"
 WORKS = {"append": "append in calls of 500", "append_single": "single appends, 1,000 keys", "read": "read with acks"}
+
+#: The library behind the workloads `codec_*` and `library_*`. Those of other libraries are `codec_NAME_*` and so on.
+USUAL_CODECS = {"Rust": "serde", "Python": "pydantic", "Node": "zod", "Erlang": "schema"}
+#: The target for the CPU time of a codec's round trip, relative to that of its library.
+CODEC_TARGET = 1.2
 
 #: For each program and workload, the records per second and the CPU microseconds per record of each round.
 Measurements = Dict[str, Dict[str, List[List[float]]]]
@@ -73,6 +81,28 @@ def show(measurements: Measurements) -> None:
             text = "%.2f" % (cpu(name, work) / cpu(name, "json_" + work)) if "json_" + work in works else ""
             kafka = "%.1f" % (rate(name, work) / rate(peer, work)) if peer != name and peer in measurements else ""
             print("%-28s%12.0f%12.2f%22s%18s" % (name, rate(name, work) / 1000, cpu(name, work), text, kafka))
+    show_codecs(measurements)
+
+
+def show_codecs(measurements: Measurements) -> None:
+    rows = []
+    for name, works in measurements.items():
+        language = name.rpartition(" ")[2]
+        for match in filter(None, map(re.compile(r"codec(_\w+)?_append").fullmatch, works)):
+            suffix = match.group(1) or ""
+            cpu = [
+                median(figures[1] for figures in works["%s%s_%s" % (way, suffix, work)])
+                for way in ("codec", "library")
+                for work in ("append", "read")
+            ]
+            # CPU time is counted in ticks, so a very short run can have none.
+            ratio = sum(cpu[:2]) / sum(cpu[2:]) if sum(cpu[2:]) else float("nan")
+            title = "%s, %s" % (language, suffix[1:] or USUAL_CODECS[language])
+            note = "  above the target of %.1f" % CODEC_TARGET if ratio > CODEC_TARGET else ""
+            rows.append("%-28s%14.2f%14.2f%16.2f%14.2f%18.2f%s" % (title, *cpu, ratio, note))
+    if rows:
+        columns = ("codec append", "codec read", "library append", "library read", "codec ÷ library")
+        print("\n%-28s%14s%14s%16s%14s%18s" % ("codecs: CPU, µs", *columns), *rows, sep="\n")
 
 
 def compare(settings: argparse.Namespace, folder: str) -> Measurements:

@@ -62,7 +62,7 @@ With `hstreamdb.sync`, leave out `await` and `async`. In Rust, write `let mut ro
 - **Values** have no type labels. As plain JSON, numbers are numbers; dates, times and intervals are ISO 8601 strings; and bytes are Base64 strings. A decimal
   is a string if a double would lose digits. In Rust, `next_typed` returns typed values in column order.
 - **Parameters** are written `$1` or `?`, or `$name` or `:name`. The server binds them, so a value never becomes part of the statement. In Rust, use
-  `query_with` or `select`. Upstream servers and releases before `ecff041c` fail with `Unimplemented`.
+  `query_with` or `select`; `Parameters::from_serialize` takes decimals and UUIDs too. Upstream servers and releases before `ecff041c` fail with `Unimplemented`.
 - **Columns** lists the names in order. It is empty for a push query with `*`, and with upstream servers and releases before `ecff041c`.
 - **Warnings** report dropped rows and failed expressions by reason, and a view that is paused, terminated or aborted.
 - **Errors** in the statement give the line and column. After an error has ended a query, every further read returns that error.

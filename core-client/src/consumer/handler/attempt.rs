@@ -165,7 +165,8 @@ impl Job<'_> {
                 stopping: Arc::clone(&shared.handlers.stopping),
                 signal: Arc::clone(self.signal),
                 tries: *tries,
-                delivery_count: self.taken.batch.delivery_count(),
+                batch: self.taken.batch.clone(),
+                positions: self.taken.positions.clone(),
                 scope: scope.clone(),
             };
             let result = {
@@ -248,6 +249,14 @@ impl Job<'_> {
         }
         let delay =
             matches!(failure.reason, FailureReason::Error | FailureReason::Panic).then(next_delay).flatten();
+        if delay.is_none()
+            && failure.reason != FailureReason::Unreadable
+            && !self.options.is_on_error_set
+            && self.shared.with(|deliveries| deliveries.has_failure_policy())
+            && !self.shared.has_warned_of_skip.swap(true, Ordering::Relaxed)
+        {
+            failure.log_default_skip();
+        }
         delay.map_or_else(|| self.options.last_action(failure.reason), FailureAction::Retry)
     }
 

@@ -3,10 +3,12 @@
 use super::scope::HandlerScope;
 use crate::consumer::acker::Acker;
 use crate::consumer::deliveries::CallSignal;
+use crate::record::{ReceivedBatch, RecordId};
 use crate::runtime::CancelToken;
+use std::ops::Range;
 use std::sync::Arc;
 
-/// The context of one handler call: stop signal, acknowledgements and attempt number. Cheap to clone.
+/// The context of one handler call: stop signal, outcomes and attempt number. Cheap to clone.
 ///
 /// # Examples
 /// ```
@@ -48,7 +50,9 @@ pub struct HandlerContext {
     pub(super) stopping: Arc<CancelToken>,
     pub(super) signal: Arc<CallSignal>,
     pub(super) tries: u32,
-    pub(super) delivery_count: Option<u32>,
+    pub(super) batch: ReceivedBatch,
+    /// The positions of the handler's records in `batch`.
+    pub(super) positions: Range<usize>,
     pub(super) scope: HandlerScope,
 }
 
@@ -99,7 +103,7 @@ impl HandlerContext {
         self.signal.is_timed_out()
     }
 
-    /// Returns a handle for acknowledging records before the handler returns, for example in a large batch.
+    /// Returns a handle for giving single records of a batch their outcome before the handler returns.
     /// Acknowledging a record twice is harmless.
     ///
     /// Records that the handler nacks or rejects are not acknowledged when the handler returns. The handle
@@ -117,7 +121,12 @@ impl HandlerContext {
 
     /// Returns the [`delivery_count`](crate::ReceivedBatch::delivery_count) of this batch or record.
     pub fn delivery_count(&self) -> Option<u32> {
-        self.delivery_count
+        self.batch.delivery_count()
+    }
+
+    /// Returns the ids of the handler's records.
+    pub(in crate::consumer) fn ids(&self) -> &[RecordId] {
+        self.batch.ids().get(self.positions.clone()).unwrap_or_default()
     }
 
     /// Returns the id of the consumer's subscription.

@@ -21,6 +21,30 @@ use attempt::Work;
 use std::error::Error as StdError;
 use std::sync::Arc;
 
+/// The result of a handler in which `?` accepts any error.
+///
+/// A handler may return any `Result<(), E>`, so Rust cannot infer the error type of a closure from `?` alone. Name it
+/// in the closure's signature:
+///
+/// ```no_run
+/// # async fn example(consumer: hstreamdb::Consumer) -> hstreamdb::Result<()> {
+/// use hstreamdb::HandlerResult;
+///
+/// consumer
+///     .run_records(async |record, context| -> HandlerResult {
+///         let quantity: i64 = str::from_utf8(&record.payload)?.parse()?;
+///         if quantity <= 0 {
+///             context.reject("the quantity must be positive")?;
+///         }
+///         Ok(())
+///     })
+///     .await
+/// # }
+/// ```
+///
+/// A closure that returns an `async move` block, because it clones what it has captured, ends in `HandlerResult::Ok(())`.
+pub type HandlerResult = Result<(), Box<dyn StdError + Send + Sync>>;
+
 impl Consumer {
     /// Calls `handler` for every batch, and acknowledges the batch if it returns `Ok`. Runs until the
     /// consumer ends.
@@ -46,16 +70,16 @@ impl Consumer {
     ///
     /// ```no_run
     /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
-    /// use hstreamdb::{FailureAction, RunOptions};
+    /// use hstreamdb::{FailureAction, HandlerResult, RunOptions};
     ///
     /// let consumer = client.consumer("billing").start().await?;
     /// let options = RunOptions::new().concurrency(4).retries(3).on_error(FailureAction::Stop);
     /// consumer
-    ///     .run_with(options, |batch, _context| async move {
+    ///     .run_with(options, async |batch, _context| -> HandlerResult {
     ///         for record in batch.decoded()? {
     ///             println!("{}: {} bytes", record.id, record.payload.len());
     ///         }
-    ///         Ok::<_, hstreamdb::Error>(())
+    ///         Ok(())
     ///     })
     ///     .await
     /// # }
@@ -127,7 +151,7 @@ impl Consumer {
     ///             if record.payload == "end of day" {
     ///                 consumer.stop(Duration::from_secs(30)).await?;
     ///             }
-    ///             Ok::<_, hstreamdb::Error>(())
+    ///             hstreamdb::HandlerResult::Ok(())
     ///         }
     ///     })
     ///     .await?;
@@ -187,6 +211,7 @@ impl Consumer {
         if options.on_error == FailureAction::Reject || options.on_unreadable == FailureAction::Reject {
             shared.check_reject()?;
         }
+        options.warn_of_ignored(&shared.subscription, W::IS_SINGLE);
         let stop_timeout = options.stop_timeout;
         let ended = with_timers(&self.0.runtime, dispatch::run(shared, options, handler)).await;
         if let Some(deadlines) = shared.drain.get() {

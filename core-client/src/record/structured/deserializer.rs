@@ -1,32 +1,42 @@
 //! Deserialises the application's types from the tokens of a payload.
 
 use super::decoder::Token;
+use super::findings::Findings;
 use super::labels::split_label;
+use super::lenient::{date_of, duration_of, exceeds_decimal};
 use super::refused::Refused;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use chrono::NaiveDate;
 use hstreamdb_proto::label::{Label, name};
 use serde::de::{
     self, DeserializeOwned, DeserializeSeed, MapAccess, SeqAccess, Visitor,
     value::{MapAccessDeserializer, SeqDeserializer, StrDeserializer},
 };
+use std::{any::type_name, time::Duration};
 
 type Read<T> = Result<T, Refused>;
 
 /// Returns `None` if the value does not match `T`, or needs a conversion such as that of integer keys.
 pub(super) fn deserialize<T: DeserializeOwned>(tokens: &[Token<'_>]) -> Option<T> {
-    let mut values = Values::<false> { tokens, has_failed: false };
+    let mut values = Values::<false> { tokens, has_failed: false, findings: Findings::new(false) };
     T::deserialize(&mut values).ok().filter(|_| !values.has_failed)
 }
 
 /// Deserialises a typed record, in which a type label stands for its value.
-pub(super) fn deserialize_labelled<T: DeserializeOwned>(tokens: &[Token<'_>]) -> Read<T> {
-    T::deserialize(&mut Values::<true> { tokens, has_failed: false })
+pub(super) fn deserialize_labelled<T: DeserializeOwned>(
+    tokens: &[Token<'_>],
+    examines_types: bool,
+) -> Read<(T, Findings)> {
+    let mut values = Values::<true> { tokens, has_failed: false, findings: Findings::new(examines_types) };
+    values.findings.expect(type_name::<T>());
+    T::deserialize(&mut values).map(|value| (value, values.findings))
 }
 
 struct Values<'a, const LABELS: bool> {
     tokens: &'a [Token<'a>],
     /// A type may ignore an error, after which the position in `tokens` is wrong.
     has_failed: bool,
+    findings: Findings,
 }
 
 impl<'a, const LABELS: bool> Values<'a, LABELS> {
@@ -66,17 +76,81 @@ impl<'a, const LABELS: bool> Values<'a, LABELS> {
         })
     }
 
-    /// Visits the next value, and converts a label to the form that the type has asked for.
+    /// Visits the next value, and converts it to the form that the type has asked for. A plain record has labels only
+    /// for integers.
     #[inline]
     fn value<'de, V: Visitor<'de>>(&mut self, wanted: Wanted, visitor: V) -> Read<V::Value> {
-        if LABELS
-            && let [Token::Object(1), field @ ..] = self.tokens
-            && let Some((label, rest)) = split_wanted_label(field, wanted)
-        {
-            self.tokens = rest;
-            return visit_label(label, wanted, visitor);
+        self.note::<V>();
+        match self.tokens {
+            [Token::Object(1), field @ ..] if LABELS || matches!(wanted, Wanted::Integer) => {
+                let Some((label, rest)) = split_wanted_label(field, wanted) else {
+                    return self.plain(visitor);
+                };
+                self.tokens = rest;
+                match label {
+                    Label::Timestamp(text) => return self.text(text, wanted, visitor),
+                    Label::Decimal(text) | Label::Float(_, text) => {
+                        self.check_decimal::<V::Value>(text, wanted)?
+                    }
+                    _ => {}
+                }
+                visit_label(label, wanted, visitor)
+            }
+            [Token::Text(text), rest @ ..] if LABELS => {
+                self.tokens = rest;
+                self.text(text, wanted, visitor)
+            }
+            // A larger double has at most 28 digits after the point.
+            [Token::Float(number), ..] if LABELS && matches!(wanted, Wanted::Any) && number.abs() < 1e-11 => {
+                self.check_decimal::<V::Value>(&number.to_string(), wanted)?;
+                self.plain(visitor)
+            }
+            _ => self.plain(visitor),
         }
-        self.plain(visitor)
+    }
+
+    /// Visits a string, which another writer may have stored for an integer, a decimal or a date.
+    #[inline]
+    fn text<'de, V: Visitor<'de>>(&mut self, text: &str, wanted: Wanted, visitor: V) -> Read<V::Value> {
+        if matches!(wanted, Wanted::Integer) {
+            return visit_digits(text, visitor);
+        }
+        if type_name::<V::Value>() == type_name::<NaiveDate>()
+            && let Some(date) = date_of(text)
+        {
+            return visitor.visit_str(&date.to_string());
+        }
+        self.check_decimal::<V::Value>(text, wanted)?;
+        visitor.visit_str(text)
+    }
+
+    /// Fails if `T` is a decimal that would round this number.
+    #[inline]
+    fn check_decimal<T>(&mut self, text: &str, wanted: Wanted) -> Read<()> {
+        if type_name::<T>().starts_with("rust_decimal::") && exceeds_decimal(text) {
+            return Err(Refused::rounded_decimal());
+        }
+        self.findings.has_long_decimal |= matches!(wanted, Wanted::Any) && exceeds_decimal(text);
+        Ok(())
+    }
+
+    /// Takes the next value if it is an interval, with or without its label, and returns its seconds and nanoseconds.
+    fn take_duration(&mut self) -> Option<SeqDeserializer<std::array::IntoIter<i64, 2>, Refused>> {
+        let ([Token::Object(1), Token::Name(name::INTERVAL), Token::Text(text), rest @ ..]
+        | [Token::Text(text), rest @ ..]) = self.tokens
+        else {
+            return None;
+        };
+        let parts = duration_of(text)?;
+        self.tokens = rest;
+        Some(SeqDeserializer::new(parts.into_iter()))
+    }
+
+    #[inline]
+    fn note<'de, V: Visitor<'de>>(&mut self) {
+        if LABELS {
+            self.findings.note_visitor(type_name::<V>(), type_name::<V::Value>());
+        }
     }
 }
 
@@ -187,15 +261,36 @@ impl<'de, const LABELS: bool> de::Deserializer<'de> for &mut Values<'_, LABELS> 
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+        self.note::<V>();
         self.plain(visitor)
     }
 
     #[inline]
     fn deserialize_struct<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Read<V::Value> {
+        self.note::<V>();
+        if LABELS
+            && type_name::<V::Value>() == type_name::<Duration>()
+            && let Some(parts) = self.take_duration()
+        {
+            return visitor.visit_seq(parts);
+        }
         self.plain(visitor)
     }
 
+    fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Read<V::Value> {
+        // chrono's `TimeDelta` reads this pair.
+        if LABELS
+            && type_name::<V::Value>() == type_name::<(i64, i32)>()
+            && let Some(parts) = self.take_duration()
+        {
+            return visitor.visit_seq(parts);
+        }
+        self.value(Wanted::Any, visitor)
+    }
+
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+        // The type reads a default instead of this field, which only some values equal.
+        self.findings.is_rigid = false;
         self.plain(visitor)
     }
 
@@ -207,10 +302,12 @@ impl<'de, const LABELS: bool> de::Deserializer<'de> for &mut Values<'_, LABELS> 
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Read<V::Value> {
+        self.note::<V>();
         visitor.visit_newtype_struct(self)
     }
 
     fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Read<V::Value> {
+        self.note::<V>();
         self.take(|token, values| match token {
             Token::Text(variant) => visitor.visit_enum(StrDeserializer::new(variant)),
             Token::Object(1) => {
@@ -220,7 +317,7 @@ impl<'de, const LABELS: bool> de::Deserializer<'de> for &mut Values<'_, LABELS> 
         })
     }
 
-    serde::forward_to_deserialize_any! { bool char unit unit_struct seq tuple tuple_struct identifier }
+    serde::forward_to_deserialize_any! { bool char unit unit_struct seq tuple_struct identifier }
 }
 
 /// The name of a field, as the key of a map. Keys may be numbers or booleans, which were formatted as JSON.
@@ -279,6 +376,9 @@ impl<const LABELS: bool> Children<'_, '_, LABELS> {
     #[inline]
     fn next<'de, S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<S::Value> {
         let before = self.values.tokens;
+        if LABELS {
+            self.values.findings.expect(type_name::<S::Value>());
+        }
         let value = seed.deserialize(&mut *self.values);
         self.values.has_failed |= value.is_err() || self.values.tokens.len() == before.len();
         if LABELS && self.values.has_failed {
@@ -308,6 +408,9 @@ impl<'de, const LABELS: bool> MapAccess<'de> for Children<'_, '_, LABELS> {
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<Option<S::Value>> {
         if self.left == 0 {
             return Ok(None);
+        }
+        if LABELS {
+            self.values.findings.note_key(type_name::<S::Value>());
         }
         self.values.take(|token, _| {
             let Token::Name(name) = token else { return Err(Refused::new("a field name is missing")) };

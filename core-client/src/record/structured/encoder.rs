@@ -18,6 +18,8 @@ pub struct StructEncoder {
     /// The fields of the open objects.
     fields: Vec<Field>,
     unsorted: Vec<u8>,
+    /// A name that has occurred twice in one object of this payload.
+    pub(super) repeated: Option<String>,
 }
 
 #[derive(Debug)]
@@ -54,6 +56,7 @@ impl StructEncoder {
     pub fn begin_object(&mut self) {
         if self.open.is_empty() {
             self.bytes.clear();
+            self.repeated = None;
             self.open.push(Container { is_object: true, value: 0, content: 0, first_field: 0 });
         } else {
             self.begin_container(OBJECT);
@@ -132,6 +135,7 @@ impl StructEncoder {
             for index in 1..fields.len() {
                 if by_name(&fields[index - 1], &fields[index]).is_eq() {
                     fields[index - 1].entry.end = fields[index - 1].entry.start;
+                    self.repeated = Some(String::from_utf8_lossy(name(&fields[index])).into_owned());
                 }
             }
             self.unsorted.clear();

@@ -11,6 +11,9 @@ use std::{any::type_name, borrow::Cow};
 /// Serde has no times and decimals, so only the name of the Rust type distinguishes them from strings.
 #[inline]
 pub(super) fn of_string<'t>(rust_type: &str, text: &'t str) -> Option<(&'static str, Cow<'t, str>)> {
+    if rust_type == type_name::<String>() {
+        return None;
+    }
     let rust_type = without_pointers(rust_type);
     if rust_type.starts_with("rust_decimal::") && rust_type.ends_with("::Decimal") {
         return Some((DECIMAL, text.into()));

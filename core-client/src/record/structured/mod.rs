@@ -6,8 +6,11 @@
 mod decoder;
 mod deserializer;
 mod encoder;
+mod findings;
 mod json;
 mod labels;
+mod lenient;
+mod output;
 mod refused;
 mod serializer;
 #[cfg(test)]
@@ -17,11 +20,16 @@ mod tree;
 pub use decoder::{StructDecoder, Token};
 pub use encoder::StructEncoder;
 pub use labels::split_label;
+pub(crate) use lenient::exceeds_decimal;
+pub(crate) use output::{EXACT_DECIMAL, EXACT_SOME, EXACT_TYPE, Style};
+pub(crate) use refused::Refused;
 
-use super::row::json_object;
+use super::{PayloadKind, row::json_object};
 use crate::error::Result;
 use bytes::Bytes;
-use refused::Refused;
+use findings::Findings;
+use hstreamdb_proto::label::has_label;
+use output::Output;
 use serde::{Serialize, de::DeserializeOwned};
 use std::cell::Cell;
 
@@ -29,7 +37,7 @@ use std::cell::Cell;
 const MAX_REUSED_BYTES: usize = 64 << 10;
 
 thread_local! {
-    static ENCODER: Cell<Option<Box<StructEncoder>>> = const { Cell::new(None) };
+    static ENCODER: Cell<Option<Box<Output>>> = const { Cell::new(None) };
     static DECODER: Cell<StructDecoder> = const { Cell::new(StructDecoder::new()) };
 }
 
@@ -47,22 +55,34 @@ pub(super) fn from_serialize<T: Serialize + ?Sized>(value: &T) -> Result<Bytes> 
     encode(|encoder| serializer::serialize(value, encoder)).map_or_else(|| tree::from_serialize(value), Ok)
 }
 
-/// Encodes a typed record: values that JSON lacks get a type label.
-pub(crate) fn encode_labelled<T: Serialize + ?Sized>(value: &T) -> Result<Bytes, Refused> {
-    try_encode(|encoder| serializer::serialize_labelled(value, encoder))
+/// Encodes a typed record: values that JSON lacks get a type label. Also returns the value's [shape](Output::shape).
+pub(crate) fn encode_labelled<T: Serialize + ?Sized>(
+    value: &T,
+    style: Style,
+) -> Result<(Bytes, u64), Refused> {
+    let mut shape = 0;
+    let payload = try_encode(|output| {
+        (output.style, output.shape) = (style, 0);
+        serializer::serialize_labelled(value, output).map(|()| shape = output.shape)
+    })?;
+    Ok((payload, shape))
 }
 
-/// Decodes a typed record from a `Struct`.
-pub(crate) fn decode_labelled<T: DeserializeOwned>(payload: &[u8]) -> Result<T, Refused> {
-    read(payload, deserializer::deserialize_labelled).map_err(|error| Refused::new(error.message()))?
-}
-
-/// Decodes a typed record from the text of a JSON object.
-pub(crate) fn decode_labelled_json<T: DeserializeOwned>(text: &[u8]) -> Result<T, Refused> {
-    let object: serde_json::Value = json_object(text).map_err(|error| Refused::new(error.message()))?.into();
+/// Decodes a typed record from a `Struct`, or from the text of a JSON object.
+pub(crate) fn decode_labelled<T: DeserializeOwned>(
+    kind: PayloadKind,
+    payload: &[u8],
+    examines_types: bool,
+) -> Result<(T, Findings), Refused> {
+    let deserialize = |tokens: &[Token<'_>]| deserializer::deserialize_labelled(tokens, examines_types);
+    if kind == PayloadKind::HRecord {
+        return read(payload, deserialize).map_err(|error| Refused::new(error.message()))?;
+    }
+    let object: serde_json::Value =
+        json_object(payload).map_err(|error| Refused::new(error.message()))?.into();
     let mut tokens = Vec::new();
     json::push_tokens(&object, &mut tokens);
-    deserializer::deserialize_labelled(&tokens)
+    deserialize(&tokens)
 }
 
 /// Validates a payload, and returns it as the encoder would write it.
@@ -77,8 +97,19 @@ pub(super) fn to_json(payload: &[u8], is_pretty: bool) -> Result<String> {
     read(payload, |tokens| json::text(tokens, is_pretty, payload.len()))?
 }
 
-pub(super) fn deserialize<T: DeserializeOwned>(payload: &[u8]) -> Result<T> {
-    read(payload, deserializer::deserialize)?.map_or_else(|| tree::deserialize(payload), Ok)
+pub(crate) fn deserialize<T: DeserializeOwned>(payload: &[u8]) -> Result<T> {
+    read(payload, deserializer::deserialize)?.map_or_else(|| tree::deserialize(payload), Ok).or_else(
+        |error| {
+            // The label of a large integer may be in a tagged enum, or beside a map with integer keys.
+            let labelled =
+                has_label(payload).then(|| decode_labelled(PayloadKind::HRecord, payload, false).ok());
+            labelled
+                .flatten()
+                .filter(|(_, findings)| !findings.has_long_decimal)
+                .map(|(value, _)| value)
+                .ok_or(error)
+        },
+    )
 }
 
 /// Compares the values of two payloads, for which zero equals negative zero.
@@ -91,12 +122,12 @@ pub(super) fn read<R>(payload: &[u8], take: impl FnOnce(&[Token<'_>]) -> R) -> R
     with_decoder(payload, |decoder| decoder.read(payload, take))
 }
 
-fn encode(write: impl FnOnce(&mut StructEncoder) -> Option<()>) -> Option<Bytes> {
+fn encode(write: impl FnOnce(&mut Output) -> Option<()>) -> Option<Bytes> {
     try_encode(|encoder| write(encoder).ok_or(())).ok()
 }
 
 /// Takes the encoder from the thread while it is in use, because `write` may run code that encodes another record.
-fn try_encode<E>(write: impl FnOnce(&mut StructEncoder) -> Result<(), E>) -> Result<Bytes, E> {
+fn try_encode<E>(write: impl FnOnce(&mut Output) -> Result<(), E>) -> Result<Bytes, E> {
     let mut encoder = ENCODER.try_with(Cell::take).ok().flatten().unwrap_or_default();
     write(&mut encoder)?;
     let payload = Bytes::copy_from_slice(encoder.finish());

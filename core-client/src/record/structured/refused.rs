@@ -10,18 +10,40 @@ pub(crate) struct Refused(Box<(FieldPath, String)>);
 
 impl Refused {
     #[cold]
-    pub(super) fn new(reason: impl fmt::Display) -> Self {
+    pub(crate) fn new(reason: impl fmt::Display) -> Self {
         Refused(Box::new((FieldPath::default(), reason.to_string())))
     }
 
     #[cold]
-    pub(super) fn in_field(mut self, name: &str) -> Self {
+    pub(crate) fn rounded_decimal() -> Self {
+        Refused::new(
+            "rust_decimal cannot hold all digits of the stored decimal; read it as a String, or round it in SQL",
+        )
+    }
+
+    /// Replaces the position by `path`, if that lies within it.
+    #[cold]
+    pub(crate) fn deepen(mut self, path: FieldPath) -> Self {
+        if path.to_string().starts_with(&self.0.0.to_string()) {
+            self.0.0 = path;
+        }
+        self
+    }
+
+    #[cold]
+    pub(crate) fn map_reason(mut self, reword: impl FnOnce(&str) -> String) -> Self {
+        self.0.1 = reword(&self.0.1);
+        self
+    }
+
+    #[cold]
+    pub(crate) fn in_field(mut self, name: &str) -> Self {
         self.0.0 = mem::take(&mut self.0.0).in_field(name);
         self
     }
 
     #[cold]
-    pub(super) fn in_item(mut self, index: usize) -> Self {
+    pub(crate) fn in_item(mut self, index: usize) -> Self {
         self.0.0 = mem::take(&mut self.0.0).in_item(index);
         self
     }

@@ -1,21 +1,28 @@
 //! Serialises the application's types to a `Struct`, with the data model of `serde_json`.
 //!
-//! With `LABELS`, values that JSON lacks get a type label.
+//! With `LABELS`, values that JSON lacks get a type label. Without it, only integers that a double would round do.
 
+use super::output::{EXACT_SOME, EXACT_TYPE, Output, Style};
 use super::{encoder::StructEncoder, labels, refused::Refused, tree};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hstreamdb_proto::label::{MAX_PLAIN_INTEGER, name};
 use hstreamdb_proto::structure::MAX_DEPTH;
 use serde::ser::{self, Serialize};
-use std::any::type_name;
+use std::{any::type_name, mem};
+
+/// The steps of a shape, besides names.
+const NULL_STEP: u64 = 1;
+const SOME_STEP: u64 = 2;
+const ITEM_STEP: u64 = 3;
+const END_STEP: u64 = 4;
 
 /// Returns `None` if the value cannot be stored. Only then is it serialised a second time, for the error message.
-pub(super) fn serialize<T: Serialize + ?Sized>(value: &T, encoder: &mut StructEncoder) -> Option<()> {
+pub(super) fn serialize<T: Serialize + ?Sized>(value: &T, encoder: &mut Output) -> Option<()> {
     Value::<false>::new(encoder, Role::Value).write(value).ok()
 }
 
 /// Serialises a typed record.
-pub(super) fn serialize_labelled<T: Serialize + ?Sized>(value: &T, encoder: &mut StructEncoder) -> Written {
+pub(super) fn serialize_labelled<T: Serialize + ?Sized>(value: &T, encoder: &mut Output) -> Written {
     Value::<true>::new(encoder, Role::Value).write(value)
 }
 
@@ -31,16 +38,18 @@ enum Role {
 }
 
 struct Value<'e, const LABELS: bool> {
-    encoder: &'e mut StructEncoder,
+    encoder: &'e mut Output,
     role: Role,
     /// The name of the type that is being serialised.
     rust_type: &'static str,
+    /// The number of `Some`s around the value.
+    somes: u8,
 }
 
 impl<'e, const LABELS: bool> Value<'e, LABELS> {
     #[inline]
-    fn new(encoder: &'e mut StructEncoder, role: Role) -> Self {
-        Value { encoder, role, rust_type: "" }
+    fn new(encoder: &'e mut Output, role: Role) -> Self {
+        Value { encoder, role, rust_type: "", somes: 0 }
     }
 
     #[inline]
@@ -48,13 +57,27 @@ impl<'e, const LABELS: bool> Value<'e, LABELS> {
         value.serialize(Value::<LABELS> { rust_type: if LABELS { type_name::<T>() } else { "" }, ..self })
     }
 
-    /// Returns whether the value may have a label, which a key and the record itself cannot.
+    /// Returns whether the value can have a label, which a key and the record itself cannot.
+    #[inline]
+    fn is_in_record(&self) -> bool {
+        self.role == Role::Value && self.encoder.is_open()
+    }
+
     #[inline]
     fn takes_label(&self) -> bool {
-        LABELS && self.role == Role::Value && self.encoder.is_open()
+        LABELS && self.is_in_record()
+    }
+
+    #[inline]
+    fn is_exact(&self) -> bool {
+        self.takes_label() && self.encoder.style == Style::Exact
     }
 
     fn label(self, label: &str, text: &str) -> Written {
+        if self.is_exact() {
+            self.encoder.text(&format!("\0{label} {text}"));
+            return Ok(());
+        }
         let object = self.object(1)?;
         object.encoder.name(label);
         object.encoder.text(text);
@@ -87,16 +110,16 @@ impl<'e, const LABELS: bool> Value<'e, LABELS> {
 
     #[inline]
     fn integer(self, number: i128) -> Written {
-        if self.takes_label() && number.unsigned_abs() > MAX_PLAIN_INTEGER.into() {
+        let is_double = || {
+            i64::try_from(number).map_or_else(
+                |_| u64::try_from(number).is_ok_and(|number| number as f64 as i128 == number.into()),
+                |number| number as f64 as i128 == number.into(),
+            )
+        };
+        if number.unsigned_abs() > MAX_PLAIN_INTEGER.into() && self.is_in_record() && (LABELS || !is_double())
+        {
             let label = if i64::try_from(number).is_ok() { name::INTEGER } else { name::DECIMAL };
             return self.label(label, &number.to_string());
-        }
-        let is_exact = i64::try_from(number).map_or_else(
-            |_| u64::try_from(number).is_ok_and(|number| number as f64 as i128 == number.into()),
-            |number| number.unsigned_abs() <= 1 << 53 || number as f64 as i128 == number.into(),
-        );
-        if !is_exact && self.role == Role::Value {
-            return Err(self.misplaced());
         }
         let double = i64::try_from(number).map_or_else(|_| number as f64, |number| number as f64);
         self.scalar(number, |encoder| encoder.number(double))
@@ -107,6 +130,16 @@ impl<'e, const LABELS: bool> Value<'e, LABELS> {
         let double: f64 = number.into();
         if LABELS && !double.is_finite() {
             return Err(Refused::new(format_args!("{double} cannot be stored; use an Option, or a string")));
+        }
+        if LABELS && self.encoder.style != Style::Stored && self.is_in_record() && double.fract() == 0.0 {
+            // JSON has one kind of number, so `2.0` may come back as `2` in a `serde_json::Value`.
+            let is_json =
+                self.is_exact() && self.rust_type.trim_start_matches('&').starts_with("serde_json::");
+            return if is_json {
+                self.integer(double as i128)
+            } else {
+                self.label(name::FLOAT, &format!("{double:?}"))
+            };
         }
         self.scalar(
             number,
@@ -124,7 +157,7 @@ impl<'e, const LABELS: bool> Value<'e, LABELS> {
             return Err(Refused::new(format_args!("the record is nested deeper than {MAX_DEPTH} levels")));
         }
         begin(self.encoder);
-        Ok(Children { encoder: self.encoder, ends, items: 0 })
+        Ok(Children { encoder: self.encoder, ends, items: 0, last_shape: 0 })
     }
 
     #[inline]
@@ -143,6 +176,9 @@ impl<'e, const LABELS: bool> Value<'e, LABELS> {
     /// Begins the object whose only field holds the content of a variant.
     fn variant(self, name: &str) -> Written<Self> {
         let encoder = self.object(1)?.encoder;
+        if LABELS {
+            encoder.note_name(name);
+        }
         encoder.name(name);
         Ok(Value::new(encoder, Role::Value))
     }
@@ -176,7 +212,7 @@ impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
     fn serialize_u128(self, number: u128) -> Written {
         match number.try_into() {
             Ok(number) => self.integer(number),
-            Err(_) if self.takes_label() => self.label(name::DECIMAL, &number.to_string()),
+            Err(_) if self.is_in_record() => self.label(name::DECIMAL, &number.to_string()),
             Err(_) if LABELS => self.serialize_str(&number.to_string()),
             Err(_) => Err(self.misplaced()),
         }
@@ -221,6 +257,9 @@ impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
         if !self.takes_label() {
             return self.collect_seq(bytes);
         }
+        if self.is_exact() {
+            return self.label(name::BINARY, &BASE64_STANDARD.encode(bytes));
+        }
         let mut content = self.variant(name::BINARY)?.object(2)?;
         content.field(name::BASE64, &BASE64_STANDARD.encode(bytes))?;
         content.field(name::SUBTYPE, "00")?;
@@ -232,10 +271,23 @@ impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Written {
-        if self.role == Role::Value { self.write(value) } else { Err(self.misplaced()) }
+        if self.role != Role::Value {
+            return Err(self.misplaced());
+        }
+        if LABELS {
+            self.encoder.note(SOME_STEP);
+        }
+        Value::<LABELS> { somes: self.somes.saturating_add(1), ..self }.write(value)
     }
 
     fn serialize_unit(self) -> Written {
+        if LABELS {
+            self.encoder.note(NULL_STEP);
+        }
+        if self.somes > 0 && self.is_exact() {
+            self.encoder.text(&format!("{EXACT_SOME}{}", self.somes));
+            return Ok(());
+        }
         self.scalar((), StructEncoder::null)
     }
 
@@ -244,6 +296,9 @@ impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
     }
 
     fn serialize_unit_variant(self, _: &str, _: u32, variant: &str) -> Written {
+        if LABELS {
+            self.encoder.note_name(variant);
+        }
         self.serialize_str(variant)
     }
 
@@ -292,9 +347,14 @@ impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
     #[inline]
     fn serialize_struct(self, name: &str, _: usize) -> Written<Children<'e, LABELS>> {
         if self.role == Role::Value && name.starts_with(tree::SERDE_JSON_PREFIX) {
-            return Ok(Children { encoder: self.encoder, ends: 0, items: 0 });
+            return Ok(Children { encoder: self.encoder, ends: 0, items: 0, last_shape: 0 });
         }
-        self.object(1)
+        let object = self.object(1)?;
+        if LABELS && object.encoder.style == Style::Exact {
+            object.encoder.name(EXACT_TYPE);
+            object.encoder.text(name);
+        }
+        Ok(object)
     }
 
     fn serialize_struct_variant(
@@ -324,11 +384,13 @@ fn write_json<const LABELS: bool>(text: &str, value: Value<'_, LABELS>) -> Writt
 
 /// The fields of an object or the items of a list.
 struct Children<'e, const LABELS: bool> {
-    encoder: &'e mut StructEncoder,
+    encoder: &'e mut Output,
     /// The number of containers that end with this one: two in a variant, and none around JSON text.
     ends: u8,
     /// The number of list items so far.
     items: usize,
+    /// The shape of the previous item or entry.
+    last_shape: u64,
 }
 
 impl<const LABELS: bool> Children<'_, LABELS> {
@@ -342,6 +404,9 @@ impl<const LABELS: bool> Children<'_, LABELS> {
         if self.ends == 0 {
             return self.write(Role::JsonText, value);
         }
+        if LABELS {
+            self.encoder.note_name(name);
+        }
         self.encoder.name(name);
         self.write(Role::Value, value).map_err(|error| error.in_field(name))
     }
@@ -349,6 +414,9 @@ impl<const LABELS: bool> Children<'_, LABELS> {
     #[inline]
     fn item<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
         self.items += 1;
+        if LABELS {
+            self.encoder.note(ITEM_STEP);
+        }
         self.write(Role::Value, value).map_err(|error| error.in_item(self.items - 1))
     }
 
@@ -359,8 +427,30 @@ impl<const LABELS: bool> Children<'_, LABELS> {
             .map_err(|error| error.in_field(serde_json::to_string(key).unwrap_or_default().trim_matches('"')))
     }
 
+    /// Writes an item of a sequence or an entry of a map. Repetitions of one shape count once, so that the length of a
+    /// collection does not change the shape of the record.
+    #[inline]
+    fn repeated(&mut self, write: impl FnOnce(&mut Self) -> Written) -> Written {
+        if !LABELS {
+            return write(self);
+        }
+        let outer = mem::replace(&mut self.encoder.shape, ITEM_STEP);
+        write(self)?;
+        let shape = mem::replace(&mut self.encoder.shape, outer);
+        if mem::replace(&mut self.last_shape, shape) != shape {
+            self.encoder.note(shape);
+        }
+        Ok(())
+    }
+
     fn finish(self) -> Written {
         (0..self.ends).for_each(|_| self.encoder.end());
+        if LABELS {
+            self.encoder.note(END_STEP);
+            if let Some(name) = &self.encoder.repeated {
+                return Err(Refused::new("two values have this name; rename one of them").in_field(name));
+            }
+        }
         Ok(())
     }
 }
@@ -407,7 +497,11 @@ macro_rules! named_child {
 }
 
 container! {
-    SerializeSeq { item!(serialize_element); }
+    SerializeSeq {
+        fn serialize_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
+            self.repeated(|items| items.item(value))
+        }
+    }
     SerializeTuple { item!(serialize_element); }
     SerializeTupleStruct { item!(serialize_field); }
     SerializeTupleVariant { item!(serialize_field); }
@@ -416,7 +510,7 @@ container! {
         child!(serialize_value, Value);
 
         fn serialize_entry<K: Serialize + ?Sized, T: Serialize + ?Sized>(&mut self, key: &K, value: &T) -> Written {
-            self.entry(key, value)
+            self.repeated(|entries| entries.entry(key, value))
         }
     }
     SerializeStruct { named_child!(); }

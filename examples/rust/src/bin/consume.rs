@@ -1,6 +1,8 @@
 //! Handles the first five orders through a subscription. Run `produce` first.
 
-use hstreamdb::{Client, Consumer, ReceivedRecord, Result, StartFrom, SubscriptionOptions};
+use hstreamdb::{
+    Client, Consumer, DeleteSubscriptionOptions, ReceivedRecord, Result, StartFrom, SubscriptionOptions,
+};
 use serde::Deserialize;
 use std::{env, time::Duration};
 
@@ -21,13 +23,12 @@ async fn main() -> Result<()> {
     let url = env::var("HSTREAM_URL").unwrap_or_else(|_| "hstream://127.0.0.1:6570".into());
     let client = Client::connect(&url).await?;
     // A subscription remembers its acknowledgements. Recreate it so that every run starts at the first order.
-    if client.subscription_exists(SUBSCRIPTION).await? {
-        client.delete_subscription(SUBSCRIPTION, true).await?;
-    }
+    let in_any_case = DeleteSubscriptionOptions::new().force(true).ignore_missing(true);
+    client.delete_subscription_with(SUBSCRIPTION, in_any_case).await?;
     let options = SubscriptionOptions::new().offset(StartFrom::Earliest);
     client.create_subscription(SUBSCRIPTION, STREAM, options).await?;
 
-    let consumer = client.consumer(SUBSCRIPTION).start().await?;
+    let consumer = client.consumer(SUBSCRIPTION).await?;
     let handle = consumer.clone();
     // The consumer acknowledges each record when the handler returns `Ok`.
     consumer.run_records(move |record, _context| bill(record, handle.clone())).await?;

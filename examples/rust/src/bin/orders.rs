@@ -1,7 +1,9 @@
 //! An order service: turns each order into an invoice, with retries, dead letters and tracing.
 
 use chrono::{DateTime, Utc};
-use hstreamdb::{Client, FailureAction, Result, RunOptions, Serde, StartFrom, SubscriptionOptions};
+use hstreamdb::{
+    Client, FailureAction, Result, RunOptions, Serde, StartFrom, StreamOptions, SubscriptionOptions,
+};
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
@@ -23,19 +25,15 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     opentelemetry::global::set_tracer_provider(provider.clone());
 
     let url = env::var("HSTREAM_URL").unwrap_or_else(|_| "hstream://127.0.0.1:6570".into());
-    let client = Client::builder().url(url).tracing(true).connect().await?;
+    let client = Client::builder().url(url).tracing(true).await?;
     for stream in ["shop_orders", "shop_invoices", "shop_dead_orders"] {
-        if !client.stream_exists(stream).await? {
-            client.create_stream(stream, Default::default()).await?;
-        }
+        client.create_stream(stream, StreamOptions::new().if_not_exists(true)).await?;
     }
-    if !client.subscription_exists("shop_billing").await? {
-        let new = SubscriptionOptions::new().offset(StartFrom::Earliest).dead_letter("shop_dead_orders", 5);
-        client.create_subscription("shop_billing", "shop_orders", new).await?;
-    }
+    let new = SubscriptionOptions::new().offset(StartFrom::Earliest).dead_letter("shop_dead_orders", 5);
+    client.create_subscription("shop_billing", "shop_orders", new.if_not_exists(true)).await?;
 
-    let invoices = client.producer("shop_invoices").codec(Serde::<Invoice>::new()).build().await?;
-    let orders = client.consumer("shop_billing").codec(Serde::<Order>::new()).start().await?;
+    let invoices = client.producer("shop_invoices").codec(Serde::<Invoice>::new()).await?;
+    let orders = client.consumer("shop_billing").codec(Serde::<Order>::new()).await?;
     orders.stop_on_signal(Duration::from_secs(30))?;
     // An invalid record is a dead letter at once, and a failing one after three retries.
     let options = RunOptions::new().retries(3).on_error(FailureAction::Reject);
@@ -44,7 +42,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         async move {
             let Order { id: order_id, customer, quantity, price, placed_at } = order.value;
             if quantity <= 0 {
-                return context.acker().reject(&[order.record.id], "the quantity must be positive");
+                return context.reject("the quantity must be positive");
             }
             let invoice = Invoice { order_id, quantity, price, placed_at };
             invoices.append(customer, &invoice).await?.await.map(drop)

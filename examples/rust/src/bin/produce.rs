@@ -24,11 +24,9 @@ struct Order {
 async fn main() -> Result<()> {
     let url = env::var("HSTREAM_URL").unwrap_or_else(|_| "hstream://127.0.0.1:6570".into());
     let client = Client::connect(&url).await?;
-    if !client.stream_exists(STREAM).await? {
-        client.create_stream(STREAM, StreamOptions::new()).await?;
-    }
+    client.create_stream(STREAM, StreamOptions::new().if_not_exists(true)).await?;
 
-    let producer = client.producer(STREAM).build().await?;
+    let producer = client.producer(STREAM).await?;
     let mut receipts = Vec::new();
     for (number, customer, item, quantity) in ORDERS {
         let order = HRecord::from_serialize(&Order { number, item, quantity })?;

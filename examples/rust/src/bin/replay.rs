@@ -18,7 +18,7 @@ async fn main() -> Result<()> {
 
     let mut totals = BTreeMap::<String, u32>::new();
     // A reader needs no subscription. Without `until`, it would wait for new records.
-    let reader = client.stream_reader(STREAM).from(Offset::Earliest).until(Offset::Latest).open().await?;
+    let reader = client.stream_reader(STREAM).from(Offset::Earliest).until(Offset::Latest).await?;
     while let Some(batch) = reader.next_batch().await? {
         for record in batch.records()? {
             let order: Order = record.deserialize()?;

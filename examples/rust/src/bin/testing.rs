@@ -17,7 +17,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     server.restart().await?;
 
     // The client reconnects automatically.
-    let reader = client.stream_reader(STREAM).until(Offset::Latest).open().await?;
+    let reader = client.stream_reader(STREAM).until(Offset::Latest).await?;
     let mut payloads = Vec::new();
     while let Some(batch) = reader.next_batch().await? {
         payloads.extend(batch.records()?.into_iter().map(|record| record.payload));

@@ -1,0 +1,165 @@
+//! Ensures that the codec for serde reads back what it writes.
+//!
+//! The application's type need not implement `PartialEq`, so two values count as equal if they serialise alike in
+//! [`Style::Exact`]. Decoding each record would make appends several times slower. A *rigid* type, which consists of
+//! derived and well-known implementations only, treats all values of one shape alike, so each thread checks each of its
+//! shapes once.
+
+use super::failing_field;
+use crate::record::{
+    PayloadKind,
+    structured::{self, EXACT_DECIMAL, EXACT_SOME, EXACT_TYPE, Refused, Style, exceeds_decimal},
+};
+use bytes::Bytes;
+use hstreamdb_proto::label::SqlValue;
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value as Json;
+use std::{any::TypeId, cell::RefCell, collections::BTreeSet, mem::discriminant};
+
+/// A thread forgets its checked shapes when it has this many.
+const MAX_SHAPES: usize = 4096;
+
+const OTHER_VARIANT: &str =
+    r#"the value would read back as another variant; give the enum #[serde(tag = "type")]"#;
+
+thread_local! {
+    /// The shapes of rigid types that have read back.
+    static CHECKED: RefCell<BTreeSet<(u64, TypeId)>> = const { RefCell::new(BTreeSet::new()) };
+}
+
+/// Encodes a value, unless it would not read back.
+pub(super) fn encode<T: Serialize + DeserializeOwned + 'static>(value: &T) -> Result<Bytes, Refused> {
+    let (payload, shape) = structured::encode_labelled(value, Style::Stored)?;
+    let shape = (shape, TypeId::of::<T>());
+    // The set is missing only while the thread ends.
+    if CHECKED.try_with(|checked| checked.borrow().contains(&shape)) != Ok(true) && check(value, &payload)? {
+        let _ = CHECKED.try_with(|checked| {
+            let mut checked = checked.borrow_mut();
+            if checked.len() >= MAX_SHAPES {
+                checked.clear();
+            }
+            checked.insert(shape);
+        });
+    }
+    Ok(payload)
+}
+
+/// Decodes a value, unless a decimal would be rounded.
+pub(super) fn decode<T: Serialize + DeserializeOwned>(
+    kind: PayloadKind,
+    payload: &[u8],
+) -> Result<T, Refused> {
+    let (value, findings) = structured::decode_labelled(kind, payload, false)?;
+    if findings.has_long_decimal
+        && let Ok((decoded, _)) = structured::encode_labelled(&value, Style::Exact)
+        && let Some(refused) = find_rounded(&json_of(kind, payload), &json_of(PayloadKind::HRecord, &decoded))
+    {
+        return Err(refused);
+    }
+    Ok(value)
+}
+
+/// Compares a value with what its payload decodes to. Returns whether the type is rigid.
+fn check<T: Serialize + DeserializeOwned>(value: &T, payload: &[u8]) -> Result<bool, Refused> {
+    let unreadable = |refused: Refused| {
+        refused.map_reason(|reason| {
+            format!("the value would not read back ({reason}); change the type or its serde attributes")
+        })
+    };
+    let (decoded, findings) =
+        structured::decode_labelled::<T>(PayloadKind::HRecord, payload, true).map_err(|refused| {
+            unreadable(refused.deepen(failing_field::find::<T>(&json_of(PayloadKind::HRecord, payload))))
+        })?;
+    if discriminant(value) != discriminant(&decoded) {
+        return Err(Refused::new(OTHER_VARIANT));
+    }
+    let (written, _) = structured::encode_labelled(value, Style::Exact)?;
+    let (read, _) = structured::encode_labelled(&decoded, Style::Exact).map_err(unreadable)?;
+    if written != read
+        && let Some(refused) =
+            find_change(&json_of(PayloadKind::HRecord, &written), &json_of(PayloadKind::HRecord, &read))
+    {
+        return Err(refused);
+    }
+    Ok(findings.is_rigid)
+}
+
+/// Converts a payload that is known to be valid.
+fn json_of(kind: PayloadKind, payload: &[u8]) -> Json {
+    match kind {
+        PayloadKind::HRecord => structured::deserialize(payload).unwrap_or_default(),
+        PayloadKind::Raw => serde_json::from_slice(payload).unwrap_or_default(),
+    }
+}
+
+/// Returns the first difference between the exact forms of two values.
+fn find_change(written: &Json, read: &Json) -> Option<Refused> {
+    let changed = || Refused::new("the value would read back changed; check the field's serde attributes");
+    match (written, read) {
+        _ if written == read => None,
+        // The application has written a label itself, in a `serde_json::Value`. It stands for its value.
+        (Json::Object(label), _)
+            if !read.is_null() && !matches!(SqlValue::from_label(label), None | Some(SqlValue::Text(_))) =>
+        {
+            None
+        }
+        (Json::Object(written), Json::Object(read)) if written.get(EXACT_TYPE) != read.get(EXACT_TYPE) => {
+            Some(Refused::new(OTHER_VARIANT))
+        }
+        (Json::Object(written), Json::Object(read)) => written.keys().chain(read.keys()).find_map(|name| {
+            let change = match written.get(name).zip(read.get(name)) {
+                Some((written, read)) => find_change(written, read)?,
+                None => changed(),
+            };
+            Some(change.in_field(name))
+        }),
+        (Json::Array(items), Json::Array(read_items)) if items.len() == read_items.len() => {
+            // A `HashSet` serialises in any order.
+            find_in_items(items, read_items, find_change).filter(|_| unordered(written) != unordered(read))
+        }
+        (Json::String(written), _) if written.starts_with(EXACT_SOME) => Some(Refused::new(
+            "Some of a value that is stored as null would read back as None; use None, or an enum",
+        )),
+        _ => Some(changed()),
+    }
+}
+
+/// Returns a text that does not depend on the order of any list.
+fn unordered(json: &Json) -> String {
+    let mut parts: Vec<String> = match json {
+        Json::Array(items) => items.iter().map(unordered).collect(),
+        Json::Object(fields) => {
+            fields.iter().map(|(name, value)| format!("{name:?}:{}", unordered(value))).collect()
+        }
+        scalar => return scalar.to_string(),
+    };
+    parts.sort_unstable();
+    format!("[{}]", parts.join(","))
+}
+
+/// Returns the first stored decimal that has lost digits in the exact form of the decoded value.
+///
+/// Serde buffers the content of tagged enums and flattened structs, so the deserialiser does not see their field types.
+fn find_rounded(stored: &Json, decoded: &Json) -> Option<Refused> {
+    let (stored, decoded) = match (stored, decoded) {
+        (Json::Object(stored), Json::Object(decoded)) => {
+            return stored
+                .iter()
+                .find_map(|(name, value)| Some(find_rounded(value, decoded.get(name)?)?.in_field(name)));
+        }
+        (Json::Array(stored), Json::Array(decoded)) => return find_in_items(stored, decoded, find_rounded),
+        (Json::Object(label), Json::String(decoded)) => {
+            (label.values().next()?.as_str()?.to_owned(), decoded)
+        }
+        (Json::String(text), Json::String(decoded)) => (text.clone(), decoded),
+        (Json::Number(number), Json::String(decoded)) => (number.to_string(), decoded),
+        _ => return None,
+    };
+    let decoded = decoded.strip_prefix(EXACT_DECIMAL).unwrap_or(decoded);
+    (exceeds_decimal(&stored) && !exceeds_decimal(decoded) && decoded.parse::<f64>().is_ok())
+        .then(Refused::rounded_decimal)
+}
+
+fn find_in_items(one: &[Json], other: &[Json], find: fn(&Json, &Json) -> Option<Refused>) -> Option<Refused> {
+    one.iter().zip(other).enumerate().find_map(|(index, (one, other))| Some(find(one, other)?.in_item(index)))
+}
