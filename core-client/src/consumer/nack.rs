@@ -120,9 +120,13 @@ impl ConsumerShared {
     }
 
     fn delay_ms(&self, operation: &'static str, delay: Duration) -> Result<u64> {
-        u64::try_from(delay.as_millis()).ok().filter(|delay_ms| *delay_ms <= MAX_DELAY_MS).ok_or_else(|| {
-            self.error(ErrorKind::InvalidArgument, operation).with_message("the delay exceeds 24 hours")
-        })
+        // Round up, so that a short delay does not become none.
+        u64::try_from(delay.as_nanos().div_ceil(1_000_000))
+            .ok()
+            .filter(|delay_ms| *delay_ms <= MAX_DELAY_MS)
+            .ok_or_else(|| {
+                self.error(ErrorKind::InvalidArgument, operation).with_message("the delay exceeds 24 hours")
+            })
     }
 
     /// See [`Consumer::reject`].

@@ -309,6 +309,7 @@ impl Session {
             has_short_ids: text(metadata::ID_RUNS) == "1",
             counts_batches: able.batch_credit,
             has_strict_order: text(metadata::STRICT_ORDER) == "true",
+            has_backoff: keys.contains_key(metadata::BACKOFF_BASE_MS),
             is_shared: text(metadata::SHARED) == "true",
             lease: lease_ms.map(Duration::from_millis),
             is_continued: text(metadata::SESSION_CONTINUED) == "true",

@@ -397,6 +397,13 @@ impl Drop for Finish {
         self.shared.handlers.stopping.cancel();
         self.shared.show_pending(0);
         let unfinished_handlers = self.shared.handlers.unfinished();
+        if unfinished_handlers > 0 {
+            tracing::warn!(
+                subscription = %self.shared.subscription,
+                unfinished_handlers,
+                "the stop timed out while handlers were running; their records will be delivered again"
+            );
+        }
         let report = StopReport { unsent_acks, clean: self.clean, unfinished_handlers };
         self.shared.set_state(ConsumerState::Closed);
         self.shared.report.send_replace(Some(report));

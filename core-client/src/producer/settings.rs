@@ -131,6 +131,13 @@ impl Default for ProducerSettings {
     }
 }
 
+const TIMEOUT_WITHOUT_WAIT: &str = "{when_full_timeout_ms} has no effect, because {when_full} is fail";
+
+fn warn_of_ignored(template: &str) {
+    let text = crate::spelling::advice(template);
+    tracing::warn!("{text}");
+}
+
 impl ProducerSettings {
     /// Sets an option by name.
     pub fn set(&mut self, name: &str, value: OptionValue) -> Result<()> {
@@ -146,6 +153,10 @@ impl ProducerSettings {
             "flow_control_records" => self.flow_control_records = setting.integer()?,
             "when_full" => {
                 self.when_full = match (setting.text()?.as_str(), self.when_full) {
+                    ("fail", WhenFull::WaitTimeout(_)) => {
+                        warn_of_ignored(TIMEOUT_WITHOUT_WAIT);
+                        WhenFull::Fail
+                    }
                     ("fail", _) => WhenFull::Fail,
                     (_, WhenFull::Fail) => WhenFull::Wait,
                     (_, waiting) => waiting,
@@ -154,7 +165,8 @@ impl ProducerSettings {
             "when_full_timeout_ms" => {
                 let timeout = setting.millis()?;
                 match self.when_full {
-                    WhenFull::Fail => {}
+                    WhenFull::Fail if timeout.is_zero() => {}
+                    WhenFull::Fail => warn_of_ignored(TIMEOUT_WITHOUT_WAIT),
                     _ if timeout.is_zero() => self.when_full = WhenFull::Wait,
                     _ => self.when_full = WhenFull::WaitTimeout(timeout),
                 }
@@ -203,7 +215,12 @@ impl ProducerSettings {
             return refuse("max_inflight_per_shard", format!("it must be from 1 to {window}"));
         }
         let levels = match self.compression {
-            Compression::None => return Ok(()),
+            Compression::None => {
+                if self.compression_level.is_some() {
+                    warn_of_ignored("{compression_level} has no effect without {compression}");
+                }
+                return Ok(());
+            }
             Compression::Gzip => 0..=9,
             Compression::Zstd => -7..=22,
         };

@@ -168,6 +168,13 @@ impl Deliveries {
         self.terms.map(|terms| terms.support)
     }
 
+    /// Whether the subscription is known to have a back-off or a dead-letter stream.
+    pub fn has_failure_policy(&self) -> bool {
+        self.terms.is_some_and(|terms| {
+            terms.has_backoff || terms.support == Support::WorkQueues { has_dead_letter_stream: true }
+        })
+    }
+
     fn takes_reports(&self) -> bool {
         self.support().is_some_and(|support| support != Support::None)
     }

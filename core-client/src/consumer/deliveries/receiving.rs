@@ -41,6 +41,8 @@ pub(in crate::consumer) struct SessionTerms {
     pub counts_batches: bool,
     /// Whether the server holds back a record until the earlier records of its key are finished.
     pub has_strict_order: bool,
+    /// Whether the subscription had a back-off when the session began. Servers before 0.7 do not tell.
+    pub has_backoff: bool,
     /// Whether all consumers share every shard.
     pub is_shared: bool,
     pub lease: Option<Duration>,

@@ -4,6 +4,7 @@ use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, ErrorKind};
 use crate::named_enum::named_enum;
 use crate::record::{InvalidRecord, PayloadKind, RecordId};
+use crate::spelling::advice;
 use std::any::Any;
 use std::error::Error as StdError;
 use std::fmt::{self, Write as _};
@@ -141,12 +142,19 @@ impl Failure {
         self.write(&format!("{} is left unacknowledged instead: {refusal}", name_of(&self.ids)), false);
     }
 
-    fn write(&self, text: &str, is_retried: bool) {
+    /// Warns that the default action delays the subscription's back-off and dead letters.
+    pub(super) fn log_default_skip(&self) {
+        let text = "failed records wait for the ack timeout before the subscription's back-off or delivery limit applies, \
+                    because {on_error} is not set; set it to nack to apply them at once, or to skip to keep the wait";
+        self.write(&advice(text), true);
+    }
+
+    fn write(&self, text: &str, is_warning: bool) {
         let subscription = &*self.subscription;
         if tracing::dispatcher::get_default(tracing::Dispatch::is::<NoSubscriber>) {
             // Unlike `eprintln`, this does not panic if stderr is closed.
             let _ = writeln!(io::stderr(), "hstreamdb: subscription {subscription:?}: {text}");
-        } else if is_retried {
+        } else if is_warning {
             tracing::warn!(subscription, "{text}");
         } else {
             tracing::error!(subscription, "{text}");

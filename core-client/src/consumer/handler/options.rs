@@ -8,6 +8,7 @@ use crate::named_enum::named_enum;
 use crate::options::{OptionScope, OptionValue, Setting};
 use crate::record::PayloadKind;
 use crate::retry::RetryPolicy;
+use crate::spelling::advice;
 use futures::future::BoxFuture;
 use std::fmt;
 use std::sync::Arc;
@@ -74,6 +75,8 @@ pub struct RunOptions {
     pub(super) retry_base: Duration,
     pub(super) retry_max: Duration,
     pub(super) on_error: FailureAction,
+    /// Whether the application has chosen `on_error`.
+    pub(super) is_on_error_set: bool,
     pub(super) on_unreadable: FailureAction,
     pub(super) on_failure: Option<OnFailure>,
     pub(super) report_failures: Option<ReportFailure>,
@@ -93,6 +96,7 @@ impl Default for RunOptions {
             retry_base: Duration::from_millis(100),
             retry_max: Duration::from_secs(5),
             on_error: FailureAction::Skip,
+            is_on_error_set: false,
             on_unreadable: FailureAction::Acknowledge,
             on_failure: None,
             report_failures: None,
@@ -126,7 +130,7 @@ impl RunOptions {
             "retries" => self.retries = setting.integer()?,
             "retry_base_ms" => self.retry_base = setting.millis()?,
             "retry_max_ms" => self.retry_max = setting.millis()?,
-            "on_error" => self.on_error = action(setting)?,
+            "on_error" => self = self.on_error(action(setting)?),
             "on_unreadable" => self.on_unreadable = action(setting)?,
             "expect" => {
                 self.expect = match &*setting.text()? {
@@ -183,6 +187,7 @@ impl RunOptions {
     /// unexpected kind. Default: [`FailureAction::Skip`]. `Retry` retries indefinitely.
     pub fn on_error(mut self, action: FailureAction) -> Self {
         self.on_error = action.or(FailureAction::Skip);
+        self.is_on_error_set = action != FailureAction::Default;
         self
     }
 
@@ -251,6 +256,24 @@ impl RunOptions {
     pub fn stop_timeout(mut self, timeout: Duration) -> Self {
         self.stop_timeout = timeout.min(MAX_WAIT);
         self
+    }
+
+    /// Logs a warning for each option that has no effect on a run.
+    pub(super) fn warn_of_ignored(&self, subscription: &str, is_single: bool) {
+        let ignored = [
+            (
+                self.expect.is_some() && !is_single,
+                "{expect} has no effect: it needs a handler for single records",
+            ),
+            (
+                self.order_by == OrderBy::Key && !self.ordered,
+                "{order_by} has no effect, because {ordered} is false",
+            ),
+        ];
+        for (_, text) in ignored.into_iter().filter(|(is_ignored, _)| *is_ignored) {
+            let text = advice(text);
+            tracing::warn!(subscription, "{text}");
+        }
     }
 
     /// Returns what the handlers ask for: single records or batches.

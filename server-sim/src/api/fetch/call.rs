@@ -62,7 +62,7 @@ impl Call {
         let fetch =
             serving.attach_with_lease(&self.first, self.rest, caller, self.origin.lease).map_err(status)?;
         let (lease, is_shared) = (fetch.lease(), fetch.is_shared());
-        let incarnation = fetch.incarnation();
+        let (incarnation, backoff_base_ms) = (fetch.incarnation(), fetch.backoff_base_ms());
         let (has_dead_letters, is_strict) = (fetch.has_dead_letter_stream(), fetch.has_strict_order());
         let mut response = with_capabilities(Response::new(fetch.boxed()));
         response.metadata_mut().insert(metadata::SUBSCRIPTION_INCARNATION, incarnation.into());
@@ -76,6 +76,9 @@ impl Call {
             response
                 .metadata_mut()
                 .insert(metadata::HAS_DEAD_LETTER_STREAM, u32::from(has_dead_letters).into());
+        }
+        if backoff_base_ms > 0 {
+            response.metadata_mut().insert(metadata::BACKOFF_BASE_MS, backoff_base_ms.into());
         }
         if is_strict {
             response.metadata_mut().insert(metadata::STRICT_ORDER, MetadataValue::from_static("true"));

@@ -94,6 +94,12 @@ impl Fetch {
         self.live.state().has_dead_letter_stream()
     }
 
+    /// Returns the first wait of the subscription's back-off in milliseconds, or 0 if it has none.
+    #[doc(hidden)]
+    pub fn backoff_base_ms(&self) -> u64 {
+        self.live.state().queue_settings().backoff_base_ms
+    }
+
     /// Returns whether the subscription has strict order.
     pub fn has_strict_order(&self) -> bool {
         self.live.state().queue_settings().strict_order
