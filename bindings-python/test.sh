@@ -7,7 +7,7 @@
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 # Tests that depend on the interpreter: event loops, threads, signals, forks, exit and value conversion.
-of_the_interpreter="test_edges test_interruptions test_outcomes test_process test_queries test_records test_scheduling test_structured test_sync test_values"
+of_the_interpreter="test_edges test_interruptions test_models test_native_values test_outcomes test_process test_queries test_records test_scheduling test_structured test_sync test_values"
 
 broken() {
     echo "bindings-python/test.sh: $1" >&2
@@ -65,7 +65,7 @@ while read -r python; do
     extras=(uvloop)
     modules=""
     case ${#versions[@]} in
-    1) extras+=(pydantic msgspec protobuf opentelemetry-sdk pandas pyarrow polars duckdb flask) ;;
+    1) extras+=(pydantic msgspec protobuf opentelemetry-sdk pandas pyarrow polars duckdb flask fastapi httpx uvicorn) ;;
     2) extras+=(pydantic protobuf opentelemetry-sdk) ;;
     *) [ -n "${HSTREAM_TEST_ALL:-}" ] || modules=$of_the_interpreter ;;
     esac

@@ -1,15 +1,15 @@
 //! Converts Python arguments: keyword options, durations and payloads.
 
 use crate::{
-    codec::Codec, dict_encoder, errors, gate, hrecord::HRecord, position::StreamPosition,
-    record::ReceivedRecord, record_id, utf8,
+    codec::Codec, dict_encoder, durations::Timedelta, errors, gate, hrecord::HRecord, keys, listener,
+    position::StreamPosition, record::ReceivedRecord, record_id, utf8,
 };
 use hstreamdb::{
     Error, ErrorKind, OptionValue, PayloadKind, RecordBatch,
-    bindings::{RecordView, Value},
+    bindings::{RecordView, Value, option_table},
 };
 use pyo3::{
-    exceptions::{PyTypeError, PyValueError},
+    exceptions::PyTypeError,
     prelude::*,
     sync::PyOnceLock,
     types::{
@@ -17,7 +17,6 @@ use pyo3::{
         PyTuple, PyType,
     },
 };
-use std::time::Duration;
 
 /// Passes each keyword argument to the builder's `set`, which rejects unknown options. `None` selects the default.
 pub fn apply<B>(
@@ -29,10 +28,7 @@ pub fn apply<B>(
     let Some(options) = options else { return Ok(builder) };
     let _staying = gate::stay(py);
     for (name, value) in options {
-        if value.is_none() {
-            continue;
-        }
-        let (name, converted) = option(&name, &value)?;
+        let Some((name, converted)) = option(&name, &value)? else { continue };
         let value = OptionValue::try_from(converted).map_err(|_| no_option(&name, &value))?;
         builder = set(builder, &name, value).map_err(|error| refusal(py, &error))?;
     }
@@ -41,17 +37,61 @@ pub fn apply<B>(
 
 /// Returns the exception for arguments that the core rejects, with the Python spelling of names.
 pub fn refusal(py: Python<'_>, error: &Error) -> PyErr {
-    let text = error.message().replace("options are from,", "options are from_,");
+    let text = error
+        .message()
+        .replace("options are from,", "options are from_,")
+        .replace("if_not_exists", "exist_ok");
     let text = text.replace("the table of statistics", "stat_table()");
     errors::raise(py, &error.clone().with_message(text))
 }
 
-/// Converts an option's name and value for the core.
-pub fn option(name: &Bound<'_, PyAny>, value: &Bound<'_, PyAny>) -> PyResult<(String, Value)> {
+/// Converts an option's name and value for the core. Returns `None` if the value selects the default.
+pub fn option(name: &Bound<'_, PyAny>, value: &Bound<'_, PyAny>) -> PyResult<Option<(String, Value)>> {
     let name: String = name.extract()?;
     // Python keywords have a trailing underscore, as in `from_`.
     let name = name.strip_suffix('_').unwrap_or(&name);
-    Ok((name.to_owned(), option_value(name, value)?))
+    // The name that `os.makedirs` uses.
+    let name = if name == "exist_ok" { "if_not_exists" } else { name };
+    if !value.is_none() {
+        return Ok(Some((name.to_owned(), option_value(name, value)?)));
+    }
+    if !is_option(name) {
+        listener::log(
+            value.py(),
+            "warning",
+            &format!("{name}=None is ignored: there is no such option"),
+            None,
+        );
+    }
+    Ok(None)
+}
+
+/// Whether any scope has an option of this name, in snake case or camel case.
+fn is_option(name: &str) -> bool {
+    fn letters(name: &str) -> impl Iterator<Item = u8> {
+        name.bytes().filter(|letter| *letter != b'_').map(|letter| letter.to_ascii_lowercase())
+    }
+    option_table().iter().any(|option| letters(option.name).eq(letters(name)))
+}
+
+/// Converts an integer option or argument, or a `timedelta` if `name` ends in a unit of time. The core checks the range.
+pub fn integer(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Value> {
+    let py = value.py();
+    let _staying = gate::stay(py);
+    if let Some(count) = Timedelta::of(value)?.and_then(|span| span.in_unit_of(name)) {
+        return Ok(Value::Integer(count));
+    }
+    if !value.hasattr("__index__")? {
+        return Err(PyTypeError::new_err(format!(
+            "{name}: expected an int, got {}",
+            value.get_type().name()?
+        )));
+    }
+    let number = value.call_method0("__index__")?;
+    number.extract().map(Value::Integer).or_else(|_| number.extract().map(Value::Id)).map_err(|_| {
+        let error = Error::new(ErrorKind::InvalidArgument, "convert argument").with_resource(name);
+        errors::raise(py, &error.with_message("the number is out of range"))
+    })
 }
 
 fn option_value(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Value> {
@@ -61,7 +101,7 @@ fn option_value(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Value> {
     }
     // NumPy integers are not instances of `int`.
     if value.is_instance_of::<PyInt>() || value.hasattr("__index__")? {
-        return Ok(Value::Integer(value.extract()?));
+        return integer(name, value);
     }
     if value.is_instance_of::<PyFloat>() {
         return Ok(Value::Number(value.extract()?));
@@ -88,8 +128,16 @@ fn option_value(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Value> {
     if value.is_instance_of::<PyList>() || value.is_instance_of::<PyTuple>() {
         return Ok(value.extract::<Vec<String>>()?.into());
     }
-    if let Some(value) = time_value(name, value)? {
-        return Ok(value);
+    if let Some(span) = Timedelta::of(value)? {
+        return match name {
+            "from" | "until" => Ok(Value::Text(span.before_now())),
+            _ if is_option(name) => integer(name, value),
+            // The core refuses the name, and lists the valid ones.
+            _ => Ok(Value::Integer(0)),
+        };
+    }
+    if let Some(text) = iso_text(value)? {
+        return Ok(Value::Text(text));
     }
     if value.hasattr("__fspath__")? {
         return Ok(Value::Text(value.call_method0("__fspath__")?.extract()?));
@@ -102,19 +150,6 @@ fn no_option(name: &str, value: &Bound<'_, PyAny>) -> PyErr {
     PyTypeError::new_err(format!(
         "option {name}: expected bool, int, float, str, bytes, dict, list, path, timedelta or datetime, got {given}"
     ))
-}
-
-/// Converts a `timedelta` to the unit in the option's name, and a `datetime` to ISO 8601 text.
-fn time_value(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Option<Value>> {
-    let py = value.py();
-    static DELTA: PyOnceLock<Py<PyType>> = PyOnceLock::new();
-    if value.is_instance(DELTA.import(py, "datetime", "timedelta")?)? {
-        let seconds: f64 = value.call_method0("total_seconds")?.extract()?;
-        let unit = if name.to_ascii_lowercase().ends_with("ms") { 1000.0 } else { 1.0 };
-        // Round up, so that a short duration does not become zero.
-        return Ok(Some(Value::Number((seconds * unit).ceil())));
-    }
-    Ok(iso_text(value)?.map(Value::Text))
 }
 
 /// Formats a `datetime` as ISO 8601 text in UTC. A naive `datetime` is local time, and a `date` means midnight.
@@ -133,19 +168,6 @@ pub fn iso_text(value: &Bound<'_, PyAny>) -> PyResult<Option<String>> {
     })?;
     let in_utc = datetime.call_method1("fromtimestamp", (value.call_method0("timestamp")?, utc))?;
     Ok(Some(in_utc.call_method1("isoformat", ("T", "milliseconds"))?.extract()?))
-}
-
-/// Converts seconds to a duration.
-pub fn seconds(name: &str, value: f64) -> PyResult<Duration> {
-    Duration::try_from_secs_f64(value)
-        .map_err(|_| PyValueError::new_err(format!("{name}: {value} is not a time span in seconds")))
-}
-
-/// Converts a timeout in seconds; `None` means no limit.
-pub fn time_limit(timeout: Option<f64>) -> PyResult<Duration> {
-    /// Ten years: effectively unlimited, but safe to add to an `Instant`.
-    const NONE: Duration = Duration::from_secs(10 * 365 * 86_400);
-    timeout.map_or(Ok(NONE), |timeout| Ok(seconds("timeout", timeout)?.min(NONE)))
 }
 
 /// The attributes of a record.
@@ -233,13 +255,14 @@ fn wrong_payload(payload: &Bound<'_, PyAny>) -> PyErr {
 pub fn with_single<R>(
     codec: Option<&Codec>,
     payload: &Bound<'_, PyAny>,
-    key: Option<&Bound<'_, PyString>>,
+    key: Option<&Bound<'_, PyAny>>,
     attributes_of: Option<&Bound<'_, PyAny>>,
     take: impl FnOnce(RecordView<'_>) -> PyResult<R>,
 ) -> PyResult<R> {
     let _staying = gate::stay(payload.py());
     let attributes = attributes(attributes_of)?;
-    let key = key.map(utf8::of).transpose()?;
+    let key = key.map(keys::text_of).transpose()?;
+    let key = key.as_ref().map(utf8::of).transpose()?;
     with_view(codec, key.as_deref(), payload, attributes.as_deref(), take)?
 }
 
@@ -247,7 +270,7 @@ pub fn with_single<R>(
 pub fn single(
     codec: Option<&Codec>,
     payload: &Bound<'_, PyAny>,
-    key: Option<&Bound<'_, PyString>>,
+    key: Option<&Bound<'_, PyAny>>,
     attributes: Option<&Bound<'_, PyAny>>,
 ) -> PyResult<RecordBatch> {
     with_single(codec, payload, key, attributes, |view| Ok(std::iter::once(view).collect()))
@@ -268,13 +291,17 @@ impl<'py> Keys<'py> {
         if keys.is_none() {
             return Ok(Keys::One(None));
         }
-        if let Ok(one) = keys.cast::<PyString>() {
-            return Ok(Keys::One(Some(one.to_cow()?.into_owned())));
+        // Iterating over bytes would give integers.
+        let is_text = keys.is_instance_of::<PyString>()
+            || keys.is_instance_of::<PyBytes>()
+            || keys.is_instance_of::<PyByteArray>();
+        if is_text || !(keys.hasattr("__iter__")? || keys.hasattr("__getitem__")?) {
+            return Ok(Keys::One(Some(keys::text_of(keys)?.to_cow()?.into_owned())));
         }
         let mut each = Vec::new();
         for key in keys.try_iter()? {
             let key = key?;
-            each.push(if key.is_none() { None } else { Some(key.cast_into::<PyString>()?) });
+            each.push(if key.is_none() { None } else { Some(keys::text_of(&key)?) });
         }
         Ok(Keys::Each(each))
     }

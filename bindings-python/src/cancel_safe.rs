@@ -4,9 +4,12 @@
 //! coroutine confirms that it has the result. Otherwise the next call returns the batch.
 
 use crate::{bridge, caller::Caller, errors, fork_guard::ForkGuard, lock::lock};
-use hstreamdb::{ReceivedBatch, bindings::PendingDelivery};
+use hstreamdb::{Error, ErrorKind, ReceivedBatch, bindings::PendingDelivery};
 use pyo3::{BoundObject, exceptions::PyBaseException, prelude::*, sync::PyOnceLock, types::PyList};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::{
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
 
 /// Batches passed to an event loop that their coroutines have not confirmed yet.
 #[derive(Default)]
@@ -42,7 +45,9 @@ impl PendingBatches {
     /// Takes back the result or error of `_pull`, for the next call.
     pub fn put_back(&self, value: &Bound<'_, PyAny>) {
         if value.is_instance_of::<PyBaseException>() {
-            self.state().error = Some(PyErr::from_value(value.clone()));
+            let error = PyErr::from_value(value.clone());
+            // The replaced error is dropped outside the lock.
+            let _replaced = self.state().error.replace(error);
         }
         drop(self.find(value));
     }
@@ -94,6 +99,21 @@ pub fn pull<'py, D: Into<Option<PendingDelivery>> + Send + 'static>(
             returned.state().in_flight.push((value.as_ptr() as usize, handed));
         }
         Ok(value)
+    })
+}
+
+/// Waits for the next batch for at most `limit`. A batch that arrives later is kept for the next call.
+pub async fn within(
+    limit: Duration,
+    operation: &'static str,
+    resource: String,
+    next: impl Future<Output = PendingDelivery>,
+) -> hstreamdb::Result<PendingDelivery> {
+    tokio::time::timeout(limit, next).await.map_err(|_| {
+        Error::new(ErrorKind::Timeout, operation)
+            .with_resource(resource)
+            .with_message(format!("no batch came within {limit:?}"))
+            .with_retryable(true)
     })
 }
 

@@ -7,6 +7,7 @@ pub const CLASSES: &[(&str, &str)] = &[
     ("StreamStorage", "StreamStorage"),
     ("StreamReplicas", "StreamReplicas"),
     ("ShardInfo", "Shard"),
+    ("ProducerName", "ProducerName"),
     ("SubscriptionPolicy", "SubscriptionPolicy"),
     ("SubscriptionInfo", "Subscription"),
     ("SubscriptionSettings", "SubscriptionSettings"),

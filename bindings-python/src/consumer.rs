@@ -6,6 +6,7 @@ use crate::{
     caller::Caller,
     cancel_safe::{self, PendingBatches},
     codec::Codec,
+    durations::{self, Seconds},
     errors,
     fork_guard::ForkGuard,
     gate, handle, handler_context,
@@ -16,8 +17,7 @@ use crate::{
     settlement::Settlement,
 };
 use hstreamdb::{
-    Consumer as CoreConsumer, ConsumerBuilder, ConsumerEvent, Error, ErrorKind, RunOptions, StopReport,
-    bindings::CancelSafe,
+    Consumer as CoreConsumer, ConsumerBuilder, ConsumerEvent, RunOptions, StopReport, bindings::CancelSafe,
 };
 use pyo3::{
     IntoPyObjectExt, PyTraverseError, PyVisit,
@@ -31,6 +31,9 @@ use std::{sync::Arc, time::Duration};
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The stop report of a consumer that was never started.
 const NOTHING_TO_STOP: StopReport = StopReport { unsent_acks: 0, clean: true, unfinished_handlers: 0 };
+
+/// A stream's name, and a host with its port.
+type Origin = (Option<String>, Option<(String, u16)>);
 
 /// Base class of `Consumer` and `SyncConsumer`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Consumer")]
@@ -90,22 +93,15 @@ impl ConsumerBase {
     fn pull<'py>(
         &self,
         py: Python<'py>,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
         at_end: fn(Python<'_>) -> PyResult<Py<PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let delivery_source = self.delivery_source(py)?;
         let acker = delivery_source.source().acker();
-        let limit = arguments::time_limit(timeout)?;
+        let limit = durations::time_limit(timeout)?;
         let (subscription, codec) = (self.subscription.clone(), self.codec.clone());
-        let next = async move {
-            // A batch that arrives after the timeout is kept for the next call.
-            tokio::time::timeout(limit, delivery_source.next()).await.map_err(|_| {
-                Error::new(ErrorKind::Timeout, "consume")
-                    .with_resource(subscription)
-                    .with_message(format!("no batch came within {limit:?}"))
-                    .with_retryable(true)
-            })
-        };
+        let next =
+            async move { cancel_safe::within(limit, "consume", subscription, delivery_source.next()).await };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches.first() {
             Some(batch) => ReceivedBatch::new(batch.clone(), Some(acker.for_batch(batch)))
                 .with_codec(codec)
@@ -217,7 +213,7 @@ impl ConsumerBase {
     /// An error that ends the consumer is raised once, after the batches already received: `NotFoundError`,
     /// `FailedPreconditionError` if the subscription is deleted, `UnauthenticatedError` or `InvalidArgumentError`.
     #[pyo3(signature = (timeout = None))]
-    fn next_batch(slf: Bound<'_, Self>, timeout: Option<f64>) -> PyResult<Bound<'_, PyAny>> {
+    fn next_batch(slf: Bound<'_, Self>, timeout: Option<Seconds>) -> PyResult<Bound<'_, PyAny>> {
         let py = slf.py();
         if slf.get().caller.is_blocking() {
             return slf.get().pull(py, timeout, |py| Ok(py.None()));
@@ -225,7 +221,7 @@ impl ConsumerBase {
         cancel_safe::arrive(slf.as_any(), (false, timeout))
     }
 
-    fn _pull<'py>(&self, py: Python<'py>, wanted: (bool, Option<f64>)) -> PyResult<Bound<'py, PyAny>> {
+    fn _pull<'py>(&self, py: Python<'py>, wanted: (bool, Option<Seconds>)) -> PyResult<Bound<'py, PyAny>> {
         let (iterating, timeout) = wanted;
         let at_end: fn(Python<'_>) -> PyResult<Py<PyAny>> =
             if iterating { |_| Err(PyStopAsyncIteration::new_err(())) } else { |py| Ok(py.None()) };
@@ -248,6 +244,13 @@ impl ConsumerBase {
     #[getter]
     fn _tracer(&self) -> Option<&Py<PyAny>> {
         self.caller.tracer().map(crate::tracer::Tracer::object)
+    }
+
+    /// Returns the stream, and the host and port of the node, as far as they are known. Spans have them.
+    fn _origin(&self, py: Python<'_>) -> PyResult<Origin> {
+        let consumer = self.core(py)?;
+        let (stream, node) = gate::detach(py, || (consumer.stream_name(), consumer.server_address()));
+        Ok((stream, node.map(|node| (node.host().to_owned(), node.port()))))
     }
 
     /// Acknowledges one record id or an iterable of ids. Never blocks.
@@ -324,23 +327,27 @@ impl ConsumerBase {
         Ok(())
     }
 
-    /// Makes SIGTERM and SIGINT shut the consumer down gracefully. Call it in the main thread, after `start`.
+    /// Makes SIGTERM and SIGINT shut the consumer down gracefully. Call it after `start`. Outside the main thread,
+    /// which alone can handle signals, it logs a warning instead.
     ///
     /// On a signal, `run` returns once the running handlers have finished, and a loop over the consumer ends after its
     /// current batch. Acks and appends keep working meanwhile, for at most `timeout` seconds (default 30; `None`:
     /// unlimited). Earlier signal handlers are called too. A second signal has its usual effect.
-    #[pyo3(signature = (timeout = Some(30.0)))]
-    fn stop_on_signal(slf: &Bound<'_, Self>, timeout: Option<f64>) -> PyResult<()> {
+    ///
+    /// A handler that blocks cannot be interrupted. At the timeout the consumer logs a warning and leaves its records to
+    /// the next consumer, but `run` returns only after the handler.
+    #[pyo3(signature = (timeout = Some(Seconds(30.0))))]
+    fn stop_on_signal(slf: &Bound<'_, Self>, timeout: Option<Seconds>) -> PyResult<()> {
         let py = slf.py();
         slf.get().core(py)?;
-        arguments::time_limit(timeout)?;
+        durations::time_limit(timeout)?;
         let _staying = gate::stay(py);
         py.import("hstreamdb._signals")?.call_method1("watch", (slf, timeout)).map(|_| ())
     }
 
     /// Begins the shutdown for `hstreamdb._signals`.
-    fn _drain(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<()> {
-        let (consumer, timeout) = (self.core(py)?, arguments::time_limit(timeout)?);
+    fn _drain(&self, py: Python<'_>, timeout: Option<Seconds>) -> PyResult<()> {
+        let (consumer, timeout) = (self.core(py)?, durations::time_limit(timeout)?);
         gate::detach(py, || consumer.drain(timeout));
         Ok(())
     }
@@ -350,9 +357,9 @@ impl ConsumerBase {
     /// Waits at most `timeout` seconds (default 30; `None`: unlimited) for handlers to finish and acks to be sent. No
     /// handler starts after this call, even if it is not awaited. Inside a handler it returns immediately and reports
     /// that handler as unfinished.
-    #[pyo3(signature = (timeout = Some(30.0)))]
-    fn stop<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
-        self.stop_with(py, arguments::time_limit(timeout)?, reports::stop)
+    #[pyo3(signature = (timeout = Some(Seconds(30.0))))]
+    fn stop<'py>(&self, py: Python<'py>, timeout: Option<Seconds>) -> PyResult<Bound<'py, PyAny>> {
+        self.stop_with(py, durations::time_limit(timeout)?, reports::stop)
     }
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
@@ -375,7 +382,7 @@ impl Consumer {
     }
 
     fn __anext__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
-        cancel_safe::arrive(slf.as_any(), (true, None::<f64>))
+        cancel_safe::arrive(slf.as_any(), (true, None::<Seconds>))
     }
 }
 

@@ -2,12 +2,12 @@
 
 use hstreamdb::{Error, ErrorKind, FailureAction};
 use pyo3::{
-    exceptions::PyException,
+    exceptions::{PyException, PyTimeoutError},
     prelude::*,
     sync::PyOnceLock,
-    types::{PyDict, PyType},
+    types::{PyDict, PyTuple, PyType},
 };
-use std::{error::Error as StdError, ffi::CString, fmt};
+use std::{error::Error as StdError, fmt};
 
 struct Tree {
     base: Py<PyType>,
@@ -40,18 +40,14 @@ fn tree(py: Python<'_>) -> PyResult<&Tree> {
         )?;
         let mut kinds = Vec::with_capacity(ErrorKind::ALL.len());
         for &kind in ErrorKind::ALL {
-            let name = CString::new(format!("hstreamdb.errors.{}", kind.class_name()))?;
-            let doc = CString::new(kind.doc())?;
             let dict = PyDict::new(py);
+            dict.set_item("__module__", "hstreamdb.errors")?;
+            dict.set_item("__doc__", kind.doc())?;
             dict.set_item("kind", kind.name())?;
-            let class = PyErr::new_type(
-                py,
-                &name,
-                Some(&doc),
-                Some(base.bind(py)),
-                Some(dict.clone().into_any().unbind()),
-            )?;
-            kinds.push((kind, class));
+            let mut bases = vec![base.bind(py).clone()];
+            bases.extend((kind == ErrorKind::Timeout).then(|| py.get_type::<PyTimeoutError>()));
+            let class = py.get_type::<PyType>().call1((kind.class_name(), PyTuple::new(py, bases)?, dict))?;
+            kinds.push((kind, class.cast_into::<PyType>()?.unbind()));
         }
         Ok(Tree { base, kinds })
     })

@@ -1,6 +1,6 @@
 //! The `HandlerContext` class, and the detection of calls from inside a handler.
 
-use crate::{fork_guard::ForkGuard, run_scope::RunScope};
+use crate::{fork_guard::ForkGuard, gate, run_scope::RunScope};
 use hstreamdb::{
     HandlerContext as CoreContext,
     bindings::{CancelToken, call_token},
@@ -8,14 +8,25 @@ use hstreamdb::{
 use pyo3::{prelude::*, sync::PyOnceLock};
 use std::sync::Arc;
 
-/// Returns the context of the calling handler, if any. `stop` and `close` must not wait for that handler.
-pub fn calling_handler(py: Python<'_>) -> PyResult<Option<CoreContext>> {
+fn current(py: Python<'_>) -> PyResult<Option<Bound<'_, HandlerContext>>> {
     static CURRENT: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let current = CURRENT.import(py, "hstreamdb._handling", "current_handler")?.call_method0("get")?;
-    let handler = current.cast::<HandlerContext>().ok().map(Bound::get);
-    Ok(handler
-        .filter(|handler| handler.inner.is_same_process())
-        .map(|handler| CoreContext::clone(&handler.inner)))
+    Ok(current.cast_into::<HandlerContext>().ok().filter(|handler| handler.get().inner.is_same_process()))
+}
+
+/// Returns the context of the calling handler, if any. `stop` and `close` must not wait for that handler.
+pub fn calling_handler(py: Python<'_>) -> PyResult<Option<CoreContext>> {
+    Ok(current(py)?.map(|handler| CoreContext::clone(&handler.get().inner)))
+}
+
+/// Marks the span of the calling handler as failed, if it has one.
+pub fn trace_rejection(py: Python<'_>, reason: &str) -> PyResult<()> {
+    let _staying = gate::stay(py);
+    let handler = current(py)?;
+    let Some(tracer) = handler.as_ref().and_then(|handler| handler.get().run.caller.tracer()) else {
+        return Ok(());
+    };
+    tracer.object().call_method1(py, "rejected", (reason,)).map(drop)
 }
 
 /// Runs a call of the core as part of a handler, if there is one.

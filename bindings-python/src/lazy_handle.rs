@@ -60,6 +60,27 @@ impl<B, T: Clone> LazyHandle<B, T> {
         Err(self.error("it was closed while it was opened"))
     }
 
+    /// Returns the core object, and runs `open` first if the handle is new. If that fails or is cancelled, the handle
+    /// stays new.
+    pub async fn get_or_open<F: Future<Output = Result<T>>>(&self, open: impl FnOnce(B) -> F) -> Result<T>
+    where
+        B: Clone,
+    {
+        let builder = match &*self.state() {
+            State::New(builder) => Some(builder.clone()),
+            _ => None,
+        };
+        if let Some(builder) = builder {
+            let core = open(builder).await?;
+            let mut state = self.state();
+            // A concurrent call may have opened or closed the handle.
+            if matches!(&*state, State::New(_)) {
+                *state = State::Open(core);
+            }
+        }
+        self.get()
+    }
+
     /// The core object of an open handle.
     pub fn get(&self) -> Result<T> {
         match &*self.state() {

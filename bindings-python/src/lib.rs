@@ -16,11 +16,11 @@ mod codec;
 mod consumer;
 mod dict_decoder;
 mod dict_encoder;
+mod durations;
 mod errors;
 mod events;
 mod exit;
 mod field_names;
-mod fields;
 mod fork_guard;
 mod gate;
 mod generic;
@@ -30,6 +30,8 @@ mod handler_context;
 mod handler_worker;
 mod hrecord;
 mod jobs;
+mod keys;
+mod labels;
 mod lazy_handle;
 mod listener;
 mod lock;
@@ -37,6 +39,7 @@ mod logs;
 mod named_tuple;
 mod options;
 mod parameters;
+mod plan;
 mod polled_reader;
 mod position;
 mod process;
@@ -66,8 +69,8 @@ mod utf8;
 
 use pyo3::prelude::*;
 
-// Free-threaded builds are untested, so importing the module enables the GIL.
-#[pymodule(gil_used = true)]
+// The README has the rules that make the module safe without the GIL.
+#[pymodule(gil_used = false)]
 mod _native {
     use pyo3::{prelude::*, types::PyDict};
 
@@ -75,6 +78,7 @@ mod _native {
     use super::{
         batch::ReceivedBatch,
         client::{_connect_sync, Client, SyncClient, connect},
+        codec::_native_values,
         consumer::{Consumer, SyncConsumer},
         events::{Events, SyncEvents},
         handler_context::HandlerContext,

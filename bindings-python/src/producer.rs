@@ -6,9 +6,11 @@ use crate::{
     bridge::Promise,
     caller::Caller,
     codec::Codec,
+    durations::{self, Seconds},
     errors,
     fork_guard::ForkGuard,
     gate, handle,
+    keys::Key,
     lazy_handle::LazyHandle,
     listener::{Callback, Listener},
     receipt::{Convert, Receipt, all_ids, only_id},
@@ -25,11 +27,7 @@ use hstreamdb::{
         stop_if_named, try_append_view, unseen_failures,
     },
 };
-use pyo3::{
-    IntoPyObjectExt, PyTraverseError, PyVisit,
-    prelude::*,
-    types::{PyString, PyTuple},
-};
+use pyo3::{IntoPyObjectExt, PyTraverseError, PyVisit, prelude::*, types::PyTuple};
 use std::{
     sync::{
         Arc, OnceLock,
@@ -404,8 +402,10 @@ impl ProducerBase {
 
     /// Appends one record and returns its id once it is stored.
     ///
-    /// A bytes-like or `str` payload is a raw record, and a dict is a structured record. `attributes` is a mapping or
-    /// pairs of strings. A `ReceivedRecord` keeps its kind, and also its key and attributes unless you override them.
+    /// A bytes-like or `str` payload is a raw record, and a dict is a structured record. `key` is a string, an integer or a
+    /// UUID. `attributes` is a mapping or pairs of strings.
+    ///
+    /// A `ReceivedRecord` keeps its kind, and also its key and attributes unless you override them.
     /// A producer with a codec encodes every other value with it. A producer with a `name` needs an increasing
     /// `sequence` number for each record.
     ///
@@ -422,7 +422,7 @@ impl ProducerBase {
         &self,
         py: Python<'py>,
         payload: &Bound<'py, PyAny>,
-        key: Option<&Bound<'py, PyString>>,
+        key: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
         sequence: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
@@ -440,7 +440,7 @@ impl ProducerBase {
         &self,
         py: Python<'py>,
         payload: &Bound<'py, PyAny>,
-        key: Option<&Bound<'py, PyString>>,
+        key: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
         sequence: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
@@ -468,7 +468,7 @@ impl ProducerBase {
 
     /// Appends records in order and returns their ids once all are stored. This is the fastest way to append.
     ///
-    /// `keys` is one key per payload, one string for all, or `None`. `attributes` is one mapping per payload, one for
+    /// `keys` is one key per payload, one key for all, or `None`. `attributes` is one mapping per payload, one for
     /// all, or `None`. `sequences` is one number per payload, such as a `range`, for a producer with a `name`.
     ///
     /// Raises the errors of `append`. If only some records fail, it raises the error of the first. Its `ids` has the id
@@ -497,9 +497,9 @@ impl ProducerBase {
     /// Like `flush`, but only for the shard of `key`.
     ///
     /// Raises the first failure, or `RoutingError` if no shard covers the key.
-    fn flush_key<'py>(&self, py: Python<'py>, key: String) -> PyResult<Bound<'py, PyAny>> {
+    fn flush_key<'py>(&self, py: Python<'py>, key: Key) -> PyResult<Bound<'py, PyAny>> {
         let producer = self.core(py)?;
-        self.caller.call_none(py, async move { producer.flush_key(&key).await })
+        self.caller.call_none(py, async move { producer.flush_key(&key.0).await })
     }
 
     /// Like `flush`, but only for one shard.
@@ -554,9 +554,9 @@ impl ProducerBase {
     ///
     /// Waits at most `timeout` seconds (default 30; `None`: unlimited) for records in flight, then abandons the rest.
     /// It does not raise for failed records: the report counts them, and those that the program never sees are logged.
-    #[pyo3(signature = (timeout = Some(30.0)))]
-    fn close<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
-        let timeout = arguments::time_limit(timeout)?;
+    #[pyo3(signature = (timeout = Some(Seconds(30.0))))]
+    fn close<'py>(&self, py: Python<'py>, timeout: Option<Seconds>) -> PyResult<Bound<'py, PyAny>> {
+        let timeout = durations::time_limit(timeout)?;
         self.has_report.store(true, Relaxed);
         self.close_with(py, timeout, true, reports::close)
     }
@@ -567,6 +567,15 @@ impl ProducerBase {
         let producer = self.core(py)?;
         let pending = gate::detach(py, || producer.pending());
         reports::pending(py, pending.records, pending.bytes)
+    }
+
+    /// The highest sequence number that any shard has stored for the producer's name, or `None`.
+    ///
+    /// With several shards, lower numbers can be missing after an interrupted run.
+    #[getter]
+    fn last_sequence(&self, py: Python<'_>) -> PyResult<Option<u64>> {
+        let producer = self.core(py)?;
+        Ok(gate::detach(py, || producer.last_sequence()))
     }
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
@@ -593,7 +602,7 @@ impl SyncProducer {
     fn submit<'py>(
         slf: Bound<'py, Self>,
         payload: &Bound<'py, PyAny>,
-        key: Option<&Bound<'py, PyString>>,
+        key: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
         sequence: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Receipt> {

@@ -130,8 +130,8 @@ pub fn token_provider(
 }
 
 fn token(py: Python<'_>, value: Py<PyAny>) -> PyResult<AuthToken> {
-    if let Ok((text, seconds)) = value.extract::<(String, f64)>(py) {
-        let valid_for = crate::arguments::seconds("token_provider", seconds)?;
+    if let Ok((text, seconds)) = value.extract::<(String, crate::durations::Seconds)>(py) {
+        let valid_for = seconds.duration("token_provider")?;
         return Ok(AuthToken::new(text).valid_for(valid_for));
     }
     let text: String = value.extract(py).map_err(|_| {

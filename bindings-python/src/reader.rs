@@ -6,6 +6,7 @@ use crate::{
     caller::Caller,
     cancel_safe::{self, PendingBatches},
     codec::Codec,
+    durations::{self, Seconds},
     errors,
     fork_guard::ForkGuard,
     handle,
@@ -82,17 +83,26 @@ impl ReaderBase {
     fn pull<'py>(
         &self,
         py: Python<'py>,
+        timeout: Option<Seconds>,
         at_end: fn(Python<'_>) -> PyResult<Py<PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let delivery_source = self.delivery_source(py)?;
+        self.caller.check(py)?;
         self.table.check_unused(py)?;
-        let codec = self.codec.clone();
-        let next = async move { Ok(delivery_source.next().await) };
+        let limit = durations::time_limit(timeout)?;
+        let (slot, stream, codec) = (Arc::clone(&self.slot), self.stream.clone(), self.codec.clone());
+        let next = async move {
+            let delivery_source = slot.get_or_open(open).await?;
+            cancel_safe::within(limit, "read", stream, delivery_source.next()).await
+        };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches.first() {
             Some(batch) => ReceivedBatch::new(batch.clone(), None).with_codec(codec).into_py_any(py),
             None => at_end(py),
         })
     }
+}
+
+async fn open(builder: ReaderBuilder) -> hstreamdb::Result<CancelSafe<CoreReader>> {
+    builder.open().await.map(CancelSafe::new)
 }
 
 #[pymethods]
@@ -109,28 +119,32 @@ impl ReaderBase {
     /// position or record id of other shards, `UnavailableError` or `ClosedError`.
     fn open(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
         let this = slf.get();
-        handle::open(&slf, &this.caller, &this.slot, |builder| {
-            Ok(async move { builder.open().await.map(CancelSafe::new) })
-        })
+        handle::open(&slf, &this.caller, &this.slot, |builder| Ok(open(builder)))
     }
 
     /// Returns the next batch, or `None` once `until` or `max_batches` is reached or the reader is closed.
     ///
-    /// Cancel-safe: a cancellation or timeout loses no batch.
+    /// Opens the reader if necessary. Cancel-safe: a cancellation or timeout loses no batch.
     ///
     /// An error that ends the reader is raised by every read until `close`: `NotFoundError`, `InvalidArgumentError`,
-    /// or `UnavailableError` after the cluster has been unreachable for `max_outage_ms`. If `timeout_ms` is set and
-    /// no batch arrives in time, it raises `TimeoutError` and the reader stays usable.
-    fn next_batch(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
+    /// or `UnavailableError` after the cluster has been unreachable for `max_outage_ms`. If no batch arrives within
+    /// `timeout` or the option `timeout_ms`, it raises `TimeoutError` and the reader stays usable.
+    #[pyo3(signature = (timeout = None))]
+    fn next_batch(slf: Bound<'_, Self>, timeout: Option<Seconds>) -> PyResult<Bound<'_, PyAny>> {
         let py = slf.py();
         if slf.get().caller.is_blocking() {
-            return slf.get().pull(py, |py| Ok(py.None()));
+            return slf.get().pull(py, timeout, |py| Ok(py.None()));
         }
-        cancel_safe::arrive(slf.as_any(), false)
+        cancel_safe::arrive(slf.as_any(), (false, timeout))
     }
 
-    fn _pull<'py>(&self, py: Python<'py>, iterating: bool) -> PyResult<Bound<'py, PyAny>> {
-        self.pull(py, if iterating { |_| Err(PyStopAsyncIteration::new_err(())) } else { |py| Ok(py.None()) })
+    fn _pull<'py>(&self, py: Python<'py>, wanted: (bool, Option<Seconds>)) -> PyResult<Bound<'py, PyAny>> {
+        let (iterating, timeout) = wanted;
+        self.pull(
+            py,
+            timeout,
+            if iterating { |_| Err(PyStopAsyncIteration::new_err(())) } else { |py| Ok(py.None()) },
+        )
     }
 
     /// The position after the last batch returned. Pass it as `from_` to resume with another reader.
@@ -178,7 +192,7 @@ impl Reader {
     }
 
     fn __anext__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
-        cancel_safe::arrive(slf.as_any(), true)
+        cancel_safe::arrive(slf.as_any(), (true, None::<Seconds>))
     }
 }
 
@@ -189,7 +203,7 @@ impl SyncReader {
     }
 
     fn __next__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
-        slf.as_super().get().pull(slf.py(), |_| Err(PyStopIteration::new_err(())))
+        slf.as_super().get().pull(slf.py(), None, |_| Err(PyStopIteration::new_err(())))
     }
 }
 

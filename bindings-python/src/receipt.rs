@@ -1,6 +1,13 @@
 //! `Receipt`: the pending result of an append in the blocking API.
 
-use crate::{blocking::ResultSlot, caller::Caller, errors, fork_guard::ForkGuard, gate};
+use crate::{
+    blocking::ResultSlot,
+    caller::Caller,
+    durations::{self, Seconds},
+    errors,
+    fork_guard::ForkGuard,
+    gate,
+};
 use hstreamdb::{
     AppendOutcome, Receipt as CoreReceipt,
     bindings::{mark_seen, poll_receipt, receipt_result},
@@ -99,10 +106,11 @@ impl Receipt {
 impl Receipt {
     /// Waits for the append and returns the id (a list of ids for `submit_many`), or raises the append's error.
     ///
-    /// Raises the built-in `TimeoutError` after `timeout` seconds. The append continues in that case.
+    /// Raises the built-in `TimeoutError` after `timeout` seconds. The append continues in that case. `done` tells
+    /// this from an append that has failed with `hstreamdb.TimeoutError`.
     #[pyo3(signature = (timeout = None))]
-    fn result(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<Py<PyAny>> {
-        let timeout = seconds(timeout)?;
+    fn result(&self, py: Python<'_>, timeout: Option<Seconds>) -> PyResult<Py<PyAny>> {
+        let timeout = durations::timeout(timeout)?;
         // Creating an id is cheaper than caching it, which releases the GIL.
         if let Source::Record(receipt, _) = &*self.source
             && let Some(Ok(id)) = receipt_result(receipt)
@@ -118,8 +126,8 @@ impl Receipt {
 
     /// Waits for the append and returns its error, or `None`. Times out like `result`.
     #[pyo3(signature = (timeout = None))]
-    fn exception(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<Option<Py<PyAny>>> {
-        Ok(match self.wait(py, seconds(timeout)?)? {
+    fn exception(&self, py: Python<'_>, timeout: Option<Seconds>) -> PyResult<Option<Py<PyAny>>> {
+        Ok(match self.wait(py, durations::timeout(timeout)?)? {
             Ok(_) => None,
             Err(error) => Some(error.clone_ref(py).into_value(py).into_any()),
         })
@@ -137,10 +145,6 @@ impl Receipt {
     fn __repr__(&self) -> &'static str {
         if self.done() { "<Receipt: resolved>" } else { "<Receipt: pending>" }
     }
-}
-
-fn seconds(timeout: Option<f64>) -> PyResult<Option<Duration>> {
-    timeout.map(|seconds| crate::arguments::seconds("timeout", seconds)).transpose()
 }
 
 /// The id of a single record.

@@ -1,12 +1,8 @@
 //! Sends the outcomes and deadline extensions of records and batches to their consumer.
 
-use crate::{errors, gate};
+use crate::{durations::Seconds, errors, gate, handler_context};
 use hstreamdb::{Acker, Error, ErrorKind, RecordId};
-use pyo3::{
-    exceptions::{PyTypeError, PyValueError},
-    prelude::*,
-    types::PyDelta,
-};
+use pyo3::{exceptions::PyTypeError, prelude::*};
 use std::time::Duration;
 
 /// The application's decision about delivered records.
@@ -56,18 +52,17 @@ impl Settlement {
                 "it came from a reader or is a copy; only what a consumer delivered can be acknowledged",
             )),
         };
-        sent.map_err(|error| errors::raise(py, &error))
+        sent.map_err(|error| errors::raise(py, &error))?;
+        match self {
+            Settlement::Reject(reason) if !ids.is_empty() => handler_context::trace_rejection(py, reason),
+            _ => Ok(()),
+        }
     }
 }
 
 /// Converts seconds or a `timedelta`.
 pub fn delay_of(value: &Bound<'_, PyAny>) -> PyResult<Duration> {
-    let _staying = gate::stay(value.py());
-    let seconds: f64 = if value.is_instance_of::<PyDelta>() {
-        value.call_method0("total_seconds")?.extract()?
-    } else {
-        value.extract().map_err(|_| PyTypeError::new_err("delay: expected seconds or a timedelta"))?
-    };
-    Duration::try_from_secs_f64(seconds)
-        .map_err(|_| PyValueError::new_err(format!("delay: {seconds} is not a time span in seconds")))
+    let seconds: Seconds =
+        value.extract().map_err(|_| PyTypeError::new_err("delay: expected seconds or a timedelta"))?;
+    seconds.duration("delay")
 }

@@ -115,19 +115,20 @@ class Options(ServerTestCase):
 
         run(main())
 
-    def test_the_stub_names_every_option_of_streams_and_subscriptions(self):
+    def test_the_stub_names_every_option(self):
         import os
+        import re
 
         text = ""
-        for stub in ("_native.pyi", "_calls.pyi"):
+        for stub in ("_native.pyi", "_options.pyi"):
             with open(os.path.join(os.path.dirname(hstreamdb.__file__), stub), encoding="utf-8") as file:
                 text += file.read()
         table = hstreamdb.option_table()
         self.assertGreater(len(table), 20)
         for option in table:
             self.assertTrue(option["doc"])
-            if option["scope"] in ("stream", "subscription"):
-                self.assertIn("%s: " % option["name"], text)
+            keyword = option["name"].replace("if_not_exists", "exist_ok")
+            self.assertTrue(re.search(r"\n    %s_?: " % keyword, text), keyword)
         for name, member in vars(_native).items():
             if inspect.isclass(member) and not name.startswith("_"):
                 self.assertIn("class %s" % name, text)

@@ -45,7 +45,7 @@ class Positions(ServerTestCase):
                 async with client.single_shard_reader(stream) as reader:
                     at_first = reader.position
                     # The batch arrives after its task was cancelled.
-                    lost = reader._pull(False)
+                    lost = reader._pull((False, None))
                     await asyncio.wait([lost])
                     self.assertEqual(reader.position, at_first)
                     reader._put_back(lost.result())

@@ -370,8 +370,9 @@ class Parity(unittest.TestCase):
             for method in set(here) & set(there):
                 if method == "append_nowait":
                     continue
-                wanted = here[method].replace("Awaitable[", "").replace("async ", "")
-                if "Awaitable[" in here[method]:
+                wanted = here[method].replace("Future[", "").replace("async ", "")
+                wanted = re.sub(r"\b_(Handler|ContextHandler|OnFailure)\b", r"_Sync\1", wanted)
+                if "Future[" in here[method]:
                     wanted = self.without_last_bracket(wanted)
                 for handle in self.PAIRS:
                     wanted = re.sub(r'"%s\b' % handle, '"Sync%s' % handle, wanted)

@@ -54,16 +54,20 @@ class Tracing(SubscriptionCase):
         parents = [ids(span.parent) for span in (send, process, inner)]
         self.assertEqual(parents, [ids(span.context) for span in (outer, send, process)])
         self.assertEqual([ids(link.context) for link in process.links], [ids(send.context)])
-        for span, operation, kind, destination in (
-            (send, "send", "PRODUCER", "messaging.destination.name"),
-            (process, "process", "CONSUMER", "messaging.destination.subscription.name"),
-        ):
+        host, port = self.client.nodes[0].address.split(":")
+        origin = {
+            "messaging.destination.subscription.name": name,
+            "server.address": host,
+            "server.port": int(port),
+        }
+        for span, operation, kind, own in ((send, "send", "PRODUCER", {}), (process, "process", "CONSUMER", origin)):
             self.assertEqual((span.name, span.kind.name), ("%s %s" % (operation, name), kind))
             expected = {
                 "messaging.system": "hstreamdb",
                 "messaging.operation.name": operation,
                 "messaging.operation.type": operation,
-                destination: name,
+                "messaging.destination.name": name,
+                **own,
                 "messaging.destination.partition.id": str(record_id.shard_id),
                 "messaging.message.id": str(record_id),
                 "messaging.message.body.size": 3,
@@ -111,6 +115,23 @@ class Tracing(SubscriptionCase):
         self.assertEqual([span.attributes["error.type"] for span in spans], ["not_found"] + ["ZeroDivisionError"] * 2)
         self.assertEqual({span.status.status_code.name for span in spans}, {"ERROR"})
         self.assertEqual([event.name for event in spans[1].events], ["exception"])
+
+    def test_a_process_span_names_the_stream_and_shows_a_rejection(self):
+        stream = self.subscribe([b"bad", b"good"], max_deliveries=2)
+        self.client.create_subscription(
+            stream + "_other", stream, offset="earliest", max_deliveries=2, dead_letter_stream=stream + "_dead"
+        )
+
+        def handle(record):
+            with self.span("inner"):
+                record.reject("it is bad") if record.payload == b"bad" else consumer.stop()
+
+        with self.traced.consumer(stream + "_other") as consumer:
+            consumer.run_records(handle)
+        bad, good = self.spans("process")
+        self.assertEqual((good.name, good.attributes["messaging.destination.name"]), ("process " + stream, stream))
+        self.assertEqual((bad.status.description, bad.attributes["error.type"]), ("it is bad", "rejected"))
+        self.assertEqual([span.status.is_ok for span in (bad, good, *self.spans("inner"))], [False, True, True, True])
 
     def test_without_an_sdk_nothing_is_added(self):
         name = self.subscribe()

@@ -6,7 +6,10 @@ from . import _native
 from ._native import Client
 
 if TYPE_CHECKING:
-    from ._native import NameResolver, Option, TokenProvider
+    from typing_extensions import Unpack
+
+    from ._native import NameResolver, TokenProvider
+    from ._options import ClientOptions
 
 
 class Connecting:
@@ -18,6 +21,10 @@ class Connecting:
     def __await__(self) -> Generator[Any, None, Client]:
         client: Generator[Any, None, Client] = self._future.__await__()
         return client
+
+    def cancel(self, *message: Any, **named: Any) -> bool:
+        """Cancels the attempt to connect, like `asyncio.Future.cancel`."""
+        return bool(self._future.cancel(*message, **named))
 
     async def __aenter__(self) -> Client:
         return await self
@@ -41,7 +48,7 @@ def connect(
     token_provider: "Optional[TokenProvider]" = None,
     name_resolver: "Optional[NameResolver]" = None,
     tracing: Any = False,
-    **options: "Option",
+    **options: "Unpack[ClientOptions]",
 ) -> Connecting:
     """Connects to a cluster: `hstream://host:6570,host2`, or `hstreams://` for TLS. One reachable address is enough.
 

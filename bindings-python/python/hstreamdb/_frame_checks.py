@@ -10,11 +10,13 @@ def lossy_column(table: Any) -> Optional[Tuple[str, str]]:
     """Returns the name of such a column and the reason, or `None`."""
     # A table can have one of their types only if the module is already imported.
     polars, pandas = sys.modules.get("polars"), sys.modules.get("pandas")
-    if isinstance(table, getattr(polars, "DataFrame", ())):
+    polars_frame: Any = getattr(polars, "DataFrame", ())
+    pandas_frame: Any = getattr(pandas, "DataFrame", ())
+    if isinstance(table, polars_frame):
         for name, dtype in table.schema.items():
             if dtype == getattr(polars, "Object", None):
                 return name, "polars exports only the addresses in an Object column; convert it with map_elements"
-    elif isinstance(table, getattr(pandas, "DataFrame", ())):
+    elif isinstance(table, pandas_frame):
         levels = [table.index.get_level_values(n) for n in range(table.index.nlevels)]
         for name, column in [*table.items(), *((level.name or "index", level) for level in levels)]:
             reason = _loss(column.dropna().tolist()) if column.dtype == "object" else None

@@ -32,6 +32,7 @@ class Handling:
 
     def __init__(self, consumer: Any, handler: Handler, on_failure: OnFailure, with_context: bool) -> None:
         self._subscription = consumer.subscription
+        self._origin = consumer._origin
         self._tracer = consumer._tracer
         self._handler = handler
         self._on_failure = on_failure
@@ -92,7 +93,7 @@ class Handling:
                 if self._tracer is None:
                     check_result("a handler", self._call_handler(call), True)
                 else:
-                    with self._tracer.process(self._subscription, call.work):
+                    with self._tracer.process(self._subscription, *self._origin(), call.work):
                         check_result("a handler", self._call_handler(call), True)
             except UnusableHandler as error:
                 self._stop(call, "the handler did not run", error)
@@ -110,7 +111,7 @@ class Handling:
             current_handler.reset(before)
 
     async def _await_in_span(self, call: Any) -> None:
-        with self._tracer.process(self._subscription, call.work):
+        with self._tracer.process(self._subscription, *self._origin(), call.work):
             result = self._call_handler(call)
             if _is_awaitable(result):
                 await result

@@ -1,6 +1,7 @@
 # `cargo run -p hstreamdb-surface` copies the docstrings from the sources of the extension. Edit them there.
+import builtins
+from asyncio import Future
 from datetime import date, timedelta
-from os import PathLike
 from typing import (
     Any,
     Awaitable,
@@ -15,16 +16,28 @@ from typing import (
     Optional,
     Protocol,
     Sequence,
+    Sized,
     Tuple,
     Type,
     Union,
     final,
     overload,
 )
+from uuid import UUID
 
-from typing_extensions import TypeVar
+from typing_extensions import Literal, TypeVar, Unpack
 
 from ._calls import ClientCalls, SyncClientCalls
+from ._options import (
+    AppendOptions,
+    ClientOptions,
+    ConsumerOptions,
+    FailureAction,
+    HandlerOptions,
+    PolledReaderOptions,
+    ProducerOptions,
+    ReaderOptions,
+)
 from .codec import Codec
 from .record_id import RecordId
 from .reports import (
@@ -37,6 +50,7 @@ from .reports import (
     QueryWarning,
     ScanProgress,
     StopReport,
+    TableReport,
 )
 from .resources import ClientEvent, Node, ReadGap
 
@@ -44,42 +58,50 @@ __version__: str
 ERROR_CLASSES: List[Type["HStreamError"]]
 
 Payload = Union[bytes, bytearray, memoryview, str, Dict[str, Any], "HRecord", "ReceivedRecord[Any]"]
-Keys = Union[None, str, Iterable[Optional[str]]]
+Key = Union[str, int, UUID]
+Keys = Union[None, Key, Iterable[Optional[Key]]]
 Attributes = Union[None, Mapping[str, str], Iterable[Tuple[str, str]]]
 ManyAttributes = Union[Attributes, Iterable[Attributes]]
 #: A record id is a `RecordId` or any tuple of its three numbers.
 Id = Union[RecordId, Tuple[int, int, int]]
-#: A time is a `datetime`, a `date` (midnight), ISO 8601 text or milliseconds since 1970.
-Offset = Union[str, float, date, Id]
-Option = Union[
-    None,
-    bool,
-    int,
-    float,
-    str,
-    bytes,
-    timedelta,
-    date,
-    Mapping[str, str],
-    Sequence[str],
-    "PathLike[str]",
-    Id,
-    "StreamPosition",
-]
+#: A time is a `datetime`, a `date` (midnight), ISO 8601 text, milliseconds since 1970 or a `timedelta` before now.
+Offset = Union[str, float, date, timedelta, Id]
+Seconds = Union[float, timedelta]
 #: A sequence for `$1` and `?`, or a mapping for `$name` and `:name`.
 Params = Union[None, Sequence[object], Mapping[str, object]]
-Token = Union[str, Tuple[str, float]]
+Token = Union[str, Tuple[str, Seconds]]
 TokenProvider = Callable[[], Union[Token, Awaitable[Token]]]
 NameResolver = Callable[[str], Union[Iterable[str], Awaitable[Iterable[str]]]]
-#: Seconds, or a `timedelta`.
-_Delay = Union[None, float, timedelta]
-_OnFailure = Callable[[HandlerFailure], Union[str, _Delay, Awaitable[Union[str, _Delay]]]]
+_Decision = Union[FailureAction, Seconds, None]
+#: The result of a plain function, which the client ignores. It excludes generators and coroutines, which would not run.
+_Ignored = Union[None, float, Sized, "Receipt"]
+_OnFailure = Callable[[HandlerFailure], Union[_Decision, Awaitable[_Decision]]]
+_SyncOnFailure = Callable[[HandlerFailure], _Decision]
 #: The type of received values, and of the values that a producer takes. The defaults apply without a codec.
-_T = TypeVar("_T", default=Union[bytes, Dict[str, Any]])
+_T = TypeVar("_T", default=Any)
 _P = TypeVar("_P", default=Payload)
 _V = TypeVar("_V")
-_Codec = Union[Type[_V], Codec[_V], None]
-_Handler = Union[Callable[[_V], Any], Callable[[_V, "HandlerContext"], Any]]
+_V_co = TypeVar("_V_co", covariant=True)
+_V_contra = TypeVar("_V_contra", contravariant=True)
+
+class _TypeAdapter(Protocol[_V_co]):
+    def validate_python(self, __value: Any) -> _V_co: ...
+
+#: `A | B`. Its arguments are `Any`, which keeps mypy from inferring `A` alone.
+class _UnionOfClasses(Protocol[_V_co]):
+    @property
+    def __args__(self) -> Tuple[_V_co, ...]: ...
+
+#: `Union[A, B]`, for which the value type becomes `Any`.
+class _SpecialForm(Protocol[_V_contra]):
+    def __getitem__(self, __parameters: _V_contra) -> object: ...
+
+_Codec = Union[Type[_V], Codec[_V], _TypeAdapter[_V], _UnionOfClasses[_V], _SpecialForm[_V], None]
+_Callback = Callable[[_V], Union[_Ignored, Future[Any]]]
+_Handler = Callable[[_V], Union[_Ignored, Awaitable[object]]]
+_ContextHandler = Callable[[_V, "HandlerContext"], Union[_Ignored, Awaitable[object]]]
+_SyncHandler = Callable[[_V], _Ignored]
+_SyncContextHandler = Callable[[_V, "HandlerContext"], _Ignored]
 
 def connect(
     url: str,
@@ -87,8 +109,8 @@ def connect(
     token_provider: Optional[TokenProvider] = ...,
     name_resolver: Optional[NameResolver] = ...,
     tracing: Any = ...,
-    **options: Option,
-) -> Awaitable["Client"]:
+    **options: Unpack[ClientOptions],
+) -> Future["Client"]:
     """Implements `hstreamdb.connect` and returns a future."""
 
 def _connect_sync(url: str, **options: Any) -> "SyncClient": ...
@@ -112,11 +134,12 @@ def plain_row(row: Dict[str, Any]) -> Dict[str, Any]:
     {'city': 'Ulm', 'n': 22}
     """
 
+def _native_values(fields: Dict[str, Any]) -> Dict[str, Any]: ...
 def hrecord_encode(value: Dict[str, Any]) -> bytes:
-    """Encodes a dict as a structured record. Numbers become floats.
+    """Encodes a dict as a structured record. Times, decimals, bytes and large integers get type labels.
 
-    Raises `InvalidArgumentError` if the dict cannot be stored. This includes integers beyond 2**53 that
-    a float cannot represent exactly; store those as strings.
+    Raises `TypeError` or `InvalidArgumentError`, with the name of the field, if the dict cannot be
+    stored.
     """
 
 def hrecord_decode(encoded: bytes) -> Dict[str, Any]:
@@ -203,19 +226,19 @@ class ReceivedRecord(Generic[_T]):
     def __new__(
         cls,
         value: Payload,
-        key: Optional[str] = None,
+        key: Optional[Key] = None,
         attributes: Attributes = None,
         *,
         codec: None = None,
         id: Optional[Id] = None,
         publish_time_ms: int = 0,
         delivery_count: int = 1,
-    ) -> "ReceivedRecord[Union[bytes, Dict[str, Any]]]": ...
+    ) -> "ReceivedRecord[Any]": ...
     @overload
     def __new__(
         cls,
         value: _V,
-        key: Optional[str] = None,
+        key: Optional[Key] = None,
         attributes: Attributes = None,
         *,
         codec: _Codec[_V] = None,
@@ -238,7 +261,7 @@ class ReceivedRecord(Generic[_T]):
         """
 
     @property
-    def kind(self) -> str:
+    def kind(self) -> Literal["raw", "hrecord"]:
         """`"raw"` or `"hrecord"`."""
 
     @property
@@ -249,9 +272,12 @@ class ReceivedRecord(Generic[_T]):
     def publish_time_ms(self) -> int:
         """Time of the append in milliseconds since 1970, set by the server."""
 
-    def value(self) -> _T:
+    def value(self, *, native: bool = ...) -> _T:
         """Returns the value that the codec decodes. Without a codec: bytes for a raw record, a dict for a
         structured one.
+
+        The dict shows type labels, such as `{"$numberDecimal": "12.50"}`. With `native=True` it has
+        `Decimal`, `datetime` and other native values instead.
 
         Raises `CodecError` if a structured record is malformed or the codec refuses the record.
         """
@@ -279,7 +305,7 @@ class ReceivedRecord(Generic[_T]):
         has stopped.
         """
 
-    def nack(self, delay: _Delay = None) -> None:
+    def nack(self, delay: Optional[Seconds] = None) -> None:
         """Asks the server to redeliver this record after `delay`, in seconds or as a `timedelta`. Never
         blocks.
 
@@ -287,7 +313,7 @@ class ReceivedRecord(Generic[_T]):
         instead. Raises the errors of `ack`.
         """
 
-    def postpone(self, delay: Union[float, timedelta]) -> None:
+    def postpone(self, delay: Seconds) -> None:
         """Like `nack`, but the attempt does not count. Use it for a rate limit.
 
         Raises the errors of `ack`, and `FailedPreconditionError` if the session has no lease.
@@ -356,7 +382,7 @@ class ReceivedBatch(Generic[_T]):
     def rows(self, *, native: bool = ...) -> List[Dict[str, Any]]:
         """Returns `ReceivedRecord.row` of every record."""
 
-    def values(self) -> List[_T]:
+    def values(self, *, native: bool = ...) -> List[_T]:
         """Returns `ReceivedRecord.value` of every record."""
 
     @property
@@ -385,10 +411,10 @@ class ReceivedBatch(Generic[_T]):
         stopped.
         """
 
-    def nack(self, delay: _Delay = None) -> None:
+    def nack(self, delay: Optional[Seconds] = None) -> None:
         """Like `ReceivedRecord.nack`, for every record of the batch."""
 
-    def postpone(self, delay: Union[float, timedelta]) -> None:
+    def postpone(self, delay: Seconds) -> None:
         """Like `ReceivedRecord.postpone`, for every record of the batch."""
 
     def extend(self) -> None:
@@ -447,14 +473,15 @@ class Receipt:
     Dropping a receipt does not cancel the append. Threads can share it.
     """
 
-    def result(self, timeout: Optional[float] = None) -> Any:
+    def result(self, timeout: Optional[Seconds] = None) -> Any:
         """Waits for the append and returns the id (a list of ids for `submit_many`), or raises the append's
         error.
 
         Raises the built-in `TimeoutError` after `timeout` seconds. The append continues in that case.
+        `done` tells this from an append that has failed with `hstreamdb.TimeoutError`.
         """
 
-    def exception(self, timeout: Optional[float] = None) -> Optional[BaseException]:
+    def exception(self, timeout: Optional[Seconds] = None) -> Optional[BaseException]:
         """Waits for the append and returns its error, or `None`. Times out like `result`."""
 
     def done(self) -> bool:
@@ -466,9 +493,9 @@ class Client(ClientCalls):
 
     One client per process is enough: tasks, threads and event loops can share it.
 
-    Management calls take `timeout`, a limit in seconds for the whole call. By default the client's
-    timeouts apply. After `OutcomeUnknownError` the change may have been applied; the client has not
-    retried it.
+    Management calls take `timeout`, a limit for the whole call, in seconds or as a `timedelta`. By
+    default the client's timeouts apply. After `OutcomeUnknownError` the change may have been applied;
+    the client has not retried it.
     """
 
     @property
@@ -490,7 +517,7 @@ class Client(ClientCalls):
         Counters and gauges are numbers. Durations are tuples of count, total seconds and maximum seconds.
         """
 
-    def close(self, timeout: Optional[float] = ...) -> Awaitable[None]:
+    def close(self, timeout: Optional[Seconds] = ...) -> Future[None]:
         """Closes the client gracefully. Idempotent.
 
         Producers flush and consumers send their acks. Remaining calls then fail with `ClosedError`, and the
@@ -504,14 +531,19 @@ class Client(ClientCalls):
     def append(
         self,
         stream: str,
-        payload: Payload,
-        key: Optional[str] = None,
+        payload: Union[_V, Payload],
+        key: Optional[Key] = None,
         attributes: Attributes = None,
-        **options: Option,
-    ) -> Awaitable[RecordId]:
+        *,
+        codec: _Codec[_V] = None,
+        **options: Unpack[AppendOptions],
+    ) -> Future[RecordId]:
         """Appends one record and returns its id once it is stored.
 
         Use it for occasional records. A `producer` has more options and pipelines its appends.
+
+        `codec` is as for `producer`. An instance of a dataclass, or of a pydantic, msgspec or protobuf
+        class, needs none.
 
         Options: `compression`, `compression_level`.
 
@@ -521,15 +553,19 @@ class Client(ClientCalls):
     def append_many(
         self,
         stream: str,
-        payloads: Iterable[Payload],
+        payloads: Iterable[Union[_V, Payload]],
         keys: Keys = None,
         attributes: ManyAttributes = None,
-        **options: Option,
-    ) -> Awaitable[List[RecordId]]:
+        *,
+        codec: _Codec[_V] = None,
+        **options: Unpack[AppendOptions],
+    ) -> Future[List[RecordId]]:
         """Appends records in order and returns their ids once all are stored.
 
         Arguments as for `Producer.append_many`. The records of a shard form one batch if they fit. Options:
         `compression`, `compression_level`.
+
+        Without `codec`, a list of models has the class of its first item as the codec.
 
         Raises the errors of `append`. The error of the first failed record has the attributes `ids` and
         `errors`.
@@ -540,8 +576,8 @@ class Client(ClientCalls):
         reader_id: str,
         max_batches: int = 1,
         *,
-        wait: float = 0.0,
-    ) -> Awaitable[List[ReceivedBatch]]:
+        wait: Seconds = 0.0,
+    ) -> Future[List[ReceivedBatch]]:
         """Polls a server-side reader once and returns up to `max_batches` batches.
 
         The reader can belong to any program. The list is empty if nothing arrives within the reader's own
@@ -560,8 +596,8 @@ class Client(ClientCalls):
         stream: str,
         *,
         codec: _Codec[_P] = None,
-        on_batch: Optional[Callable[[BatchReport], Any]] = None,
-        **options: Option,
+        on_batch: Optional[_Callback[BatchReport]] = None,
+        **options: Unpack[ProducerOptions],
     ) -> "Producer[_P]":
         """Creates a producer for a stream.
 
@@ -580,8 +616,8 @@ class Client(ClientCalls):
         subscription: str,
         *,
         codec: _Codec[_T] = None,
-        on_event: Optional[Callable[[ConsumerEvent], Any]] = None,
-        **options: Option,
+        on_event: Optional[_Callback[ConsumerEvent]] = None,
+        **options: Unpack[ConsumerOptions],
     ) -> "Consumer[_T]":
         """Creates a consumer for a subscription.
 
@@ -595,30 +631,36 @@ class Client(ClientCalls):
         Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
         """
 
-    def shard_reader(self, stream: str, shard_id: int, *, codec: _Codec[_T] = None, **options: Option) -> "Reader[_T]":
+    def shard_reader(
+        self, stream: str, shard_id: int, *, codec: _Codec[_T] = None, **options: Unpack[ReaderOptions]
+    ) -> "Reader[_T]":
         """Creates a reader for one shard.
 
         Takes the options of scope `reader` in `option_table()`, such as `from_`, `until` and `max_batches`.
-        `from_` is `"earliest"`, `"latest"`, a `RecordId`, a `datetime`, milliseconds since 1970, or the
-        `StreamPosition` of an earlier reader. `codec` is as for `consumer`.
+        `from_` is `"earliest"`, `"latest"`, a `RecordId`, a `datetime`, milliseconds since 1970, a
+        `timedelta` before now, or the `StreamPosition` of an earlier reader. `codec` is as for `consumer`.
 
         Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
         """
 
-    def stream_reader(self, stream: str, *, codec: _Codec[_T] = None, **options: Option) -> "Reader[_T]":
+    def stream_reader(self, stream: str, *, codec: _Codec[_T] = None, **options: Unpack[ReaderOptions]) -> "Reader[_T]":
         """Creates a reader for all shards of a stream, ordered within each shard. Options and errors as for
         `shard_reader`.
         """
 
-    def single_shard_reader(self, stream: str, *, codec: _Codec[_T] = None, **options: Option) -> "Reader[_T]":
+    def single_shard_reader(
+        self, stream: str, *, codec: _Codec[_T] = None, **options: Unpack[ReaderOptions]
+    ) -> "Reader[_T]":
         """Creates a reader for a stream that has exactly one shard. Options and errors as for `shard_reader`."""
 
-    def key_reader(self, stream: str, key: str, *, codec: _Codec[_T] = None, **options: Option) -> "Reader[_T]":
+    def key_reader(
+        self, stream: str, key: Key, *, codec: _Codec[_T] = None, **options: Unpack[ReaderOptions]
+    ) -> "Reader[_T]":
         """Creates a reader for the records of one key. It ends at the record that was newest when it opened.
         Options and errors as for `shard_reader`.
         """
 
-    def polled_reader(self, stream: str, shard_id: int, **options: Option) -> "PolledReader":
+    def polled_reader(self, stream: str, shard_id: int, **options: Unpack[PolledReaderOptions]) -> "PolledReader":
         """Creates a reader for one shard that polls a server-side reader.
 
         Options: `from_`, `timeout_ms` (how long a read waits) and `reader_id`.
@@ -662,9 +704,9 @@ class SyncClient(SyncClientCalls):
 
     One client per process is enough: threads can share it.
 
-    Management calls take `timeout`, a limit in seconds for the whole call. By default the client's
-    timeouts apply. After `OutcomeUnknownError` the change may have been applied; the client has not
-    retried it.
+    Management calls take `timeout`, a limit for the whole call, in seconds or as a `timedelta`. By
+    default the client's timeouts apply. After `OutcomeUnknownError` the change may have been applied;
+    the client has not retried it.
     """
 
     @property
@@ -686,7 +728,7 @@ class SyncClient(SyncClientCalls):
         Counters and gauges are numbers. Durations are tuples of count, total seconds and maximum seconds.
         """
 
-    def close(self, timeout: Optional[float] = ...) -> None:
+    def close(self, timeout: Optional[Seconds] = ...) -> None:
         """Closes the client gracefully. Idempotent.
 
         Producers flush and consumers send their acks. Remaining calls then fail with `ClosedError`, and the
@@ -700,14 +742,19 @@ class SyncClient(SyncClientCalls):
     def append(
         self,
         stream: str,
-        payload: Payload,
-        key: Optional[str] = None,
+        payload: Union[_V, Payload],
+        key: Optional[Key] = None,
         attributes: Attributes = None,
-        **options: Option,
+        *,
+        codec: _Codec[_V] = None,
+        **options: Unpack[AppendOptions],
     ) -> RecordId:
         """Appends one record and returns its id once it is stored.
 
         Use it for occasional records. A `producer` has more options and pipelines its appends.
+
+        `codec` is as for `producer`. An instance of a dataclass, or of a pydantic, msgspec or protobuf
+        class, needs none.
 
         Options: `compression`, `compression_level`.
 
@@ -717,21 +764,25 @@ class SyncClient(SyncClientCalls):
     def append_many(
         self,
         stream: str,
-        payloads: Iterable[Payload],
+        payloads: Iterable[Union[_V, Payload]],
         keys: Keys = None,
         attributes: ManyAttributes = None,
-        **options: Option,
+        *,
+        codec: _Codec[_V] = None,
+        **options: Unpack[AppendOptions],
     ) -> List[RecordId]:
         """Appends records in order and returns their ids once all are stored.
 
         Arguments as for `Producer.append_many`. The records of a shard form one batch if they fit. Options:
         `compression`, `compression_level`.
 
+        Without `codec`, a list of models has the class of its first item as the codec.
+
         Raises the errors of `append`. The error of the first failed record has the attributes `ids` and
         `errors`.
         """
 
-    def read_shard_reader(self, reader_id: str, max_batches: int = 1, *, wait: float = 0.0) -> List[ReceivedBatch]:
+    def read_shard_reader(self, reader_id: str, max_batches: int = 1, *, wait: Seconds = 0.0) -> List[ReceivedBatch]:
         """Polls a server-side reader once and returns up to `max_batches` batches.
 
         The reader can belong to any program. The list is empty if nothing arrives within the reader's own
@@ -750,8 +801,8 @@ class SyncClient(SyncClientCalls):
         stream: str,
         *,
         codec: _Codec[_P] = None,
-        on_batch: Optional[Callable[[BatchReport], Any]] = None,
-        **options: Option,
+        on_batch: Optional[_Callback[BatchReport]] = None,
+        **options: Unpack[ProducerOptions],
     ) -> "SyncProducer[_P]":
         """Creates a producer for a stream.
 
@@ -770,8 +821,8 @@ class SyncClient(SyncClientCalls):
         subscription: str,
         *,
         codec: _Codec[_T] = None,
-        on_event: Optional[Callable[[ConsumerEvent], Any]] = None,
-        **options: Option,
+        on_event: Optional[_Callback[ConsumerEvent]] = None,
+        **options: Unpack[ConsumerOptions],
     ) -> "SyncConsumer[_T]":
         """Creates a consumer for a subscription.
 
@@ -791,31 +842,37 @@ class SyncClient(SyncClientCalls):
         shard_id: int,
         *,
         codec: _Codec[_T] = None,
-        **options: Option,
+        **options: Unpack[ReaderOptions],
     ) -> "SyncReader[_T]":
         """Creates a reader for one shard.
 
         Takes the options of scope `reader` in `option_table()`, such as `from_`, `until` and `max_batches`.
-        `from_` is `"earliest"`, `"latest"`, a `RecordId`, a `datetime`, milliseconds since 1970, or the
-        `StreamPosition` of an earlier reader. `codec` is as for `consumer`.
+        `from_` is `"earliest"`, `"latest"`, a `RecordId`, a `datetime`, milliseconds since 1970, a
+        `timedelta` before now, or the `StreamPosition` of an earlier reader. `codec` is as for `consumer`.
 
         Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
         """
 
-    def stream_reader(self, stream: str, *, codec: _Codec[_T] = None, **options: Option) -> "SyncReader[_T]":
+    def stream_reader(
+        self, stream: str, *, codec: _Codec[_T] = None, **options: Unpack[ReaderOptions]
+    ) -> "SyncReader[_T]":
         """Creates a reader for all shards of a stream, ordered within each shard. Options and errors as for
         `shard_reader`.
         """
 
-    def single_shard_reader(self, stream: str, *, codec: _Codec[_T] = None, **options: Option) -> "SyncReader[_T]":
+    def single_shard_reader(
+        self, stream: str, *, codec: _Codec[_T] = None, **options: Unpack[ReaderOptions]
+    ) -> "SyncReader[_T]":
         """Creates a reader for a stream that has exactly one shard. Options and errors as for `shard_reader`."""
 
-    def key_reader(self, stream: str, key: str, *, codec: _Codec[_T] = None, **options: Option) -> "SyncReader[_T]":
+    def key_reader(
+        self, stream: str, key: Key, *, codec: _Codec[_T] = None, **options: Unpack[ReaderOptions]
+    ) -> "SyncReader[_T]":
         """Creates a reader for the records of one key. It ends at the record that was newest when it opened.
         Options and errors as for `shard_reader`.
         """
 
-    def polled_reader(self, stream: str, shard_id: int, **options: Option) -> "SyncPolledReader":
+    def polled_reader(self, stream: str, shard_id: int, **options: Unpack[PolledReaderOptions]) -> "SyncPolledReader":
         """Creates a reader for one shard that polls a server-side reader.
 
         Options: `from_`, `timeout_ms` (how long a read waits) and `reader_id`.
@@ -869,7 +926,14 @@ class Producer(Generic[_P]):
     def pending(self) -> Pending:
         """The number of unresolved records and their payload bytes, as `Pending`."""
 
-    def open(self) -> Awaitable["Producer[_P]"]:
+    @property
+    def last_sequence(self) -> Optional[int]:
+        """The highest sequence number that any shard has stored for the producer's name, or `None`.
+
+        With several shards, lower numbers can be missing after an interrupted run.
+        """
+
+    def open(self) -> Future["Producer[_P]"]:
         """Looks up the stream's shards and returns the open producer.
 
         Raises `NotFoundError` for an unknown stream, `UnavailableError`, `TimeoutError` or `ClosedError`.
@@ -878,17 +942,19 @@ class Producer(Generic[_P]):
     def append(
         self,
         payload: Union[_P, ReceivedRecord[Any]],
-        key: Optional[str] = None,
+        key: Optional[Key] = None,
         attributes: Attributes = None,
         *,
         sequence: Optional[int] = None,
-    ) -> Awaitable[RecordId]:
+    ) -> Future[RecordId]:
         """Appends one record and returns its id once it is stored.
 
-        A bytes-like or `str` payload is a raw record, and a dict is a structured record. `attributes` is a
-        mapping or pairs of strings. A `ReceivedRecord` keeps its kind, and also its key and attributes
-        unless you override them. A producer with a codec encodes every other value with it. A producer with
-        a `name` needs an increasing `sequence` number for each record.
+        A bytes-like or `str` payload is a raw record, and a dict is a structured record. `key` is a string,
+        an integer or a UUID. `attributes` is a mapping or pairs of strings.
+
+        A `ReceivedRecord` keeps its kind, and also its key and attributes unless you override them. A
+        producer with a codec encodes every other value with it. A producer with a `name` needs an
+        increasing `sequence` number for each record.
 
         For throughput, call it many times before awaiting: records appended while others are in flight
         share a batch.
@@ -904,11 +970,11 @@ class Producer(Generic[_P]):
     def append_nowait(
         self,
         payload: Union[_P, ReceivedRecord[Any]],
-        key: Optional[str] = None,
+        key: Optional[Key] = None,
         attributes: Attributes = None,
         *,
         sequence: Optional[int] = None,
-    ) -> Awaitable[RecordId]:
+    ) -> Future[RecordId]:
         """Like `append`, but raises `OverloadedError` instead of waiting for buffer space.
 
         With `hstreamdb.sync` it returns a `Receipt` instead of waiting for the outcome.
@@ -921,13 +987,13 @@ class Producer(Generic[_P]):
         attributes: ManyAttributes = None,
         *,
         sequences: Optional[Iterable[int]] = None,
-    ) -> Awaitable[List[RecordId]]:
+    ) -> Future[List[RecordId]]:
         """Appends records in order and returns their ids once all are stored. This is the fastest way to
         append.
 
-        `keys` is one key per payload, one string for all, or `None`. `attributes` is one mapping per
-        payload, one for all, or `None`. `sequences` is one number per payload, such as a `range`, for a
-        producer with a `name`.
+        `keys` is one key per payload, one key for all, or `None`. `attributes` is one mapping per payload,
+        one for all, or `None`. `sequences` is one number per payload, such as a `range`, for a producer
+        with a `name`.
 
         Raises the errors of `append`. If only some records fail, it raises the error of the first. Its
         `ids` has the id of each stored record and `None` for the others. Its `errors` is a list of `(start,
@@ -942,7 +1008,7 @@ class Producer(Generic[_P]):
         *,
         tag: int = 0,
         sequences: Optional[Iterable[int]] = None,
-    ) -> Awaitable[None]:
+    ) -> Future[None]:
         """Appends records and waits only until the buffer accepts them. `on_batch` reports the outcome.
 
         `tag` is a non-zero number that identifies these records in `BatchReport.parts`. A record that joins
@@ -953,41 +1019,59 @@ class Producer(Generic[_P]):
         `on_batch` reports that part.
         """
 
-    def append_table(
-        self, table: _ArrowStream, *, key: Optional[str] = None, first_sequence: Optional[int] = None
-    ) -> Awaitable[int]:
+    @overload
+    def append_table(  # pyright: ignore[reportOverlappingOverload]
+        self,
+        table: _ArrowStream,
+        *,
+        key: Optional[str] = None,
+        first_sequence: int,
+        nan: Literal["error", "keep", "null"] = "error",
+    ) -> Future[TableReport]:
         """Appends each row of a table as a structured record, and returns the number of rows once all are
         stored.
 
         `table` is any object with `__arrow_c_stream__`: a table or stream of pyarrow, polars, pandas or
         DuckDB, or a reader. `key` names the partition key column, which stays in the record. Times,
-        decimals, bytes and large integers keep their types. A producer with a `name` numbers the rows from
-        `first_sequence`.
+        decimals, bytes and large integers keep their types. NaN and infinities are an error, unless `nan`
+        is `"keep"` or `"null"`.
+
+        A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`:
+        the number of rows, with `stored`, `skipped` and `last_sequence`.
 
         Raises `InvalidArgumentError` for a column or value that cannot be stored, and the errors of
         `append`. The error's `errors` lists the failed and the unsent rows as `(start, end, error)`. All
         other rows are stored.
         """
 
-    def flush(self) -> Awaitable[None]:
+    @overload
+    def append_table(
+        self,
+        table: _ArrowStream,
+        *,
+        key: Optional[str] = None,
+        first_sequence: Optional[int] = None,
+        nan: Literal["error", "keep", "null"] = "error",
+    ) -> Future[int]: ...
+    def flush(self) -> Future[None]:
         """Sends all open batches and waits until every earlier record is stored or has failed.
 
         Raises the first failure.
         """
 
-    def flush_key(self, key: str) -> Awaitable[None]:
+    def flush_key(self, key: Key) -> Future[None]:
         """Like `flush`, but only for the shard of `key`.
 
         Raises the first failure, or `RoutingError` if no shard covers the key.
         """
 
-    def flush_shard(self, shard_id: int) -> Awaitable[None]:
+    def flush_shard(self, shard_id: int) -> Future[None]:
         """Like `flush`, but only for one shard.
 
         Raises the first failure, or `RoutingError` if the stream has no such shard.
         """
 
-    def close(self, timeout: Optional[float] = ...) -> Awaitable[CloseReport]:
+    def close(self, timeout: Optional[Seconds] = ...) -> Future[CloseReport]:
         """Stops accepting records and returns a `CloseReport`. Idempotent.
 
         Waits at most `timeout` seconds (default 30; `None`: unlimited) for records in flight, then abandons
@@ -1015,6 +1099,13 @@ class SyncProducer(Generic[_P]):
     def pending(self) -> Pending:
         """The number of unresolved records and their payload bytes, as `Pending`."""
 
+    @property
+    def last_sequence(self) -> Optional[int]:
+        """The highest sequence number that any shard has stored for the producer's name, or `None`.
+
+        With several shards, lower numbers can be missing after an interrupted run.
+        """
+
     def open(self) -> "SyncProducer[_P]":
         """Looks up the stream's shards and returns the open producer.
 
@@ -1024,17 +1115,19 @@ class SyncProducer(Generic[_P]):
     def append(
         self,
         payload: Union[_P, ReceivedRecord[Any]],
-        key: Optional[str] = None,
+        key: Optional[Key] = None,
         attributes: Attributes = None,
         *,
         sequence: Optional[int] = None,
     ) -> RecordId:
         """Appends one record and returns its id once it is stored.
 
-        A bytes-like or `str` payload is a raw record, and a dict is a structured record. `attributes` is a
-        mapping or pairs of strings. A `ReceivedRecord` keeps its kind, and also its key and attributes
-        unless you override them. A producer with a codec encodes every other value with it. A producer with
-        a `name` needs an increasing `sequence` number for each record.
+        A bytes-like or `str` payload is a raw record, and a dict is a structured record. `key` is a string,
+        an integer or a UUID. `attributes` is a mapping or pairs of strings.
+
+        A `ReceivedRecord` keeps its kind, and also its key and attributes unless you override them. A
+        producer with a codec encodes every other value with it. A producer with a `name` needs an
+        increasing `sequence` number for each record.
 
         For throughput, call it many times before awaiting: records appended while others are in flight
         share a batch.
@@ -1050,7 +1143,7 @@ class SyncProducer(Generic[_P]):
     def append_nowait(
         self,
         payload: Union[_P, ReceivedRecord[Any]],
-        key: Optional[str] = None,
+        key: Optional[Key] = None,
         attributes: Attributes = None,
         *,
         sequence: Optional[int] = None,
@@ -1071,9 +1164,9 @@ class SyncProducer(Generic[_P]):
         """Appends records in order and returns their ids once all are stored. This is the fastest way to
         append.
 
-        `keys` is one key per payload, one string for all, or `None`. `attributes` is one mapping per
-        payload, one for all, or `None`. `sequences` is one number per payload, such as a `range`, for a
-        producer with a `name`.
+        `keys` is one key per payload, one key for all, or `None`. `attributes` is one mapping per payload,
+        one for all, or `None`. `sequences` is one number per payload, such as a `range`, for a producer
+        with a `name`.
 
         Raises the errors of `append`. If only some records fail, it raises the error of the first. Its
         `ids` has the id of each stored record and `None` for the others. Its `errors` is a list of `(start,
@@ -1099,29 +1192,47 @@ class SyncProducer(Generic[_P]):
         `on_batch` reports that part.
         """
 
+    @overload
     def append_table(
-        self, table: _ArrowStream, *, key: Optional[str] = None, first_sequence: Optional[int] = None
-    ) -> int:
+        self,
+        table: _ArrowStream,
+        *,
+        key: Optional[str] = None,
+        first_sequence: int,
+        nan: Literal["error", "keep", "null"] = "error",
+    ) -> TableReport:
         """Appends each row of a table as a structured record, and returns the number of rows once all are
         stored.
 
         `table` is any object with `__arrow_c_stream__`: a table or stream of pyarrow, polars, pandas or
         DuckDB, or a reader. `key` names the partition key column, which stays in the record. Times,
-        decimals, bytes and large integers keep their types. A producer with a `name` numbers the rows from
-        `first_sequence`.
+        decimals, bytes and large integers keep their types. NaN and infinities are an error, unless `nan`
+        is `"keep"` or `"null"`.
+
+        A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`:
+        the number of rows, with `stored`, `skipped` and `last_sequence`.
 
         Raises `InvalidArgumentError` for a column or value that cannot be stored, and the errors of
         `append`. The error's `errors` lists the failed and the unsent rows as `(start, end, error)`. All
         other rows are stored.
         """
 
+    @overload
+    def append_table(
+        self,
+        table: _ArrowStream,
+        *,
+        key: Optional[str] = None,
+        first_sequence: Optional[int] = None,
+        nan: Literal["error", "keep", "null"] = "error",
+    ) -> int: ...
     def flush(self) -> None:
         """Sends all open batches and waits until every earlier record is stored or has failed.
 
         Raises the first failure.
         """
 
-    def flush_key(self, key: str) -> None:
+    def flush_key(self, key: Key) -> None:
         """Like `flush`, but only for the shard of `key`.
 
         Raises the first failure, or `RoutingError` if no shard covers the key.
@@ -1133,7 +1244,7 @@ class SyncProducer(Generic[_P]):
         Raises the first failure, or `RoutingError` if the stream has no such shard.
         """
 
-    def close(self, timeout: Optional[float] = ...) -> CloseReport:
+    def close(self, timeout: Optional[Seconds] = ...) -> CloseReport:
         """Stops accepting records and returns a `CloseReport`. Idempotent.
 
         Waits at most `timeout` seconds (default 30; `None`: unlimited) for records in flight, then abandons
@@ -1144,7 +1255,7 @@ class SyncProducer(Generic[_P]):
     def submit(
         self,
         payload: Union[_P, ReceivedRecord[Any]],
-        key: Optional[str] = None,
+        key: Optional[Key] = None,
         attributes: Attributes = None,
         *,
         sequence: Optional[int] = None,
@@ -1182,14 +1293,14 @@ class Consumer(Generic[_T]):
         """The consumer's name on the server. It may get a suffix if the requested name remains in use."""
 
     @property
-    def state(self) -> str:
+    def state(self) -> Literal["connecting", "connected", "reconnecting", "stopping", "closed"]:
         """The state: `"connecting"`, `"connected"`, `"reconnecting"`, `"stopping"` or `"closed"`."""
 
     @property
     def stats(self) -> ConsumerStats:
         """The consumer's counters, as `ConsumerStats`."""
 
-    def start(self) -> Awaitable["Consumer[_T]"]:
+    def start(self) -> Future["Consumer[_T]"]:
         """Starts the consumer and returns it.
 
         Returns once the consumer is attached, or after the request timeout. In the second case it keeps
@@ -1199,7 +1310,7 @@ class Consumer(Generic[_T]):
         `UnauthenticatedError` or `ClosedError`.
         """
 
-    async def next_batch(self, timeout: Optional[float] = None) -> Optional[ReceivedBatch[_T]]:
+    async def next_batch(self, timeout: Optional[Seconds] = None) -> Optional[ReceivedBatch[_T]]:
         """Returns the next batch, or `None` after `stop`. Cancel-safe: a cancellation or timeout loses no
         batch.
 
@@ -1211,13 +1322,14 @@ class Consumer(Generic[_T]):
         `InvalidArgumentError`.
         """
 
+    @overload
     async def run(
         self,
         handler: _Handler[ReceivedBatch[_T]],
         *,
         on_failure: Optional[_OnFailure] = None,
-        with_context: bool = False,
-        **options: Option,
+        with_context: Literal[False] = False,
+        **options: Unpack[HandlerOptions],
     ) -> None:
         """Calls `handler` for every batch and acknowledges the batch when the handler returns.
 
@@ -1249,13 +1361,23 @@ class Consumer(Generic[_T]):
         that is a `ClosedError` caused by the handler's exception.
         """
 
+    @overload
+    async def run(
+        self,
+        handler: _ContextHandler[ReceivedBatch[_T]],
+        *,
+        on_failure: Optional[_OnFailure] = None,
+        with_context: Literal[True],
+        **options: Unpack[HandlerOptions],
+    ) -> None: ...
+    @overload
     async def run_records(
         self,
         handler: _Handler[ReceivedRecord[_T]],
         *,
         on_failure: Optional[_OnFailure] = None,
-        with_context: bool = False,
-        **options: Option,
+        with_context: Literal[False] = False,
+        **options: Unpack[HandlerOptions],
     ) -> None:
         """Calls `handler` for every record and acknowledges the record when the handler returns.
 
@@ -1287,6 +1409,15 @@ class Consumer(Generic[_T]):
         that is a `ClosedError` caused by the handler's exception.
         """
 
+    @overload
+    async def run_records(
+        self,
+        handler: _ContextHandler[ReceivedRecord[_T]],
+        *,
+        on_failure: Optional[_OnFailure] = None,
+        with_context: Literal[True],
+        **options: Unpack[HandlerOptions],
+    ) -> None: ...
     def ack(self, ids: Union[Id, Iterable[Id]]) -> None:
         """Acknowledges one record id or an iterable of ids. Never blocks.
 
@@ -1296,10 +1427,10 @@ class Consumer(Generic[_T]):
         waiting for a connection. None of the ids is acknowledged in that case.
         """
 
-    def nack(self, ids: Union[Id, Iterable[Id]], delay: _Delay = None) -> None:
+    def nack(self, ids: Union[Id, Iterable[Id]], delay: Optional[Seconds] = None) -> None:
         """Like `ReceivedRecord.nack`, for one record id or an iterable of ids."""
 
-    def postpone(self, ids: Union[Id, Iterable[Id]], delay: Union[float, timedelta]) -> None:
+    def postpone(self, ids: Union[Id, Iterable[Id]], delay: Seconds) -> None:
         """Like `ReceivedRecord.postpone`, for one record id or an iterable of ids."""
 
     def extend(self, ids: Union[Id, Iterable[Id]]) -> None:
@@ -1322,17 +1453,20 @@ class Consumer(Generic[_T]):
     def is_paused(self) -> bool:
         """Whether delivery is paused."""
 
-    def stop_on_signal(self, timeout: Optional[float] = ...) -> None:
-        """Makes SIGTERM and SIGINT shut the consumer down gracefully. Call it in the main thread, after
-        `start`.
+    def stop_on_signal(self, timeout: Optional[Seconds] = ...) -> None:
+        """Makes SIGTERM and SIGINT shut the consumer down gracefully. Call it after `start`. Outside the main
+        thread, which alone can handle signals, it logs a warning instead.
 
         On a signal, `run` returns once the running handlers have finished, and a loop over the consumer
         ends after its current batch. Acks and appends keep working meanwhile, for at most `timeout` seconds
         (default 30; `None`: unlimited). Earlier signal handlers are called too. A second signal has its
         usual effect.
+
+        A handler that blocks cannot be interrupted. At the timeout the consumer logs a warning and leaves
+        its records to the next consumer, but `run` returns only after the handler.
         """
 
-    def flush_acks(self) -> Awaitable[None]:
+    def flush_acks(self) -> Future[None]:
         """Waits until all earlier acks have been sent.
 
         The protocol does not confirm acks. Only a clean `stop` proves that the server has read them.
@@ -1343,7 +1477,7 @@ class Consumer(Generic[_T]):
     def stop_delivery(self) -> None:
         """Stops delivery but keeps sending acks, so that handlers can finish before `stop`."""
 
-    def stop(self, timeout: Optional[float] = ...) -> Awaitable[StopReport]:
+    def stop(self, timeout: Optional[Seconds] = ...) -> Future[StopReport]:
         """Stops the consumer and returns a `StopReport`. Idempotent.
 
         Waits at most `timeout` seconds (default 30; `None`: unlimited) for handlers to finish and acks to
@@ -1373,7 +1507,7 @@ class SyncConsumer(Generic[_T]):
         """The consumer's name on the server. It may get a suffix if the requested name remains in use."""
 
     @property
-    def state(self) -> str:
+    def state(self) -> Literal["connecting", "connected", "reconnecting", "stopping", "closed"]:
         """The state: `"connecting"`, `"connected"`, `"reconnecting"`, `"stopping"` or `"closed"`."""
 
     @property
@@ -1390,7 +1524,7 @@ class SyncConsumer(Generic[_T]):
         `UnauthenticatedError` or `ClosedError`.
         """
 
-    def next_batch(self, timeout: Optional[float] = None) -> Optional[ReceivedBatch[_T]]:
+    def next_batch(self, timeout: Optional[Seconds] = None) -> Optional[ReceivedBatch[_T]]:
         """Returns the next batch, or `None` after `stop`. Cancel-safe: a cancellation or timeout loses no
         batch.
 
@@ -1402,13 +1536,14 @@ class SyncConsumer(Generic[_T]):
         `InvalidArgumentError`.
         """
 
+    @overload
     def run(
         self,
-        handler: _Handler[ReceivedBatch[_T]],
+        handler: _SyncHandler[ReceivedBatch[_T]],
         *,
-        on_failure: Optional[_OnFailure] = None,
-        with_context: bool = False,
-        **options: Option,
+        on_failure: Optional[_SyncOnFailure] = None,
+        with_context: Literal[False] = False,
+        **options: Unpack[HandlerOptions],
     ) -> None:
         """Calls `handler` for every batch and acknowledges the batch when the handler returns.
 
@@ -1440,13 +1575,23 @@ class SyncConsumer(Generic[_T]):
         that is a `ClosedError` caused by the handler's exception.
         """
 
+    @overload
+    def run(
+        self,
+        handler: _SyncContextHandler[ReceivedBatch[_T]],
+        *,
+        on_failure: Optional[_SyncOnFailure] = None,
+        with_context: Literal[True],
+        **options: Unpack[HandlerOptions],
+    ) -> None: ...
+    @overload
     def run_records(
         self,
-        handler: _Handler[ReceivedRecord[_T]],
+        handler: _SyncHandler[ReceivedRecord[_T]],
         *,
-        on_failure: Optional[_OnFailure] = None,
-        with_context: bool = False,
-        **options: Option,
+        on_failure: Optional[_SyncOnFailure] = None,
+        with_context: Literal[False] = False,
+        **options: Unpack[HandlerOptions],
     ) -> None:
         """Calls `handler` for every record and acknowledges the record when the handler returns.
 
@@ -1478,6 +1623,15 @@ class SyncConsumer(Generic[_T]):
         that is a `ClosedError` caused by the handler's exception.
         """
 
+    @overload
+    def run_records(
+        self,
+        handler: _SyncContextHandler[ReceivedRecord[_T]],
+        *,
+        on_failure: Optional[_SyncOnFailure] = None,
+        with_context: Literal[True],
+        **options: Unpack[HandlerOptions],
+    ) -> None: ...
     def ack(self, ids: Union[Id, Iterable[Id]]) -> None:
         """Acknowledges one record id or an iterable of ids. Never blocks.
 
@@ -1487,10 +1641,10 @@ class SyncConsumer(Generic[_T]):
         waiting for a connection. None of the ids is acknowledged in that case.
         """
 
-    def nack(self, ids: Union[Id, Iterable[Id]], delay: _Delay = None) -> None:
+    def nack(self, ids: Union[Id, Iterable[Id]], delay: Optional[Seconds] = None) -> None:
         """Like `ReceivedRecord.nack`, for one record id or an iterable of ids."""
 
-    def postpone(self, ids: Union[Id, Iterable[Id]], delay: Union[float, timedelta]) -> None:
+    def postpone(self, ids: Union[Id, Iterable[Id]], delay: Seconds) -> None:
         """Like `ReceivedRecord.postpone`, for one record id or an iterable of ids."""
 
     def extend(self, ids: Union[Id, Iterable[Id]]) -> None:
@@ -1513,14 +1667,17 @@ class SyncConsumer(Generic[_T]):
     def is_paused(self) -> bool:
         """Whether delivery is paused."""
 
-    def stop_on_signal(self, timeout: Optional[float] = ...) -> None:
-        """Makes SIGTERM and SIGINT shut the consumer down gracefully. Call it in the main thread, after
-        `start`.
+    def stop_on_signal(self, timeout: Optional[Seconds] = ...) -> None:
+        """Makes SIGTERM and SIGINT shut the consumer down gracefully. Call it after `start`. Outside the main
+        thread, which alone can handle signals, it logs a warning instead.
 
         On a signal, `run` returns once the running handlers have finished, and a loop over the consumer
         ends after its current batch. Acks and appends keep working meanwhile, for at most `timeout` seconds
         (default 30; `None`: unlimited). Earlier signal handlers are called too. A second signal has its
         usual effect.
+
+        A handler that blocks cannot be interrupted. At the timeout the consumer logs a warning and leaves
+        its records to the next consumer, but `run` returns only after the handler.
         """
 
     def flush_acks(self) -> None:
@@ -1534,7 +1691,7 @@ class SyncConsumer(Generic[_T]):
     def stop_delivery(self) -> None:
         """Stops delivery but keeps sending acks, so that handlers can finish before `stop`."""
 
-    def stop(self, timeout: Optional[float] = ...) -> StopReport:
+    def stop(self, timeout: Optional[Seconds] = ...) -> StopReport:
         """Stops the consumer and returns a `StopReport`. Idempotent.
 
         Waits at most `timeout` seconds (default 30; `None`: unlimited) for handlers to finish and acks to
@@ -1559,22 +1716,22 @@ class Reader(Generic[_T]):
     def stream(self) -> str:
         """Name of the stream."""
 
-    def open(self) -> Awaitable["Reader[_T]"]:
+    def open(self) -> Future["Reader[_T]"]:
         """Opens the reader and returns it. `"latest"` and an end time are resolved at this point.
 
         Raises `NotFoundError` for an unknown stream or shard, `InvalidArgumentError` for contradictory
         bounds or a position or record id of other shards, `UnavailableError` or `ClosedError`.
         """
 
-    async def next_batch(self) -> Optional[ReceivedBatch[_T]]:
+    async def next_batch(self, timeout: Optional[Seconds] = None) -> Optional[ReceivedBatch[_T]]:
         """Returns the next batch, or `None` once `until` or `max_batches` is reached or the reader is closed.
 
-        Cancel-safe: a cancellation or timeout loses no batch.
+        Opens the reader if necessary. Cancel-safe: a cancellation or timeout loses no batch.
 
         An error that ends the reader is raised by every read until `close`: `NotFoundError`,
         `InvalidArgumentError`, or `UnavailableError` after the cluster has been unreachable for
-        `max_outage_ms`. If `timeout_ms` is set and no batch arrives in time, it raises `TimeoutError` and
-        the reader stays usable.
+        `max_outage_ms`. If no batch arrives within `timeout` or the option `timeout_ms`, it raises
+        `TimeoutError` and the reader stays usable.
         """
 
     @property
@@ -1596,15 +1753,16 @@ class Reader(Generic[_T]):
         self,
         schema: Optional[_ArrowSchema] = None,
         *,
-        infer_records: Optional[int] = 10000,
+        infer_records: Optional[int] = ...,
         ignore_extra: bool = False,
         metadata: bool = False,
     ) -> "Reader[_T]":
         """Sets how records become the columns of a table, and returns this reader.
 
         `schema` is a `pyarrow.Schema`, a `polars.Schema` or another Arrow schema. Without one, the first
-        `infer_records` records (`None`: all) determine it. A field that is not in the schema is an error,
-        unless `ignore_extra` is set. `metadata` adds the columns `@id`, `@key` and `@time`.
+        `infer_records` records (`None`: all) determine it. By default these are 10,000, and those of the
+        first million that need other types. A field that is not in the schema is an error, unless
+        `ignore_extra` is set. `metadata` adds the columns `@id`, `@key` and `@time`.
 
         Raises `InvalidArgumentError` for a type as which records cannot be read.
         """
@@ -1618,7 +1776,7 @@ class Reader(Generic[_T]):
         inferred, `FailedPreconditionError` for a second read, and the errors of `open` and `next_batch`.
         """
 
-    def close(self) -> Awaitable[None]:
+    def close(self) -> Future[None]:
         """Stops reading. Idempotent."""
 
     def __await__(self) -> Generator[Any, None, "Reader[_T]"]: ...
@@ -1645,15 +1803,15 @@ class SyncReader(Generic[_T]):
         bounds or a position or record id of other shards, `UnavailableError` or `ClosedError`.
         """
 
-    def next_batch(self) -> Optional[ReceivedBatch[_T]]:
+    def next_batch(self, timeout: Optional[Seconds] = None) -> Optional[ReceivedBatch[_T]]:
         """Returns the next batch, or `None` once `until` or `max_batches` is reached or the reader is closed.
 
-        Cancel-safe: a cancellation or timeout loses no batch.
+        Opens the reader if necessary. Cancel-safe: a cancellation or timeout loses no batch.
 
         An error that ends the reader is raised by every read until `close`: `NotFoundError`,
         `InvalidArgumentError`, or `UnavailableError` after the cluster has been unreachable for
-        `max_outage_ms`. If `timeout_ms` is set and no batch arrives in time, it raises `TimeoutError` and
-        the reader stays usable.
+        `max_outage_ms`. If no batch arrives within `timeout` or the option `timeout_ms`, it raises
+        `TimeoutError` and the reader stays usable.
         """
 
     @property
@@ -1675,15 +1833,16 @@ class SyncReader(Generic[_T]):
         self,
         schema: Optional[_ArrowSchema] = None,
         *,
-        infer_records: Optional[int] = 10000,
+        infer_records: Optional[int] = ...,
         ignore_extra: bool = False,
         metadata: bool = False,
     ) -> "SyncReader[_T]":
         """Sets how records become the columns of a table, and returns this reader.
 
         `schema` is a `pyarrow.Schema`, a `polars.Schema` or another Arrow schema. Without one, the first
-        `infer_records` records (`None`: all) determine it. A field that is not in the schema is an error,
-        unless `ignore_extra` is set. `metadata` adds the columns `@id`, `@key` and `@time`.
+        `infer_records` records (`None`: all) determine it. By default these are 10,000, and those of the
+        first million that need other types. A field that is not in the schema is an error, unless
+        `ignore_extra` is set. `metadata` adds the columns `@id`, `@key` and `@time`.
 
         Raises `InvalidArgumentError` for a type as which records cannot be read.
         """
@@ -1721,7 +1880,7 @@ class PolledReader:
     def shard_id(self) -> int:
         """Id of the shard."""
 
-    def open(self) -> Awaitable["PolledReader"]:
+    def open(self) -> Future["PolledReader"]:
         """Creates the reader on the server and returns this object. `"latest"` is resolved at this point.
 
         Raises `AlreadyExistsError` if the reader id is in use, `NotFoundError` for an unknown shard,
@@ -1756,7 +1915,7 @@ class PolledReader:
     def gap_count(self) -> int:
         """Total number of gaps so far."""
 
-    def close(self) -> Awaitable[None]:
+    def close(self) -> Future[None]:
         """Stops reading and deletes the reader on the server. Can be called again, also after an error.
 
         If the deletion fails, the error names the reader id that remains on the server.
@@ -1835,7 +1994,7 @@ class Rows:
     bounded.
     """
 
-    def open(self) -> Awaitable["Rows"]:
+    def open(self) -> Future["Rows"]:
         """Waits until the query has started and returns this iterator. `with` and the first read also wait for
         that.
 
@@ -1888,7 +2047,7 @@ class Rows:
         self,
         schema: Optional[_ArrowSchema] = None,
         *,
-        infer_records: Optional[int] = 10000,
+        infer_records: Optional[int] = ...,
         ignore_extra: bool = False,
     ) -> "Rows":
         """Sets how rows become the columns of a table, and returns this iterator. The arguments are as for a
@@ -1905,7 +2064,7 @@ class Rows:
         the middle of a loop over the rows, and the errors of `all`.
         """
 
-    def close(self) -> Awaitable[None]:
+    def close(self) -> Future[None]:
         """Ends the query and deletes its resources on the server. Can be called again, also after an error.
 
         If the deletion fails, the error names what remains on the server.
@@ -1978,7 +2137,7 @@ class SyncRows:
         self,
         schema: Optional[_ArrowSchema] = None,
         *,
-        infer_records: Optional[int] = 10000,
+        infer_records: Optional[int] = ...,
         ignore_extra: bool = False,
     ) -> "SyncRows":
         """Sets how rows become the columns of a table, and returns this iterator. The arguments are as for a
@@ -2013,7 +2172,7 @@ class Events:
     It buffers 256 unread events and then drops the oldest; see `dropped`.
     """
 
-    def next(self) -> Awaitable[Optional[ClientEvent]]:
+    def next(self) -> Future[Optional[ClientEvent]]:
         """Returns the next `ClientEvent`, or `None` after the `"closed"` event."""
 
     @property
@@ -2088,7 +2247,7 @@ class UnauthenticatedError(HStreamError):
 class PermissionDeniedError(HStreamError):
     """The credentials do not allow the call."""
 
-class TimeoutError(HStreamError):
+class TimeoutError(HStreamError, builtins.TimeoutError):
     """The deadline passed."""
 
 class OutcomeUnknownError(HStreamError):

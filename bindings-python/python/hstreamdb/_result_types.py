@@ -43,6 +43,19 @@ class StreamReplicas(NamedTuple):
     replication_factor: int
 
 
+class ProducerName(NamedTuple):
+    """The name of a named producer in one stream."""
+
+    #: The name.
+    name: str
+    #: The highest sequence number that any shard has stored for the name, if there is one.
+    last_sequence: Optional[int]
+    #: Time of the last open or append, in milliseconds since the Unix epoch.
+    last_used_ms: int
+    #: Whether the store has lost the sequence numbers. The name cannot be opened until it is deleted.
+    is_expired: bool
+
+
 class SubscriptionSettings(NamedTuple):
     """The settings of a subscription after a change."""
 
@@ -383,6 +396,7 @@ __all__ = [
     "Node",
     "NodeFailure",
     "NodeStats",
+    "ProducerName",
     "Query",
     "Schema",
     "ShardLag",

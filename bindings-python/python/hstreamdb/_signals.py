@@ -1,5 +1,6 @@
 """Stops consumers on a signal, and makes the signal take effect before the handler failures that it causes."""
 
+import logging
 import os
 import signal
 import threading
@@ -7,6 +8,8 @@ from types import FrameType
 from typing import Any, Callable, Dict, List, Optional, Tuple
 
 from ._native import ClosedError
+
+logger = logging.getLogger("hstreamdb")
 
 #: The consumers that the next signal stops, with their timeouts.
 _consumers: List[Tuple[Any, Optional[float]]] = []
@@ -47,6 +50,12 @@ class SignalBarrier:
 
 
 def watch(consumer: Any, timeout: Optional[float]) -> None:
+    if threading.current_thread() is not threading.main_thread():
+        logger.warning(
+            'stop_on_signal has no effect outside the main thread; call stop() to end the consumer of "%s"',
+            consumer.subscription,
+        )
+        return
     for number in (signal.SIGTERM, signal.SIGINT):
         current = signal.getsignal(number)
         # A shell starts its background jobs with SIGINT ignored.

@@ -1,6 +1,7 @@
 """Creates OpenTelemetry spans. Imported only by a client with the option `tracing`."""
 
 import contextlib
+import contextvars
 import itertools
 from typing import Any, Dict, Iterable, Iterator, List, Mapping, Optional, Tuple
 
@@ -15,6 +16,8 @@ except ImportError:
 
 _MAX_LINKS = 128
 _PROPAGATOR = TraceContextTextMapPropagator()
+#: The `process` span of the running handler. One of the handler's own spans may be the current one.
+_processing: "contextvars.ContextVar[Any]" = contextvars.ContextVar("hstreamdb_span", default=trace.INVALID_SPAN)
 
 
 def _context_of(attributes: Mapping[str, str]) -> Any:
@@ -82,10 +85,22 @@ class Tracer:
             _fail(span, *failure)
         span.end(time_ns)
 
+    def rejected(self, reason: str) -> None:
+        """Marks the span of the calling handler as failed, because it has rejected records."""
+        span = _processing.get()
+        if span.is_recording():
+            _fail(span, "rejected", reason)
+
     @contextlib.contextmanager
-    def process(self, subscription: str, work: Any) -> Iterator[None]:
-        """Makes a new span current during one call of a handler."""
+    def process(
+        self, subscription: str, stream: Optional[str], node: Optional[Tuple[str, int]], work: Any
+    ) -> Iterator[None]:
+        """Makes a new span current during one call of a handler. `node` is a host and a port."""
         attributes = {**_operation("process"), "messaging.destination.subscription.name": subscription}
+        if stream is not None:
+            attributes["messaging.destination.name"] = stream
+        if node is not None:
+            attributes["server.address"], attributes["server.port"] = node
         parent = trace.INVALID_SPAN_CONTEXT
         if isinstance(work, ReceivedRecord):
             parent = _context_of(work.attributes)
@@ -100,13 +115,13 @@ class Tracer:
             attributes["messaging.batch.message_count"] = len(work)
             attributes["messaging.destination.partition.id"] = str(work.shard_id)
         span = self._tracer.start_span(
-            "process " + subscription,
+            "process" if stream is None else "process " + stream,
             trace.set_span_in_context(trace.NonRecordingSpan(parent)),
             trace.SpanKind.CONSUMER,
             attributes,
             links,
         )
-        token = context.attach(trace.set_span_in_context(span))
+        token, outer = context.attach(trace.set_span_in_context(span)), _processing.set(span)
         try:
             yield
         except BaseException as error:
@@ -114,6 +129,7 @@ class Tracer:
             _fail(span, type(error).__name__, str(error))
             raise
         finally:
+            _processing.reset(outer)
             context.detach(token)
             span.end()
 

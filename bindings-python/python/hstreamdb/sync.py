@@ -16,7 +16,7 @@
 Blocking calls release the GIL, and Ctrl-C interrupts them. Threads can share all handles.
 """
 
-from typing import Any
+from typing import TYPE_CHECKING, Any, Optional
 
 from ._native import (
     Receipt,
@@ -29,6 +29,12 @@ from ._native import (
     SyncRows,
     _connect_sync,
 )
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+    from ._native import NameResolver, TokenProvider
+    from ._options import ClientOptions
 
 __all__ = [
     "Receipt",
@@ -43,6 +49,13 @@ __all__ = [
 ]
 
 
-def connect(url: str, **options: Any) -> SyncClient:
+def connect(
+    url: str,
+    *,
+    token_provider: "Optional[TokenProvider]" = None,
+    name_resolver: "Optional[NameResolver]" = None,
+    tracing: Any = False,
+    **options: "Unpack[ClientOptions]",
+) -> SyncClient:
     """Connects to a cluster and blocks until connected. Arguments as for :func:`hstreamdb.connect`."""
-    return _connect_sync(url, **options)
+    return _connect_sync(url, token_provider=token_provider, name_resolver=name_resolver, tracing=tracing, **options)

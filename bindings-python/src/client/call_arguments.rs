@@ -1,8 +1,12 @@
 //! Converts the arguments of management calls that have several forms in Python.
 //!
-//! PyO3 converts strings and numbers according to the signature.
+//! PyO3 converts strings and booleans according to the signature.
 
-use crate::{arguments, gate, record_id};
+use crate::{
+    arguments,
+    durations::{Seconds, Timedelta},
+    gate, record_id,
+};
 use hstreamdb::bindings::Value;
 use pyo3::{
     Borrowed,
@@ -44,12 +48,13 @@ macro_rules! forms {
 }
 
 forms! {
-    /// `"earliest"`, `"latest"`, a record id, or a time as `datetime`, ISO 8601 text or milliseconds since 1970.
+    /// `"earliest"`, `"latest"`, a record id, or a time as `datetime`, ISO 8601 text, milliseconds since 1970 or
+    /// a `timedelta` before now.
     Offset => offset;
     /// Any iterable of record ids, or a single one.
     RecordIds => |ids| record_id::list_argument(ids).map(Value::from);
-    /// Time spans in seconds.
-    Seconds => seconds;
+    /// Time spans, in seconds or as `timedelta`.
+    Intervals => intervals;
     /// `"host:port"`, or a `Node`.
     Node => node;
     /// JSON text, or any value that `json.dumps` accepts.
@@ -60,9 +65,17 @@ forms! {
     Schema => schema;
 }
 
+/// Converts an integer argument, which may be optional.
+pub fn integer<'a, 'py: 'a>(name: &str, value: impl Into<Option<&'a Bound<'py, PyAny>>>) -> PyResult<Value> {
+    value.into().map_or(Ok(Value::Null), |value| arguments::integer(name, value))
+}
+
 fn offset(value: &Bound<'_, PyAny>) -> PyResult<Value> {
     if let Some(id) = record_id::extract(value) {
         return Ok(id.into());
+    }
+    if let Some(span) = Timedelta::of(value)? {
+        return Ok(span.before_now().into());
     }
     if let Some(text) = arguments::iso_text(value)? {
         return Ok(text.into());
@@ -73,10 +86,10 @@ fn offset(value: &Bound<'_, PyAny>) -> PyResult<Value> {
     Ok(text.into())
 }
 
-fn seconds(value: &Bound<'_, PyAny>) -> PyResult<Value> {
-    let spans: Vec<f64> = value.extract()?;
-    spans.iter().try_for_each(|span| arguments::seconds("intervals", *span).map(|_| ()))?;
-    Ok(spans.into())
+fn intervals(value: &Bound<'_, PyAny>) -> PyResult<Value> {
+    let spans: Vec<Seconds> = value.extract()?;
+    let checked = |span: Seconds| span.duration("intervals").map(|_| Value::Number(span.0));
+    spans.into_iter().map(checked).collect::<PyResult<_>>().map(Value::List)
 }
 
 fn node(value: &Bound<'_, PyAny>) -> PyResult<Value> {
@@ -95,9 +108,11 @@ fn json(value: &Bound<'_, PyAny>) -> PyResult<Value> {
 }
 
 fn options(value: &Bound<'_, PyAny>) -> PyResult<Value> {
-    let given = value.cast::<PyDict>()?.iter().filter(|(_, value)| !value.is_none());
-    let option = |(name, value)| arguments::option(&name, &value).map(|(name, value)| (name.into(), value));
-    given.map(option).collect::<PyResult<_>>().map(Value::Map)
+    let mut given = Vec::new();
+    for (name, value) in value.cast::<PyDict>()? {
+        given.extend(arguments::option(&name, &value)?.map(|(name, value)| (name.into(), value)));
+    }
+    Ok(Value::Map(given))
 }
 
 fn schema(schema: &Bound<'_, PyAny>) -> PyResult<Value> {

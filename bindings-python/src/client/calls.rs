@@ -2,6 +2,7 @@
 //! Management calls.
 
 use super::{ClientBase, call_arguments::*};
+use crate::durations::Seconds;
 use pyo3::prelude::*;
 
 #[allow(clippy::too_many_arguments)]
@@ -11,7 +12,9 @@ impl ClientBase {
     ///
     /// Result: `Stream`.
     ///
-    /// Raises `AlreadyExistsError`; `InvalidArgumentError` if the server rejects the name or an option;
+    /// Raises `AlreadyExistsError`; `FailedPreconditionError` if the stream may exist and has another
+    /// number of shards; `InvalidArgumentError` if the server rejects the name or an option;
+    /// `UnimplementedError` for a size limit on an upstream server or before `ecff041c`;
     /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     ///
     /// Options:
@@ -19,12 +22,16 @@ impl ClientBase {
     ///   servers keep one.
     /// - `backlog_duration_secs=86400`: Retention time: how long the server keeps records. 0: no limit.
     /// - `shard_count=1`: Number of shards. Each shard stores the records of one range of key hashes.
+    /// - `retention_bytes=0`: Size of the whole stream above which its oldest records are deleted. 0: no
+    ///   limit. Requires server support.
+    /// - `exist_ok=False`: Succeed if the stream exists, and leave it unchanged. If a given shard_count
+    ///   differs, the call fails. If another given option differs, the client logs a warning.
     #[pyo3(signature = (name, *, timeout = None, **options))]
     fn create_stream<'py>(
         &self,
         py: Python<'py>,
         name: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
         options: Option<Options>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "create_stream", timeout, named_values![name, options])
@@ -44,7 +51,7 @@ impl ClientBase {
         name: String,
         force: bool,
         ignore_missing: bool,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "delete_stream", timeout, named_values![name, force, ignore_missing])
     }
@@ -59,7 +66,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         name: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "get_stream", timeout, named_values![name])
     }
@@ -79,10 +86,12 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         name: String,
-        backlog_duration_secs: Option<u32>,
-        retention_bytes: Option<u64>,
-        timeout: Option<f64>,
+        backlog_duration_secs: Option<&Bound<'py, PyAny>>,
+        retention_bytes: Option<&Bound<'py, PyAny>>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
+        let backlog_duration_secs = integer("backlog_duration_secs", backlog_duration_secs)?;
+        let retention_bytes = integer("retention_bytes", retention_bytes)?;
         self.call(py, "alter_stream", timeout, named_values![name, backlog_duration_secs, retention_bytes])
     }
 
@@ -97,7 +106,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         name: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "stream_storage", timeout, named_values![name])
     }
@@ -117,9 +126,10 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         stream: Option<String>,
-        replication_factor: Option<u32>,
-        timeout: Option<f64>,
+        replication_factor: Option<&Bound<'py, PyAny>>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
+        let replication_factor = integer("replication_factor", replication_factor)?;
         self.call(py, "raise_replicas", timeout, named_values![stream, replication_factor])
     }
 
@@ -137,9 +147,10 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         stream: Option<String>,
-        replication_factor: Option<u32>,
-        timeout: Option<f64>,
+        replication_factor: Option<&Bound<'py, PyAny>>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
+        let replication_factor = integer("replication_factor", replication_factor)?;
         self.call(py, "lower_replicas", timeout, named_values![stream, replication_factor])
     }
 
@@ -153,7 +164,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         name: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "stream_exists", timeout, named_values![name])
     }
@@ -168,7 +179,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         prefix: Option<String>,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "list_streams", timeout, named_values![prefix])
     }
@@ -183,7 +194,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         stream: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "list_shards", timeout, named_values![stream])
     }
@@ -200,7 +211,7 @@ impl ClientBase {
         py: Python<'py>,
         stream: String,
         key: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "shard_for_key", timeout, named_values![stream, key])
     }
@@ -215,17 +226,18 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         stream: String,
-        shard_id: u64,
-        timeout: Option<f64>,
+        shard_id: &Bound<'py, PyAny>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
+        let shard_id = integer("shard_id", shard_id)?;
         self.call(py, "tail_record_id", timeout, named_values![stream, shard_id])
     }
 
     /// Deletes the records that were appended before a given time, in all shards. `latest` deletes all
     /// records. Records that are appended during the call are kept.
     ///
-    /// `before`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime` or milliseconds since
-    /// 1970.
+    /// `before`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime`, milliseconds since 1970
+    /// or a `timedelta` before now.
     ///
     /// Raises `NotFoundError`; `InvalidArgumentError` for a record id; use `trim_shard` instead; or, like
     /// every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
@@ -235,7 +247,7 @@ impl ClientBase {
         py: Python<'py>,
         stream: String,
         before: Offset,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "trim_stream", timeout, named_values![stream, before])
     }
@@ -243,8 +255,8 @@ impl ClientBase {
     /// Deletes the records of one shard before a given time, like `trim_stream`, or before a given record.
     /// The whole batch that contains that record is kept.
     ///
-    /// `before`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime` or milliseconds since
-    /// 1970.
+    /// `before`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime`, milliseconds since 1970
+    /// or a `timedelta` before now.
     ///
     /// Raises `NotFoundError`; `InvalidArgumentError` if the record is in another shard or beyond the
     /// newest record; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
@@ -253,10 +265,11 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         stream: String,
-        shard_id: u64,
+        shard_id: &Bound<'py, PyAny>,
         before: Offset,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
+        let shard_id = integer("shard_id", shard_id)?;
         self.call(py, "trim_shard", timeout, named_values![stream, shard_id, before])
     }
 
@@ -273,19 +286,54 @@ impl ClientBase {
         py: Python<'py>,
         stream: String,
         ids: RecordIds,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "trim_shards", timeout, named_values![stream, ids])
+    }
+
+    /// Lists the names of a stream's named producers, each with its highest sequence number and its last
+    /// use.
+    ///
+    /// Result: `List[ProducerName]`.
+    ///
+    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
+    /// 0.7; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (stream, *, timeout = None))]
+    fn list_producer_names<'py>(
+        &self,
+        py: Python<'py>,
+        stream: String,
+        timeout: Option<Seconds>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "list_producer_names", timeout, named_values![stream])
+    }
+
+    /// Deletes a producer name with its sequence numbers, and fences a running instance. Its records stay.
+    /// The next producer with the name skips no record. An expired name becomes usable again.
+    ///
+    /// Raises `NotFoundError` if the stream or the name does not exist; `InvalidArgumentError`;
+    /// `UnimplementedError` on an upstream server or before 0.7; `OutcomeUnknownError`; or, like every
+    /// call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (stream, name, *, timeout = None))]
+    fn delete_producer_name<'py>(
+        &self,
+        py: Python<'py>,
+        stream: String,
+        name: String,
+        timeout: Option<Seconds>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "delete_producer_name", timeout, named_values![stream, name])
     }
 
     /// Creates a subscription to a stream and returns it.
     ///
     /// Result: `Subscription`.
     ///
-    /// Raises `AlreadyExistsError`; `FailedPreconditionError` if the stream does not exist;
-    /// `InvalidArgumentError`; `NotFoundError` if the dead-letter stream does not exist;
-    /// `UnimplementedError` if the server does not support one of the options; `OutcomeUnknownError`; or,
-    /// like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// Raises `AlreadyExistsError`; `FailedPreconditionError` if the stream does not exist, or the
+    /// subscription may exist and has another stream, order or sharing; `InvalidArgumentError`;
+    /// `NotFoundError` if the dead-letter stream does not exist; `UnimplementedError` if the server does
+    /// not support one of the options; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
+    /// `TimeoutError` or `ClosedError`.
     ///
     /// Options:
     /// - `ack_timeout_secs=600`: If a delivered record is not acknowledged within this time, the server
@@ -299,7 +347,8 @@ impl ClientBase {
     ///   server support.
     /// - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
     ///   record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
-    /// - `dead_letter_stream`: Stream for records that have reached max_deliveries. It must exist.
+    /// - `dead_letter_stream`: Stream for records that are rejected or have reached max_deliveries. It must
+    ///   exist. Without max_deliveries, it needs a server of release 0.7.
     /// - `backoff_base_ms=0`: Delay before the server redelivers a record after its first failed attempt.
     ///   The delay doubles with each further failure, up to backoff_max_ms. 0: no back-off. Requires server
     ///   support.
@@ -311,13 +360,16 @@ impl ClientBase {
     /// - `shared=False`: Let all consumers share every shard, instead of assigning each shard to one
     ///   consumer. Records then run in no order, or with strict_order in order per key. Requires server
     ///   support.
+    /// - `exist_ok=False`: Succeed if the subscription exists, and leave it unchanged. If its stream, or a
+    ///   given strict_order or shared, differs, the call fails. If another given option differs, the client
+    ///   logs a warning.
     #[pyo3(signature = (subscription, stream, *, timeout = None, **options))]
     fn create_subscription<'py>(
         &self,
         py: Python<'py>,
         subscription: String,
         stream: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
         options: Option<Options>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "create_subscription", timeout, named_values![subscription, stream, options])
@@ -333,7 +385,7 @@ impl ClientBase {
         py: Python<'py>,
         subscription: String,
         force: bool,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "delete_subscription", timeout, named_values![subscription, force])
     }
@@ -349,15 +401,15 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         subscription: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "get_subscription", timeout, named_values![subscription])
     }
 
     /// Changes the settings of a subscription, also while consumers run. The arguments are the options of
-    /// `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the limit
-    /// and the dead-letter stream, and a `backoff_base_ms` of 0 removes the back-off. If one argument is
-    /// invalid, nothing changes.
+    /// `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the
+    /// limit, and also the dead-letter stream unless the call names one. A `backoff_base_ms` of 0 removes
+    /// the back-off. If one argument is invalid, nothing changes.
     ///
     /// Result: `SubscriptionSettings`.
     ///
@@ -369,15 +421,20 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         subscription: String,
-        ack_timeout_secs: Option<u32>,
-        max_unacked_records: Option<u32>,
+        ack_timeout_secs: Option<&Bound<'py, PyAny>>,
+        max_unacked_records: Option<&Bound<'py, PyAny>>,
         redeliver_on_disconnect: Option<bool>,
-        max_deliveries: Option<u32>,
+        max_deliveries: Option<&Bound<'py, PyAny>>,
         dead_letter_stream: Option<String>,
-        backoff_base_ms: Option<u32>,
-        backoff_max_ms: Option<u32>,
-        timeout: Option<f64>,
+        backoff_base_ms: Option<&Bound<'py, PyAny>>,
+        backoff_max_ms: Option<&Bound<'py, PyAny>>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
+        let ack_timeout_secs = integer("ack_timeout_secs", ack_timeout_secs)?;
+        let max_unacked_records = integer("max_unacked_records", max_unacked_records)?;
+        let max_deliveries = integer("max_deliveries", max_deliveries)?;
+        let backoff_base_ms = integer("backoff_base_ms", backoff_base_ms)?;
+        let backoff_max_ms = integer("backoff_max_ms", backoff_max_ms)?;
         let values = named_values![
             subscription,
             ack_timeout_secs,
@@ -403,7 +460,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         subscription: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "subscription_status", timeout, named_values![subscription])
     }
@@ -419,7 +476,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         subscription: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "subscription_offsets", timeout, named_values![subscription])
     }
@@ -436,7 +493,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         subscription: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "subscription_lag", timeout, named_values![subscription])
     }
@@ -445,7 +502,8 @@ impl ClientBase {
     /// its own shard. With `force`, attached consumers reconnect at the new position. Returns each shard's
     /// new position as a record id: delivery continues with the first record at or after it.
     ///
-    /// `to`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime` or milliseconds since 1970.
+    /// `to`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime`, milliseconds since 1970 or a
+    /// `timedelta` before now.
     ///
     /// Result: `List[RecordId]`.
     ///
@@ -460,7 +518,7 @@ impl ClientBase {
         subscription: String,
         to: Offset,
         force: bool,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "seek_subscription", timeout, named_values![subscription, to, force])
     }
@@ -479,7 +537,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         subscription: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "redrive_subscription", timeout, named_values![subscription])
     }
@@ -494,7 +552,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         subscription: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "subscription_exists", timeout, named_values![subscription])
     }
@@ -509,7 +567,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         prefix: Option<String>,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "list_subscriptions", timeout, named_values![prefix])
     }
@@ -524,7 +582,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         subscription: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "list_consumers", timeout, named_values![subscription])
     }
@@ -552,10 +610,11 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         stream: String,
-        shard_id: u64,
-        timeout: Option<f64>,
+        shard_id: &Bound<'py, PyAny>,
+        timeout: Option<Seconds>,
         options: Option<Options>,
     ) -> PyResult<Bound<'py, PyAny>> {
+        let shard_id = integer("shard_id", shard_id)?;
         self.call(py, "create_shard_reader", timeout, named_values![stream, shard_id, options])
     }
 
@@ -565,7 +624,11 @@ impl ClientBase {
     ///
     /// Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (*, timeout = None))]
-    fn list_shard_readers<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
+    fn list_shard_readers<'py>(
+        &self,
+        py: Python<'py>,
+        timeout: Option<Seconds>,
+    ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "list_shard_readers", timeout, named_values![])
     }
 
@@ -579,7 +642,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         reader_id: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "delete_shard_reader", timeout, named_values![reader_id])
     }
@@ -600,7 +663,7 @@ impl ClientBase {
         name: String,
         sql: String,
         namespace: Option<String>,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "create_query", timeout, named_values![name, sql, namespace])
     }
@@ -612,7 +675,7 @@ impl ClientBase {
     /// Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
     /// `ClosedError`.
     #[pyo3(signature = (*, timeout = None))]
-    fn list_queries<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
+    fn list_queries<'py>(&self, py: Python<'py>, timeout: Option<Seconds>) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "list_queries", timeout, named_values![])
     }
 
@@ -627,7 +690,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         query: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "get_query", timeout, named_values![query])
     }
@@ -641,7 +704,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         query: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "terminate_query", timeout, named_values![query])
     }
@@ -655,7 +718,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         query: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "pause_query", timeout, named_values![query])
     }
@@ -669,7 +732,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         query: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "resume_query", timeout, named_values![query])
     }
@@ -683,7 +746,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         query: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "delete_query", timeout, named_values![query])
     }
@@ -693,17 +756,20 @@ impl ClientBase {
     ///
     /// Result: `List[Dict[str, Any]]`.
     ///
+    /// With `native=True` the rows have `Decimal`, `datetime` and other native values instead of labels.
+    ///
     /// Raises `InvalidArgumentError` if the server rejects the statement; `InternalError` if execution
     /// fails; `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
     /// `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (sql, *, timeout = None))]
+    #[pyo3(signature = (sql, *, timeout = None, native = false))]
     fn execute_query<'py>(
         &self,
         py: Python<'py>,
         sql: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
+        native: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
-        self.call(py, "execute_query", timeout, named_values![sql])
+        self.call_for_rows(py, "execute_query", timeout, native, named_values![sql])
     }
 
     /// Returns the name of the view that a statement selects from. Returns no value if this client version
@@ -718,7 +784,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         sql: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "parse_sql", timeout, named_values![sql])
     }
@@ -730,7 +796,7 @@ impl ClientBase {
     /// Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
     /// `ClosedError`.
     #[pyo3(signature = (*, timeout = None))]
-    fn list_views<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
+    fn list_views<'py>(&self, py: Python<'py>, timeout: Option<Seconds>) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "list_views", timeout, named_values![])
     }
 
@@ -745,7 +811,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         view: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "get_view", timeout, named_values![view])
     }
@@ -762,7 +828,7 @@ impl ClientBase {
         py: Python<'py>,
         view: String,
         ignore_missing: bool,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "delete_view", timeout, named_values![view, ignore_missing])
     }
@@ -773,18 +839,21 @@ impl ClientBase {
     ///
     /// Result: `List[Dict[str, Any]]`.
     ///
+    /// With `native=True` the rows have `Decimal`, `datetime` and other native values instead of labels.
+    ///
     /// Raises `InvalidArgumentError` if the statement is not a `SELECT` from a view; `NotFoundError` if the
     /// view does not exist; `InternalError` if execution fails; `UnimplementedError`; or, like every call,
     /// `UnavailableError`, `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (sql, *, namespace = None, timeout = None))]
+    #[pyo3(signature = (sql, *, namespace = None, timeout = None, native = false))]
     fn execute_view_query<'py>(
         &self,
         py: Python<'py>,
         sql: String,
         namespace: Option<String>,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
+        native: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
-        self.call(py, "execute_view_query", timeout, named_values![sql, namespace])
+        self.call_for_rows(py, "execute_view_query", timeout, native, named_values![sql, namespace])
     }
 
     /// Registers the schema of a stream. Upstream servers silently keep an existing schema, so unregister
@@ -799,7 +868,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         schema: Schema,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "register_schema", timeout, named_values![schema])
     }
@@ -815,7 +884,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         owner: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "get_schema", timeout, named_values![owner])
     }
@@ -829,7 +898,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         owner: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "unregister_schema", timeout, named_values![owner])
     }
@@ -855,7 +924,7 @@ impl ClientBase {
         kind: String,
         target: String,
         config: Json,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "create_connector", timeout, named_values![name, kind, target, config])
     }
@@ -877,7 +946,7 @@ impl ClientBase {
         kind: String,
         target: String,
         config: Json,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "test_connector_config", timeout, named_values![kind, target, config])
     }
@@ -894,7 +963,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         name: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "test_connector", timeout, named_values![name])
     }
@@ -915,7 +984,7 @@ impl ClientBase {
         py: Python<'py>,
         target: String,
         config: Json,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "discover_source_streams", timeout, named_values![target, config])
     }
@@ -932,7 +1001,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         name: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "list_connector_streams", timeout, named_values![name])
     }
@@ -944,7 +1013,7 @@ impl ClientBase {
     /// Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
     /// `ClosedError`.
     #[pyo3(signature = (*, timeout = None))]
-    fn list_connectors<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
+    fn list_connectors<'py>(&self, py: Python<'py>, timeout: Option<Seconds>) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "list_connectors", timeout, named_values![])
     }
 
@@ -959,7 +1028,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         name: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "get_connector", timeout, named_values![name])
     }
@@ -979,7 +1048,7 @@ impl ClientBase {
         py: Python<'py>,
         kind: String,
         target: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "connector_spec", timeout, named_values![kind, target])
     }
@@ -991,15 +1060,18 @@ impl ClientBase {
     ///
     /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
     /// `UnavailableError`, `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (name, begin = 1, count = 100, *, timeout = None))]
+    #[pyo3(signature = (name, begin = None, count = None, *, timeout = None))]
+    #[pyo3(text_signature = "($self, name, begin=1, count=100, *, timeout=None)")]
     fn connector_logs<'py>(
         &self,
         py: Python<'py>,
         name: String,
-        begin: u32,
-        count: u32,
-        timeout: Option<f64>,
+        begin: Option<&Bound<'py, PyAny>>,
+        count: Option<&Bound<'py, PyAny>>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
+        let begin = integer("begin", begin)?;
+        let count = integer("count", count)?;
         self.call(py, "connector_logs", timeout, named_values![name, begin, count])
     }
 
@@ -1017,7 +1089,7 @@ impl ClientBase {
         py: Python<'py>,
         name: String,
         config: Json,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "alter_connector_config", timeout, named_values![name, config])
     }
@@ -1031,7 +1103,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         name: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "pause_connector", timeout, named_values![name])
     }
@@ -1045,7 +1117,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         name: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "resume_connector", timeout, named_values![name])
     }
@@ -1062,7 +1134,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         name: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "run_connector", timeout, named_values![name])
     }
@@ -1080,7 +1152,7 @@ impl ClientBase {
         py: Python<'py>,
         name: String,
         stream: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "reset_connector_stream", timeout, named_values![name, stream])
     }
@@ -1094,7 +1166,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         name: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "delete_connector", timeout, named_values![name])
     }
@@ -1109,7 +1181,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         message: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "echo", timeout, named_values![message])
     }
@@ -1120,7 +1192,11 @@ impl ClientBase {
     ///
     /// Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (*, timeout = None))]
-    fn describe_cluster<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
+    fn describe_cluster<'py>(
+        &self,
+        py: Python<'py>,
+        timeout: Option<Seconds>,
+    ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "describe_cluster", timeout, named_values![])
     }
 
@@ -1130,7 +1206,7 @@ impl ClientBase {
     ///
     /// Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (*, timeout = None))]
-    fn refresh_nodes<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
+    fn refresh_nodes<'py>(&self, py: Python<'py>, timeout: Option<Seconds>) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "refresh_nodes", timeout, named_values![])
     }
 
@@ -1139,7 +1215,7 @@ impl ClientBase {
     ///
     /// Raises `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (*, timeout = None))]
-    fn reconnect<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
+    fn reconnect<'py>(&self, py: Python<'py>, timeout: Option<Seconds>) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "reconnect", timeout, named_values![])
     }
 
@@ -1152,9 +1228,10 @@ impl ClientBase {
     fn lookup_shard<'py>(
         &self,
         py: Python<'py>,
-        shard_id: u64,
-        timeout: Option<f64>,
+        shard_id: &Bound<'py, PyAny>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
+        let shard_id = integer("shard_id", shard_id)?;
         self.call(py, "lookup_shard", timeout, named_values![shard_id])
     }
 
@@ -1168,7 +1245,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         subscription: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "lookup_subscription", timeout, named_values![subscription])
     }
@@ -1183,7 +1260,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         reader_id: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "lookup_shard_reader", timeout, named_values![reader_id])
     }
@@ -1198,7 +1275,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         key: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "lookup_key", timeout, named_values![key])
     }
@@ -1218,7 +1295,7 @@ impl ClientBase {
         py: Python<'py>,
         kind: String,
         id: String,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "lookup_resource", timeout, named_values![kind, id])
     }
@@ -1239,7 +1316,7 @@ impl ClientBase {
         py: Python<'py>,
         command: String,
         node: Option<Node>,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "admin_command", timeout, named_values![command, node])
     }
@@ -1260,7 +1337,7 @@ impl ClientBase {
         py: Python<'py>,
         node: Node,
         stats: Vec<String>,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "get_stats", timeout, named_values![node, stats])
     }
@@ -1277,7 +1354,7 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         stats: Vec<String>,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "get_stats_all_nodes", timeout, named_values![stats])
     }
@@ -1300,8 +1377,8 @@ impl ClientBase {
         node: Node,
         rate: String,
         stream: String,
-        intervals: Seconds,
-        timeout: Option<f64>,
+        intervals: Intervals,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "stream_time_series", timeout, named_values![node, rate, stream, intervals])
     }
@@ -1321,8 +1398,8 @@ impl ClientBase {
         py: Python<'py>,
         node: Node,
         rate: String,
-        intervals: Seconds,
-        timeout: Option<f64>,
+        intervals: Intervals,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "stream_time_series_all", timeout, named_values![node, rate, intervals])
     }
@@ -1342,8 +1419,8 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         rate: String,
-        intervals: Seconds,
-        timeout: Option<f64>,
+        intervals: Intervals,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "stream_time_series_all_nodes", timeout, named_values![rate, intervals])
     }

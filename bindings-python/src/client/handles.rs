@@ -5,6 +5,7 @@ use crate::{
     arguments,
     codec::Codec,
     consumer::ConsumerBase,
+    keys::Key,
     parameters::parameters_of,
     polled_reader::PolledReaderBase,
     producer::ProducerBase,
@@ -77,8 +78,8 @@ impl ClientBase {
     /// Creates a reader for one shard.
     ///
     /// Takes the options of scope `reader` in `option_table()`, such as `from_`, `until` and `max_batches`. `from_` is
-    /// `"earliest"`, `"latest"`, a `RecordId`, a `datetime`, milliseconds since 1970, or the `StreamPosition` of an
-    /// earlier reader. `codec` is as for `consumer`.
+    /// `"earliest"`, `"latest"`, a `RecordId`, a `datetime`, milliseconds since 1970, a `timedelta` before now, or the
+    /// `StreamPosition` of an earlier reader. `codec` is as for `consumer`.
     ///
     /// Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
     #[pyo3(signature = (stream, shard_id, *, codec = None, **options))]
@@ -125,11 +126,11 @@ impl ClientBase {
         &self,
         py: Python<'_>,
         stream: &str,
-        key: &str,
+        key: Key,
         codec: Option<&Bound<'_, PyAny>>,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
-        self.reader(py, stream, self.core.key_reader(stream, key), codec, options)
+        self.reader(py, stream, self.core.key_reader(stream, &key.0), codec, options)
     }
 
     /// Creates a reader for one shard that polls a server-side reader.

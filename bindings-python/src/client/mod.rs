@@ -7,8 +7,16 @@ mod records;
 mod shard_readers;
 
 use crate::{
-    arguments, caller::Caller, errors, events::EventsBase, fork_guard::ForkGuard, gate, handle,
-    handler_context, listener::Callback, logs, providers, resources, tracer::Tracer,
+    arguments,
+    caller::Caller,
+    durations::{self, Seconds},
+    errors,
+    events::EventsBase,
+    fork_guard::ForkGuard,
+    gate, handle, handler_context,
+    listener::Callback,
+    logs, providers, resources, row_values,
+    tracer::Tracer,
 };
 use hstreamdb::{ClientBuilder, bindings::Value};
 use pyo3::{
@@ -33,8 +41,8 @@ pub struct ClientBase {
 ///
 /// One client per process is enough: tasks, threads and event loops can share it.
 ///
-/// Management calls take `timeout`, a limit in seconds for the whole call. By default the client's timeouts apply.
-/// After `OutcomeUnknownError` the change may have been applied; the client has not retried it.
+/// Management calls take `timeout`, a limit for the whole call, in seconds or as a `timedelta`. By default the client's
+/// timeouts apply. After `OutcomeUnknownError` the change may have been applied; the client has not retried it.
 #[pyclass(frozen, extends = ClientBase, module = "hstreamdb")]
 #[derive(Debug)]
 pub struct Client;
@@ -43,8 +51,8 @@ pub struct Client;
 ///
 /// One client per process is enough: threads can share it.
 ///
-/// Management calls take `timeout`, a limit in seconds for the whole call. By default the client's timeouts apply.
-/// After `OutcomeUnknownError` the change may have been applied; the client has not retried it.
+/// Management calls take `timeout`, a limit for the whole call, in seconds or as a `timedelta`. By default the client's
+/// timeouts apply. After `OutcomeUnknownError` the change may have been applied; the client has not retried it.
 #[pyclass(frozen, extends = ClientBase, module = "hstreamdb.sync")]
 #[derive(Debug)]
 pub struct SyncClient;
@@ -62,7 +70,7 @@ fn builder(
     let Some(options) = options else { return Ok((builder, providers)) };
     // Callbacks and the tracer provider are not in the option table.
     let plain = options.copy()?;
-    plain.set_item("tracing", py.None())?;
+    plain.call_method1("pop", ("tracing", py.None()))?;
     for (name, set) in [
         ("token_provider", providers::token_provider as fn(_, _, &Bound<'_, PyAny>) -> _),
         ("name_resolver", providers::name_resolver),
@@ -149,11 +157,27 @@ impl ClientBase {
         &self,
         py: Python<'py>,
         name: &'static str,
-        timeout: Option<f64>,
+        timeout: Option<Seconds>,
         given: Vec<(String, Value)>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let timeout = timeout.map(|timeout| arguments::seconds("timeout", timeout)).transpose()?;
-        let result = resources::result_of(name, &given);
+        self.call_for_rows(py, name, timeout, false, given)
+    }
+
+    /// Like `call`. With `native`, the result is a list of rows whose type labels become native values.
+    fn call_for_rows<'py>(
+        &self,
+        py: Python<'py>,
+        name: &'static str,
+        timeout: Option<Seconds>,
+        native: bool,
+        given: Vec<(String, Value)>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let timeout = durations::timeout(timeout)?;
+        let plain = resources::result_of(name, &given);
+        let result = move |py: Python<'_>, value| match value {
+            Value::List(rows) if native => row_values::of_labelled(py, &rows),
+            value => plain(py, value),
+        };
         let call = self.core.prepare_call(timeout, name, given);
         self.caller.call(py, call.map_err(|error| arguments::refusal(py, &error))?, result)
     }
@@ -214,9 +238,9 @@ impl ClientBase {
     ///
     /// Raises `TimeoutError` if something did not finish in time, or the first error of a flush. The client is closed
     /// in both cases.
-    #[pyo3(signature = (timeout = Some(30.0)))]
-    fn close<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Bound<'py, PyAny>> {
-        self.close_within(py, arguments::time_limit(timeout)?)
+    #[pyo3(signature = (timeout = Some(Seconds(30.0))))]
+    fn close<'py>(&self, py: Python<'py>, timeout: Option<Seconds>) -> PyResult<Bound<'py, PyAny>> {
+        self.close_within(py, durations::time_limit(timeout)?)
     }
 
     fn __repr__(&self) -> &'static str {

@@ -1,7 +1,7 @@
 //! Polls a server-side reader by its id.
 
 use super::ClientBase;
-use crate::{arguments, batch::ReceivedBatch};
+use crate::{batch::ReceivedBatch, durations::Seconds};
 use pyo3::{IntoPyObjectExt, prelude::*, types::PyList};
 
 #[pymethods]
@@ -16,15 +16,16 @@ impl ClientBase {
     ///
     /// Raises `NotFoundError`, `FailedPreconditionError` for a gap in the log, `UnavailableError`, `TimeoutError` or
     /// `ClosedError`.
-    #[pyo3(signature = (reader_id, max_batches = 1, *, wait = 0.0))]
+    #[pyo3(signature = (reader_id, max_batches = 1, *, wait = Seconds(0.0)))]
+    #[pyo3(text_signature = "($self, reader_id, max_batches=1, *, wait=0.0)")]
     fn read_shard_reader<'py>(
         &self,
         py: Python<'py>,
         reader_id: String,
         max_batches: u32,
-        wait: f64,
+        wait: Seconds,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let wait = arguments::seconds("wait", wait)?;
+        let wait = wait.duration("wait")?;
         let core = self.core.clone();
         let read = async move { core.read_shard_reader(&reader_id, max_batches, wait).await };
         self.caller.call(py, read, |py, batches| {

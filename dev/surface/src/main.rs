@@ -9,6 +9,7 @@ mod node;
 mod output;
 mod python;
 mod python_docstrings;
+mod python_options;
 mod text;
 
 use anyhow::{Context as _, Result, bail};
@@ -29,7 +30,7 @@ fn main() -> Result<()> {
         erlang::files(),
         node::files(),
         python::files(),
-        vec![python_docstrings::file(root)?],
+        vec![python_options::file(), python_docstrings::file(root)?],
     ];
     // One failure does not stop the other files.
     let problems: Vec<_> = all

@@ -1,14 +1,14 @@
 //! Generates the Python management methods with their docstrings, their stubs, and their result classes.
 
 use crate::{
-    node::{POLLED, structs},
+    node::structs,
     output::GeneratedFile,
     python_docstrings::docstring,
+    python_options::{class_of_call, is_duration, keyword, of_call, one_of},
     text::{lines, wrap},
 };
 use hstreamdb::bindings::{
     ArgumentKind, ArgumentSpec, CallSpec, OptionKind, OptionScope, OptionSpec, Shape, StructSpec, call_table,
-    option_table,
 };
 use std::fmt::Write as _;
 
@@ -64,11 +64,14 @@ pub fn files() -> Vec<GeneratedFile> {
 
 const STUBS_HEAD: &str = r#""""Signatures of the management calls. These base classes exist for type checkers only."""
 
+from asyncio import Future
 from datetime import timedelta
-from typing import Any, Awaitable, Dict, Iterable, List, Mapping, Optional, Sequence, Tuple, Union
+from typing import Any, Dict, Iterable, List, Mapping, Optional, Sequence, Tuple, Union
 
-from . import resources
-from ._native import Id, Offset, Option
+from typing_extensions import Literal, Unpack
+
+from . import _options, resources
+from ._native import Id, Offset, Seconds
 from .record_id import RecordId
 from .resources import Node
 "#;
@@ -94,6 +97,7 @@ const METHODS_HEAD: &str = "\
 //! Management calls.
 
 use super::{ClientBase, call_arguments::*};
+use crate::durations::Seconds;
 use pyo3::prelude::*;
 
 ";
@@ -123,19 +127,25 @@ fn methods() -> String {
         for line in documentation(call) {
             let _ = writeln!(file, "{}", format!("    /// {line}").trim_end());
         }
-        let names = |argument: &ArgumentSpec| match (argument.is_required, argument.default) {
-            (true, _) => argument.name.to_owned(),
-            (false, "") => format!("{} = None", argument.name),
-            (false, default) => format!("{} = {default}", argument.name),
+        // The core supplies the default of an integer.
+        let has_default = |argument: &ArgumentSpec| !argument.default.is_empty() && !is_integer(argument);
+        let names = |argument: &ArgumentSpec| match argument.is_required {
+            true => argument.name.to_owned(),
+            false if has_default(argument) => format!("{} = {}", argument.name, argument.default),
+            false => format!("{} = None", argument.name),
         };
         let types = |argument: &ArgumentSpec| {
             let taken = parameter(argument.kind);
-            let is_optional = !argument.is_required && argument.default.is_empty();
+            let is_optional = !argument.is_required && !has_default(argument);
             let taken = if is_optional { format!("Option<{taken}>") } else { taken.to_owned() };
             format!("{}: {taken}", argument.name)
         };
         let mut signature = parameters(call, names, "timeout = None");
-        let mut parameters = parameters(call, types, "timeout: Option<f64>");
+        let mut parameters = parameters(call, types, "timeout: Option<Seconds>");
+        if has_rows(call) {
+            signature.push("native = false".to_owned());
+            parameters.push("native: bool".to_owned());
+        }
         parameters.retain(|part| part != "*");
         parameters.splice(0..0, ["&self".to_owned(), "py: Python<'py>".to_owned()]);
         if scope(call).is_some() {
@@ -143,11 +153,21 @@ fn methods() -> String {
             parameters.push("options: Option<Options>".to_owned());
         }
         let _ = writeln!(file, "    #[pyo3(signature = ({}))]", signature.join(", "));
+        if call.arguments.iter().any(|argument| is_integer(argument) && !argument.default.is_empty()) {
+            let _ = writeln!(file, "    #[pyo3(text_signature = {:?})]", text_signature(call));
+        }
         let head = format!("fn {}<'py>(", call.name);
         file.push_str(&listed(&head, &parameters, ") -> PyResult<Bound<'py, PyAny>> {", RUST_WIDTH));
+        for ArgumentSpec { name, .. } in call.arguments.iter().filter(|argument| is_integer(argument)) {
+            let _ = writeln!(file, "        let {name} = integer({name:?}, {name})?;");
+        }
         let names: Vec<_> = call.arguments.iter().map(|argument| argument.name).collect();
-        let mut body =
-            format!("self.call(py, {:?}, timeout, named_values![{}])", call.name, names.join(", "));
+        let (method, native) = if has_rows(call) { ("call_for_rows", " native,") } else { ("call", "") };
+        let mut body = format!(
+            "self.{method}(py, {:?}, timeout,{native} named_values![{}])",
+            call.name,
+            names.join(", ")
+        );
         if 8 + body.len() > RUST_WIDTH {
             let (names, name) = (names.join(",\n            "), call.name);
             body = format!(
@@ -158,6 +178,27 @@ fn methods() -> String {
     }
     file.push_str("}\n");
     file
+}
+
+/// Whether the method converts an argument itself, so that an error has its name and the core checks its range.
+fn is_integer(argument: &ArgumentSpec) -> bool {
+    matches!(argument.kind, ArgumentKind::Integer | ArgumentKind::Id | ArgumentKind::Count)
+}
+
+/// Renders the signature that `inspect` shows.
+fn text_signature(call: &CallSpec) -> String {
+    let spell = |argument: &ArgumentSpec| match (argument.is_required, argument.default) {
+        (true, _) => argument.name.to_owned(),
+        (false, "") => format!("{}=None", argument.name),
+        (false, default) => format!("{}={}", argument.name, literal(default)),
+    };
+    let options = if scope(call).is_some() { ", **options" } else { "" };
+    format!("($self, {}{options})", parameters(call, spell, "timeout=None").join(", "))
+}
+
+/// Whether a call returns rows with type labels. Its method then takes `native`.
+fn has_rows(call: &CallSpec) -> bool {
+    matches!(call.answer, Shape::List(Shape::Row))
 }
 
 /// Returns a call's parameters in Python's order, without its options.
@@ -204,6 +245,9 @@ fn documentation(call: &CallSpec) -> Vec<String> {
         let text = older_result(call).map_or_else(String::new, |(_, _, text)| format!(" {text}"));
         paragraph(format!("Result: `{}`{text}.", result(call).replace("resources.", "")));
     }
+    if has_rows(call) {
+        paragraph("With `native=True` the rows have `Decimal`, `datetime` and other native values instead of labels.".to_owned());
+    }
     let errors = call
         .errors
         .iter()
@@ -214,7 +258,7 @@ fn documentation(call: &CallSpec) -> Vec<String> {
     paragraph(format!("Raises {}.", errors.join("; ")));
     if let Some(scope) = scope(call) {
         text.extend([String::new(), "Options:".to_owned()]);
-        text.extend(options(scope).flat_map(option_text));
+        text.extend(of_call(scope).flat_map(option_text));
     }
     text
 }
@@ -226,9 +270,7 @@ fn option_text(option: &OptionSpec) -> Vec<String> {
         (OptionKind::Text | OptionKind::Choice(_), default) => format!("={default:?}"),
         (_, default) => format!("={}", literal(default)),
     };
-    // `from` is a keyword.
-    let name = if option.name == "from" { "from_" } else { option.name };
-    let mut text = format!("`{name}{default}`: {}", option.doc);
+    let mut text = format!("`{}{default}`: {}", keyword(option), option.doc);
     if let OptionKind::Choice(words) = option.kind {
         let _ = write!(text, " One of {}.", quoted(words));
     }
@@ -254,7 +296,8 @@ fn form(argument: &ArgumentSpec) -> Option<String> {
     let forms = match argument.kind {
         ArgumentKind::Word(words) => quoted(words),
         ArgumentKind::Offset => {
-            "`\"earliest\"`, `\"latest\"`, a `RecordId`, or a time as `datetime` or milliseconds since 1970"
+            "`\"earliest\"`, `\"latest\"`, a `RecordId`, or a time as `datetime`, milliseconds since 1970 or a \
+             `timedelta` before now"
                 .to_owned()
         }
         ArgumentKind::Node => "`\"host:port\"` or a `Node`".to_owned(),
@@ -265,23 +308,16 @@ fn form(argument: &ArgumentSpec) -> Option<String> {
     Some(format!("`{}`: {forms}", argument.name))
 }
 
-/// Returns the options of a call. For the reader scope, only those of a polled reader.
-fn options(scope: OptionScope) -> impl Iterator<Item = &'static OptionSpec> {
-    let is_taken = move |option: &&OptionSpec| scope != OptionScope::Reader || POLLED.contains(&option.name);
-    option_table().iter().filter(move |option| option.scope == scope).filter(is_taken)
-}
-
 /// The type that the native method takes.
 fn parameter(kind: ArgumentKind) -> &'static str {
     match kind {
         ArgumentKind::Bool => "bool",
-        ArgumentKind::Integer => "u32",
-        ArgumentKind::Id | ArgumentKind::Count => "u64",
+        ArgumentKind::Integer | ArgumentKind::Id | ArgumentKind::Count => "&Bound<'py, PyAny>",
         ArgumentKind::Text | ArgumentKind::Word(_) => "String",
         ArgumentKind::TextList => "Vec<String>",
         ArgumentKind::Offset => "Offset",
         ArgumentKind::RecordIds => "RecordIds",
-        ArgumentKind::Seconds => "Seconds",
+        ArgumentKind::Seconds => "Intervals",
         ArgumentKind::Node => "Node",
         ArgumentKind::Json => "Json",
         ArgumentKind::Struct(spec) => spec.name,
@@ -290,7 +326,7 @@ fn parameter(kind: ArgumentKind) -> &'static str {
 }
 
 fn stub_file() -> String {
-    let (asynchronous, blocking) = (stubs(|result| format!("Awaitable[{result}]")), stubs(str::to_owned));
+    let (asynchronous, blocking) = (stubs(|result| format!("Future[{result}]")), stubs(str::to_owned));
     format!("{STUBS_HEAD}\nclass ClientCalls:\n{asynchronous}\nclass SyncClientCalls:\n{blocking}")
 }
 
@@ -298,23 +334,18 @@ fn stubs(waited_for: impl Fn(&str) -> String) -> String {
     let mut file = String::new();
     for call in call_table() {
         let types = |argument: &ArgumentSpec| {
-            let taken = argument_type(argument.kind);
+            let taken = argument_type(argument);
             match (argument.is_required, argument.default) {
                 (true, _) => format!("{}: {taken}", argument.name),
                 (false, "") => format!("{}: Optional[{taken}] = None", argument.name),
                 (false, default) => format!("{}: {taken} = {}", argument.name, literal(default)),
             }
         };
-        let mut parameters = parameters(call, types, "timeout: Optional[float] = None");
+        let mut parameters = parameters(call, types, "timeout: Optional[Seconds] = None");
         parameters.insert(0, "self".to_owned());
-        match scope(call) {
-            None => {}
-            // Reader options also accept times, ids and positions.
-            Some(OptionScope::Reader) => parameters.push("**options: Option".to_owned()),
-            Some(scope) => parameters.extend(
-                options(scope).map(|option| format!("{}: {} = ...", option.name, option_type(option))),
-            ),
-        }
+        parameters.extend(has_rows(call).then(|| "native: bool = False".to_owned()));
+        parameters
+            .extend(scope(call).map(|scope| format!("**options: Unpack[_options.{}]", class_of_call(scope))));
         if !file.is_empty() {
             file.push('\n');
         }
@@ -325,34 +356,25 @@ fn stubs(waited_for: impl Fn(&str) -> String) -> String {
     file
 }
 
-fn argument_type(kind: ArgumentKind) -> String {
-    match kind {
+fn argument_type(argument: &ArgumentSpec) -> String {
+    match argument.kind {
         ArgumentKind::Bool => "bool",
+        ArgumentKind::Integer | ArgumentKind::Count if is_duration(argument.name) => "Union[int, timedelta]",
         ArgumentKind::Integer | ArgumentKind::Id | ArgumentKind::Count => "int",
-        ArgumentKind::Text | ArgumentKind::Word(_) => "str",
+        ArgumentKind::Text => "str",
+        // Results and SQL spell the kind of a connector in capitals.
+        ArgumentKind::Word(["source", "sink"]) => return one_of(&["source", "sink", "SOURCE", "SINK"]),
+        ArgumentKind::Word(words) => return one_of(words),
         ArgumentKind::TextList => "Sequence[str]",
         ArgumentKind::Offset => "Offset",
         ArgumentKind::RecordIds => "Union[Id, Iterable[Id]]",
-        ArgumentKind::Seconds => "Sequence[float]",
+        ArgumentKind::Seconds => "Sequence[Seconds]",
         ArgumentKind::Node => "Union[str, Node]",
         ArgumentKind::Json => "Union[str, Mapping[str, Any]]",
         ArgumentKind::Struct(spec) => return format!("resources.{}", class(spec)),
         other => panic!("no type for {other:?}"),
     }
     .to_owned()
-}
-
-fn option_type(option: &OptionSpec) -> &'static str {
-    match option.kind {
-        OptionKind::Bool => "bool",
-        OptionKind::Integer { .. } if option.unit.ends_with("seconds") => "Union[int, timedelta]",
-        OptionKind::Integer { .. } => "int",
-        OptionKind::Number => "float",
-        OptionKind::Text | OptionKind::Choice(_) => "str",
-        OptionKind::Bytes => "Union[bytes, str]",
-        OptionKind::TextMap => "Mapping[str, str]",
-        OptionKind::TextList => "Sequence[str]",
-    }
 }
 
 fn older_result(call: &CallSpec) -> Option<&'static (&'static str, &'static str, &'static str)> {

@@ -79,16 +79,19 @@ fn name_after<'a>(code: &'a str, keywords: &[&str]) -> Option<&'a str> {
 /// Inserts or replaces the docstring of every public definition in `stub` that `docs` describes.
 fn with_docstrings(stub: &str, docs: &Docs) -> String {
     let (mut file, mut class, mut pending) = (String::new(), "", None);
-    let mut lines = stub.lines().peekable();
+    let (mut lines, mut method) = (stub.lines().peekable(), "");
     while let Some(line) = lines.next() {
         let find = |class: &str, name: &str| docs.get(&(class.to_owned(), name.to_owned()));
         if let Some(name) = name_after(line, &["class ", "def "]) {
-            class = name;
+            (class, method) = (name, "");
             pending = find("", name).filter(|_| !name.starts_with('_')).map(|text| (text, "    "));
         } else if let Some(name) = name_after(line, &["    def ", "    async def "]) {
             // `Producer` and `SyncProducer` inherit from `ProducerBase`.
             let base = format!("{}Base", class.trim_start_matches("Sync"));
-            pending = find(class, name).or_else(|| find(&base, name)).map(|text| (text, "        "));
+            // Only the first overload has the docstring.
+            let is_first = std::mem::replace(&mut method, name) != name;
+            let text = find(class, name).or_else(|| find(&base, name));
+            pending = text.filter(|_| is_first).map(|text| (text, "        "));
         }
         let head = line.strip_suffix(" ...").unwrap_or(line);
         let Some((text, indent)) = pending.take_if(|_| head.ends_with(':')) else {

@@ -2,6 +2,8 @@
 
 import asyncio
 import logging
+import math
+from datetime import timedelta
 from typing import (
     Any,
     AsyncContextManager,
@@ -160,7 +162,7 @@ class HStreamDBClient:
 
     @published
     async def create_stream(
-        self, name: str, replication_factor: int = 1, backlog: int = 0, shard_count: int = 1
+        self, name: str, replication_factor: int = 1, backlog: Union[int, timedelta] = 0, shard_count: int = 1
     ) -> None:
         """Creates a stream. `backlog` is the retention in seconds; 0 means unlimited."""
         if replication_factor < 1:
@@ -169,7 +171,7 @@ class HStreamDBClient:
             raise invalid(205, "InvalidShardCount")
         client = await self._connected()
         # 1 is also the default, so it is treated as unspecified.
-        copies = {} if replication_factor == 1 else {"replication_factor": replication_factor}
+        copies: Dict[str, Any] = {} if replication_factor == 1 else {"replication_factor": replication_factor}
         await client.create_stream(name, backlog_duration_secs=backlog, shard_count=shard_count, **copies)
 
     @published
@@ -219,10 +221,10 @@ class HStreamDBClient:
         self,
         append_callback: Optional[BufferedProducer.AppendCallback] = None,
         size_trigger: int = 0,
-        time_trigger: float = 0,
+        time_trigger: Union[float, timedelta] = 0,
         workers: int = 1,
         retry_count: int = 0,
-        retry_max_delay: float = 60,
+        retry_max_delay: Union[float, timedelta] = 60,
         compresstype: Optional[str] = None,
         compresslevel: int = 9,
     ) -> BufferedProducer:
@@ -233,7 +235,7 @@ class HStreamDBClient:
 
         A failed batch is retried `retry_count` times (negative: unlimited) unless the error is permanent. The back-off
         is 1, 2, 4, … seconds, up to `retry_max_delay`. With `retry_count` 0, the producer makes a few attempts within
-        about two seconds. `workers` has no effect.
+        about two seconds. `workers` has no effect, and a value above 1 logs a warning.
         """
         return BufferedProducer(
             self._connected,
@@ -258,7 +260,7 @@ class HStreamDBClient:
         self,
         subscription_id: str,
         stream_name: str,
-        ack_timeout: int = 600,
+        ack_timeout: Union[int, timedelta] = 600,
         max_unacks: int = 10000,
         offset: Union[int, str] = SpecialOffset.LATEST,
     ) -> None:
@@ -269,7 +271,7 @@ class HStreamDBClient:
             stream_name,
             ack_timeout_secs=ack_timeout,
             max_unacked_records=max_unacks,
-            offset=(offset if isinstance(offset, str) else SpecialOffset.Name(offset)).lower(),
+            offset=cast(Any, (offset if isinstance(offset, str) else SpecialOffset.Name(offset)).lower()),
         )
 
     @published
@@ -299,7 +301,7 @@ class HStreamDBClient:
         stream_name: str,
         reader_id: str,
         shard_offset: Any,
-        timeout: int,
+        timeout: Union[int, timedelta],
         shard_id: Optional[int] = None,
         stream_key: Optional[str] = None,
     ) -> AsyncContextManager[ScopedReader]:
@@ -320,7 +322,7 @@ class HStreamDBClient:
         stream_name: str,
         reader_id: str,
         shard_offset: Any,
-        timeout: int,
+        timeout: Union[int, timedelta],
         shard_id: Optional[int] = None,
         stream_key: Optional[str] = None,
     ) -> CreatedReader:
@@ -334,6 +336,8 @@ class HStreamDBClient:
         await client.create_shard_reader(
             stream_name, shard, from_=_start(shard_offset, shard), timeout_ms=timeout, reader_id=reader_id
         )
+        if isinstance(timeout, timedelta):
+            timeout = math.ceil(timeout / timedelta(milliseconds=1))
         self._reader_waits[reader_id] = timeout
         return CreatedReader(stream_name, shard, shard_offset, reader_id, timeout)
 

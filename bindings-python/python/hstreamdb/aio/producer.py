@@ -4,6 +4,7 @@ import abc
 import asyncio
 import logging
 import sys
+from datetime import timedelta
 from itertools import repeat
 from typing import Any, Awaitable, Callable, Dict, List, Optional, Sequence, Set, Tuple, Union
 
@@ -116,15 +117,18 @@ class BufferedProducer:
         connected: Callable[[], Awaitable[Client]],
         append_callback: Optional[AppendCallback] = None,
         size_trigger: int = 0,
-        time_trigger: float = 0,
+        time_trigger: Union[float, timedelta] = 0,
         workers: int = 1,
         retry_count: int = 0,
-        retry_max_delay: float = 60,
+        retry_max_delay: Union[float, timedelta] = 60,
         compresstype: Optional[str] = None,
         compresslevel: int = 9,
     ) -> None:
         if workers < 1:
             raise ValueError("workers must be at least 1, not %r" % (workers,))
+        if workers > 1:
+            logger.warning("workers has no effect: the producer sends the batches of all shards concurrently")
+        time_trigger, retry_max_delay = _seconds(time_trigger), _seconds(retry_max_delay)
         self._connected = connected
         self._callback = append_callback
         self._largest = size_trigger if size_trigger > 0 else sys.maxsize
@@ -393,6 +397,10 @@ class _StreamWriter:
         if waiting:
             await asyncio.wait(waiting)
         await self.producer.close(timeout=None)
+
+
+def _seconds(span: Union[float, timedelta]) -> float:
+    return span.total_seconds() if isinstance(span, timedelta) else span
 
 
 def _options(
