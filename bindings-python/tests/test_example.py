@@ -4,6 +4,7 @@ import importlib.util
 import os
 import sys
 import unittest
+from pathlib import Path
 
 from server_process import ROOT
 
@@ -15,7 +16,16 @@ def load_tests(loader, tests, pattern):
     tests.addTests(loader.loadTestsFromName("test_transform"))
     if importlib.util.find_spec("opentelemetry") is not None:
         tests.addTests(loader.loadTestsFromName("test_orders"))
+    if all(importlib.util.find_spec(name) is not None for name in ("fastapi", "httpx", "uvicorn")):
+        tests.addTests(loader.loadTestsFromName("test_web_service"))
     return tests
+
+
+class Manual(unittest.TestCase):
+    def test_the_fastapi_page_shows_the_code_of_the_web_service(self):
+        page, program = Path(ROOT, "docs", "fastapi.md"), Path(EXAMPLES, "web_service.py")
+        for definition in page.read_text("utf-8").split("```")[1][len("python\n") :].split("\n\n\n"):
+            self.assertIn(definition, program.read_text("utf-8"))
 
 
 class Size(unittest.TestCase):
