@@ -1,13 +1,17 @@
 #!/usr/bin/env bash
-# Packs a built library as the client's wheel: bindings-python/pack.sh LIBRARY TAG FOLDER
+# Packs a built library as the client's wheel: bindings-python/pack.sh LIBRARY TAG FOLDER [abi3|cp314t]
 #
-# TAG is the wheel's platform tag. `maturin build` is not used because it would run cargo again with other features and
-# recompile dependencies.
+# TAG is the wheel's platform tag, and the last argument the library's ABI. `maturin build` is not used because it would run cargo
+# again with other features and recompile dependencies.
 set -euo pipefail
-if [ $# != 3 ]; then
-    echo "usage: bindings-python/pack.sh LIBRARY TAG FOLDER" >&2
+case "$# ${4:-}" in
+"3 " | "4 abi3") interpreter=cp37-abi3 module=_native.abi3.so ;;
+"4 cp314t") interpreter=cp314-cp314t module=_native.so ;;
+*)
+    echo "usage: bindings-python/pack.sh LIBRARY TAG FOLDER [abi3|cp314t]" >&2
     exit 2
-fi
+    ;;
+esac
 library=$(realpath "$1")
 mkdir -p "$3"
 folder=$(realpath "$3")
@@ -24,9 +28,9 @@ fi
 sed -i.old '/^Tag: /d' "$scratch"/*.dist-info/WHEEL
 rm "$scratch"/*.dist-info/WHEEL.old
 # shellcheck disable=SC2086 # One line for each tag.
-printf 'Tag: cp37-abi3-%s\n' ${2//./ } >>"$(echo "$scratch"/*.dist-info/WHEEL)"
+printf "Tag: $interpreter-%s\n" ${2//./ } >>"$(echo "$scratch"/*.dist-info/WHEEL)"
 git ls-files -z --cached --others --exclude-standard python/hstreamdb | tar -C "$PWD" --null -T - -cf - | tar -C "$scratch" -xf -
 mv "$scratch/python/hstreamdb" "$scratch"
 rmdir "$scratch/python"
-install "$library" "$scratch/hstreamdb/_native.abi3.so"
+install "$library" "$scratch/hstreamdb/$module"
 "$tools/bin/python" -m wheel pack "$scratch" --dest-dir "$folder"

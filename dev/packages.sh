@@ -38,6 +38,12 @@ python)
     python3 -c 'import ensurepip, venv' 2>/dev/null ||
         fail "python3 cannot make virtual environments; install its module venv, on Debian and Ubuntu with: apt-get install python3-venv"
     binding=hstreamdb-python
+    abi=abi3
+    # Free-threaded Python has no stable ABI.
+    if python3 -c 'import sys; sys.exit(sys.version_info[:2] != (3, 14) or "t" not in sys.abiflags)'; then
+        abi=cp314t
+        export PYO3_CONFIG_FILE=$PWD/bindings-python/free-threaded.pyo3
+    fi
     ;;
 node)
     need npm "Node.js 20.17 or later"
@@ -56,7 +62,7 @@ erlang)
 esac
 # Two calls keep the features of shared dependencies apart, so the server is compiled once for all languages.
 cargo build --locked --profile quick -p hstream-server -p hstream-cli --bin hstream-server --bin hstream
-# The Python module works with every version of Python, so the build needs no interpreter.
+# The build of the Python module needs no interpreter.
 PYO3_NO_PYTHON=1 cargo build --locked --profile quick -p "$binding"
 mkdir -p "$dist"
 
@@ -67,7 +73,7 @@ python)
     tag=$(python3 -c 'import re, sysconfig; print(re.sub("[-.]", "_", sysconfig.get_platform()))')
     # Python on macOS reports a minor version that pip rejects, or two architectures.
     [ "$(uname -s)" != Darwin ] || tag=macosx_11_0_$(uname -m)
-    bindings-python/pack.sh "$(library _native)" "$tag" "$dist"
+    bindings-python/pack.sh "$(library _native)" "$tag" "$dist" "$abi"
     server-sim/packages/python/pack.sh "$built/hstream-server" "$tag" "$dist"
     ;;
 node)

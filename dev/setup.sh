@@ -113,6 +113,9 @@ if [ -n "${HSTREAM_TEST_ALL:-}" ] && ! PATH=$PATH:/usr/sbin:.setup/bin command -
     rm -r .setup/nginx
 fi
 
+# The interpreter for the tests without the GIL.
+[ -z "${HSTREAM_TEST_ALL:-}" ] || dev/free-threaded-python.sh
+
 # DuckDB, which tests/sql compares SQL results with. It needs Python 3.11, and pytz for times with a zone.
 duckdb=2.0.1
 if .setup/py/bin/python -c 'import sys; sys.exit(sys.version_info < (3, 11))' &&

@@ -14,7 +14,7 @@ if [ "$(uname -s)" != Linux ]; then
 fi
 
 # Each part is a function part_NAME below. It can run alone, and should take at most 20 minutes on two cores.
-all_parts=(client server sql jetstream connectors gossip python node erlang conformance http kubernetes platforms api upgrade quickstarts installs release)
+all_parts=(client server sql jetstream connectors gossip python free_threaded node erlang conformance http kubernetes platforms api upgrade quickstarts installs release)
 parts=("$@")
 [ "${1:-}" != all ] || parts=("${all_parts[@]}")
 for part in "${parts[@]}"; do
@@ -186,6 +186,10 @@ part_python() {
     suite protocol tests/protocol/test.sh
     install_python
     suite soak "$HSTREAM_CONFORMANCE_PYTHON" bindings-python/tests/soak.py --cycles "$(size 5000 100000)"
+}
+
+part_free_threaded() {
+    suite free-threaded bindings-python/free-threaded.sh
 }
 
 part_node() {

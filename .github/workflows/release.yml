@@ -1,6 +1,6 @@
 # Builds what a release consists of and keeps it as artifacts of the run; a person publishes it, see docs/releasing.md.
 # Only linux-x64-gnu is tested by the project (make test-all). The other platforms are untested: where the runner is such a machine, the
-# library of the Node package is loaded once, and so is the Python package on Windows.
+# library of the Node package is loaded once, and so are the Python packages on Windows.
 name: release
 on: workflow_dispatch
 
@@ -44,6 +44,18 @@ jobs:
           python -m maturin build --locked --profile release --target ${{ matrix.target }} -m bindings-python/Cargo.toml -o dist
           python -m pip install --no-index --find-links dist hstreamdb
           python -c 'import hstreamdb, hstreamdb.sync'
+      - if: matrix.platform == 'win32-x64'
+        uses: actions/setup-python@v5
+        with:
+          python-version: 3.14t
+      - if: matrix.platform == 'win32-x64'
+        name: Build the wheel for free-threaded Python and import it
+        shell: bash
+        run: |
+          python -m pip install 'maturin>=1.9,<2'
+          python -m maturin build --locked --profile release --target ${{ matrix.target }} -i python -m bindings-python/Cargo.toml -o dist
+          python -m pip install --no-index --find-links dist hstreamdb
+          python -c 'import hstreamdb, hstreamdb.sync, sys; sys.exit(sys._is_gil_enabled())'
       - if: startsWith(matrix.platform, 'darwin')
         run: |
           brew install coreutils erlang gnu-sed gnu-tar rebar3

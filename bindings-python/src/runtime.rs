@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-/// Accessed only while holding the GIL. The forking thread holds the GIL, so this mutex is never locked during a fork.
+/// Locked only by attached threads. A fork holds the GIL or stops them all, so this mutex is never locked during a fork.
 static RUNTIME: Mutex<Option<Arc<Runtime>>> = Mutex::new(None);
 /// How long the exit waits for the runtime's threads.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,9 +36,10 @@ pub fn get(py: Python<'_>) -> PyResult<Arc<Runtime>> {
         }
     }
     let options = RuntimeOptions { name: "hstreamdb-python".into(), ..RuntimeOptions::default() };
-    let runtime = Runtime::start(options).map_err(|error| errors::raise(py, &error))?;
-    *slot = Some(runtime.clone());
-    Ok(runtime)
+    let started = Runtime::start(options).inspect(|runtime| *slot = Some(runtime.clone()));
+    // Creating an exception can run Python code.
+    drop(slot);
+    started.map_err(|error| errors::raise(py, &error))
 }
 
 /// Fails in a forked child and while the interpreter is exiting. Every call checks this first.

@@ -57,8 +57,10 @@ impl Failures {
             !note_retrieval(future.bind(py), outcome) && !is_unreferenced(future.bind(py))
         });
         futures.reserve(futures.len());
-        futures.append(&mut lock(&self.futures));
-        *lock(&self.futures) = futures;
+        // Another thread may have added futures.
+        let mut kept = lock(&self.futures);
+        futures.append(&mut kept);
+        *kept = futures;
     }
 
     /// Removes the unseen failures. Raises the first one if `may_raise` is set, and logs it otherwise.
@@ -75,7 +77,7 @@ impl Failures {
 
 /// Whether the caller holds the only reference.
 fn is_unreferenced(future: &Bound<'_, PyAny>) -> bool {
-    // SAFETY: the object is alive, and this thread has the GIL.
+    // SAFETY: the object is alive, and this thread is attached.
     unsafe { ffi::Py_REFCNT(future.as_ptr()) == 1 }
 }
 

@@ -3,6 +3,7 @@
 import os
 import signal
 import sys
+import sysconfig
 import time
 import unittest
 
@@ -34,6 +35,9 @@ def main():
     suite = loader.loadTestsFromNames(names) if names else loader.discover(HERE)
     result = unittest.TextTestRunner(verbosity=1, resultclass=Timed).run(suite)
     bad = len(result.failures) + len(result.errors) + len(result.unexpectedSuccesses)
+    if sysconfig.get_config_var("Py_GIL_DISABLED") and sys._is_gil_enabled():
+        print("a module has enabled the GIL, so not all tests ran without it")
+        bad += 1
     good = max(0, result.testsRun - bad - len(result.skipped))
     print("tests: %d good, %d bad" % (good, bad), flush=True)
     return 0 if good and not bad else 1

@@ -140,21 +140,27 @@ class Process(ServerTestCase):
             import asyncio, os, sys
             import hstreamdb, hstreamdb.sync
 
+            def in_child(url):
+                try:
+                    with hstreamdb.sync.connect(url) as own:
+                        print(own.echo("child"), flush=True)
+                finally:
+                    os._exit(0)
+
             async def main(url, stream):
-                children = []
-                async with hstreamdb.connect(url) as client:
-                    producer = await client.producer(
-                        stream, batch_max_age_ms=0, on_batch=lambda report: children.append(os.fork())
-                    )
-                    sent = producer.append(b"x")
-                    while not children:
-                        await asyncio.sleep(0.001)
+                children, loop = [], asyncio.get_running_loop()
+
+                def fork(report):
+                    children.append(os.fork())
                     if children[0] == 0:
-                        try:
-                            with hstreamdb.sync.connect(url) as own:
-                                print(own.echo("child"), flush=True)
-                        finally:
-                            os._exit(0)
+                        # From Python 3.14 on, a task cannot continue in the child.
+                        loop.call_soon(in_child, url)
+
+                async with hstreamdb.connect(url) as client:
+                    producer = await client.producer(stream, batch_max_age_ms=0, on_batch=fork)
+                    sent = producer.append(b"x")
+                    while not any(children):
+                        await asyncio.sleep(0.001)
                     os.waitpid(children[0], 0)
                     await sent
                     print(await client.echo("parent"))

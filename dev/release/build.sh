@@ -3,7 +3,8 @@
 #
 # Platform-specific parts: programs container wheel node erlang server. Platform-independent parts: sdist crates chart.
 # PLATFORM selects a target from bindings-node/npm/platforms.json. Only the default, linux-x64-gnu, is tested.
-# One incremental cargo call compiles all programs and libraries. A complete, up-to-date release is not packed again.
+# One incremental cargo call compiles all programs and libraries, and a second one the library for free-threaded Python.
+# A complete, up-to-date release is not packed again.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 platform=${PLATFORM:-linux-x64-gnu}
@@ -15,6 +16,8 @@ fi
 version=$(python3 dev/release/version.py show)
 repository=$(dev/release/repository.py url)
 built=${CARGO_TARGET_DIR:-$PWD/target}/$target/release
+# The library for free-threaded Python has its own target directory. Otherwise it and the usual one would replace each other.
+free_threaded=${CARGO_TARGET_DIR:-$PWD/target}/free-threaded
 root=$PWD
 dist=$root/dist
 server_crates=(server-sim server-sim/crates/{store,jetstream,records,cluster,streams,task,connectors,query,sql})
@@ -59,6 +62,9 @@ compile() (
         programs=()
     fi
     "${build[@]}" "${programs[@]}" "${libraries[@]}"
+    if [[ " ${parts[*]} " = *" wheel "* ]]; then
+        CARGO_TARGET_DIR=$free_threaded PYO3_CONFIG_FILE=$root/bindings-python/free-threaded.pyo3 "${build[@]}" -p hstreamdb-python
+    fi
 )
 
 # archive NAME FOLDER ENTRY: packs an entry of a folder as dist/NAME.tar.gz.
@@ -113,6 +119,7 @@ make_wheel() {
     local tag
     tag=$(dev/release/platforms.py "$platform" wheel)
     SOURCE_DATE_EPOCH=$time bindings-python/pack.sh "$(library _native)" "$tag" "$dist"
+    SOURCE_DATE_EPOCH=$time bindings-python/pack.sh "$(library _native "$free_threaded/$target/release")" "$tag" "$dist" cp314t
 }
 
 make_sdist() {
@@ -120,9 +127,9 @@ make_sdist() {
     SOURCE_DATE_EPOCH=$time .setup/py/bin/maturin sdist -m "$scratch/sdist/bindings-python/Cargo.toml" -o "$dist"
 }
 
-# library NAME: prints the platform-specific file of a shared library.
+# library NAME [FOLDER]: prints the platform-specific file of a shared library.
 library() {
-    find "$built" -maxdepth 1 -name "*$1.so" -o -maxdepth 1 -name "*$1.dylib" -o -maxdepth 1 -name "*$1.dll"
+    find "${2:-$built}" -maxdepth 1 -name "*$1.so" -o -maxdepth 1 -name "*$1.dylib" -o -maxdepth 1 -name "*$1.dll"
 }
 
 make_node() {
@@ -170,7 +177,7 @@ packed() {
     echo "$platform $time $repository"
     git -C "$root" ls-files -z --cached --others --exclude-standard | (cd "$root" && xargs -0 sha256sum 2>&1) || true
     # Cargo rewrites the .d files on every run.
-    find "$built" -maxdepth 1 -type f ! -name '*.d' -printf '%p %s %T@\n' | sort
+    find "$built" "$free_threaded/$target/release" -maxdepth 1 -type f ! -name '*.d' -printf '%p %s %T@\n' | sort
     [ ! -d "$dist" ] || find "$dist" -type f -printf '%p %s %T@\n' | sort
 }
 
@@ -217,6 +224,7 @@ fi
 purpose() {
     case $1 in
     *hstreamdb?server*) echo "server as a package, for tests and development" ;;
+    hstreamdb-*-cp314t-*.whl) echo "Python client for free-threaded Python 3.14; pip selects it" ;;
     hstreamdb-*.whl) echo "Python client: \`pip install --no-index --find-links dist hstreamdb\`" ;;
     hstreamdb-*.tar.gz) echo "Python client as source, for systems without a wheel; needs Rust" ;;
     hstreamdb-client-*.tgz) echo "native library of the Node client" ;;

@@ -77,6 +77,14 @@ python_package() { # python_package STREAM WHAT-PIP-INSTALLS...
     works "$stream" env/bin/python "$programs/program.py"
 }
 
+free_threaded_package() {
+    "$root/dev/free-threaded-python.sh"
+    "$root/.setup/free-threaded/env/bin/python" -m venv env
+    env/bin/pip install --disable-pip-version-check --no-index --only-binary :all: --find-links "$root/dist" hstreamdb
+    env/bin/python -c 'import hstreamdb, sys; sys.exit(sys._is_gil_enabled())'
+    works free-threaded env/bin/python "$programs/program.py"
+}
+
 node_package() { # node_package STREAM WHAT-NPM-INSTALLS...
     local stream=$1
     shift
@@ -244,11 +252,12 @@ serve "$scratch/prefix/bin/hstream-server"
 check "checksums" sh -c "cd '$root/dist' && sha256sum --check SHA256SUMS"
 check "glibc 2.17" runs_on_old_systems
 check "licences, links and names" "$root/dev/release/contents.py" "$root/dist"
-check "stable ABI" "$root/bindings-python/abi.sh" "$root"/dist/hstreamdb-"$version"-*.whl
+check "stable ABI" "$root/bindings-python/abi.sh" "$root"/dist/hstreamdb-"$version"-*-abi3-*.whl
 check "archives" archives
 check "container" container
 check "chart" chart
 check "pip, from the folder" python_package from-pip --no-index --find-links "$root/dist" hstreamdb
+check "pip, for free-threaded Python" free_threaded_package
 check "npm, from files" node_package from-npm "$root"/dist/hstreamdb-{client-linux-x64-gnu-,}"$version".tgz
 check "server from pip" server_from_pip
 check "server from npm" server_from_npm

@@ -52,6 +52,14 @@ class Packages(unittest.TestCase):
         without = {path: data for path, data in files.items() if not path.endswith("LICENSE-THIRD-PARTY")}
         self.assertEqual(len(list(contents.licence_faults(without))), 1)
 
+    def test_the_free_threaded_wheel_has_its_own_tag_and_module(self):
+        run("bindings-python/pack.sh", self.binary, "manylinux_2_17_x86_64.manylinux2014_x86_64", self.dist, "cp314t")
+        (files,) = self.check(1)
+        (wheel,) = (data.decode() for path, data in files.items() if path.endswith("/WHEEL"))
+        tags = [line for line in wheel.splitlines() if line.startswith("Tag: ")]
+        self.assertEqual(tags, [f"Tag: cp314-cp314t-manylinux{name}_x86_64" for name in ("_2_17", "2014")])
+        self.assertEqual([path for path in files if path.endswith(".so")], ["hstreamdb/_native.so"])
+
     def test_the_server_packages_have_notices_and_links(self):
         run("server-sim/packages/pack.sh", self.binary, "linux-x64-gnu", self.dist)
         self.check(3)

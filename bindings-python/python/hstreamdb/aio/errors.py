@@ -126,9 +126,8 @@ def _class(kind: Type[HStreamError], rpc_error: Any) -> Type[HStreamError]:
         bases += (RuntimeError,)
     members: Dict[str, Any] = {"__module__": kind.__module__, "__doc__": kind.__doc__, "_is_published": True}
     members.update(_made_from=kind, __reduce__=_reduce)
-    made = type(kind.__name__, bases, members)
-    _classes[kind, rpc_error] = made
-    return made
+    # Another thread may have created the class too.
+    return _classes.setdefault((kind, rpc_error), type(kind.__name__, bases, members))
 
 
 def as_published(error: HStreamError) -> HStreamError:
