@@ -62,6 +62,6 @@ async fn orders_become_invoices_or_dead_letters() {
     let output = timeout(TIMEOUT, service.wait_with_output()).await.unwrap().unwrap();
     assert!(output.status.success(), "{output:?}");
     // One call for each of the first three records, and four for the last.
-    assert_eq!(String::from_utf8_lossy(&output.stdout).matches("process shop_billing").count(), 7);
+    assert_eq!(String::from_utf8_lossy(&output.stdout).matches("process shop_orders").count(), 7);
     assert_eq!(client.subscription_lag("shop_billing").await.unwrap().records, 0);
 }
