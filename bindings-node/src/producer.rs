@@ -8,7 +8,7 @@ use hstreamdb::{
     BatchReport, Posted, Producer, ProducerBuilder, RecordBatch,
     bindings::{Value, drain, mark_seen, post_views, stop_if_named},
 };
-use napi::bindgen_prelude::{Env, Result};
+use napi::bindgen_prelude::{BigInt, Env, Result};
 use napi_derive::napi;
 
 use crate::port::{Limits, Port};
@@ -159,6 +159,12 @@ impl NativeProducer {
     pub fn pending(&self) -> Vec<f64> {
         let pending = self.inner.pending();
         vec![pending.records as f64, pending.bytes as f64]
+    }
+
+    /// The highest stored sequence number of a named producer.
+    #[napi]
+    pub fn last_sequence(&self) -> Option<BigInt> {
+        self.inner.last_sequence().map(BigInt::from)
     }
 
     /// Enables batch reports.

@@ -31,9 +31,15 @@ pub(crate) enum Stream {
         /// Retention period, such as 7d or a number of seconds; 0 is unlimited
         #[arg(long, short, default_value = "7d", value_parser = duration::seconds)]
         backlog_duration: u32,
-        /// Number of shards; records are ordered within a shard
-        #[arg(long, short, default_value_t = 1)]
-        shards: u32,
+        /// Number of shards; records are ordered within a shard [default: 1]
+        #[arg(long, short)]
+        shards: Option<u32>,
+        /// Size of the stream above which its oldest records are deleted, such as 10GB [default: unlimited]
+        #[arg(long, value_name = "SIZE", value_parser = stream_storage::parse_limit)]
+        retention_bytes: Option<u64>,
+        /// Succeed if the stream exists; another --shards is an error, and other differences give a warning
+        #[arg(long)]
+        if_not_exists: bool,
     },
     /// Change the retention of a stream; a lower limit deletes records immediately
     #[command(group = clap::ArgGroup::new("limits").required(true).multiple(true))]
@@ -77,6 +83,15 @@ pub(crate) enum Stream {
     /// List the shards of a stream and their key hash ranges
     #[command(visible_alias = "shards")]
     ListShard(Name),
+    /// List the names of a stream's named producers, with their last sequence number and last use
+    ProducerNames(Name),
+    /// Delete a producer name: a running instance stops, and the name can start again from 0
+    DeleteProducerName {
+        #[command(flatten)]
+        stream: Name,
+        /// Name of the producer
+        producer: String,
+    },
     /// Delete old records
     Trim {
         #[command(flatten)]
@@ -154,11 +169,20 @@ impl Stream {
             Stream::LowerReplicas { name, replication_factor } => {
                 stream_storage::lower_replicas(client, show, name.as_deref(), *replication_factor).await
             }
-            Stream::Create { stream, replication_factor, backlog_duration, shards } => {
+            Stream::Create {
+                stream,
+                replication_factor,
+                backlog_duration,
+                shards,
+                retention_bytes,
+                if_not_exists,
+            } => {
                 let options = options([
                     ("replication_factor", (*replication_factor).into()),
                     ("backlog_duration_secs", (*backlog_duration).into()),
                     ("shard_count", (*shards).into()),
+                    ("retention_bytes", (*retention_bytes).into()),
+                    ("if_not_exists", (*if_not_exists).into()),
                 ]);
                 let arguments = [("name", stream.name.as_str().into()), ("options", options)];
                 show.call(client, "create_stream", arguments).await
@@ -178,6 +202,13 @@ impl Stream {
                 });
                 let text = table(["Stream Name", "Shard ID", "Start Key", "End Key"], rows);
                 show.either(Value::from(shards), || text)
+            }
+            Stream::ProducerNames(Name { name }) => {
+                show.call(client, "list_producer_names", [("stream", name.as_str().into())]).await
+            }
+            Stream::DeleteProducerName { stream, producer } => {
+                let arguments = [("stream", stream.name.as_str().into()), ("name", producer.as_str().into())];
+                show.call(client, "delete_producer_name", arguments).await
             }
             Stream::Trim { stream, before, shard } => {
                 match (shard, before) {

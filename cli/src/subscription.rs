@@ -71,17 +71,17 @@ pub(crate) struct Create {
     /// Time until an unacknowledged record is redelivered, such as 10m or a number of seconds
     #[arg(long, value_name = "TIME", default_value = "60", value_parser = duration::seconds)]
     ack_timeout: u32,
-    /// Maximum number of unacknowledged records
-    #[arg(long, value_name = "NUMBER", default_value_t = 10_000)]
-    max_unacked_records: u32,
-    /// Start position
-    #[arg(long, value_parser = ["earliest", "latest"], default_value = "latest")]
-    offset: String,
+    /// Maximum number of unacknowledged records [default: 10000]
+    #[arg(long, value_name = "NUMBER")]
+    max_unacked_records: Option<u32>,
+    /// Start position [default: latest]
+    #[arg(long, value_parser = ["earliest", "latest"])]
+    offset: Option<String>,
     /// Redeliver a disconnected consumer's records immediately instead of after the ack timeout
     #[arg(long)]
     redeliver_on_disconnect: bool,
-    /// Existing stream for records that reach --max-deliveries
-    #[arg(long, value_name = "STREAM", requires = "max_deliveries")]
+    /// Existing stream for records that are rejected or reach --max-deliveries
+    #[arg(long, value_name = "STREAM")]
     dead_letter_stream: Option<String>,
     /// Number of deliveries before a record moves to the dead-letter stream
     #[arg(long, value_name = "NUMBER", requires = "dead_letter_stream")]
@@ -98,6 +98,9 @@ pub(crate) struct Create {
     /// Let all consumers share every shard, instead of assigning each shard to one consumer
     #[arg(long)]
     shared: bool,
+    /// Succeed if the subscription exists; another stream, order or sharing is an error, and other differences give a warning
+    #[arg(long)]
+    if_not_exists: bool,
 }
 
 #[derive(Debug, Args)]
@@ -120,7 +123,7 @@ struct Settings {
     /// Whether a disconnected consumer's records are redelivered immediately instead of after the ack timeout
     #[arg(long, value_name = "BOOL")]
     redeliver_on_disconnect: Option<bool>,
-    /// Existing stream for records that reach --max-deliveries
+    /// Existing stream for records that are rejected or reach --max-deliveries
     #[arg(long, value_name = "STREAM")]
     dead_letter_stream: Option<String>,
     /// Number of deliveries before a record moves to the dead-letter stream; 0 removes the limit
@@ -151,7 +154,8 @@ impl Subscription {
                 let options = options([
                     ("ack_timeout_secs", create.ack_timeout.into()),
                     ("max_unacked_records", create.max_unacked_records.into()),
-                    ("offset", create.offset.as_str().into()),
+                    ("offset", create.offset.clone().into()),
+                    ("if_not_exists", create.if_not_exists.into()),
                     // Send these options only if they are set, because servers that do not support them reject them.
                     ("redeliver_on_disconnect", create.redeliver_on_disconnect.then_some(true).into()),
                     ("dead_letter_stream", create.dead_letter_stream.clone().into()),

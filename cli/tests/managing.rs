@@ -206,3 +206,28 @@ fn the_retention_of_a_stream_is_changed_and_its_size_is_shown() {
     assert_eq!(cluster.printed(&["stream", "raise-replicas"]), "No stream needs more replicas.\n");
     assert!(cluster.printed(&["stream", "lower-replicas"]).starts_with("No stream has replicas to remove."));
 }
+
+#[test]
+fn creations_can_be_repeated_and_report_differences() {
+    let cluster = Cluster::start(&[("dead", 1)]);
+    let stream = ["stream", "create", "s", "--if-not-exists"];
+    let subscription = ["subscription", "create", "sub", "--if-not-exists", "--stream"];
+    for (command, more, code, says) in [
+        (&stream[..], &["--shards", "2", "--retention-bytes", "1MB"][..], 0, ""),
+        (&stream, &[], 0, ""),
+        (&stream, &["--retention-bytes", "2MB"], 0, "retention_bytes 1000000 instead of 2000000"),
+        (&stream, &["--shards", "1"], 1, "shard_count 2 instead of 1"),
+        (&subscription, &["s", "--dead-letter-stream", "dead", "--offset", "earliest"], 0, ""),
+        (&subscription, &["s"], 0, ""),
+        (&subscription, &["dead"], 1, "stream \"s\" instead of \"dead\""),
+    ] {
+        let (found, _, stderr) = cluster.run(&[command, more].concat());
+        assert!(
+            found == Some(code) && stderr.contains(says) && stderr.is_empty() == says.is_empty(),
+            "{more:?}: {stderr}"
+        );
+    }
+    assert_eq!(json(&cluster, &["stream", "producer-names", "s"]), json!([]));
+    let (code, _, stderr) = cluster.run(&["stream", "delete-producer-name", "s", "job"]);
+    assert!(code == Some(1) && stderr.contains("job"), "{stderr}");
+}

@@ -177,3 +177,47 @@ async fn the_cluster_describes_itself_and_answers() {
     assert_eq!(error.kind(), ErrorKind::Internal);
     assert!(error.message().contains("unrecognized subcommand 'dance'"), "{error}");
 }
+
+#[tokio::test]
+async fn size_limit_at_creation_is_set_or_refused_by_a_server_without_the_call() {
+    let node = TestNode::start().await;
+    let proxy = RpcProxy::start_broken(node.address().port(), Fault::None).await.unwrap();
+    let client = hstreamdb::Client::connect(&proxy.url()).await.unwrap();
+    let limited = StreamOptions::new().retention_bytes(5000);
+    proxy.answer("CreateLimitedStream", tonic::Code::Unimplemented as i32, "");
+    client.create_stream("s", limited).await.unwrap();
+    assert_eq!(client.stream_storage("s").await.unwrap().retention_bytes, 5000);
+    // An existing stream keeps its limit.
+    client.create_stream("s", limited.retention_bytes(1).if_not_exists(true)).await.unwrap();
+    assert_eq!(client.stream_storage("s").await.unwrap().retention_bytes, 5000);
+
+    let upstream = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
+    upstream.answer("SendAdminCommand", tonic::Code::Unimplemented as i32, "");
+    let client = hstreamdb::Client::connect(&upstream.url()).await.unwrap();
+    let refused = client.create_stream("other", limited).await.unwrap_err();
+    assert!(
+        refused.kind() == ErrorKind::Unimplemented && refused.message().contains("nothing was created"),
+        "{refused}"
+    );
+    assert!(!client.stream_exists("other").await.unwrap());
+    for _ in 0..2 {
+        client.create_stream("other", StreamOptions::new().if_not_exists(true)).await.unwrap();
+        client
+            .create_subscription("sub", "other", SubscriptionOptions::new().if_not_exists(true))
+            .await
+            .unwrap();
+    }
+}
+
+#[tokio::test]
+async fn subscription_of_a_deleted_stream_does_not_pass_for_one_of_its_successor() {
+    let mut node = TestNode::start().await;
+    let (shard, client) = (node.stream("s", 1).await[0], node.client().await);
+    let options = SubscriptionOptions::new().if_not_exists(true);
+    client.create_subscription("sub", "s", options.clone()).await.unwrap();
+    node.append_batches("s", shard, 1, 1).await;
+    client.delete_stream("s", DeleteStreamOptions::new().force(true)).await.unwrap();
+    client.create_stream("s", StreamOptions::new().if_not_exists(true)).await.unwrap();
+    let refused = client.create_subscription("sub", "s", options).await.unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::FailedPrecondition, "{refused}");
+}

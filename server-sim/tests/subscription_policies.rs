@@ -84,9 +84,8 @@ async fn invalid_policy_is_refused_and_creates_no_subscription() {
     let TestNode { node: _node, mut client } = TestNode::start(dir.path()).await;
     create(&mut client, "s", 1).await;
     create(&mut client, "dead", 1).await;
-    let cases: [Case<'_>; 8] = [
+    let cases: [Case<'_>; 7] = [
         (&[(MAX_DELIVERIES, "3")], None, Code::InvalidArgument, "never dropped"),
-        (&[], Some(b"dead"), Code::InvalidArgument, "at least 1"),
         (&[(MAX_DELIVERIES, "3")], Some(b"s"), Code::InvalidArgument, "own subscription"),
         (&[(MAX_DELIVERIES, "3")], Some(b"nobody"), Code::NotFound, "nobody"),
         (&[(MAX_DELIVERIES, "-3")], Some(b"dead"), Code::InvalidArgument, "below 2^32"),

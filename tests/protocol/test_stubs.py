@@ -179,6 +179,16 @@ class Stubs(unittest.TestCase):
         self.assertEqual(altered, streams.StreamRetention(**limits))
         storage = self.stub.GetStreamStorage(streams.GetStreamStorageRequest(stream_name="s"))
         self.assertEqual((storage.records, storage.retention_bytes), (3, 1 << 30))
+        self.stub.CreateLimitedStream(
+            streams.CreateLimitedStreamRequest(stream_name="limited", shard_count=1, **limits)
+        )
+        limited = {"stream_name": "limited"}
+        self.assertEqual(
+            self.stub.GetStreamStorage(streams.GetStreamStorageRequest(**limited)).retention_bytes, 1 << 30
+        )
+        self.assertEqual(list(self.stub.ListProducerNames(streams.ListProducerNamesRequest(**limited)).names), [])
+        request = streams.DeleteProducerNameRequest(**limited, producer_name="job")
+        self.assert_refused(self.stub.DeleteProducerName, request, grpc.StatusCode.NOT_FOUND, "job")
         # A data directory keeps one replica of each stream.
         self.assertEqual(list(self.stub.RaiseReplicas(streams.RaiseReplicasRequest()).streams), [])
         self.assertEqual(list(self.stub.LowerReplicas(streams.LowerReplicasRequest(stream_name="s")).streams), [])

@@ -305,9 +305,20 @@ fn stop_if_named(env: Env<'_>, producer: ResourceArc<ProducerResource>, reason: 
     rustler::types::atom::ok().encode(env)
 }
 
+/// Returns whether a named producer has stopped after a failure.
+#[rustler::nif]
+fn has_stopped(producer: ResourceArc<ProducerResource>) -> bool {
+    bindings::has_stopped(&producer.producer)
+}
+
 #[rustler::nif]
 fn producer_stream(env: Env<'_>, producer: ResourceArc<ProducerResource>) -> Term<'_> {
     producer.producer.stream().encode(env)
+}
+
+#[rustler::nif]
+fn last_sequence<'a>(env: Env<'a>, producer: ResourceArc<ProducerResource>) -> Term<'a> {
+    producer.producer.last_sequence().map_or_else(|| atoms::undefined().encode(env), |last| last.encode(env))
 }
 
 #[rustler::nif]

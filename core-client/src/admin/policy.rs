@@ -86,7 +86,7 @@ impl SubscriptionPolicy {
         let milliseconds = |ms| u32::try_from(ms).unwrap_or(u32::MAX);
         let settings = SubscriptionPolicy {
             redeliver_on_disconnect: redelivery.redeliver_on_disconnect,
-            max_deliveries: redelivery.max_deliveries,
+            max_deliveries: wire::max_deliveries_of(redelivery.max_deliveries),
             dead_letter_stream: redelivery.dead_letter_stream,
             backoff_base_ms: milliseconds(queue.backoff_base_ms),
             backoff_max_ms: milliseconds(queue.backoff_max_ms),
@@ -121,8 +121,13 @@ impl Client {
 
     /// Returns policies by subscription id. The result is empty if the server does not report policies.
     pub(super) async fn policies(&self, of: Selection<'_>) -> Result<HashMap<String, SubscriptionPolicy>> {
+        Ok(self.reported_policies(of).await?.into_iter().map(SubscriptionPolicy::from_wire).collect())
+    }
+
+    /// Like [`policies`](Self::policies), as the server sends them.
+    pub(super) async fn reported_policies(&self, of: Selection<'_>) -> Result<Vec<wire::SubscriptionPolicy>> {
         if !self.cluster.any_node_has(|node| node.work_queues).await? {
-            return Ok(HashMap::new());
+            return Ok(Vec::new());
         }
         let operation = Operation::read("get subscription policy");
         let policies = match of {
@@ -138,8 +143,8 @@ impl Client {
         };
         match policies {
             // The node has not been upgraded yet.
-            Err(error) if error.kind() == ErrorKind::Unimplemented => Ok(HashMap::new()),
-            policies => Ok(policies?.into_iter().map(SubscriptionPolicy::from_wire).collect()),
+            Err(error) if error.kind() == ErrorKind::Unimplemented => Ok(Vec::new()),
+            policies => policies,
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::timestamp_ms;
 use crate::{
     client::Client,
-    cluster::{Target, unary},
+    cluster::unary,
     error::{Error, ErrorKind, Result},
     options::{OptionScope, OptionValue, Setting},
     reader::opening::first_batch,
@@ -11,8 +11,7 @@ use crate::{
     retry::Operation,
     value::described,
 };
-use hstreamdb_proto::{api, metadata::REPLICATION_CHOSEN, partition::key_hash};
-use tonic::{Request, metadata::MetadataValue};
+use hstreamdb_proto::{api, management::ChosenStreamSettings, partition::key_hash};
 
 /// Options for [`Client::create_stream`]. The defaults are the server's replication factor, one day of retention and
 /// one shard.
@@ -33,19 +32,11 @@ use tonic::{Request, metadata::MetadataValue};
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[must_use]
 pub struct StreamOptions {
-    /// `None` lets the server decide.
-    replication_factor: Option<u32>,
-    backlog_duration_secs: u32,
-    shard_count: u32,
-}
-
-impl Default for StreamOptions {
-    fn default() -> Self {
-        StreamOptions { replication_factor: None, backlog_duration_secs: 86_400, shard_count: 1 }
-    }
+    pub(super) chosen: ChosenStreamSettings,
+    pub(super) if_not_exists: bool,
 }
 
 impl StreamOptions {
@@ -59,19 +50,35 @@ impl StreamOptions {
     /// By default the server decides; upstream servers keep one. A server may keep more replicas than requested, or
     /// fewer if it cannot place that many. [`StreamInfo::replication_factor`] has the actual number.
     pub fn replication_factor(mut self, replicas: u32) -> Self {
-        self.replication_factor = Some(replicas);
+        self.chosen.replication_factor = Some(replicas);
         self
     }
 
     /// Sets the retention time in seconds. Default: 86,400; 0 keeps records indefinitely.
     pub fn backlog_duration_secs(mut self, seconds: u32) -> Self {
-        self.backlog_duration_secs = seconds;
+        self.chosen.backlog_duration_secs = Some(seconds);
         self
     }
 
     /// Sets the number of shards, which cannot be changed later. Default and minimum: 1.
     pub fn shard_count(mut self, shards: u32) -> Self {
-        self.shard_count = shards;
+        self.chosen.shard_count = Some(shards);
+        self
+    }
+
+    /// Sets the size of the whole stream above which its oldest records are deleted. Default: 0, which is unlimited.
+    /// Requires server support.
+    pub fn retention_bytes(mut self, bytes: u64) -> Self {
+        self.chosen.retention_bytes = Some(bytes);
+        self
+    }
+
+    /// Sets whether the call succeeds if the stream exists, and leaves it unchanged. Default: false.
+    ///
+    /// The options that were set are compared with the stream. Another [`shard_count`](Self::shard_count) is an error.
+    /// Other differences are logged as a `tracing` warning, or to stderr if the program has no subscriber.
+    pub fn if_not_exists(mut self, may_exist: bool) -> Self {
+        self.if_not_exists = may_exist;
         self
     }
 
@@ -82,9 +89,11 @@ impl StreamOptions {
     pub fn set(mut self, name: &str, value: impl Into<OptionValue>) -> Result<Self> {
         let setting = Setting::new(OptionScope::Stream, name, value)?;
         match setting.name() {
-            "replication_factor" => self.replication_factor = Some(setting.integer()?),
-            "backlog_duration_secs" => self.backlog_duration_secs = setting.integer()?,
-            "shard_count" => self.shard_count = setting.integer()?,
+            "replication_factor" => self.chosen.replication_factor = Some(setting.integer()?),
+            "backlog_duration_secs" => self.chosen.backlog_duration_secs = Some(setting.integer()?),
+            "shard_count" => self.chosen.shard_count = Some(setting.integer()?),
+            "retention_bytes" => self.chosen.retention_bytes = Some(setting.integer()?),
+            "if_not_exists" => self.if_not_exists = setting.bool()?,
             _ => return Err(setting.refuse("this option is not implemented; this is a bug in the client")),
         }
         Ok(self)
@@ -205,30 +214,6 @@ impl ShardInfo {
 }
 
 impl Client {
-    /// Creates a stream.
-    ///
-    /// # Errors
-    /// `AlreadyExists`, `InvalidArgument` if the server rejects the name or an option, `OutcomeUnknown` if the
-    /// connection broke after the request was sent. The client does not retry in that case.
-    pub async fn create_stream(&self, name: &str, options: StreamOptions) -> Result<StreamInfo> {
-        let request = api::Stream {
-            stream_name: name.to_owned(),
-            replication_factor: options.replication_factor.unwrap_or(1),
-            backlog_duration: options.backlog_duration_secs,
-            shard_count: options.shard_count,
-            creation_time: None,
-        };
-        let created =
-            self.cluster.call(Operation::once("create stream"), Some(name), Target::Any, |mut client| {
-                let mut request = Request::new(request.clone());
-                if options.replication_factor.is_some() {
-                    request.metadata_mut().insert(REPLICATION_CHOSEN, MetadataValue::from_static("1"));
-                }
-                async move { client.create_stream(request).await }
-            });
-        Ok(created.await?.into())
-    }
-
     /// Deletes a stream and its records.
     ///
     /// # Errors
@@ -254,10 +239,14 @@ impl Client {
     /// # Errors
     /// `NotFound`, `Unavailable`, `Timeout`, `Closed`.
     pub async fn get_stream(&self, name: &str) -> Result<StreamInfo> {
+        self.stream_message(name).await.map(StreamInfo::from)
+    }
+
+    pub(super) async fn stream_message(&self, name: &str) -> Result<api::Stream> {
         let request = api::GetStreamRequest { name: name.to_owned() };
         let response =
             unary!(self.cluster, get_stream(request), Operation::read("get stream"), Some(name)).await?;
-        response.stream.map(StreamInfo::from).ok_or_else(|| {
+        response.stream.ok_or_else(|| {
             Error::new(ErrorKind::Internal, "get stream")
                 .with_resource(name)
                 .with_message("the response contains no stream")
@@ -368,14 +357,18 @@ mod tests {
 
     #[test]
     fn every_stream_option_of_the_table_can_be_set_and_defaults_agree() {
-        let mut from_table =
-            StreamOptions { replication_factor: None, backlog_duration_secs: 9, shard_count: 9 };
+        let mut from_table = StreamOptions::new()
+            .backlog_duration_secs(9)
+            .shard_count(9)
+            .retention_bytes(9)
+            .if_not_exists(true);
         for row in option_table().iter().filter(|row| row.scope == OptionScope::Stream) {
             if !row.default.is_empty() {
                 from_table = from_table.set(row.name, row.default).unwrap();
             }
         }
-        assert_eq!(from_table, StreamOptions::default());
+        assert_eq!(from_table.request("s"), StreamOptions::default().request("s"));
+        assert!(!from_table.if_not_exists);
         let chosen = StreamOptions::new().set("replication_factor", 1).unwrap();
         assert_eq!(chosen, StreamOptions::new().replication_factor(1));
     }

@@ -17,9 +17,9 @@ use crate::{
     admin::{
         AlterStreamOptions, AlterSubscriptionOptions, ClusterDescription, ClusterRates, ClusterStats,
         ConnectorInfo, ConnectorKind, ConnectorTest, ConsumerInfo, DeleteStreamOptions, NodeStats, ParsedSql,
-        QueryInfo, ResourceKind, Row, Schema, ShardInfo, SourceStream, Stat, StreamInfo, StreamOptions,
-        StreamRate, StreamReplicas, StreamRetention, StreamStorage, SubscriptionLag, SubscriptionOptions,
-        SubscriptionSettings, SubscriptionStatus, ViewInfo,
+        ProducerName, QueryInfo, ResourceKind, Row, Schema, ShardInfo, SourceStream, Stat, StreamInfo,
+        StreamOptions, StreamRate, StreamReplicas, StreamRetention, StreamStorage, SubscriptionLag,
+        SubscriptionOptions, SubscriptionSettings, SubscriptionStatus, ViewInfo,
         subscription_results::{self, SubscriptionDetails, SubscriptionInfo},
     },
     client::Client,
@@ -237,7 +237,11 @@ calls! {
     Streams {
         /// Creates a stream and returns it.
         create_stream(name: String; options: StreamOptions) -> StreamInfo,
-        [AlreadyExists, InvalidArgument "if the server rejects the name or an option", OutcomeUnknown],
+        [
+            AlreadyExists, FailedPrecondition "if the stream may exist and has another number of shards",
+            InvalidArgument "if the server rejects the name or an option",
+            Unimplemented "for a size limit on an upstream server or before `ecff041c`", OutcomeUnknown
+        ],
         |client| client.create_stream(&name, options);
 
         /// Deletes a stream and its records. With `force`, the stream is deleted even if it has subscriptions: each
@@ -336,13 +340,29 @@ calls! {
         trim_shards(stream: String, ids: Vec<RecordId>) -> Vec<RecordId>,
         [NotFound, InvalidArgument "if a record is in another stream or beyond the newest record"],
         |client| async { Ok(client.trim_shards(&stream, &ids).await?.into_iter().map(|(_, id)| id).collect()) };
+
+        /// Lists the names of a stream's named producers, each with its highest sequence number and its last use.
+        list_producer_names(stream: String) -> Vec<ProducerName>,
+        [NotFound, InvalidArgument, Unimplemented "on an upstream server or before 0.7"],
+        |client| client.list_producer_names(&stream);
+
+        /// Deletes a producer name with its sequence numbers, and fences a running instance. Its records stay. The next
+        /// producer with the name skips no record. An expired name becomes usable again.
+        delete_producer_name(stream: String, name: String) -> (),
+        [
+            NotFound "if the stream or the name does not exist", InvalidArgument,
+            Unimplemented "on an upstream server or before 0.7", OutcomeUnknown
+        ],
+        |client| client.delete_producer_name(&stream, &name);
     }
 
     Subscriptions {
         /// Creates a subscription to a stream and returns it.
         create_subscription(subscription: String, stream: String; options: SubscriptionOptions) -> SubscriptionInfo,
         [
-            AlreadyExists, FailedPrecondition "if the stream does not exist", InvalidArgument,
+            AlreadyExists,
+            FailedPrecondition "if the stream does not exist, or the subscription may exist and has another stream, order or sharing",
+            InvalidArgument,
             NotFound "if the dead-letter stream does not exist",
             Unimplemented "if the server does not support one of the options", OutcomeUnknown
         ],
@@ -359,9 +379,9 @@ calls! {
         |client| subscription_results::get(client, &subscription);
 
         /// Changes the settings of a subscription, also while consumers run. The arguments are the options of
-        /// `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the limit and the
-        /// dead-letter stream, and a `backoff_base_ms` of 0 removes the back-off. If one argument is invalid, nothing
-        /// changes.
+        /// `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the limit, and also
+        /// the dead-letter stream unless the call names one. A `backoff_base_ms` of 0 removes the back-off. If one
+        /// argument is invalid, nothing changes.
         alter_subscription(
             subscription: String;
             ack_timeout_secs: Option<u32>, max_unacked_records: Option<u32>, redeliver_on_disconnect: Option<bool>,

@@ -206,17 +206,20 @@ static TABLE: &[OptionSpec] = &[
     spec(Stream, "replication_factor", integer(1, MAX_U32), "", "", "Number of replicas of each record. Default: the server decides; upstream servers keep one."),
     spec(Stream, "backlog_duration_secs", integer(0, MAX_U32), "seconds", "86400", "Retention time: how long the server keeps records. 0: no limit."),
     spec(Stream, "shard_count", integer(1, MAX_U32), "", "1", "Number of shards. Each shard stores the records of one range of key hashes."),
+    spec(Stream, "retention_bytes", integer(0, (1 << 53) - 1), "bytes", "0", "Size of the whole stream above which its oldest records are deleted. 0: no limit. Requires server support."),
+    spec(Stream, "if_not_exists", Bool, "", "false", "Succeed if the stream exists, and leave it unchanged. If a given shard_count differs, the call fails. If another given option differs, the client logs a warning."),
 
     spec(Subscription, "ack_timeout_secs", integer(1, MAX_I32), "seconds", "600", "If a delivered record is not acknowledged within this time, the server redelivers it."),
     spec(Subscription, "max_unacked_records", integer(0, MAX_I32), "records", "10000", "Maximum number of delivered, unacknowledged records across all consumers. The server splits larger batches. 0: nothing is delivered."),
     spec(Subscription, "offset", Choice(&["earliest", "latest"]), "", "latest", "Start position of a new subscription. earliest: the oldest record of the stream; latest: the next record that is appended."),
     spec(Subscription, "redeliver_on_disconnect", Bool, "", "false", "When a consumer leaves or loses its connection, redeliver its unacknowledged records to other consumers immediately instead of after the ack timeout. Requires server support."),
     spec(Subscription, "max_deliveries", integer(0, MAX_U32), "deliveries", "0", "After this many deliveries without an acknowledgement, the server moves a record to dead_letter_stream, which must be set. 0: no limit. Requires server support."),
-    spec(Subscription, "dead_letter_stream", Text, "", "", "Stream for records that have reached max_deliveries. It must exist."),
+    spec(Subscription, "dead_letter_stream", Text, "", "", "Stream for records that are rejected or have reached max_deliveries. It must exist. Without max_deliveries, it needs a server of release 0.7."),
     spec(Subscription, "backoff_base_ms", integer(0, 86_400_000), "milliseconds", "0", "Delay before the server redelivers a record after its first failed attempt. The delay doubles with each further failure, up to backoff_max_ms. 0: no back-off. Requires server support."),
     spec(Subscription, "backoff_max_ms", integer(0, 86_400_000), "milliseconds", "0", "Maximum delay before a redelivery. It needs backoff_base_ms, and must not be less. 0: 10 minutes, or backoff_base_ms if that is longer."),
     spec(Subscription, "strict_order", Bool, "", "false", "Deliver a record only when all earlier records of its key are acknowledged or dead-lettered, so that no record overtakes a failed one. Records without a key share one key. Requires server support."),
     spec(Subscription, "shared", Bool, "", "false", "Let all consumers share every shard, instead of assigning each shard to one consumer. Records then run in no order, or with strict_order in order per key. Requires server support."),
+    spec(Subscription, "if_not_exists", Bool, "", "false", "Succeed if the subscription exists, and leave it unchanged. If its stream, or a given strict_order or shared, differs, the call fails. If another given option differs, the client logs a warning."),
 
     spec(Producer, "batch_max_records", integer(1, MAX_I32), "records", "5000", "Maximum number of records in a batch. The producer sends a batch when it is full."),
     spec(Producer, "batch_max_bytes", integer(1, MAX_I32), "bytes", "524288", "Maximum encoded size of a batch. The producer sends a batch when it is full. By default, servers reject batches above 1 MiB. Unless the option is set, batches are smaller on a slow link."),
@@ -494,7 +497,7 @@ mod tests {
         assert_eq!(
             error.to_string(),
             "set stream option \"shards\": invalid argument: unknown option; the options are \
-             replication_factor, backlog_duration_secs, shard_count"
+             replication_factor, backlog_duration_secs, shard_count, retention_bytes, if_not_exists"
         );
     }
 

@@ -287,6 +287,11 @@ impl Producer {
         self.shared().flow.wait_for_posts().await;
     }
 
+    /// Returns whether a named producer has stopped after a failure.
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.shared().instance.as_ref().is_some_and(|instance| instance.check_running().is_err())
+    }
+
     /// Stops a named producer because valid records were refused.
     pub(crate) fn stop_if_named(&self, cause: &Error) {
         self.shared().stop_if_named(cause);
@@ -370,6 +375,16 @@ impl Producer {
     /// The producer retries until `delivery_timeout`. Use this to find out why appends are slow.
     pub fn last_failure(&self) -> Option<Error> {
         self.shared().last_failure.get()
+    }
+
+    /// Returns the highest sequence number that any shard is known to have stored for a
+    /// [named producer](ProducerBuilder::name), by this instance or an earlier one. `None` if there is none, or if the
+    /// producer has no name.
+    ///
+    /// New records can always continue above it. With several shards, an interrupted instance may have left records
+    /// with lower numbers unstored: repeat its input from a position that was flushed, and not from this number.
+    pub fn last_sequence(&self) -> Option<u64> {
+        self.shared().instance.as_ref()?.last_sequence()
     }
 
     /// Returns the name of the stream.

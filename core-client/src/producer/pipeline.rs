@@ -418,6 +418,9 @@ impl Pipeline {
     fn stored(&mut self, ready_batch: ReadyBatch, answer: &AppendAck) {
         self.shared.last_failure.set(None);
         let batch = ready_batch.batch;
+        if let Some(instance) = &self.shared.instance {
+            instance.note_stored(batch.last_sequence());
+        }
         let expected = ready_batch.encoded.batch_size as usize;
         if answer.ids.len() == expected {
             self.shared.count_stored(expected, ready_batch.encoded.payload.len());
@@ -496,8 +499,9 @@ impl Pipeline {
         if let Some(instance) = &self.shared.instance {
             if error.message() == producer_error::FENCED {
                 let name = &instance.name;
-                error =
-                    error.with_message(format!("fenced: a newer instance of producer {name:?} was opened"));
+                error = error.with_message(format!(
+                    "fenced: a newer instance of producer {name:?} was opened, or its name was deleted"
+                ));
             }
             self.stopped = Some(instance.stop(&error));
         }

@@ -2,6 +2,7 @@
 
 use crate::{
     error::{Error, ErrorKind, Result},
+    lock::Mutex,
     record::Records,
 };
 use std::{collections::HashMap, sync::OnceLock};
@@ -14,13 +15,26 @@ pub(super) struct NamedInstance {
     pub epoch: u32,
     /// The highest sequence number that each shard had stored when the producer opened.
     pub stored: HashMap<u64, u64>,
+    /// The highest sequence number that is known to be stored in any shard.
+    highest: Mutex<Option<u64>>,
     /// The error for all records after the first failure.
     stopped: OnceLock<Error>,
 }
 
 impl NamedInstance {
     pub fn new(name: String, epoch: u32, stored: HashMap<u64, u64>) -> Self {
-        NamedInstance { name, epoch, stored, stopped: OnceLock::new() }
+        let highest = Mutex::new(stored.values().copied().max());
+        NamedInstance { name, epoch, stored, highest, stopped: OnceLock::new() }
+    }
+
+    pub fn last_sequence(&self) -> Option<u64> {
+        *self.highest.lock()
+    }
+
+    /// Notes that the server has stored the batch that ends with `sequence`.
+    pub fn note_stored(&self, sequence: u64) {
+        let mut highest = self.highest.lock();
+        *highest = Some(sequence).max(*highest);
     }
 
     /// Whether an earlier instance has stored the record.

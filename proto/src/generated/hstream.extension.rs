@@ -176,6 +176,10 @@ pub struct SelectRequest {
     /// First message only: never read stored records. If the statement can run as a push query over a stream, respond with `is_push_query`.
     #[prost(bool, tag = "4")]
     pub detect_push_query: bool,
+    /// For each parameter that is a time without a zone, its wall-clock time as ISO 8601 text: a JSON object whose keys are the parameters' names
+    /// or numbers. A comparison with a stored time without a zone uses it.
+    #[prost(string, tag = "5")]
+    pub wall_clock_parameters: ::prost::alloc::string::String,
 }
 /// One page of a finite result.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -245,6 +249,10 @@ pub struct PushQueryRequest {
     /// With `select` only: the parameters, as in `SelectRequest`.
     #[prost(string, tag = "5")]
     pub parameters: ::prost::alloc::string::String,
+    /// For each parameter that is a time without a zone, its wall-clock time as ISO 8601 text: a JSON object whose keys are the parameters' names
+    /// or numbers. A comparison with a stored time without a zone uses it.
+    #[prost(string, tag = "6")]
+    pub wall_clock_parameters: ::prost::alloc::string::String,
 }
 /// A message from the server in a call of `PushQuery`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -806,6 +814,35 @@ pub mod extensions_client {
                 );
             crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
+        /// Creates a stream together with its size limit, which the upstream call `CreateStream` lacks.
+        pub async fn create_limited_stream(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::management::CreateLimitedStreamRequest,
+            >,
+        ) -> std::result::Result<tonic::Response<crate::api::Stream>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/CreateLimitedStream",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "hstream.extension.Extensions",
+                        "CreateLimitedStream",
+                    ),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
         /// Changes the retention of a stream. A shorter time or a lower size limit deletes stored records immediately.
         pub async fn alter_stream(
             &mut self,
@@ -935,6 +972,59 @@ pub mod extensions_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.extension.Extensions", "CheckStreams"));
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Lists the producer names of a stream.
+        pub async fn list_producer_names(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::ListProducerNamesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::ListProducerNamesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/ListProducerNames",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("hstream.extension.Extensions", "ListProducerNames"),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Fences the instances of a named producer and discards its sequence numbers. The name can then start again from 0.
+        pub async fn delete_producer_name(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::management::DeleteProducerNameRequest,
+            >,
+        ) -> std::result::Result<tonic::Response<()>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/DeleteProducerName",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("hstream.extension.Extensions", "DeleteProducerName"),
+                );
             crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
     }
@@ -1093,6 +1183,11 @@ pub mod extensions_server {
             tonic::Response<crate::management::SubscriptionStatus>,
             tonic::Status,
         >;
+        /// Creates a stream together with its size limit, which the upstream call `CreateStream` lacks.
+        async fn create_limited_stream(
+            &self,
+            request: tonic::Request<crate::management::CreateLimitedStreamRequest>,
+        ) -> std::result::Result<tonic::Response<crate::api::Stream>, tonic::Status>;
         /// Changes the retention of a stream. A shorter time or a lower size limit deletes stored records immediately.
         async fn alter_stream(
             &self,
@@ -1133,6 +1228,19 @@ pub mod extensions_server {
             tonic::Response<crate::management::CheckStreamsResponse>,
             tonic::Status,
         >;
+        /// Lists the producer names of a stream.
+        async fn list_producer_names(
+            &self,
+            request: tonic::Request<crate::management::ListProducerNamesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::ListProducerNamesResponse>,
+            tonic::Status,
+        >;
+        /// Fences the instances of a named producer and discards its sequence numbers. The name can then start again from 0.
+        async fn delete_producer_name(
+            &self,
+            request: tonic::Request<crate::management::DeleteProducerNameRequest>,
+        ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
     }
     /// The calls that the upstream protocol lacks. Any node accepts each of them. docs/protocol.md has the details.
     #[derive(Debug)]
@@ -1970,6 +2078,55 @@ pub mod extensions_server {
                     };
                     Box::pin(fut)
                 }
+                "/hstream.extension.Extensions/CreateLimitedStream" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateLimitedStreamSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::CreateLimitedStreamRequest,
+                    > for CreateLimitedStreamSvc<T> {
+                        type Response = crate::api::Stream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::CreateLimitedStreamRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::create_limited_stream(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateLimitedStreamSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/hstream.extension.Extensions/AlterStream" => {
                     #[allow(non_camel_case_types)]
                     struct AlterStreamSvc<T: Extensions>(pub Arc<T>);
@@ -2193,6 +2350,104 @@ pub mod extensions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CheckStreamsSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/ListProducerNames" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListProducerNamesSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::ListProducerNamesRequest,
+                    > for ListProducerNamesSvc<T> {
+                        type Response = crate::management::ListProducerNamesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::ListProducerNamesRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::list_producer_names(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListProducerNamesSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/DeleteProducerName" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteProducerNameSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::DeleteProducerNameRequest,
+                    > for DeleteProducerNameSvc<T> {
+                        type Response = ();
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::DeleteProducerNameRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::delete_producer_name(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteProducerNameSvc(inner);
                         let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

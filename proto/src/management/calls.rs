@@ -4,7 +4,7 @@
 
 use super::command::{Command, Row};
 use super::messages::{seek_subscription_request::To, *};
-use crate::api::{RecordId, SpecialOffset};
+use crate::api::{RecordId, SpecialOffset, Stream};
 use crate::error_body::ErrorBody;
 use crate::unary::{Transport, call_unary, is_missing_call};
 use prost::Message;
@@ -161,6 +161,9 @@ macro_rules! calls_without_command {
 calls_without_command! {
     AlterSubscription(AlterSubscriptionRequest) -> SubscriptionSettings;
     GetSubscriptionStatus(GetSubscriptionStatusRequest) -> SubscriptionStatus;
+    CreateLimitedStream(CreateLimitedStreamRequest) -> Stream;
+    ListProducerNames(ListProducerNamesRequest) -> ListProducerNamesResponse;
+    DeleteProducerName(DeleteProducerNameRequest) -> ();
 }
 
 fn missing(rpc: &str) -> Status {

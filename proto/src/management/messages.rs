@@ -3,6 +3,15 @@
 
 include!("../generated/hstream.management.rs");
 
+/// The stored delivery limit of a subscription that has a dead-letter stream and no limit. Nodes before 0.7 need a
+/// limit with such a stream, and report this one.
+pub const NO_DELIVERY_LIMIT: u32 = u32::MAX;
+
+/// Converts a stored delivery limit to `max_deliveries`, which is 0 without a limit.
+pub fn max_deliveries_of(limit: u32) -> u32 {
+    if limit == NO_DELIVERY_LIMIT { 0 } else { limit }
+}
+
 impl SubscriptionLag {
     /// Sums the lag of a subscription's shards.
     pub fn of(shards: Vec<ShardLag>) -> Self {

@@ -3,9 +3,11 @@
 //! The `.proto` files are the public contract. These Rust types gain fields with it, in any release.
 
 mod calls;
+mod chosen;
 mod command;
 mod messages;
 
 pub use calls::{ManagementCall, call, redrive_all};
+pub use chosen::{ChosenStreamSettings, ChosenSubscriptionSettings, Comparison};
 pub use command::is_usage_text;
 pub use messages::*;

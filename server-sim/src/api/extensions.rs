@@ -2,18 +2,18 @@
 
 use super::append_batches::append_batches;
 use super::forwarding::OwnedCall;
-use super::management::{streams, subscriptions};
+use super::management::{producer_names, streams, subscriptions};
 use super::open_producer::open_producer;
 use super::peer::untyped_client;
 use super::push_query::push_query;
 use super::select::select;
 use super::service::Api;
-use super::{audit, connector, connector_inspection, streaming_read};
+use super::{audit, connector, connector_inspection, stream, streaming_read};
 use crate::cluster::ownership::Kind;
 use crate::node::access::Access;
 use futures::stream::BoxStream;
 use hstream_streams::status::status;
-use hstreamdb_proto::api::ReadStreamResponse;
+use hstreamdb_proto::api::{ReadStreamResponse, Stream};
 use hstreamdb_proto::extension::{self as wire, extensions_server::Extensions};
 use hstreamdb_proto::internal::call_unary;
 use hstreamdb_proto::management::{self, ManagementCall};
@@ -107,6 +107,8 @@ service! {
         get_subscription_status(management::GetSubscriptionStatusRequest) -> management::SubscriptionStatus
             = |node, request| response(subscriptions::status(node, request).await);
 
+        create_limited_stream(management::CreateLimitedStreamRequest) -> Stream
+            = |node, request| response(stream::create_limited(node, request.into_inner()).await);
         alter_stream(management::AlterStreamRequest) -> management::StreamRetention
             = |node, request| response(streams::alter(node, request.into_inner()).await);
         get_stream_storage(management::GetStreamStorageRequest) -> management::StreamStorage
@@ -117,6 +119,11 @@ service! {
             = |node, request| response(streams::lower_replicas(node, request.into_inner()).await);
         check_streams(management::CheckStreamsRequest) -> management::CheckStreamsResponse
             = |node, request| response(streams::check(node));
+
+        list_producer_names(management::ListProducerNamesRequest) -> management::ListProducerNamesResponse
+            = |node, request| response(producer_names::list(node, request.into_inner()).await);
+        delete_producer_name(management::DeleteProducerNameRequest) -> ()
+            = |node, request| response(producer_names::delete(node, request.into_inner()).await);
     }
 }
 

@@ -11,6 +11,7 @@ use crate::records::decoder::timestamp;
 use crate::stream::{NewStream, Stream, check_name, check_shard_count};
 use futures::FutureExt as _;
 use hstreamdb_proto::api as wire;
+use hstreamdb_proto::management::CreateLimitedStreamRequest;
 use hstreamdb_proto::metadata::REPLICATION_CHOSEN;
 use std::collections::HashSet;
 use std::time::Duration;
@@ -19,25 +20,43 @@ use tonic::{Code, Request, Response};
 
 /// Maximum time a deletion waits for the subscriptions that end with the stream.
 const SUBSCRIPTION_CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum size limit. JSON numbers are exact up to it.
+const MAX_RETENTION_BYTES: u64 = (1 << 53) - 1;
 
 pub(super) async fn create(node: &Access, request: Request<wire::Stream>) -> Result<Response<wire::Stream>> {
     let is_chosen = request.metadata().contains_key(REPLICATION_CHOSEN);
-    create_chosen(node, request.into_inner(), is_chosen).await.map(Response::new)
+    let stream = request.into_inner();
+    let request = CreateLimitedStreamRequest {
+        stream_name: stream.stream_name,
+        // Released clients also send 1 as their default.
+        replication_factor: Some(stream.replication_factor).filter(|copies| is_chosen || *copies != 1),
+        backlog_duration_secs: stream.backlog_duration,
+        shard_count: stream.shard_count,
+        retention_bytes: 0,
+    };
+    create_limited(node, request).await.map(Response::new)
 }
 
-/// Creates a stream. `is_chosen` is true if the user chose the replication factor: released clients also send
-/// 1 as their default.
-pub(super) async fn create_chosen(
+pub(super) fn check_size_limit(bytes: u64) -> Result<()> {
+    if bytes > MAX_RETENTION_BYTES {
+        let text = format!("the size limit can be at most {MAX_RETENTION_BYTES} bytes; 0 is unlimited");
+        return Err(ServerError::new(Class::InvalidRequest, text));
+    }
+    Ok(())
+}
+
+/// Creates a stream for any call or statement.
+pub(super) async fn create_limited(
     node: &Access,
-    request: wire::Stream,
-    is_chosen: bool,
+    request: CreateLimitedStreamRequest,
 ) -> Result<wire::Stream> {
+    let replicas = request.replication_factor.unwrap_or(1);
     check_name(Class::InvalidStreamName, &request.stream_name)?;
     node.stream(Right::Manage, &request.stream_name)?;
-    counts::check(Class::InvalidReplicaFactor, "replicationFactor", as_signed(request.replication_factor))?;
+    counts::check(Class::InvalidReplicaFactor, "replicationFactor", as_signed(replicas))?;
     counts::check(Class::InvalidShardCount, "shardCount", as_signed(request.shard_count))?;
-    counts::check(Class::InvalidRequest, "backlogDuration", as_signed(request.backlog_duration))?;
-    if request.replication_factor == 0 {
+    counts::check(Class::InvalidRequest, "backlogDuration", as_signed(request.backlog_duration_secs))?;
+    if replicas == 0 {
         return Err(ServerError::new(
             Class::InvalidReplicaFactor,
             "Stream replicationFactor should greater than zero",
@@ -47,15 +66,16 @@ pub(super) async fn create_chosen(
         return Err(ServerError::new(Class::InvalidShardCount, "shardCount should be a positive number"));
     }
     check_shard_count(request.shard_count)?;
+    check_size_limit(request.retention_bytes)?;
     run_detached(node, move |node| async move {
         let new = NewStream {
             name: request.stream_name,
-            replication_factor: Some(request.replication_factor).filter(|copies| is_chosen || *copies != 1),
-            backlog_secs: request.backlog_duration,
+            replication_factor: request.replication_factor,
+            backlog_secs: request.backlog_duration_secs,
             shard_count: request.shard_count,
         };
         let Resources { streams, .. } = node.stream(Right::Manage, &new.name)?;
-        streams.create(new).await.map(|stream| describe(&stream))
+        streams.create_limited(new, request.retention_bytes).await.map(|stream| describe(&stream))
     })
     .await
 }
@@ -152,7 +172,7 @@ pub(super) async fn tail_record_id(
     Ok(wire::GetTailRecordIdResponse { tail_record_id })
 }
 
-fn describe(stream: &Stream) -> wire::Stream {
+pub(super) fn describe(stream: &Stream) -> wire::Stream {
     wire::Stream {
         stream_name: stream.name.clone(),
         replication_factor: stream.replication_factor,

@@ -214,7 +214,10 @@ fn computes_rows(command: &Command) -> bool {
                 | Statement::Select { .. }
                 | Statement::Explain(_)
         ),
-        Command::Describe(..) | Command::ShowFunctions | Command::AlterStream { .. } => false,
+        Command::Describe(..)
+        | Command::ShowFunctions
+        | Command::AlterStream { .. }
+        | Command::CreateLimitedStream { .. } => false,
         _ => true,
     }
 }

@@ -6,7 +6,15 @@ use axum::http::Method;
 use hstream_server::auth::Tokens;
 use hstream_server::node::NodeConfig;
 use serde_json::{Value, json};
+use std::net::SocketAddr;
 use std::time::Duration;
+
+async fn call_as(address: SocketAddr, token: &str, method: Method, path: &str, body: Value) -> (u16, Value) {
+    let (token, body) =
+        (format!("Bearer {token}"), if body.is_null() { String::new() } else { body.to_string() });
+    let answer = ask(address, method, path, &[("authorization", &token)], &body).await;
+    (answer.status.as_u16(), serde_json::from_str(&answer.body).unwrap_or(Value::String(answer.body)))
+}
 
 #[tokio::test]
 async fn size_limit_trims_the_stream_and_changes_require_rights() {
@@ -16,12 +24,7 @@ async fn size_limit_trims_the_stream_and_changes_require_rights() {
     let tokens = Tokens::with_file([], path).unwrap();
     let node = start_node(NodeConfig { tokens, ..with_http(&dir.path().join("data")) }).await.unwrap();
     let address = node.http_address().unwrap();
-    let call = async |token: &str, method: Method, path: &str, body: Value| {
-        let (token, body) =
-            (format!("Bearer {token}"), if body.is_null() { String::new() } else { body.to_string() });
-        let answer = ask(address, method, path, &[("authorization", &token)], &body).await;
-        (answer.status.as_u16(), serde_json::from_str(&answer.body).unwrap_or(Value::String(answer.body)))
-    };
+    let call = async |token, method, path, body| call_as(address, token, method, path, body).await;
     let storage = async || call("viewer", Method::GET, "/v1/streams/s/storage", Value::Null).await.1;
     call("admin", Method::POST, "/v1/streams", json!({"stream_name": "s"})).await;
 
@@ -60,4 +63,102 @@ async fn size_limit_trims_the_stream_and_changes_require_rights() {
         assert!(metrics.as_str().unwrap().contains(&sample), "{sample}");
     }
     node.shutdown(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn creations_accept_existing_resources_and_producer_names_are_managed() {
+    let dir = tempfile::tempdir().unwrap();
+    let tokens = Tokens::new(["admin", "worker read:s write:s"].map(str::to_owned));
+    let node = start_node(NodeConfig { tokens, ..with_http(dir.path()) }).await.unwrap();
+    let address = node.http_address().unwrap();
+    let call = async |token, method, path, body| call_as(address, token, method, path, body).await;
+    let stream = |name, more| merged(json!({"stream_name": name, "if_not_exists": true}), more);
+    let subscription = |name, more| merged(stream(name, json!({"subscription_id": "sub"})), more);
+    let sql = |text| json!({"sql": format!("CREATE STREAM IF NOT EXISTS {text}")});
+    for (token, path, body, status, says) in [
+        ("worker", "/v1/streams", stream("s", json!({})), 403, "may not"),
+        ("admin", "/v1/streams", stream("s", json!({"shard_count": 2, "retention_bytes": 900})), 200, ""),
+        ("worker", "/v1/streams", stream("s", json!({"retention_bytes": 900})), 200, ""),
+        (
+            "admin",
+            "/v1/streams",
+            stream("s", json!({"retention_bytes": 0})),
+            200,
+            "retention_bytes 900 instead of 0",
+        ),
+        ("admin", "/v1/streams", stream("s", json!({"shard_count": 1})), 409, "shard_count 2 instead of 1"),
+        ("admin", "/v1/streams", json!({"stream_name": "s"}), 409, "StreamExists"),
+        ("admin", "/v1/sql", sql("dead WITH (RETENTION_BYTES = '1KB')"), 200, ""),
+        ("admin", "/v1/sql", sql("dead WITH (RETENTION_BYTES = 1000)"), 200, ""),
+        (
+            "admin",
+            "/v1/sql",
+            sql("dead WITH (RETENTION_BYTES = 5)"),
+            200,
+            "retention_bytes 1000 instead of 5",
+        ),
+        ("admin", "/v1/subscriptions", subscription("s", json!({"dead_letter_stream": "dead"})), 200, ""),
+        (
+            "worker",
+            "/v1/subscriptions",
+            subscription("s", json!({"dead_letter_stream": "dead", "max_deliveries": 0})),
+            200,
+            "",
+        ),
+        (
+            "worker",
+            "/v1/subscriptions",
+            subscription("s", json!({"ack_timeout_seconds": 5})),
+            200,
+            "600 instead of 5",
+        ),
+        (
+            "admin",
+            "/v1/subscriptions",
+            subscription("s", json!({"shared": true})),
+            409,
+            "shared false instead of true",
+        ),
+        ("admin", "/v1/subscriptions", subscription("dead", json!({})), 409, "cannot be changed"),
+    ] {
+        let (found, answer) = call(token, Method::POST, path, body.clone()).await;
+        let answer = answer.to_string();
+        let is_right = if says.is_empty() { !answer.contains("instead of") } else { answer.contains(says) };
+        assert!(found == status && is_right, "{token} {body}: {found} {answer}");
+    }
+    let described = call("worker", Method::GET, "/v1/subscriptions/sub", Value::Null).await.1;
+    assert_eq!((&described["max_deliveries"], &described["dead_letter_stream"]), (&json!(0), &json!("dead")));
+
+    let client = hstreamdb::Client::builder()
+        .url(node.url())
+        .set("auth_token", "worker")
+        .unwrap()
+        .connect()
+        .await
+        .unwrap();
+    let producer = client.producer("s").name("a/b c").build().await.unwrap();
+    producer.append_with_sequence(hstreamdb::Record::raw("x"), u64::MAX).await.unwrap().await.unwrap();
+    let names = async || call("worker", Method::GET, "/v1/streams/s/producer-names", Value::Null).await.1;
+    let listed = names().await;
+    assert_eq!(
+        (&listed[0]["name"], &listed[0]["last_sequence"]),
+        (&json!("a/b c"), &json!(u64::MAX.to_string()))
+    );
+    for (token, status) in [("worker", 403), ("admin", 200), ("admin", 404)] {
+        let answer = call(token, Method::DELETE, "/v1/streams/s/producer-names/a%2Fb%20c", Value::Null).await;
+        assert_eq!(answer.0, status, "{answer:?}");
+    }
+    assert_eq!(names().await, json!([]));
+
+    // The client also accepts a stream that its token may use and may not create.
+    let options = hstreamdb::StreamOptions::new().if_not_exists(true);
+    assert_eq!(client.create_stream("s", options).await.unwrap().shard_count, 2);
+    let refused = client.create_stream("dead", options).await.unwrap_err();
+    assert_eq!(refused.kind(), hstreamdb::ErrorKind::PermissionDenied, "{refused}");
+    node.shutdown(Duration::from_secs(5)).await;
+}
+
+fn merged(mut fields: Value, more: Value) -> Value {
+    fields.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    fields
 }

@@ -72,6 +72,9 @@ async fn sequence_numbers_and_changed_retention_survive_every_kind_of_restore() 
     let mut options = embedded(folder, "first");
     let (mut server, mut client) = start(&options).await;
     client.create_stream("s", StreamOptions::new().shard_count(3)).await.unwrap();
+    let deleted = client.producer("s").name("job").build().await.unwrap();
+    deleted.append_with_sequence(numbered(0), u64::MAX).await.unwrap().await.unwrap();
+    client.delete_producer_name("s", "job").await.unwrap();
     import(&client, 0, 30).await;
     // The first backup has the sequence numbers, but none of their records.
     client.trim_stream("s", Offset::Latest).await.unwrap();
@@ -81,12 +84,17 @@ async fn sequence_numbers_and_changed_retention_survive_every_kind_of_restore() 
     let targets = [embedded(folder, "second"), on_nats(folder, "third"), on_nats(folder, "fourth")];
     for (round, (target, secs)) in (1..).zip(targets.into_iter().zip([6000, 6000, 9000])) {
         let backup = folder.join(format!("backup-{round}"));
+        let other = client.producer("s").name("other").build().await.unwrap();
+        assert_eq!(other.last_sequence(), None);
+        client.delete_producer_name("s", "other").await.unwrap();
         run("backup", &backup, &options).await.unwrap();
         server.kill().unwrap();
         options = target;
         run("restore", &backup, &options).await.unwrap();
         (server, client) = start(&options).await;
 
+        let names = client.list_producer_names("s").await.unwrap();
+        assert_eq!(Vec::from_iter(names.iter().map(|name| name.last_sequence)), [Some(round * 30 - 1)]);
         import(&client, round * 30, round * 30 + 30).await;
         assert_eq!(numbers(&client).await, Vec::from_iter(30..round * 30 + 30));
         assert_eq!(client.get_stream("s").await.unwrap().backlog_duration_secs, secs);

@@ -5,7 +5,7 @@ use crate::seats;
 use crate::support::{append, connect, create, payloads, poll, read_all};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
-use hstreamdb::{Client, ErrorKind, Record};
+use hstreamdb::{Client, ErrorKind, Record, StreamOptions, SubscriptionOptions};
 
 /// Appends the numbers below `end` with a new instance, and returns which of them were duplicates.
 async fn run(url: &str, end: u64) -> hstreamdb::Result<Vec<bool>> {
@@ -74,4 +74,40 @@ async fn names_are_refused_until_the_last_node_is_upgraded() {
     seats[0].replace(&new);
     poll("the upgrade is known", async || run(&url, 2).await.is_ok()).await;
     assert_eq!(run(&url, 3).await.unwrap(), [true, true, false]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn earlier_release_keeps_a_deletion_and_the_limits_set_at_creation() {
+    let Some(old) = old_server_that(&[Feature::NamedProducers, Feature::RetentionChanges], &[]).await else {
+        return;
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let mut options = ServerOptions { store: Store::Embedded, ..ServerOptions::new(dir.path()) };
+    let mut start = async |binary| {
+        options.binary = binary;
+        let server = ServerProcess::start(&options).unwrap();
+        (Client::connect(&server.url()).await.unwrap(), server)
+    };
+    let limited = StreamOptions::new().retention_bytes(1 << 30).if_not_exists(true);
+    let rejects = SubscriptionOptions::new().dead_letter("dead", 0).if_not_exists(true);
+    let (client, server) = start(server_binary()).await;
+    client.create_stream("s", limited).await.unwrap();
+    client.create_stream("dead", StreamOptions::new()).await.unwrap();
+    client.create_subscription("sub", "s", rejects).await.unwrap();
+    assert_eq!(run(&server.url(), 3).await.unwrap(), [false; 3]);
+    client.delete_producer_name("s", "job").await.unwrap();
+    server.kill().unwrap();
+
+    let (client, server) = start(old).await;
+    assert_eq!(run(&server.url(), 2).await.unwrap(), [false; 2]);
+    for name in ["s", "new"] {
+        client.create_stream(name, limited).await.unwrap();
+        assert_eq!(client.stream_storage(name).await.unwrap().retention_bytes, 1 << 30);
+    }
+    let policy = client.subscription_policy("sub").await.unwrap();
+    assert_eq!((policy.max_deliveries, policy.dead_letter_stream.as_deref()), (0, Some("dead")));
+    server.stop().unwrap();
+    let (client, server) = start(server_binary()).await;
+    assert_eq!(run(&server.url(), 3).await.unwrap(), [true, true, false]);
+    assert_eq!(client.list_producer_names("s").await.unwrap().len(), 1);
 }

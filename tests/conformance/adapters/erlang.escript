@@ -67,6 +67,11 @@ run(<<"append_sequenced">>, #{<<"sequences">> := Sequences}, #{producer := Produ
     Numbers = lists:map(fun binary_to_integer/1, Sequences),
     Appended = hstreamdb:append_many(Producer, [{N, #{n => N}} || N <- Sequences], #{sequences => Numbers}),
     {with(Appended, fun(Ids) -> #{<<"duplicates">> => lists:map(fun hstreamdb:is_duplicate/1, Ids)} end), State};
+run(<<"last_sequence">>, _Command, #{producer := Producer} = State) ->
+    case hstreamdb:last_sequence(Producer) of
+        undefined -> {{ok, #{<<"sequence">> => <<"none">>}}, State};
+        Last -> {{ok, #{<<"sequence">> => integer_to_binary(Last)}}, State}
+    end;
 run(<<"integer">>, #{<<"stream">> := Stream, <<"number">> := Number}, #{producer := Producer} = State) ->
     case hstreamdb:append(Producer, <<>>, #{n => binary_to_integer(Number)}) of
         {ok, Id} ->

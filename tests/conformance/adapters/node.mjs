@@ -80,6 +80,7 @@ const commands = {
       : await producer.appendMany(payloads, sequences, { sequences: sequences.map(BigInt) })
     return { duplicates: ids.map((id) => id.isDuplicate) }
   },
+  last_sequence: async () => ({ sequence: String(producer.lastSequence ?? 'none') }),
   integer: async ({ stream, number }) => {
     const id = await producer.append({ n: Number(number) })
     const reader = await client.singleShardReader(stream, { from: id })

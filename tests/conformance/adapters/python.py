@@ -173,6 +173,10 @@ class Adapter:
             )
         return {"duplicates": [id.is_duplicate for id in ids]}
 
+    async def last_sequence(self):
+        last = self.producer.last_sequence
+        return {"sequence": "none" if last is None else str(last)}
+
     async def integer(self, stream, number):
         id = await self.producer.append({"n": int(number)})
         reader = await self.client.single_shard_reader(stream, **{"from": id})

@@ -312,6 +312,15 @@ pub enum Step {
         /// The expected error of the other calls.
         error: ExpectedError,
     },
+    /// Like `OneWins`, and checks that all calls succeed.
+    AllSucceed {
+        /// Number of connections.
+        connections: usize,
+        /// The call's name.
+        name: String,
+        /// Named arguments.
+        arguments: Map<String, Value>,
+    },
     /// Runs any other adapter command.
     Command {
         /// The command with its arguments.

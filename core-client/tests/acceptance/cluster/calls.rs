@@ -47,6 +47,8 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "get_stream" => |client| client.get_stream("s");
         "alter_stream" => |client| client.alter_stream("s", hstreamdb::AlterStreamOptions::new().retention_bytes(1));
         "stream_storage" => |client| client.stream_storage("s");
+        "list_producer_names" => |client| client.list_producer_names("s");
+        "delete_producer_name" => |client| client.delete_producer_name("s", "job");
         "raise_replicas" => |client| client.raise_replicas(None, None);
         "lower_replicas" => |client| client.lower_replicas(None, None);
         "stream_exists" => |client| client.stream_exists("s");
@@ -242,6 +244,8 @@ async fn p07_every_unary_call_ends_by_its_deadline_when_the_peer_is_silent() {
                     "reset_connector_stream",
                     "raise_replicas",
                     "lower_replicas",
+                    "list_producer_names",
+                    "delete_producer_name",
                 ]
                 .contains(&name);
             check(name, &error, if patient { " within " } else { " within 300ms" });

@@ -203,6 +203,8 @@ classes! {
     ProducerExpired => FailedPrecondition, InternalError, producer_error::EXPIRED;
     /// The shard's producer table is full.
     ProducerTableFull => ResourceExhausted, InternalError, producer_error::TABLE_FULL;
+    /// The stream has no such producer name.
+    ProducerNameNotFound => NotFound, InternalError, "ProducerNameNotFound";
 }
 
 impl ServerError {

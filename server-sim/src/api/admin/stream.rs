@@ -83,16 +83,14 @@ impl Stream {
                 Ok(table(streams.iter().map(|stream| (stream.name.clone(), stream.replication_factor))))
             }
             Stream::Create { name, replication_factor, backlog_duration, shards } => {
-                let stream = wire::Stream {
+                let request = management::CreateLimitedStreamRequest {
                     stream_name: name,
-                    replication_factor: replication_factor.unwrap_or(1),
-                    backlog_duration,
+                    replication_factor,
+                    backlog_duration_secs: backlog_duration,
                     shard_count: shards,
-                    creation_time: None,
+                    retention_bytes: 0,
                 };
-                calls::create_chosen(node, stream, replication_factor.is_some())
-                    .await
-                    .map(|_| CommandOutput::ok())
+                calls::create_limited(node, request).await.map(|_| CommandOutput::ok())
             }
             Stream::Alter { name, backlog_duration, retention_bytes } => {
                 let request = management::AlterStreamRequest {

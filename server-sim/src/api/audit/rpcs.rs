@@ -68,6 +68,7 @@ unlogged! {
     wire::ListConnectorsRequest, wire::GetConnectorRequest, wire::GetConnectorSpecRequest, wire::GetConnectorLogsRequest,
     extension::InspectConnectorRequest, management::GetSubscriptionLagRequest, management::GetSubscriptionStatusRequest, management::GetSubscriptionPolicyRequest,
     management::ListSubscriptionPoliciesRequest, management::GetStreamStorageRequest, management::CheckStreamsRequest,
+    management::ListProducerNamesRequest,
 }
 
 // This server has no schemas.
@@ -78,6 +79,11 @@ logged! {
         .with("shards", call.shard_count)
         .with("replication_factor", call.replication_factor)
         .with("backlog_duration", call.backlog_duration);
+    management::CreateLimitedStreamRequest => |call, _, _| Change::new("create_stream", &call.stream_name)
+        .with("shards", call.shard_count)
+        .with("replication_factor", call.replication_factor.unwrap_or(1))
+        .with("backlog_duration", call.backlog_duration_secs)
+        .with_some("retention_bytes", Some(call.retention_bytes).filter(|bytes| *bytes > 0));
     wire::DeleteStreamRequest => |call, _, _| Change::new("delete_stream", &call.stream_name).with("force", call.force);
     wire::TrimStreamRequest => |call, _, _| Change::new("trim_stream", &call.stream_name)
         .with_some("through", position(Offset::of_stream(call.trim_point)));
@@ -91,6 +97,8 @@ logged! {
     management::LowerReplicasRequest => |call, _, _| Change::new("lower_replicas", call.stream_name())
         .with_some("replication_factor", call.replication_factor);
     extension::OpenProducerRequest => |call, _, _| Change::new("open_producer", &call.stream_name)
+        .with("name", &call.producer_name);
+    management::DeleteProducerNameRequest => |call, _, _| Change::new("delete_producer_name", &call.stream_name)
         .with("name", &call.producer_name);
 
     wire::CreateShardReaderRequest => |call, _, _| Change::new("create_reader", &call.reader_id)

@@ -1,6 +1,7 @@
 //! The retention, size and replicas of existing streams.
 
 use crate::api::detached::run_detached;
+use crate::api::stream::check_size_limit;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
@@ -10,8 +11,6 @@ use hstreamdb_proto::management as wire;
 
 /// Maximum retention in seconds, as for a new stream.
 const MAX_BACKLOG_SECS: u32 = i32::MAX as u32;
-/// Maximum size limit. JSON numbers are exact up to it.
-const MAX_RETENTION_BYTES: u64 = (1 << 53) - 1;
 
 pub(in crate::api) async fn alter(
     node: &Access,
@@ -25,14 +24,13 @@ pub(in crate::api) async fn alter(
         Some("give a retention time, a size limit or both".to_owned())
     } else if change.backlog_secs > Some(MAX_BACKLOG_SECS) {
         Some(format!("the retention can be at most {MAX_BACKLOG_SECS} seconds; 0 is unlimited"))
-    } else if change.retention_bytes > Some(MAX_RETENTION_BYTES) {
-        Some(format!("the size limit can be at most {MAX_RETENTION_BYTES} bytes; 0 is unlimited"))
     } else {
         None
     };
     if let Some(problem) = problem {
         return Err(ServerError::new(Class::InvalidRequest, problem));
     }
+    check_size_limit(retention_bytes.unwrap_or(0))?;
     run_detached(node, move |node| async move {
         let Resources { streams, queries, .. } = node.stream(Right::Manage, &name)?;
         // Such a node reads a stream's retention only when it starts.

@@ -191,7 +191,7 @@ fn settings(definition: &Definition, settings: QueueSettings) -> wire::Subscript
 fn redelivery(policy: &Policy) -> wire::RedeliveryPolicy {
     wire::RedeliveryPolicy {
         redeliver_on_disconnect: policy.redeliver_on_disconnect,
-        max_deliveries: policy.max_deliveries,
+        max_deliveries: policy.delivery_limit(),
         dead_letter_stream: policy.dead_letter.as_ref().map(|stream| stream.name.clone()),
     }
 }

@@ -8,6 +8,9 @@ pub(super) fn change(command: &Command, sql: &str) -> Option<Change> {
     match command {
         Command::Statement(statement) | Command::IfNotExists(statement) => of_statement(statement, sql),
         Command::AlterStream { name, .. } => Some(Change::new("alter_stream", name).with("sql", sql)),
+        Command::CreateLimitedStream { name, .. } => {
+            Some(Change::new("create_stream", name).with("sql", sql))
+        }
         Command::InsertRows { .. } | Command::Describe(..) | Command::ShowFunctions => None,
         _ => Some(Change::new("sql", "")),
     }

@@ -4,6 +4,7 @@
 
 mod catalog;
 mod changes;
+mod create_stream;
 mod fields;
 mod insert;
 
@@ -20,8 +21,9 @@ use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
 use crate::query::{NewQuery, SqlText};
 use bytes::Bytes;
-use catalog::{is_missing, stream_json};
-use hstream_query::engine::{Command, Context, Kind, Options, Statement};
+use catalog::is_missing;
+use create_stream::create_stream;
+use hstream_query::engine::{Command, Context, Kind, Statement};
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
 use hstreamdb_proto::management::AlterStreamRequest;
@@ -30,8 +32,6 @@ use serde_json::{Value, json};
 use tokio::time::timeout_at;
 use tonic::{Request, Response, Status};
 
-/// Default retention of a stream created by SQL, in seconds.
-const DEFAULT_RETENTION_SECS: u32 = 7 * 24 * 3600;
 /// Name of the single field of each row that a `SELECT` returns, as on upstream servers.
 const VIEW_ROW: &str = "SELECTVIEW";
 
@@ -183,6 +183,12 @@ pub(crate) async fn run(
 ) -> Result<Vec<Value>, Status> {
     let rows = match command {
         Command::Statement(statement) => run_statement(node, statement, text, context).await,
+        Command::IfNotExists(Statement::CreateStream { name, options }) => {
+            create_stream(node, name, &options, None, true).await
+        }
+        Command::CreateLimitedStream { name, options, retention_bytes, if_not_exists } => {
+            create_stream(node, name, &options, Some(retention_bytes), if_not_exists).await
+        }
         Command::IfNotExists(statement) => match run_statement(node, statement, text, context).await {
             Err(error) if matches!(error.class(), Some(Class::StreamExists | Class::ViewExists)) => {
                 Ok(Vec::new())
@@ -233,11 +239,7 @@ async fn run_statement(
 ) -> Result<Vec<Value>> {
     let done = |outcome: Result<()>| outcome.map(|()| Vec::new());
     match statement {
-        Statement::CreateStream { name, options } => {
-            let created =
-                stream::create_chosen(node, stream_of(name, &options), options.replicate.is_some()).await?;
-            Ok(vec![json!({"created_stream": stream_json(&created)})])
-        }
+        Statement::CreateStream { name, options } => create_stream(node, name, &options, None, false).await,
         Statement::CreateStreamAs { name, .. } | Statement::InsertSelect { stream: name, .. } => {
             create_query(node, SqlText::parsed_as(&text, context), name, "stream_query_id").await
         }
@@ -271,19 +273,6 @@ async fn run_statement(
             Err(ServerError::new(Class::InvalidSqlStatement, text))
         }
         Statement::Select { .. } | Statement::CreateConnector { .. } => Err(unsupported()),
-    }
-}
-
-fn stream_of(name: String, options: &Options) -> wire::Stream {
-    let kept = options
-        .duration
-        .map_or(DEFAULT_RETENTION_SECS, |kept| u32::try_from(kept.as_secs().max(1)).unwrap_or(u32::MAX));
-    wire::Stream {
-        stream_name: name,
-        replication_factor: options.replicate.unwrap_or(1),
-        backlog_duration: kept,
-        shard_count: options.shards.unwrap_or(1),
-        creation_time: None,
     }
 }
 

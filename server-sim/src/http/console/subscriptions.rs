@@ -216,7 +216,7 @@ pub(super) async fn show(
         created_ms: definition.created_ms,
         ack_timeout_secs: definition.ack_timeout_secs,
         max_unacked: definition.max_unacked,
-        max_deliveries: definition.policy.max_deliveries,
+        max_deliveries: definition.policy.delivery_limit(),
         dead_letter_stream: definition.policy.dead_letter.as_ref().map(|stream| stream.name.clone()),
         dead_letter_problem: problem.unwrap_or_else(|unreadable| Some(unreadable.message)),
         missing,

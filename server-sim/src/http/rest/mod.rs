@@ -11,6 +11,8 @@
 //! | `grpc_status` | converts gRPC errors |
 //! | `streams`, `subscriptions`, `connectors`, `queries`, `cluster` | management endpoints |
 //! | `stream_changes` | retention, replicas and size of streams |
+//! | `existing` | creations that accept an existing resource |
+//! | `producer_names` | the names of named producers |
 //! | `backlog` | lag, seek and redrive of subscriptions |
 //! | `subscription_status` | the reasons why a subscription is stuck |
 //! | `sql`, `row` | SQL statements, and their rows as JSON |
@@ -29,11 +31,13 @@ mod cluster;
 mod connector_inspection;
 mod connectors;
 mod consume;
+mod existing;
 mod grpc_status;
 mod hrecord;
 mod input;
 mod offset;
 mod openapi;
+mod producer_names;
 mod queries;
 mod read;
 mod record;
@@ -68,6 +72,7 @@ pub(super) fn routes() -> Router<HttpContext> {
     let (calls, document) = openapi::described(
         streams::routes()
             .merge(stream_changes::routes())
+            .merge(producer_names::routes())
             .merge(append::routes())
             .merge(read::routes())
             .merge(subscriptions::routes())

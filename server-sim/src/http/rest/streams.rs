@@ -1,8 +1,10 @@
 //! REST endpoints for streams and their shards.
 
 use super::calls::{Calls, Client};
-use super::input::{JsonBody, PathParams, QueryParams, bad_request, whole};
+use super::existing::accept_existing;
+use super::input::{JsonBody, PathParams, QueryParams, bad_request};
 use super::offset::Position;
+use super::stream_changes::given;
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use axum::Json;
@@ -11,12 +13,14 @@ use hstreamdb_proto::api::{
     DeleteStreamRequest, GetStreamRequest, GetTailRecordIdRequest, ListStreamsRequest,
     ReadShardStreamRequest, RecordId, Shard, Stream, TrimShardRequest, TrimShardsRequest, TrimStreamRequest,
 };
-use hstreamdb_proto::metadata::{REPLICATION_CHOSEN, TRIM_BEFORE};
+use hstreamdb_proto::management::{
+    ChosenStreamSettings, CreateLimitedStreamRequest, GetStreamStorageRequest,
+};
+use hstreamdb_proto::metadata::TRIM_BEFORE;
 use hstreamdb_proto::partition::key_hash;
 use prost_types::Timestamp;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use tonic::metadata::MetadataValue;
 use tonic::{Request, Response};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -39,28 +43,28 @@ struct NewStream {
     #[schema(min_length = 1, max_length = 255)]
     stream_name: String,
     /// Number of replicas of each record. Default: the server's setting.
-    #[serde(default, deserialize_with = "chosen")]
+    #[serde(default, deserialize_with = "given")]
     #[schema(minimum = 1, maximum = 2147483647, value_type = u32, required = false)]
     replication_factor: Option<u32>,
     /// Retention in seconds; 0 keeps records forever.
-    #[serde(default, deserialize_with = "whole")]
-    #[schema(maximum = 2147483647, default = 0)]
-    backlog_duration: u32,
+    #[serde(default, deserialize_with = "given")]
+    #[schema(maximum = 2147483647, default = 0, value_type = u32, required = false)]
+    backlog_duration: Option<u32>,
     /// Number of shards.
-    #[serde(default = "one", deserialize_with = "whole")]
-    #[schema(minimum = 1, maximum = 10000, default = 1)]
-    shard_count: u32,
+    #[serde(default, deserialize_with = "given")]
+    #[schema(minimum = 1, maximum = 10000, default = 1, value_type = u32, required = false)]
+    shard_count: Option<u32>,
+    /// Size in bytes above which the oldest records are deleted; 0 is unlimited.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(maximum = 9007199254740991_u64, default = 0, value_type = u64, required = false)]
+    retention_bytes: Option<u64>,
+    /// Succeed if the stream exists, and leave it unchanged. Another `shard_count` is an error, and other given settings
+    /// that differ are reported in `warning`.
+    #[serde(default)]
+    if_not_exists: bool,
     /// Ignored.
     #[serde(rename = "creation_time")]
     _creation_time: Option<String>,
-}
-
-fn one() -> u32 {
-    1
-}
-
-fn chosen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, D::Error> {
-    whole(deserializer).map(Some)
 }
 
 /// A stream.
@@ -99,11 +103,18 @@ pub(super) fn format_time(time: Option<Timestamp>) -> String {
 pub(super) struct Done {
     /// Always `success`.
     msg: &'static str,
+    /// With `if_not_exists`: the settings in which the existing resource differs from the request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
 }
 
 /// Builds the success response.
 pub(super) fn done() -> Json<Done> {
-    Json(Done { msg: "success" })
+    done_with(None)
+}
+
+pub(super) fn done_with(warning: Option<String>) -> Json<Done> {
+    Json(Done { msg: "success", warning })
 }
 
 /// Lists all streams.
@@ -117,30 +128,51 @@ async fn list_streams(calls: Calls) -> Result<Json<Vec<StreamInfo>>, Problem> {
 /// Creates a stream.
 #[utoipa::path(post, path = "/v1/streams", tag = "Streams", request_body = NewStream, responses((status = OK, body = Done)))]
 async fn create_stream(calls: Calls, JsonBody(new): JsonBody<NewStream>) -> Result<Json<Done>, Problem> {
-    let stream = Stream {
-        stream_name: new.stream_name,
-        replication_factor: new.replication_factor.unwrap_or(1),
-        backlog_duration: new.backlog_duration,
-        shard_count: new.shard_count,
-        creation_time: None,
+    let NewStream {
+        stream_name,
+        replication_factor,
+        backlog_duration,
+        shard_count,
+        retention_bytes,
+        if_not_exists,
+        ..
+    } = new;
+    let request = CreateLimitedStreamRequest {
+        stream_name: stream_name.clone(),
+        replication_factor,
+        backlog_duration_secs: backlog_duration.unwrap_or(0),
+        shard_count: shard_count.unwrap_or(1),
+        retention_bytes: retention_bytes.unwrap_or(0),
     };
-    let create = |mut client: Client, mut request: Request<Stream>| async move {
-        if new.replication_factor.is_some() {
-            request.metadata_mut().insert(REPLICATION_CHOSEN, MetadataValue::from_static("1"));
-        }
-        client.create_stream(request).await
+    let created = calls.manage(request).await.map(drop);
+    let chosen = ChosenStreamSettings {
+        replication_factor,
+        backlog_duration_secs: backlog_duration,
+        shard_count,
+        retention_bytes,
     };
-    calls.here(stream, create).await?;
-    Ok(done())
+    let compare = async {
+        let stream = find(&calls, stream_name.clone()).await?;
+        let limit = match retention_bytes {
+            Some(_) => calls.manage(GetStreamStorageRequest { stream_name }).await?.retention_bytes,
+            None => 0,
+        };
+        Ok(chosen.compare(&stream, limit))
+    };
+    accept_existing(created, if_not_exists, compare).await.map(done_with)
+}
+
+async fn find(calls: &Calls, name: String) -> Result<Stream, Problem> {
+    let message = GetStreamRequest { name };
+    let found = calls.here(message, |mut client, request| async move { client.get_stream(request).await });
+    Ok(found.await?.stream.unwrap_or_default())
 }
 
 /// Describes a stream.
 #[utoipa::path(get, path = "/v1/streams/{stream}", tag = "Streams", params(("stream" = String, Path)),
     responses((status = OK, body = StreamInfo)))]
 async fn get_stream(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<StreamInfo>, Problem> {
-    let message = GetStreamRequest { name };
-    let found = calls.here(message, |mut client, request| async move { client.get_stream(request).await });
-    Ok(Json(found.await?.stream.unwrap_or_default().into()))
+    Ok(Json(find(&calls, name).await?.into()))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]

@@ -1,10 +1,11 @@
 //! REST endpoints for subscriptions.
 
 use super::calls::{Calls, Client};
+use super::existing::accept_existing;
 use super::grpc_status::status_to_problem;
 use super::input::{JsonBody, PathParams, QueryParams, whole};
 use super::stream_changes::given;
-use super::streams::{Done, done, format_time};
+use super::streams::{Done, done, done_with, format_time};
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
 use crate::http::context::HttpContext;
@@ -16,7 +17,9 @@ use hstreamdb_proto::api::{
     Consumer, DeleteSubscriptionRequest, GetSubscriptionRequest, ListConsumersRequest,
     ListSubscriptionsRequest, ListSubscriptionsWithPrefixRequest, SpecialOffset, Subscription,
 };
-use hstreamdb_proto::management::AlterSubscriptionRequest;
+use hstreamdb_proto::management::{
+    AlterSubscriptionRequest, ChosenSubscriptionSettings, GetSubscriptionPolicyRequest,
+};
 use hstreamdb_proto::metadata;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -34,12 +37,11 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
 }
 
 /// The start position of a subscription.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "UPPERCASE")]
 enum Begin {
     #[serde(alias = "earliest")]
     Earliest,
-    #[default]
     #[serde(alias = "latest")]
     Latest,
 }
@@ -62,32 +64,33 @@ struct NewSubscription {
     #[serde(default, deserialize_with = "whole")]
     #[schema(minimum = 0, maximum = 2147483647, default = 10000)]
     max_unacked_records: i32,
-    #[serde(default)]
-    offset: Begin,
+    /// Default: `LATEST`.
+    offset: Option<Begin>,
     /// Whether the unacknowledged records of a disconnected consumer are redelivered immediately instead of
     /// after the ack timeout.
-    #[serde(default)]
-    redeliver_on_disconnect: bool,
+    redeliver_on_disconnect: Option<bool>,
     /// Maximum deliveries of a record before it goes to the dead-letter stream; 0 means no limit.
-    #[serde(default, deserialize_with = "whole")]
-    #[schema(maximum = 2147483647)]
-    max_deliveries: u32,
-    /// An existing stream. Required with `max_deliveries`.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(maximum = 2147483647, value_type = u32, required = false)]
+    max_deliveries: Option<u32>,
+    /// An existing stream, which also receives rejected records. Required with `max_deliveries`.
     dead_letter_stream: Option<String>,
     /// Milliseconds before a failed record is redelivered, doubled with each further failure; 0 means no back-off.
-    #[serde(default, deserialize_with = "whole")]
-    #[schema(maximum = 86400000)]
-    backoff_base_ms: u32,
+    #[serde(default, deserialize_with = "given")]
+    #[schema(maximum = 86400000, value_type = u32, required = false)]
+    backoff_base_ms: Option<u32>,
     /// Maximum milliseconds before a redelivery. 0 means ten minutes, or `backoff_base_ms` if that is longer.
-    #[serde(default, deserialize_with = "whole")]
-    #[schema(maximum = 86400000)]
-    backoff_max_ms: u32,
+    #[serde(default, deserialize_with = "given")]
+    #[schema(maximum = 86400000, value_type = u32, required = false)]
+    backoff_max_ms: Option<u32>,
     /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
-    #[serde(default)]
-    strict_order: bool,
+    strict_order: Option<bool>,
     /// Whether all consumers share every shard.
+    shared: Option<bool>,
+    /// Succeed if the subscription exists, and leave it unchanged. Another stream, `strict_order` or `shared` is an error,
+    /// and other given settings that differ are reported in `warning`.
     #[serde(default)]
-    shared: bool,
+    if_not_exists: bool,
     /// Ignored.
     #[serde(rename = "creation_time")]
     _creation_time: Option<String>,
@@ -127,7 +130,7 @@ impl SubscriptionInfo {
             max_unacked_records: subscription.max_unacked_records,
             offset,
             redeliver_on_disconnect: policy.redeliver_on_disconnect,
-            max_deliveries: policy.max_deliveries,
+            max_deliveries: policy.delivery_limit(),
             dead_letter_stream: policy.dead_letter.as_ref().map(|stream| stream.name.clone()),
             backoff_base_ms: queue.backoff_base_ms,
             backoff_max_ms: queue.backoff_max_ms,
@@ -169,17 +172,27 @@ async fn create_subscription(
     calls: Calls,
     JsonBody(new): JsonBody<NewSubscription>,
 ) -> Result<Json<Done>, Problem> {
-    let or = |number: i32, default| if number == 0 { default } else { number };
-    let offset = match new.offset {
-        Begin::Earliest => SpecialOffset::Earliest,
-        Begin::Latest => SpecialOffset::Latest,
+    let chosen = ChosenSubscriptionSettings {
+        ack_timeout_secs: Some(new.ack_timeout_seconds).filter(|seconds| *seconds != 0),
+        max_unacked_records: Some(new.max_unacked_records).filter(|records| *records != 0),
+        offset: new.offset.map(|offset| match offset {
+            Begin::Earliest => SpecialOffset::Earliest,
+            Begin::Latest => SpecialOffset::Latest,
+        }),
+        redeliver_on_disconnect: new.redeliver_on_disconnect,
+        max_deliveries: new.max_deliveries,
+        dead_letter_stream: new.dead_letter_stream.clone(),
+        backoff_base_ms: new.backoff_base_ms,
+        backoff_max_ms: new.backoff_max_ms,
+        strict_order: new.strict_order,
+        shared: new.shared,
     };
     let message = Subscription {
-        subscription_id: new.subscription_id,
-        stream_name: new.stream_name,
-        ack_timeout_seconds: or(new.ack_timeout_seconds, 600),
-        max_unacked_records: or(new.max_unacked_records, 10_000),
-        offset: offset as i32,
+        subscription_id: new.subscription_id.clone(),
+        stream_name: new.stream_name.clone(),
+        ack_timeout_seconds: chosen.ack_timeout_secs.unwrap_or(600),
+        max_unacked_records: chosen.max_unacked_records.unwrap_or(10_000),
+        offset: chosen.offset.unwrap_or(SpecialOffset::Latest) as i32,
         creation_time: None,
     };
     let flags = [
@@ -193,22 +206,41 @@ async fn create_subscription(
         (metadata::BACKOFF_MAX_MS, new.backoff_max_ms),
     ];
     let dead_letter = new.dead_letter_stream;
-    calls
+    let created = calls
         .here(message, |mut client, mut request| async move {
             let keys = request.metadata_mut();
-            for (key, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
+            for (key, _) in flags.into_iter().filter(|(_, is_set)| *is_set == Some(true)) {
                 keys.insert(key, MetadataValue::from_static("true"));
             }
-            for (key, number) in numbers.into_iter().filter(|(_, number)| *number > 0) {
-                keys.insert(key, number.into());
+            for (key, number) in numbers {
+                if let Some(number @ 1..) = number {
+                    keys.insert(key, number.into());
+                }
             }
             if let Some(stream) = dead_letter {
                 keys.insert_bin(metadata::DEAD_LETTER_STREAM, MetadataValue::from_bytes(stream.as_bytes()));
             }
             client.create_subscription(request).await
         })
-        .await?;
-    Ok(done())
+        .await;
+    let compare = async {
+        let existing = find(&calls, &new.subscription_id).await?;
+        let policy = calls
+            .manage(GetSubscriptionPolicyRequest { subscription_id: new.subscription_id.clone() })
+            .await?;
+        Ok(chosen.compare(&new.stream_name, &existing, &policy))
+    };
+    accept_existing(created.map(drop), new.if_not_exists, compare).await.map(done_with)
+}
+
+async fn find(calls: &Calls, id: &str) -> Result<Subscription, Problem> {
+    // Use the list call, which any node can serve even while the owner is unreachable.
+    let message = ListSubscriptionsWithPrefixRequest { prefix: id.to_owned() };
+    let call =
+        |mut client: Client, request| async move { client.list_subscriptions_with_prefix(request).await };
+    let found =
+        calls.here(message, call).await?.subscription.into_iter().find(|known| known.subscription_id == id);
+    found.ok_or_else(|| problem(ServerError::new(Class::SubscriptionNotFound, id)))
 }
 
 /// Describes a subscription.
@@ -218,13 +250,7 @@ async fn get_subscription(
     calls: Calls,
     PathParams(id): PathParams<String>,
 ) -> Result<Json<SubscriptionInfo>, Problem> {
-    // Use the list call, which any node can serve even while the owner is unreachable.
-    let message = ListSubscriptionsWithPrefixRequest { prefix: id.clone() };
-    let call =
-        |mut client: Client, request| async move { client.list_subscriptions_with_prefix(request).await };
-    let found =
-        calls.here(message, call).await?.subscription.into_iter().find(|known| known.subscription_id == id);
-    let found = found.ok_or_else(|| problem(ServerError::new(Class::SubscriptionNotFound, id.as_str())))?;
+    let found = find(&calls, &id).await?;
     let node = calls.access()?;
     let subscriptions = &node.subscription(Right::Describe, &id).map_err(problem)?.subscriptions;
     let definition = subscriptions.get(&id).map_err(problem)?;
@@ -247,7 +273,7 @@ struct SubscriptionChange {
     max_unacked_records: Option<u32>,
     /// Whether the records of a disconnected consumer are redelivered without waiting for the ack timeout.
     redeliver_on_disconnect: Option<bool>,
-    /// Maximum deliveries of a record. 0 removes the limit and the dead-letter stream.
+    /// Maximum deliveries of a record. 0 removes the limit, and also the dead-letter stream unless the request names one.
     #[serde(default, deserialize_with = "given")]
     #[schema(maximum = 2147483647, value_type = u32, required = false)]
     max_deliveries: Option<u32>,

@@ -153,6 +153,12 @@ impl Adapter {
             }
             "append" => return self.append(command).await,
             "append_sequenced" => return self.append_sequenced(command).await,
+            "last_sequence" => {
+                let last = self.producer.as_ref().ok_or_else(|| missing("producer"))?.last_sequence();
+                return Ok(
+                    json!({ "sequence": last.map_or_else(|| "none".to_owned(), |last| last.to_string()) }),
+                );
+            }
             "integer" => return self.integer(command).await,
             "close_producer" => return self.close_producer(command).await,
             "attach" => {

@@ -195,12 +195,15 @@ impl Run {
                 let command = self.filled(command).await?;
                 self.command(&command, answer, *eventually).await?;
             }
+            Step::AllSucceed { connections, name, arguments } => {
+                let answers = self.together(*connections, name, arguments).await?;
+                ensure!(
+                    answers.iter().all(|answer| answer.get("error").is_none()),
+                    "not all succeeded: {answers:?}"
+                );
+            }
             Step::OneWins { connections, name, arguments, error } => {
-                let command = self.managing(name, arguments).await?;
-                let command = json!({ "do": "together", "connections": connections, "command": command });
-                let answers = self.adapter.done(&command).await?;
-                let answers = answers.get("answers").and_then(Value::as_array).context("no answers")?;
-                ensure!(answers.len() == *connections, "{} of {connections} answers", answers.len());
+                let answers = self.together(*connections, name, arguments).await?;
                 let (lost, won): (Vec<_>, Vec<_>) =
                     answers.iter().partition(|answer| answer.get("error").is_some());
                 ensure!(won.len() == 1, "{} of {connections} succeeded", won.len());
@@ -210,6 +213,21 @@ impl Run {
             }
         }
         Ok(())
+    }
+
+    /// Makes the same call concurrently over several connections, and returns the answers.
+    async fn together(
+        &mut self,
+        connections: usize,
+        name: &str,
+        arguments: &Map<String, Value>,
+    ) -> Result<Vec<Value>> {
+        let command = self.managing(name, arguments).await?;
+        let command = json!({ "do": "together", "connections": connections, "command": command });
+        let answers = self.adapter.done(&command).await?;
+        let answers = answers.get("answers").and_then(Value::as_array).context("no answers")?;
+        ensure!(answers.len() == connections, "{} of {connections} answers", answers.len());
+        Ok(answers.clone())
     }
 
     /// Runs an action while appending records in groups of the given size, then appends one more group. A size of 0 appends

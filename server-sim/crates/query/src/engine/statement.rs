@@ -135,6 +135,17 @@ pub enum Command {
         /// `RETENTION_BYTES`.
         retention_bytes: Option<u64>,
     },
+    /// `CREATE STREAM [IF NOT EXISTS] name WITH (RETENTION_BYTES = …)`.
+    CreateLimitedStream {
+        /// Name of the stream.
+        name: String,
+        /// The other `WITH` options.
+        options: Options,
+        /// The size limit; 0 is unlimited.
+        retention_bytes: u64,
+        /// Whether to leave an existing stream unchanged instead of failing.
+        if_not_exists: bool,
+    },
 }
 
 /// The kind of resource that a statement refers to.

@@ -38,6 +38,10 @@ pub(super) struct Configurable<'q> {
     pub(super) shared: Option<&'q mut TimeOptions>,
 }
 
+pub(super) fn is_size_limit(setting: &Setting) -> bool {
+    setting.name.eq_ignore_ascii_case("RETENTION_BYTES")
+}
+
 impl Binder<'_> {
     pub(super) fn options(
         &mut self,
@@ -48,6 +52,11 @@ impl Binder<'_> {
         for setting in settings {
             let (name, at) = (setting.name.to_ascii_uppercase(), setting.value.tokens.start);
             let known = if self.is_standard() { &OPTIONS[..] } else { &OPTIONS[..8] };
+            if is_size_limit(setting) {
+                let message = "RETENTION_BYTES is not an option of a query: give it to a CREATE STREAM without AS, or to \
+                               ALTER STREAM";
+                return Err(self.error(setting.at, message));
+            }
             if !known.contains(&name.as_str()) {
                 let (expected, near) = (listed(known), nearest(&name, known.iter().copied()));
                 return Err(
@@ -90,8 +99,14 @@ impl Binder<'_> {
         Ok(options)
     }
 
-    /// Binds `ALTER STREAM`. The value `UNLIMITED` removes a limit.
+    /// Binds `ALTER STREAM`.
     pub(super) fn alter_stream(&mut self, name: String, settings: &[Setting]) -> Result<Command, SqlError> {
+        let (duration_secs, retention_bytes) = self.limits(settings)?;
+        Ok(Command::AlterStream { name, duration_secs, retention_bytes })
+    }
+
+    /// Binds `DURATION` to seconds and `RETENTION_BYTES` to bytes. The value `UNLIMITED` is 0.
+    pub(super) fn limits(&mut self, settings: &[Setting]) -> Result<(Option<u32>, Option<u64>), SqlError> {
         let (mut duration_secs, mut retention_bytes) = (None, None);
         for setting in settings {
             let is_unlimited = matches!(&setting.value.expr, Expr::Identifier(word) if word.value.eq_ignore_ascii_case("UNLIMITED"));
@@ -124,7 +139,7 @@ impl Binder<'_> {
                 }
             }
         }
-        Ok(Command::AlterStream { name, duration_secs, retention_bytes })
+        Ok((duration_secs, retention_bytes))
     }
 
     /// A positive number of bytes, or a text such as `'10GB'`.

@@ -3,7 +3,10 @@
 //! The metadata assigns a slot and an epoch to each name of a stream. The log keeps the highest record sequence number
 //! of each slot and shard. Decision 0058 describes the design.
 
+mod management;
 mod names;
+
+pub use management::ProducerName;
 
 use crate::error::{Class, Result, ServerError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -75,10 +78,7 @@ impl NamedProducers {
     /// Fails if the name is invalid or has expired, if the stream has too many names, or if a newer instance has
     /// started. Returns any store error.
     pub async fn open(&self, stream: u64, shards: &[ShardId], name: &str, instance: u64) -> Result<Instance> {
-        if !(1..=MAX_NAME_BYTES).contains(&name.len()) || name.contains(char::is_control) {
-            let text = format!("a producer name has 1 to {MAX_NAME_BYTES} bytes and no control characters");
-            return Err(ServerError::plain(Code::InvalidArgument, text));
-        }
+        check_name(name)?;
         let (slot, started) = self.register(stream, shards, name, instance).await?;
         let taken = stream::iter(shards.iter().copied()).map(|shard| self.take_over(shard, slot, &started));
         match taken.buffered(MAX_CONCURRENT_SHARDS).try_collect().await {
@@ -112,11 +112,16 @@ impl NamedProducers {
         // A higher epoch would fence all later instances.
         let known = names.slots.get(usize::from(slot)).filter(|known| stamp.epoch <= known.epoch);
         let known = known.ok_or(StoreError::Stamp(StampError::Expired))?;
-        match self.log.fence(shard, id_of(slot), known.epoch).await {
+        self.fence(shard, slot, known.epoch).await
+    }
+
+    /// Makes a shard refuse the epochs of a slot below `epoch`.
+    async fn fence(&self, shard: ShardId, slot: u16, epoch: u32) -> Result<()> {
+        match self.log.fence(shard, id_of(slot), epoch).await {
             Ok(()) | Err(StoreError::Stamp(StampError::Fenced { .. })) => {}
             Err(error) => return Err(error.into()),
         }
-        self.remember_fence(shard, slot, known.epoch);
+        self.remember_fence(shard, slot, epoch);
         Ok(())
     }
 
@@ -136,15 +141,16 @@ impl NamedProducers {
         name: &str,
         instance: u64,
     ) -> Result<(u16, Slot)> {
-        // A stream id ends in random bits.
-        let _guard = self.locks[stream as usize % LOCK_STRIPES].lock().await;
+        let _guard = self.lock(stream).await;
         for _ in 0..MAX_ATTEMPTS {
             let (mut names, expect) = self.load(stream).await?;
             let at = match names.find(name) {
                 Some(at) => at,
                 None if names.has_expired(name) => return Err(expired(name)),
-                None if names.slots.len() < self.max_names => names.slots.len(),
-                None => self.idle_slot(&names, shards).await?,
+                None => match names.free_slot(self.max_names) {
+                    Some(at) => at,
+                    None => self.idle_slot(&names, shards).await?,
+                },
             };
             let slot = u16::try_from(at).map_err(|error| unreadable(stream, &error))?;
             if let Some(known) =
@@ -154,17 +160,26 @@ impl NamedProducers {
             }
             let loss_ms = if names.find(name).is_none() { self.last_loss_ms(shards).await? } else { 0 };
             let started = names.start(at, name, instance, (self.clock)(), loss_ms);
-            let value = serde_json::to_vec(&names).map_err(|error| unreadable(stream, &error))?;
-            match self.meta.put(&key(stream), value.into(), expect).await {
-                Ok(_) => return Ok((slot, started)),
-                Err(StoreError::Conflict { .. }) => {}
-                Err(error) => return Err(error.into()),
+            if self.save(stream, &names, expect).await? {
+                return Ok((slot, started));
             }
         }
-        Err(ServerError::plain(
-            Code::Aborted,
-            "too many producers of this stream are opening at once; try again",
-        ))
+        Err(contended())
+    }
+
+    async fn lock(&self, stream: u64) -> tokio::sync::MutexGuard<'_, ()> {
+        // A stream id ends in random bits.
+        self.locks[stream as usize % LOCK_STRIPES].lock().await
+    }
+
+    /// Stores the names. Returns false if another node has changed them.
+    async fn save(&self, stream: u64, names: &Names, expect: Expect) -> Result<bool> {
+        let value = serde_json::to_vec(names).map_err(|error| unreadable(stream, &error))?;
+        match self.meta.put(&key(stream), value.into(), expect).await {
+            Ok(_) => Ok(true),
+            Err(StoreError::Conflict { .. }) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
     }
 
     async fn load(&self, stream: u64) -> Result<(Names, Expect)> {
@@ -200,7 +215,7 @@ impl NamedProducers {
         oldest.filter(|(_, used_ms)| *used_ms <= before_ms).map(|(at, _)| at).ok_or_else(|| {
             let text = format!(
                 "the stream has {} producer names that were used in the last {RETENTION_DAYS} days, which is the limit; \
-                 reuse a name with higher sequence numbers",
+                 reuse a name with higher sequence numbers, or delete a name",
                 self.max_names
             );
             ServerError::plain(Code::FailedPrecondition, text)
@@ -217,22 +232,33 @@ impl NamedProducers {
         self.log.fence(shard, id_of(slot), started.epoch).await?;
         self.remember_fence(shard, slot, started.epoch);
         let positions = self.log.named_positions(shard).await?;
-        let last = positions.into_iter().find(|last| last.slot == slot && last.epoch >= started.first_epoch);
+        let last = positions.into_iter().find(|last| last.slot == slot && started.has_stored(last));
         if let Some(last) = last.filter(|last| last.epoch >= started.epoch) {
             return Err(StampError::Fenced { current: last.epoch, got: started.epoch }.into());
         }
-        let known_until_ms = last.map_or(0, |last| last.time_ms).max(started.earlier_loss_ms);
-        if self.log.stamps_lost_ms(shard).is_some_and(|lost_ms| lost_ms > known_until_ms) {
+        if started.has_lost_numbers(last, self.log.stamps_lost_ms(shard)) {
             return Err(StampError::Expired.into());
         }
         Ok((shard, last.map(|last| last.sequence)))
     }
 }
 
+fn check_name(name: &str) -> Result<()> {
+    if !(1..=MAX_NAME_BYTES).contains(&name.len()) || name.contains(char::is_control) {
+        let text = format!("a producer name has 1 to {MAX_NAME_BYTES} bytes and no control characters");
+        return Err(ServerError::plain(Code::InvalidArgument, text));
+    }
+    Ok(())
+}
+
+fn contended() -> ServerError {
+    ServerError::plain(Code::Aborted, "too many producers of this stream are opening at once; try again")
+}
+
 fn expired(name: &str) -> ServerError {
     let text = format!(
         "producer {name:?} was unused for more than {RETENTION_DAYS} days, and its sequence numbers were discarded; \
-         check which records the stream has, and append the others under a new name"
+         check which records the stream has, and append the others under a new name, or delete this name first"
     );
     ServerError::new(Class::ProducerExpired, text)
 }
@@ -240,7 +266,7 @@ fn expired(name: &str) -> ServerError {
 fn lost(name: &str) -> ServerError {
     let text = format!(
         "the sequence numbers of producer {name:?} are unknown, because records were lost, or expired while no node was \
-         running; check which records the stream has, and append the others under a new name"
+         running; check which records the stream has, and append the others under a new name, or delete this name first"
     );
     ServerError::new(Class::ProducerExpired, text)
 }

@@ -117,3 +117,83 @@ async fn invalid_names_and_unknown_instances_are_refused() {
     assert_eq!(append(&producers, &invented, 1, 1).await.unwrap_err().class(), Some(Class::ProducerExpired));
     assert_eq!(open(&producers, "job").await.unwrap().shards, [(1, Some(0)), (2, None)]);
 }
+
+async fn listed(producers: &NamedProducers) -> Vec<(String, Option<u64>)> {
+    let names = producers.list(STREAM, &SHARDS).await.unwrap();
+    names.into_iter().map(|name| (name.name, name.last_sequence)).collect()
+}
+
+#[tokio::test]
+async fn a_deleted_name_is_fenced_frees_its_slot_and_starts_again_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, producers) = start(dir.path(), now_ms).await;
+    let (job, other) = (open(&producers, "job").await.unwrap(), open(&producers, "a").await.unwrap());
+    append(&producers, &job, 1, u64::MAX).await.unwrap();
+    append(&producers, &other, 1, 9).await.unwrap();
+    append(&producers, &other, 2, 4).await.unwrap();
+    assert_eq!(listed(&producers).await, [("a".into(), Some(9)), ("job".into(), Some(u64::MAX))]);
+
+    producers.delete(STREAM, &SHARDS, "job").await.unwrap();
+    assert_eq!(append(&producers, &job, 2, 1).await.unwrap_err().class(), Some(Class::ProducerFenced));
+    let again = producers.delete(STREAM, &SHARDS, "job").await.unwrap_err();
+    assert_eq!(again.class(), Some(Class::ProducerNameNotFound));
+    assert_eq!(producers.delete(STREAM, &SHARDS, "").await.unwrap_err().to_wire().0, Code::InvalidArgument);
+    store.close().await;
+    drop((store, producers));
+
+    let (_store, producers) = start(dir.path(), now_ms).await;
+    assert_eq!(listed(&producers).await, [("a".into(), Some(9))]);
+    assert_eq!(append(&producers, &job, 2, 1).await.unwrap_err().class(), Some(Class::ProducerFenced));
+    let new = open(&producers, "job").await.unwrap();
+    assert_eq!((new.id, &new.shards[..]), (job.id, &[(1, None), (2, None)][..]));
+    assert_eq!(listed(&producers).await, [("a".into(), Some(9)), ("job".into(), None)]);
+    append(&producers, &new, 1, 0).await.unwrap();
+    assert_eq!(open(&producers, "job").await.unwrap().shards, [(1, Some(0)), (2, None)]);
+}
+
+#[tokio::test]
+async fn deleting_an_expired_name_makes_it_usable_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, producers) = start(dir.path(), now_ms).await;
+    let idle = open(&producers, "idle").await.unwrap();
+    append(&producers, &idle, 1, 500).await.unwrap();
+    let later = NamedProducers {
+        max_names: 1,
+        clock: in_days::<8>,
+        ..NamedProducers::new(store.log(), store.meta())
+    };
+    open(&later, "new").await.unwrap();
+    assert_eq!(open(&later, "idle").await.unwrap_err().class(), Some(Class::ProducerExpired));
+    for name in ["idle", "new"] {
+        later.delete(STREAM, &SHARDS, name).await.unwrap();
+    }
+    assert_eq!(open(&later, "idle").await.unwrap().shards, [(1, None), (2, None)]);
+}
+
+#[tokio::test]
+async fn an_instance_that_opens_during_a_deletion_is_fenced_or_starts_from_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, producers) = start(dir.path(), now_ms).await;
+    let other_node = NamedProducers::new(store.log(), store.meta());
+    for yields in 0..20 {
+        append(&producers, &open(&producers, "job").await.unwrap(), 1, 70).await.unwrap();
+        let late_open = async {
+            for _ in 0..yields {
+                producers.meta.put("delay", Bytes::new(), Expect::Any).await.unwrap();
+            }
+            open(&other_node, "job").await
+        };
+        let (deleted, opened) = tokio::join!(producers.delete(STREAM, &SHARDS, "job"), late_open);
+        deleted.unwrap();
+        match opened {
+            Ok(opened) if opened.shards == [(1, None), (2, None)] => {}
+            Ok(opened) => {
+                assert_eq!(
+                    append(&other_node, &opened, 2, 71).await.unwrap_err().class(),
+                    Some(Class::ProducerFenced)
+                );
+            }
+            Err(error) => assert_eq!(error.class(), Some(Class::ProducerFenced)),
+        }
+    }
+}

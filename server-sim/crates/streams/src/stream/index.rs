@@ -48,7 +48,7 @@ pub(super) struct Entry {
     pub(super) stream: Stream,
     #[serde(default, skip_serializing_if = "Stage::stays")]
     pub(super) stage: Stage,
-    /// `None` until the retention is first changed. Earlier releases ignore it.
+    /// `None` until the stream gets a size limit or its retention is changed. Earlier releases ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) altered: Option<Altered>,
 }

@@ -2,6 +2,7 @@
 
 use crate::error::{Class, Result, ServerError};
 use crate::stream::{StreamId, Streams};
+use hstreamdb_proto::management::{NO_DELIVERY_LIMIT, max_deliveries_of};
 use serde::{Deserialize, Serialize};
 
 /// The redelivery rules of a subscription. The default matches the upstream server.
@@ -13,9 +14,10 @@ pub struct Policy {
     ///
     /// A consumer that only lost its connection may then process them at the same time as their new consumer.
     pub redeliver_on_disconnect: bool,
-    /// Maximum delivery attempts before a record goes to the dead-letter stream. 0 means no limit.
+    /// Maximum delivery attempts before a record goes to the dead-letter stream. Without a limit, it is 0, or
+    /// `u32::MAX` if there is a dead-letter stream.
     pub max_deliveries: u32,
-    /// The dead-letter stream. Set if and only if there is a delivery limit.
+    /// The dead-letter stream. Set if and only if `max_deliveries` is not 0.
     pub dead_letter: Option<DeadLetter>,
 }
 
@@ -33,17 +35,23 @@ pub struct DeadLetter {
 pub struct PolicyChange {
     /// See [`Policy::redeliver_on_disconnect`].
     pub redeliver_on_disconnect: Option<bool>,
-    /// See [`Policy::max_deliveries`]. 0 removes the limit and the dead-letter stream.
+    /// See [`Policy::max_deliveries`]. 0 removes the limit, and also the dead-letter stream unless the change names one.
     pub max_deliveries: Option<u32>,
     /// Name of the dead-letter stream.
     pub dead_letter_stream: Option<String>,
 }
 
 impl Policy {
+    /// Returns the delivery limit as users give and see it: 0 if there is none.
+    #[doc(hidden)]
+    pub fn delivery_limit(&self) -> u32 {
+        max_deliveries_of(self.max_deliveries)
+    }
+
     /// Applies a change for a subscription of the stream `source`.
     ///
     /// # Errors
-    /// Returns [`Class::InvalidRequest`] if only one of the limit and the dead-letter stream is set, or if
+    /// Returns [`Class::InvalidRequest`] if there is a limit and no dead-letter stream, or if
     /// the dead-letter stream is `source`. Returns [`Class::StreamNotFound`] if it does not exist.
     pub(super) fn changed(
         &self,
@@ -71,7 +79,7 @@ impl Policy {
             policy.dead_letter = Some(DeadLetter { stream: stream.id, name });
         }
         match (policy.max_deliveries, &policy.dead_letter) {
-            (0, Some(_)) => Err(refused("a dead-letter stream needs a maximum of deliveries of at least 1")),
+            (0, Some(_)) => Ok(Policy { max_deliveries: NO_DELIVERY_LIMIT, ..policy }),
             (1.., None) => {
                 Err(refused("a maximum of deliveries needs a dead-letter stream: records are never dropped"))
             }

@@ -33,6 +33,7 @@ export function createStream() {
       field('Shards', input('shards', { type: 'number', min: '1', value: '1', required: true })),
       field('Replicas', input('replicas', { type: 'number', min: '1', placeholder: 'the server’s default' })),
       limit('Retention', 'retention', SECONDS, 0),
+      limit('Maximum size', 'size', BYTES, 0),
     ],
     verb: 'Create',
     async submit(values) {
@@ -42,6 +43,7 @@ export function createStream() {
         shard_count: Number(values('shards')),
         replication_factor: values('replicas') === '' ? undefined : Number(values('replicas')),
         backlog_duration: limitOf(values, 'retention'),
+        retention_bytes: limitOf(values, 'size'),
       })
       location.assign(link(['streams', name]))
       return ['Created the stream ', stored(name), '.']

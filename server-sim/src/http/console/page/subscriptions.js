@@ -167,6 +167,7 @@ function detail(container, seen, history) {
   const { attached, shards, status } = seen
   const behind = about(seen, counted(seen.records_behind ?? 0, 'record'))
   const limit = seen.max_deliveries === 0 ? 'no limit' : counted(seen.max_deliveries, 'time')
+  const moves = seen.max_deliveries === 0 ? '; rejected records go to ' : ', then dead-lettered to '
   fill(
     container,
     heading(
@@ -199,10 +200,7 @@ function detail(container, seen, history) {
       ['Max unacknowledged', counted(seen.max_unacked, 'record')],
       [
         'Max deliveries',
-        [
-          limit,
-          seen.dead_letter_stream === null ? null : [', then dead-lettered to ', streamLink(seen.dead_letter_stream)],
-        ],
+        [limit, seen.dead_letter_stream === null ? null : [moves, streamLink(seen.dead_letter_stream)]],
       ],
       ['Delivery', `${seen.shared ? 'shared' : 'one consumer per shard'}${seen.strict_order ? ', strict order' : ''}`],
       ['Created', moment(seen.created_ms)],

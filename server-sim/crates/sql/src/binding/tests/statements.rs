@@ -237,3 +237,26 @@ fn the_statements_of_the_manual_are_valid() {
         }
     }
 }
+
+#[test]
+fn a_new_stream_without_a_query_can_have_a_size_limit() {
+    let parse = |text: &str| statement(text, &Context::new(Dialect::STANDARD));
+    let options = Options { shards: Some(2), ..Options::default() };
+    assert_eq!(
+        parse("CREATE STREAM IF NOT EXISTS s WITH (retention_bytes = '2KiB', SHARDS = 2)").unwrap(),
+        Command::CreateLimitedStream {
+            name: "s".into(),
+            options,
+            retention_bytes: 2048,
+            if_not_exists: true
+        }
+    );
+    for (text, reason) in [
+        ("CREATE STREAM s WITH (RETENTION_BYTES = 0)", "must be a positive integer"),
+        ("CREATE STREAM s WITH (RETENTION_BYTES = 1, RETENTION_BYTES = 2)", "given twice"),
+        ("CREATE STREAM s AS SELECT * FROM t WITH (RETENTION_BYTES = 1)", "ALTER STREAM"),
+    ] {
+        let error = parse(text).unwrap_err().to_string();
+        assert!(error.contains(reason), "{text}: {error}");
+    }
+}

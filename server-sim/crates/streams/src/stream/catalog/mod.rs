@@ -29,7 +29,7 @@ pub use changes::{AlteredStream, RetentionChange, StreamStorage};
 
 use super::ids::Ids;
 use super::index::{
-    ARCHIVE, Archived, Entry, Index, LIVE, Leaving, Named, Stage, archive_key, encode, live_key,
+    ARCHIVE, Altered, Archived, Entry, Index, LIVE, Leaving, Named, Stage, archive_key, encode, live_key,
 };
 use super::{Shard, Stream, StreamId};
 use crate::error::{Class, Result, ServerError};
@@ -265,6 +265,16 @@ impl Streams {
     /// Returns [`Class::StreamExists`] if the name is taken. After any other error, the stream may have been
     /// created.
     pub async fn create(&self, new: NewStream) -> Result<Arc<Stream>> {
+        self.create_limited(new, 0).await
+    }
+
+    /// Like [`Streams::create`], with a size limit that is stored in the same write. 0 is unlimited.
+    ///
+    /// # Errors
+    /// Those of [`Streams::create`].
+    #[doc(hidden)]
+    pub async fn create_limited(&self, new: NewStream, retention_bytes: u64) -> Result<Arc<Stream>> {
+        let altered = (retention_bytes > 0).then_some(Altered { revision: 0, retention_bytes });
         let _guard = self.lock_name(&new.name).await;
         for _ in 0..MAX_ATTEMPTS {
             match self.entry(&new.name).await? {
@@ -276,7 +286,7 @@ impl Streams {
             }
             let (stream, specs) = self.prepare(&new).await?;
             self.log.create_shards(&specs).await?;
-            let entry = encode(&Entry { stream: stream.clone(), stage: Stage::Stays, altered: None })?;
+            let entry = encode(&Entry { stream: stream.clone(), stage: Stage::Stays, altered })?;
             match self.index.put(&live_key(&stream.name), entry, Expect::Absent).await {
                 Ok(_) => return Ok(Arc::new(stream)),
                 // Another node took the name. Clean up and check again.

@@ -1,0 +1,21 @@
+"""Tests creating streams and subscriptions with `exist_ok`."""
+
+import time
+
+from hstreamdb.errors import FailedPreconditionError
+from table_case import TableCase
+
+
+class ExistOk(TableCase):
+    def test_differences_are_logged_or_refused(self) -> None:
+        with self.assertLogs("hstreamdb", "WARNING") as logs:
+            self.assertEqual(self.client.create_stream(self.stream, retention_bytes=9, exist_ok=True).name, self.stream)
+            # The core's log reaches Python on another thread.
+            deadline = time.monotonic() + 30
+            while not logs.output and time.monotonic() < deadline:
+                time.sleep(0.01)
+        self.assertIn("retention_bytes 0 instead of 9", logs.output[0])
+        with self.assertRaisesRegex(FailedPreconditionError, "shard_count 1 instead of 2"):
+            self.client.create_stream(self.stream, shard_count=2, exist_ok=True)
+        first, second = (self.client.create_subscription(self.stream, self.stream, exist_ok=True) for _ in range(2))
+        self.assertEqual(first, second)

@@ -1,0 +1,141 @@
+//! Creates streams.
+
+use super::{
+    idempotent::Existing,
+    stream_changes::AlterStreamOptions,
+    streams::{StreamInfo, StreamOptions},
+};
+use crate::{
+    client::Client,
+    cluster::Target,
+    error::{ErrorKind, Result},
+    retry::Operation,
+    spelling::advice,
+};
+use hstreamdb_proto::{api, management::CreateLimitedStreamRequest, metadata::REPLICATION_CHOSEN};
+use tonic::{Request, metadata::MetadataValue};
+
+const OPERATION: &str = "create stream";
+const DEFAULT_RETENTION_SECS: u32 = 86_400;
+
+impl StreamOptions {
+    /// Returns the settings of a new stream, with the defaults filled in.
+    pub(super) fn request(&self, name: &str) -> CreateLimitedStreamRequest {
+        CreateLimitedStreamRequest {
+            stream_name: name.to_owned(),
+            replication_factor: self.chosen.replication_factor,
+            backlog_duration_secs: self.chosen.backlog_duration_secs.unwrap_or(DEFAULT_RETENTION_SECS),
+            shard_count: self.chosen.shard_count.unwrap_or(1),
+            retention_bytes: self.chosen.retention_bytes.unwrap_or(0),
+        }
+    }
+}
+
+impl Client {
+    /// Creates a stream. With [`if_not_exists`](StreamOptions::if_not_exists), returns the existing stream if there is one.
+    ///
+    /// # Errors
+    /// - `AlreadyExists`, unless `if_not_exists` is set.
+    /// - `FailedPrecondition` if `if_not_exists` is set and the stream has another number of shards than was given.
+    /// - `InvalidArgument` if the server rejects the name or an option.
+    /// - `Unimplemented` for a size limit on an upstream server or a release before `ecff041c`. Nothing was created.
+    /// - `OutcomeUnknown` if the connection broke after the request was sent. Only with `if_not_exists` does the client
+    ///   retry instead.
+    pub async fn create_stream(&self, name: &str, options: StreamOptions) -> Result<StreamInfo> {
+        let request = options.request(name);
+        let created = if options.if_not_exists {
+            let create = || self.send_creation(Operation::repeatable(OPERATION), &request);
+            self.create_unless_exists(create, || self.existing_stream(name, options)).await
+        } else {
+            self.send_creation(Operation::once(OPERATION), &request).await
+        };
+        created.map(StreamInfo::from)
+    }
+
+    async fn send_creation(
+        &self,
+        operation: Operation,
+        request: &CreateLimitedStreamRequest,
+    ) -> Result<api::Stream> {
+        if request.retention_bytes == 0 {
+            return self.create_unlimited(operation, request).await;
+        }
+        match self.manage(operation, Some(&request.stream_name), Target::Any, request.clone()).await {
+            Err(error) if error.kind() == ErrorKind::Unimplemented => {
+                self.create_then_limit(operation, request).await
+            }
+            created => created,
+        }
+    }
+
+    /// Makes the upstream call, which has no size limit.
+    async fn create_unlimited(
+        &self,
+        operation: Operation,
+        request: &CreateLimitedStreamRequest,
+    ) -> Result<api::Stream> {
+        let stream = api::Stream {
+            stream_name: request.stream_name.clone(),
+            replication_factor: request.replication_factor.unwrap_or(1),
+            backlog_duration: request.backlog_duration_secs,
+            shard_count: request.shard_count,
+            creation_time: None,
+        };
+        let created = self.cluster.call(operation, Some(&request.stream_name), Target::Any, |mut client| {
+            let mut message = Request::new(stream.clone());
+            if request.replication_factor.is_some() {
+                message.metadata_mut().insert(REPLICATION_CHOSEN, MetadataValue::from_static("1"));
+            }
+            async move { client.create_stream(message).await }
+        });
+        created.await
+    }
+
+    /// Creates a stream with a size limit in two calls, for a node before 0.7.
+    async fn create_then_limit(
+        &self,
+        operation: Operation,
+        request: &CreateLimitedStreamRequest,
+    ) -> Result<api::Stream> {
+        let name = request.stream_name.as_str();
+        match self.stream_storage(name).await {
+            Err(error) if error.kind() == ErrorKind::Unimplemented => {
+                let text = advice(
+                    "the server has no size limits, and nothing was created; leave out {retention_bytes}",
+                );
+                return Err(error.with_operation(OPERATION).with_message(text));
+            }
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.with_operation(OPERATION)),
+            _ => {}
+        }
+        let created = self.create_unlimited(operation, request).await?;
+        match self.alter_stream(name, AlterStreamOptions::new().retention_bytes(request.retention_bytes)).await {
+            Ok(_) => Ok(created),
+            Err(error) => Err(error
+                .with_operation(OPERATION)
+                .with_kind(ErrorKind::OutcomeUnknown)
+                .map_message(|cause| {
+                    format!("the stream was created, but may have no size limit; alter the stream to set it: {cause}")
+                })),
+        }
+    }
+
+    async fn existing_stream(&self, name: &str, options: StreamOptions) -> Result<Existing<api::Stream>> {
+        let stream = self.stream_message(name).await?;
+        let retention_bytes = match options.chosen.retention_bytes {
+            None => 0,
+            Some(_) => match self.stream_storage(name).await {
+                Err(error) if error.kind() == ErrorKind::Unimplemented => 0,
+                storage => storage?.retention_bytes,
+            },
+        };
+        // An upstream server does not create a stream and its shards atomically.
+        let may_be_incomplete = stream.shard_count < options.chosen.shard_count.unwrap_or(1)
+            && !self.cluster.any_node_has(|node| node.subscription_policy).await?;
+        Ok(Existing {
+            comparison: options.chosen.compare(&stream, retention_bytes),
+            resource: stream,
+            may_be_incomplete,
+        })
+    }
+}

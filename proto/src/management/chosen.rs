@@ -1,0 +1,116 @@
+//! Compares the settings that a caller chose for a new stream or subscription with those of an existing one.
+
+use super::messages::{SubscriptionPolicy, max_deliveries_of};
+use crate::api::{SpecialOffset, Stream, Subscription};
+use std::fmt::Debug;
+
+/// The result of a comparison.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Comparison {
+    /// The resource has every chosen setting.
+    Same,
+    /// The resource is usable, but other settings differ. The text is a warning for the user.
+    Differs(String),
+    /// A setting differs that decides which records are read or in which order, and that cannot be changed. The text is
+    /// an error for the user.
+    Conflicts(String),
+}
+
+/// The settings of a stream that the caller has given. Defaults are not compared.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct ChosenStreamSettings {
+    pub replication_factor: Option<u32>,
+    pub backlog_duration_secs: Option<u32>,
+    pub shard_count: Option<u32>,
+    pub retention_bytes: Option<u64>,
+}
+
+impl ChosenStreamSettings {
+    /// Compares the settings with a stream that has the size limit `retention_bytes`.
+    pub fn compare(&self, stream: &Stream, retention_bytes: u64) -> Comparison {
+        let fixed = [difference("shard_count", self.shard_count, stream.shard_count)];
+        // A store may keep more replicas than were asked for.
+        let replicas = self.replication_factor.filter(|chosen| *chosen > stream.replication_factor);
+        let others = [
+            difference("replication_factor", replicas, stream.replication_factor),
+            difference("backlog_duration_secs", self.backlog_duration_secs, stream.backlog_duration),
+            difference("retention_bytes", self.retention_bytes, retention_bytes),
+        ];
+        comparison("stream", &stream.stream_name, &fixed, &others)
+    }
+}
+
+/// The settings of a subscription that the caller has given. Defaults are not compared.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct ChosenSubscriptionSettings {
+    pub ack_timeout_secs: Option<i32>,
+    pub max_unacked_records: Option<i32>,
+    pub offset: Option<SpecialOffset>,
+    pub redeliver_on_disconnect: Option<bool>,
+    pub max_deliveries: Option<u32>,
+    /// Empty for no dead-letter stream.
+    pub dead_letter_stream: Option<String>,
+    pub backoff_base_ms: Option<u32>,
+    pub backoff_max_ms: Option<u32>,
+    pub strict_order: Option<bool>,
+    pub shared: Option<bool>,
+}
+
+impl ChosenSubscriptionSettings {
+    /// Compares the settings of a subscription to `stream` with an existing one.
+    pub fn compare(&self, stream: &str, existing: &Subscription, policy: &SubscriptionPolicy) -> Comparison {
+        let (redelivery, queue) =
+            (policy.redelivery.clone().unwrap_or_default(), policy.queue.unwrap_or_default());
+        let fixed = [
+            difference("stream", Some(stream), &existing.stream_name),
+            difference("strict_order", self.strict_order, queue.strict_order),
+            difference("shared", self.shared, queue.shared),
+        ];
+        let word = |offset: SpecialOffset| offset.as_str_name().to_lowercase();
+        let limit = self.max_deliveries.map(max_deliveries_of);
+        let others = [
+            difference("ack_timeout_secs", self.ack_timeout_secs, existing.ack_timeout_seconds),
+            difference("max_unacked_records", self.max_unacked_records, existing.max_unacked_records),
+            difference("offset", self.offset.map(word), word(existing.offset())),
+            difference(
+                "redeliver_on_disconnect",
+                self.redeliver_on_disconnect,
+                redelivery.redeliver_on_disconnect,
+            ),
+            difference("max_deliveries", limit, max_deliveries_of(redelivery.max_deliveries)),
+            difference(
+                "dead_letter_stream",
+                self.dead_letter_stream.as_deref(),
+                redelivery.dead_letter_stream(),
+            ),
+            difference("backoff_base_ms", self.backoff_base_ms.map(u64::from), queue.backoff_base_ms),
+            difference("backoff_max_ms", self.backoff_max_ms.map(u64::from), queue.backoff_max_ms),
+        ];
+        comparison("subscription", &existing.subscription_id, &fixed, &others)
+    }
+}
+
+fn difference<T: Debug + PartialEq>(setting: &str, chosen: Option<T>, actual: T) -> Option<String> {
+    let chosen = chosen.filter(|chosen| *chosen != actual)?;
+    Some(format!("{setting} {actual:?} instead of {chosen:?}"))
+}
+
+fn comparison(kind: &str, name: &str, fixed: &[Option<String>], others: &[Option<String>]) -> Comparison {
+    let list = |differences: &[Option<String>]| {
+        differences.iter().flatten().map(String::as_str).collect::<Vec<_>>().join(", ")
+    };
+    let (fixed, others) = (list(fixed), list(others));
+    if !fixed.is_empty() {
+        Comparison::Conflicts(format!(
+            "{kind} {name:?} exists with {fixed}, which cannot be changed; use another name, or delete the {kind}"
+        ))
+    } else if !others.is_empty() {
+        Comparison::Differs(format!(
+            "{kind} {name:?} exists with {others}, and keeps these settings; change the {kind} or the options"
+        ))
+    } else {
+        Comparison::Same
+    }
+}
