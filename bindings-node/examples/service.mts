@@ -3,12 +3,10 @@
  * the server's disk.
  */
 import express from 'express'
-import { AlreadyExistsError, connect, HStreamError } from 'hstreamdb'
+import { connect, HStreamError } from 'hstreamdb'
 
 const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570')
-await client.createStream('events', { shardCount: 4 }).catch((error: unknown) => {
-  if (!(error instanceof AlreadyExistsError)) throw error
-})
+await client.createStream('events', { shardCount: 4, ifNotExists: true })
 const producer = await client.producer('events', { compression: 'gzip' })
 
 const app = express()

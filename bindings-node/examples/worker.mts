@@ -2,18 +2,19 @@
  * Handles the service's events, several customers at a time. You can start any number of workers; they share the
  * subscription, and each customer's events stay in order.
  */
-import { AlreadyExistsError, connect } from 'hstreamdb'
+import { connect } from 'hstreamdb'
 
 interface Event {
   amount: number
 }
 
 const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570')
-await client
-  .createSubscription('invoices', 'events', { offset: 'earliest', shared: true, strictOrder: true })
-  .catch((error: unknown) => {
-    if (!(error instanceof AlreadyExistsError)) throw error
-  })
+await client.createSubscription('invoices', 'events', {
+  offset: 'earliest',
+  shared: true,
+  strictOrder: true,
+  ifNotExists: true,
+})
 const consumer = await client.consumer('invoices')
 consumer.on('reconnecting', ({ error }) => console.error(`connection lost: ${error.message}`))
 consumer.stopOnSignal()

@@ -12,15 +12,11 @@ main([]) ->
     %% With tracing, each invoice continues the trace of its order.
     {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570"), #{tracing => true}),
     [
-        ok = hstreamdb:create_stream(Client, Stream)
-     || Stream <- ["shop_orders", "shop_invoices", "shop_dead_orders"],
-        hstreamdb:stream_exists(Client, Stream) =:= {ok, false}
+        ok = hstreamdb:create_stream(Client, Stream, #{if_not_exists => true})
+     || Stream <- ["shop_orders", "shop_invoices", "shop_dead_orders"]
     ],
     Settings = #{offset => earliest, max_deliveries => 5, dead_letter_stream => "shop_dead_orders"},
-    case hstreamdb:subscription_exists(Client, "shop_billing") of
-        {ok, true} -> ok;
-        {ok, false} -> ok = hstreamdb:create_subscription(Client, "shop_billing", "shop_orders", Settings)
-    end,
+    ok = hstreamdb:create_subscription(Client, "shop_billing", "shop_orders", Settings#{if_not_exists => true}),
 
     %% An application would add hstreamdb_consumer:child_spec/1 to a supervisor instead.
     {ok, Consumer} = hstreamdb_consumer:start_link(#{

@@ -12,10 +12,7 @@
 
 main([]) ->
     {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570")),
-    case hstreamdb:stream_exists(Client, ?STREAM) of
-        {ok, true} -> ok;
-        {ok, false} -> ok = hstreamdb:create_stream(Client, ?STREAM)
-    end,
+    ok = hstreamdb:create_stream(Client, ?STREAM, #{if_not_exists => true}),
 
     {ok, Producer} = hstreamdb:producer(Client, ?STREAM),
     %% A record is {Key, Payload}. Records with the same key stay in order.

@@ -13,12 +13,10 @@ traces.register()
 const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570', { tracing: true })
 
 for (const stream of ['shop_orders', 'shop_invoices', 'shop_dead_orders']) {
-  if (!(await client.streamExists(stream))) await client.createStream(stream)
+  await client.createStream(stream, { ifNotExists: true })
 }
-if (!(await client.subscriptionExists('shop_billing'))) {
-  const deadLetters = { maxDeliveries: 5, deadLetterStream: 'shop_dead_orders' }
-  await client.createSubscription('shop_billing', 'shop_orders', { offset: 'earliest', ...deadLetters })
-}
+const settings = { offset: 'earliest', maxDeliveries: 5, deadLetterStream: 'shop_dead_orders' } as const
+await client.createSubscription('shop_billing', 'shop_orders', { ...settings, ifNotExists: true })
 
 const invoices = await client.producer('shop_invoices', { codec: Invoice })
 const orders = await client.consumer('shop_billing', { codec: Order })

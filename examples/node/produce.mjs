@@ -12,7 +12,7 @@ const orders = [
 ]
 
 const client = await connect(url)
-if (!(await client.streamExists(stream))) await client.createStream(stream)
+await client.createStream(stream, { ifNotExists: true })
 
 const producer = await client.producer(stream)
 // `append` queues a record, so the producer can batch it with the next ones.

@@ -42,12 +42,10 @@ async def main() -> None:
     tracing.add_span_processor(export.BatchSpanProcessor(export.ConsoleSpanExporter()))
     async with hstreamdb.connect(os.environ.get("HSTREAM_URL", "hstream://127.0.0.1:6570"), tracing=tracing) as client:
         for stream in (ORDERS, INVOICES, DEAD_ORDERS):
-            if not await client.stream_exists(stream):
-                await client.create_stream(stream)
-        if not await client.subscription_exists("shop_billing"):
-            await client.create_subscription(
-                "shop_billing", ORDERS, offset="earliest", max_deliveries=5, dead_letter_stream=DEAD_ORDERS
-            )
+            await client.create_stream(stream, exist_ok=True)
+        await client.create_subscription(
+            "shop_billing", ORDERS, offset="earliest", max_deliveries=5, dead_letter_stream=DEAD_ORDERS, exist_ok=True
+        )
         async with client.producer(INVOICES, codec=Invoice) as invoices:
             async with client.consumer("shop_billing", codec=Order) as orders:
                 orders.stop_on_signal()

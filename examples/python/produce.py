@@ -15,8 +15,7 @@ ORDERS = [
 ]
 
 with hstreamdb.sync.connect(URL) as client:
-    if not client.stream_exists(STREAM):
-        client.create_stream(STREAM)
+    client.create_stream(STREAM, exist_ok=True)
 
     with client.producer(STREAM) as producer:
         # `submit` queues a record, so the producer can batch it with the next ones.
