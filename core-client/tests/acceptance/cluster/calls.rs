@@ -113,6 +113,9 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "create_subscription" => |client| client.create_subscription("c", "s", SubscriptionOptions::new());
         "delete_subscription" => |client| client.delete_subscription("c", true);
         "get_subscription" => |client| client.get_subscription("c");
+        "describe_subscription" => |client| client.describe_subscription("c");
+        "delete_subscription_with" => |client| client.delete_subscription_with("c", Default::default());
+        "seek_subscription_with" => |client| client.seek_subscription_with("c", Offset::Latest, Default::default());
         "subscription_exists" => |client| client.subscription_exists("c");
         "list_subscriptions" => |client| client.list_subscriptions();
         "list_subscriptions_with_prefix" => |client| client.list_subscriptions_with_prefix("c");
