@@ -73,6 +73,11 @@ pub async fn close_unlogged(producer: &Producer, timeout: Duration) -> CloseRepo
     producer.close_unlogged(timeout).await
 }
 
+/// Returns whether a named producer has stopped after a failure, and must be opened again.
+pub fn has_stopped(producer: &Producer) -> bool {
+    producer.has_stopped()
+}
+
 /// Stops a named producer because the binding has refused valid records. Other producers are not affected.
 ///
 /// If a later record were stored, the next instance would take the refused records for duplicates.

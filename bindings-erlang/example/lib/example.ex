@@ -9,12 +9,12 @@ defmodule Example do
   @impl true
   def start(_type, _arguments) do
     url = System.get_env("HSTREAM_URL", "hstream://127.0.0.1:6570")
-    typed = %{codec: Example.Reading.schema()}
+    typed = [codec: Example.Reading.schema()]
 
     children = [
-      {:hstreamdb_connection, %{name: :db, url: url}},
-      {:hstreamdb_producer, %{name: :readings, client: :db, stream: "readings", options: typed}},
-      {:hstreamdb_consumer, %{client: :db, subscription: "display", module: Example.Display, options: typed}},
+      {:hstreamdb_connection, name: :db, url: url},
+      {:hstreamdb_producer, name: :readings, client: :db, stream: "readings", options: typed},
+      {:hstreamdb_consumer, client: :db, subscription: "display", module: Example.Display, options: typed},
       # The other children wait for the resources that this task creates.
       {Task, &prepare/0}
     ]
@@ -29,23 +29,12 @@ defmodule Example do
   end
 
   defp prepare do
-    create(fn -> :hstreamdb.create_stream(:db, "readings", %{shard_count: 2}) end)
-    create(fn -> :hstreamdb.create_subscription(:db, "display", "readings", %{offset: :earliest}) end)
-  end
-
-  defp create(call) do
-    result =
-      try do
-        call.()
-      catch
-        # The client is not connected yet.
-        :exit, {:noproc, _} -> :again
-      end
-
-    case result do
-      :ok -> :ok
-      {:error, %{kind: :already_exists}} -> :ok
-      _ -> Process.sleep(500) && create(call)
+    with :ok <- :hstreamdb.create_stream(:db, "readings", shard_count: 2, if_not_exists: true),
+         :ok <- :hstreamdb.create_subscription(:db, "display", "readings", offset: :earliest, if_not_exists: true) do
+      :ok
+    else
+      # Each call has waited for its timeout.
+      {:error, %{retryable: true}} -> prepare()
     end
   end
 end

@@ -9,8 +9,8 @@ defmodule ExampleTest do
     shown =
       capture_io(fn ->
         Process.group_leader(handler, Process.group_leader())
-        assert {:ok, {:record_id, _, _, _}} = wait_for(fn -> Example.record("roof", 21.5) end)
-        wait_for(fn -> if :sys.get_state(handler) |> inspect() =~ "21.5", do: {:ok, :shown} end)
+        assert {:ok, {:record_id, _, _, _}} = Example.record("roof", 21.5)
+        wait_until(fn -> inspect(:sys.get_state(handler)) =~ "21.5" end)
       end)
 
     assert shown =~ "roof: 21.5"
@@ -25,18 +25,10 @@ defmodule ExampleTest do
              {{:ok, %{"cellar" => reading}}, "cellar: 12.0\n"}
   end
 
-  # The name resolves only once the producer is open.
-  defp wait_for(call, left \\ 500) do
-    result =
-      try do
-        call.()
-      catch
-        :exit, {:noproc, _} -> nil
-      end
-
-    case result do
-      {:ok, _} -> result
-      _ when left > 0 -> Process.sleep(20) && wait_for(call, left - 1)
+  defp wait_until(condition, left \\ 500) do
+    cond do
+      condition.() -> :ok
+      left > 0 -> Process.sleep(20) && wait_until(condition, left - 1)
     end
   end
 end

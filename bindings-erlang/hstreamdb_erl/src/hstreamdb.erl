@@ -4,15 +4,19 @@
 %% such as `not_found'), `message', `operation', `resource', `status', `code', `extra', `node', `tries', `retryable' and
 %% `may_have_been_applied'. Every call can fail with `unavailable', `timeout' or `closed'.
 %%
-%% Options are a map whose keys are the core's option names, as atoms or binaries, for example `#{batch_max_records =>
+%% Options are a map or keyword list of the core's option names, as atoms or binaries, for example `#{batch_max_records =>
 %% 1000, compression => zstd}'. The error for an unknown name lists the valid ones. `undefined', `nil' and `null' select
 %% the default. Management calls also take `total_timeout_ms', which overrides the client's option for that call.
 %%
 %% You can pass the name of a supervised client or producer instead of its handle: see {@link hstreamdb_connection} and
-%% {@link hstreamdb_producer}. {@link hstreamdb_consumer} is the behaviour for processes that handle records.
+%% {@link hstreamdb_producer}. A call waits up to its timeout while that process is opening or restarting.
+%% {@link hstreamdb_consumer} is the behaviour for processes that handle records, and {@link hstreamdb_broadway} feeds Broadway.
 -module(hstreamdb).
 
 -include("hstreamdb.hrl").
+
+-import(hstreamdb_handles, [with_handle/2, with_handle/3, with_producer/2, with_consumer/2, with_process/2]).
+-import(hstreamdb_term, [prefixed/1]).
 
 %% Connecting.
 -export([connect/1, connect/2, close/1, close/2, is_closed/1, nodes/1, metrics/1, version/0]).
@@ -34,6 +38,7 @@
     flush_key/2,
     flush_shard/2,
     pending/1,
+    last_sequence/1,
     close_producer/1,
     close_producer/2
 ]).
@@ -155,7 +160,8 @@
 -opaque polled_reader() :: {polled, reference()}.
 -opaque rows() :: hstreamdb_query:t().
 -opaque receipt() :: reference().
--type options() :: #{atom() | binary() => term()}.
+-type options() :: #{atom() | binary() => term()} | [{atom() | binary(), term()}].
+-type sequences() :: #{sequences := [non_neg_integer()]} | [{sequences, [non_neg_integer()]}].
 -type text() :: unicode:chardata() | atom().
 %% `undefined', `nil' and `null' mean no key, which equals the empty key.
 -type key() :: text() | nothing().
@@ -163,7 +169,7 @@
 %% Bytes; or a map, which is stored as a structured record that every language can read. For a producer with a
 %% codec, it is a value of that codec.
 -type payload() :: iodata() | map() | term().
-%% A received record is appended with its kind, key and attributes.
+%% A received record is appended with its kind, key and attributes. If you change its `value', that is encoded.
 -type record() ::
     {Key :: key(), Payload :: payload()}
     | {Key :: key(), Payload :: payload(), Attributes :: #{text() => text()} | [{text(), text()}]}
@@ -181,7 +187,8 @@
     delivery_count => pos_integer() | undefined,
     consumer => consumer(),
     codec => hstreamdb_codec:t(),
-    value => term()
+    value => term(),
+    decoded => term()
 }.
 %% If the batch cannot be decoded, `records' is an error of kind `codec'. Acknowledge it with {@link ack_batch/1} to
 %% prevent its redelivery. `count' is the number of records in either case.
@@ -207,9 +214,10 @@
     | #{year := integer(), atom() => term()}.
 %% A result row: values by column name.
 -type row() :: #{binary() => term()}.
-%% A list for the placeholders `$1' and `?', or a map for `$name' and `:name'. A value is a number, a boolean, {@type
-%% nothing()} for NULL, a UTF-8 binary or an atom for a string, a {@type native_value()}, a `calendar:datetime()' in
-%% UTC, an Elixir date, time, decimal or set, or a list or map of values. A list is always an array, never a string.
+%% A list for the placeholders `$1' and `?', or a map or keyword list for `$name' and `:name'. A value is a number,
+%% a boolean, {@type nothing()} for NULL, a UTF-8 binary or an atom for a string, a {@type native_value()}, a
+%% `calendar:datetime()' in UTC, an Elixir date, time, decimal or set, or a list or map of values. A list is always an
+%% array, never a string.
 -type parameters() :: [term()] | #{atom() | binary() => term()}.
 %% A value of a type that JSON lacks. A timestamp is in UTC. Seconds are a float if they have a fraction.
 -type native_value() ::
@@ -272,18 +280,19 @@ close(Client) -> close(Client, ?CLOSE_MS).
 %% It waits for running handlers. Inside a handler of this client it returns immediately, and the client closes after
 %% the handler returns.
 -spec close(client(), non_neg_integer()) -> ok | {error, error()}.
-close(Client, TimeoutMs) -> hstreamdb_core:close(handle(Client), TimeoutMs).
+close(Client, TimeoutMs) -> with_handle(Client, TimeoutMs, fun(Handle) -> hstreamdb_core:close(Handle, TimeoutMs) end).
 
--spec is_closed(client()) -> boolean().
-is_closed(Client) -> hstreamdb_nif:is_closed(handle(Client)).
+-spec is_closed(client()) -> boolean() | {error, error()}.
+is_closed(Client) -> with_handle(Client, fun(Handle) -> hstreamdb_nif:is_closed(Handle) end).
 
 %% @doc Returns the cluster's nodes as last reported. {@link refresh_nodes/1} queries the cluster.
--spec nodes(client()) -> [node_info()].
-nodes(Client) -> hstreamdb_nif:nodes(handle(Client)).
+-spec nodes(client()) -> [node_info()] | {error, error()}.
+nodes(Client) -> with_handle(Client, fun(Handle) -> hstreamdb_nif:nodes(Handle) end).
 
 %% @doc Returns the counters, gauges and durations of the client and all its handles, by name.
--spec metrics(client()) -> #{atom() => integer() | #{count | total_us | longest_us => non_neg_integer()}}.
-metrics(Client) -> hstreamdb_nif:metrics(handle(Client)).
+-spec metrics(client()) ->
+    #{atom() => integer() | #{count | total_us | longest_us => non_neg_integer()}} | {error, error()}.
+metrics(Client) -> with_handle(Client, fun(Handle) -> hstreamdb_nif:metrics(Handle) end).
 
 %% @doc Returns the version of the core client.
 -spec version() -> binary().
@@ -295,16 +304,17 @@ producer(Client, Stream) -> producer(Client, Stream, #{}).
 %% @doc Opens a batching producer for one stream. The optional fun `on_batch' receives the outcome of every batch.
 %% With the option `codec', it appends values instead of payloads: see {@link hstreamdb_codec}.
 -spec producer(client(), text(), options()) -> {ok, producer()} | {error, error()}.
-producer(Client, Stream, Options) -> hstreamdb_appending:producer(handle(Client), Stream, Options).
+producer(Client, Stream, Options) ->
+    with_handle(Client, fun(Handle) -> hstreamdb_appending:producer(Handle, Stream, Options) end).
 
 %% @doc Appends one record and waits until it is stored.
 -spec append(producer(), key(), payload()) -> {ok, #record_id{}} | {error, error()}.
-append(Producer, Key, Payload) -> hstreamdb_appending:append(resolve(Producer), {Key, Payload}, []).
+append(Producer, Key, Payload) -> with_producer(Producer, fun(Open) -> hstreamdb_appending:append(Open, {Key, Payload}, []) end).
 
 %% @doc Like {@link append/3}, for a producer with a `name'. The number must be higher than the previous one.
 -spec append_with_sequence(producer(), key(), payload(), non_neg_integer()) -> {ok, #record_id{}} | {error, error()}.
 append_with_sequence(Producer, Key, Payload, Sequence) ->
-    hstreamdb_appending:append(resolve(Producer), {Key, Payload}, [Sequence]).
+    with_producer(Producer, fun(Open) -> hstreamdb_appending:append(Open, {Key, Payload}, [Sequence]) end).
 
 %% @doc Submits records and returns a receipt for {@link await/1}. If the producer's buffer is full, the call waits or
 %% fails with `overloaded', according to the options `when_full' and `when_full_timeout_ms'.
@@ -317,36 +327,42 @@ append_async(Producer, Records) ->
             _ = append(Producer, Records),
             ok;
         false ->
-            hstreamdb_appending:append_async(resolve(Producer), Records, [])
+            with_producer(Producer, fun(Open) -> hstreamdb_appending:append_async(Open, Records, []) end)
     end.
 
 %% @doc Like {@link append_async/2}, for a producer with a `name'. Each record has one increasing number.
--spec append_async(producer(), [record()], #{sequences := [non_neg_integer()]}) -> {ok, receipt()} | {error, error()}.
-append_async(Producer, Records, #{sequences := Sequences} = Options) when map_size(Options) =:= 1 ->
-    hstreamdb_appending:append_async(resolve(Producer), Records, Sequences).
+-spec append_async(producer(), [record()], sequences()) -> {ok, receipt()} | {error, error()}.
+append_async(Producer, Records, Options) ->
+    with_producer(Producer, fun(Open) ->
+        hstreamdb_appending:append_async(Open, Records, hstreamdb_appending:sequences(Options))
+    end).
 
 %% @doc Appends records in order and waits until all are stored. On failure it returns the first error, whose
 %% `may_have_been_applied' shows whether a retry could duplicate a record. An invalid record or key raises an error
 %% before anything is sent.
 -spec append_many(producer(), [record()]) -> {ok, [#record_id{}]} | {error, error()}.
-append_many(Producer, Records) -> hstreamdb_appending:append_many(resolve(Producer), Records, []).
+append_many(Producer, Records) -> with_producer(Producer, fun(Open) -> hstreamdb_appending:append_many(Open, Records, []) end).
 
 %% @doc Appends records to a stream without a producer. Use it for occasional records; the client keeps an internal
 %% producer for them.
 %%
 %% With a producer that has a `name', it is like {@link append_many/2}, and each record has one increasing number.
--spec append_many
-    (client(), text(), [record()]) -> {ok, [#record_id{}]} | {error, error()};
-    (producer(), [record()], #{sequences := [non_neg_integer()]}) -> {ok, [#record_id{}]} | {error, error()}.
-append_many(Producer, Records, #{sequences := Sequences} = Options) when map_size(Options) =:= 1 ->
-    hstreamdb_appending:append_many(resolve(Producer), Records, Sequences);
-append_many(Client, Stream, Records) -> append_many(Client, Stream, Records, #{}).
+-spec append_many(client() | producer(), text() | [record()], [record()] | sequences()) ->
+    {ok, [#record_id{}]} | {error, error()}.
+append_many(Target, Second, Third) ->
+    case hstreamdb_appending:is_records(Second) of
+        true ->
+            Sequences = hstreamdb_appending:sequences(Third),
+            with_producer(Target, fun(Open) -> hstreamdb_appending:append_many(Open, Second, Sequences) end);
+        false ->
+            append_many(Target, Second, Third, #{})
+    end.
 
 %% @doc Like {@link append_many/3}, with the options `codec', `compression', `compression_level' and
 %% `retry_max_attempts'.
 -spec append_many(client(), text(), [record()], options()) -> {ok, [#record_id{}]} | {error, error()}.
 append_many(Client, Stream, Records, Options) ->
-    hstreamdb_appending:append_many(handle(Client), Stream, Records, Options).
+    with_handle(Client, fun(Handle) -> hstreamdb_appending:append_many(Handle, Stream, Records, Options) end).
 
 -spec await(receipt()) -> {ok, [#record_id{}]} | {error, error()}.
 await(Receipt) -> await(Receipt, infinity).
@@ -367,21 +383,27 @@ is_duplicate(#record_id{shard_id = Shard, batch_id = Batch}) -> Batch =:= 0 anda
 flush(Producer) ->
     case hstreamdb_published:is_producer(Producer) of
         true -> hstreamdb_published:flush(Producer);
-        false -> hstreamdb_reply:call(hstreamdb_nif:flush(handle(Producer)))
+        false -> with_handle(Producer, fun(Handle) -> hstreamdb_reply:call(hstreamdb_nif:flush(Handle)) end)
     end.
 
 %% @doc Like {@link flush/1}, but only for the shard of a key.
 -spec flush_key(producer(), key()) -> ok | {error, error()}.
 flush_key(Producer, Key) ->
-    hstreamdb_reply:call(hstreamdb_nif:flush_key(handle(Producer), hstreamdb_term:key(Key))).
+    with_handle(Producer, fun(Handle) -> hstreamdb_reply:call(hstreamdb_nif:flush_key(Handle, hstreamdb_term:key(Key))) end).
 
 %% @doc Like {@link flush/1}, but only for one shard.
 -spec flush_shard(producer(), non_neg_integer()) -> ok | {error, error()}.
-flush_shard(Producer, ShardId) -> hstreamdb_reply:call(hstreamdb_nif:flush_shard(handle(Producer), ShardId)).
+flush_shard(Producer, ShardId) ->
+    with_handle(Producer, fun(Handle) -> hstreamdb_reply:call(hstreamdb_nif:flush_shard(Handle, ShardId)) end).
+
+%% @doc Returns the highest sequence number that any shard has stored for the producer's name, or `undefined'.
+%% With several shards, lower numbers can be missing after an interrupted run.
+-spec last_sequence(producer()) -> non_neg_integer() | undefined | {error, error()}.
+last_sequence(Producer) -> with_handle(Producer, fun(Handle) -> hstreamdb_nif:last_sequence(Handle) end).
 
 %% @doc Returns the number and size of the records that are not yet stored or failed.
--spec pending(producer()) -> #{records := non_neg_integer(), bytes := non_neg_integer()}.
-pending(Producer) -> hstreamdb_nif:pending(handle(Producer)).
+-spec pending(producer()) -> #{records := non_neg_integer(), bytes := non_neg_integer()} | {error, error()}.
+pending(Producer) -> with_handle(Producer, fun(Handle) -> hstreamdb_nif:pending(Handle) end).
 
 -spec close_producer(producer()) -> {ok, map()} | {error, error()}.
 close_producer(Producer) -> close_producer(Producer, ?CLOSE_MS).
@@ -390,7 +412,8 @@ close_producer(Producer) -> close_producer(Producer, ?CLOSE_MS).
 %% `unresolved' records; `shards' breaks down the unresolved ones. Failures that no {@link await/1}, flush or callback
 %% has reported are also logged as an error.
 -spec close_producer(producer(), non_neg_integer()) -> {ok, map()} | {error, error()}.
-close_producer(Producer, TimeoutMs) -> hstreamdb_core:close_producer(handle(Producer), TimeoutMs).
+close_producer(Producer, TimeoutMs) ->
+    with_handle(Producer, TimeoutMs, fun(Handle) -> hstreamdb_core:close_producer(Handle, TimeoutMs) end).
 
 -spec subscribe(client(), text()) -> {ok, consumer()} | {error, error()}.
 subscribe(Client, Subscription) -> subscribe(Client, Subscription, #{}).
@@ -404,12 +427,13 @@ subscribe(Client, Subscription) -> subscribe(Client, Subscription, #{}).
 %% Besides the core's options, it takes `active' (see {@link set_active/2}), `codec' (see {@link value/1}) and the
 %% fun `on_event'.
 -spec subscribe(client(), text(), options()) -> {ok, consumer()} | {error, error()}.
-subscribe(Client, Subscription, Options) -> hstreamdb_consuming:subscribe(handle(Client), Subscription, Options).
+subscribe(Client, Subscription, Options) ->
+    with_handle(Client, fun(Handle) -> hstreamdb_consuming:subscribe(Handle, Subscription, Options) end).
 
 %% @private For {@link hstreamdb_consumer}: batches come as `{hstreamdb_handle, Consumer, Task, Batch, Tries}'.
 -spec run(client(), text(), options(), options()) -> {ok, consumer()} | {error, error()}.
 run(Client, Subscription, Options, Handling) ->
-    hstreamdb_consuming:run(handle(Client), Subscription, Options, Handling, batch, nil).
+    with_handle(Client, fun(Handle) -> hstreamdb_consuming:run(Handle, Subscription, Options, Handling, batch, nil) end).
 
 %% @doc Requests batches, like the `active' option of a socket. A number requests that many more,
 %% `once' exactly one, `true' all, and `false' none. Only requested batches are delivered.
@@ -418,27 +442,27 @@ run(Client, Subscription, Options, Handling) ->
 %%
 %% With `true', only the subscription's `max_unacked_records' limits the size of the mailbox. A batch's ack timeout
 %% starts when it is sent to the process, so a slow process should request few.
--spec set_active(consumer(), demand()) -> ok | {error, error()}.
-set_active(Consumer, Demand) -> hstreamdb_consuming:set_active(Consumer, Demand).
+-spec set_active(consumer_or_process(), demand()) -> ok | {error, error()}.
+set_active(Consumer, Demand) -> with_consumer(Consumer, fun(Open) -> hstreamdb_consuming:set_active(Open, Demand) end).
 
 %% @doc Acknowledges records. Never blocks: the consumer keeps acks until they are confirmed.
 %%
 %% The first outcome of a delivery stands: records that were nacked or rejected are skipped until they are delivered
 %% again. Ids refer to the latest delivery, and a batch refers to its own.
--spec ack(consumer(), [#record_id{}]) -> ok | {error, error()}.
-ack(Consumer, Ids) -> hstreamdb_consuming:ack(Consumer, Ids).
+-spec ack(consumer_or_process(), [#record_id{}]) -> ok | {error, error()}.
+ack(Consumer, Ids) -> with_consumer(Consumer, fun(Open) -> hstreamdb_consuming:ack(Open, Ids) end).
 
 %% @doc Acknowledges the records of a received batch that were not nacked or rejected.
 -spec ack_batch(batch()) -> ok | {error, error()}.
 ack_batch(Batch) -> hstreamdb_consuming:ack_batch(Batch).
 
--spec nack(consumer(), [#record_id{}]) -> ok | {error, error()}.
+-spec nack(consumer_or_process(), [#record_id{}]) -> ok | {error, error()}.
 nack(Consumer, Ids) -> nack(Consumer, Ids, undefined).
 
 %% @doc Asks the server to redeliver records after `DelayMs', or by default after the subscription's back-off. The
 %% attempt counts. A server without work queues redelivers them after the ack timeout.
--spec nack(consumer(), [#record_id{}], non_neg_integer() | nothing()) -> ok | {error, error()}.
-nack(Consumer, Ids, DelayMs) -> hstreamdb_consuming:nack(Consumer, Ids, DelayMs).
+-spec nack(consumer_or_process(), [#record_id{}], non_neg_integer() | nothing()) -> ok | {error, error()}.
+nack(Consumer, Ids, DelayMs) -> with_consumer(Consumer, fun(Open) -> hstreamdb_consuming:nack(Open, Ids, DelayMs) end).
 
 -spec nack_batch(batch()) -> ok | {error, error()}.
 nack_batch(Batch) -> nack_batch(Batch, undefined).
@@ -450,8 +474,8 @@ nack_batch(#{consumer := Consumer, handle := Handle}, DelayMs) -> hstreamdb_cons
 %% @doc Moves records to the dead-letter stream, with the reason in their attribute `dead-letter-reason'. A reason that
 %% is not a string is formatted. Fails with `failed_precondition' if the subscription has no dead-letter stream or the
 %% server has no work queues.
--spec reject(consumer(), [#record_id{}], term()) -> ok | {error, error()}.
-reject(Consumer, Ids, Reason) -> hstreamdb_consuming:reject(Consumer, Ids, Reason).
+-spec reject(consumer_or_process(), [#record_id{}], term()) -> ok | {error, error()}.
+reject(Consumer, Ids, Reason) -> with_consumer(Consumer, fun(Open) -> hstreamdb_consuming:reject(Open, Ids, Reason) end).
 
 %% @doc Like {@link reject/3}, for all records of a received batch.
 -spec reject_batch(batch(), term()) -> ok | {error, error()}.
@@ -459,8 +483,8 @@ reject_batch(#{consumer := Consumer, handle := Handle}, Reason) -> hstreamdb_con
 
 %% @doc Like {@link nack/3}, but the attempt does not count. Use it for a rate limit. Fails with `failed_precondition' if
 %% the server has no session leases.
--spec postpone(consumer(), [#record_id{}], non_neg_integer()) -> ok | {error, error()}.
-postpone(Consumer, Ids, DelayMs) -> hstreamdb_consuming:postpone(Consumer, Ids, DelayMs).
+-spec postpone(consumer_or_process(), [#record_id{}], non_neg_integer()) -> ok | {error, error()}.
+postpone(Consumer, Ids, DelayMs) -> with_consumer(Consumer, fun(Open) -> hstreamdb_consuming:postpone(Open, Ids, DelayMs) end).
 
 %% @doc Like {@link postpone/3}, for all records of a received batch.
 -spec postpone_batch(batch(), non_neg_integer()) -> ok | {error, error()}.
@@ -470,8 +494,8 @@ postpone_batch(#{consumer := Consumer, handle := Handle}, DelayMs) ->
 %% @doc Starts the ack timeout of records again. The consumer does so by itself for the records of a running handler,
 %% and with the option `auto_extend_ms' for those of messages. Fails with `failed_precondition' if the server has no
 %% work queues.
--spec extend(consumer(), [#record_id{}]) -> ok | {error, error()}.
-extend(Consumer, Ids) -> hstreamdb_consuming:extend(Consumer, Ids).
+-spec extend(consumer_or_process(), [#record_id{}]) -> ok | {error, error()}.
+extend(Consumer, Ids) -> with_consumer(Consumer, fun(Open) -> hstreamdb_consuming:extend(Open, Ids) end).
 
 %% @doc Like {@link extend/2}, for all records of a received batch.
 -spec extend_batch(batch()) -> ok | {error, error()}.
@@ -489,15 +513,15 @@ is_cancelled() -> hstreamdb_handler:is_cancelled().
 %% For a process with a `concurrency' of 1, the call waits for its running handler, unless that handler is the caller.
 %% A process stays paused when it subscribes again.
 -spec pause(consumer_or_process()) -> ok | {error, error()}.
-pause(Consumer) -> hstreamdb_consuming:set_paused(Consumer, true).
+pause(Consumer) -> with_process(Consumer, fun(Target) -> hstreamdb_consuming:set_paused(Target, true) end).
 
 -spec resume(consumer_or_process()) -> ok | {error, error()}.
-resume(Consumer) -> hstreamdb_consuming:set_paused(Consumer, false).
+resume(Consumer) -> with_process(Consumer, fun(Target) -> hstreamdb_consuming:set_paused(Target, false) end).
 
--spec is_paused(consumer_or_process()) -> boolean().
-is_paused(Consumer) -> hstreamdb_consuming:is_paused(Consumer).
+-spec is_paused(consumer_or_process()) -> boolean() | {error, error()}.
+is_paused(Consumer) -> with_process(Consumer, fun(Target) -> hstreamdb_consuming:is_paused(Target) end).
 
--spec stop_on_signal(consumer() | pid()) -> ok.
+-spec stop_on_signal(consumer_or_process()) -> ok | {error, error()}.
 stop_on_signal(Consumer) -> stop_on_signal(Consumer, ?CLOSE_MS).
 
 %% @doc Stops a consumer gracefully when the VM shuts down, as on SIGTERM. The VM waits for up to `TimeoutMs'. Consumers
@@ -506,23 +530,23 @@ stop_on_signal(Consumer) -> stop_on_signal(Consumer, ?CLOSE_MS).
 %% An {@link hstreamdb_consumer} process finishes its handler, sends its acks and exits with `normal'. The owner of a
 %% consumer from {@link subscribe/3} receives `{hstreamdb_closed, Consumer, normal}' after its last batch. It can still
 %% acknowledge records, and should then unsubscribe.
--spec stop_on_signal(consumer() | pid(), non_neg_integer()) -> ok.
-stop_on_signal(Consumer, TimeoutMs) -> hstreamdb_shutdown:watch(Consumer, TimeoutMs).
+-spec stop_on_signal(consumer_or_process(), non_neg_integer()) -> ok | {error, error()}.
+stop_on_signal(Consumer, TimeoutMs) -> with_process(Consumer, fun(Target) -> hstreamdb_shutdown:watch(Target, TimeoutMs) end).
 
 %% @doc Waits until all earlier acks have been written to the connection.
--spec flush_acks(consumer()) -> ok | {error, error()}.
-flush_acks({Consumer, _}) -> hstreamdb_reply:call(hstreamdb_nif:flush_acks(Consumer)).
+-spec flush_acks(consumer_or_process()) -> ok | {error, error()}.
+flush_acks(Consumer) -> with_consumer(Consumer, fun({Handle, _}) -> hstreamdb_reply:call(hstreamdb_nif:flush_acks(Handle)) end).
 
 %% @doc Stops delivery but keeps sending acks.
--spec stop_delivery(consumer()) -> ok | {error, error()}.
-stop_delivery({Consumer, _}) -> hstreamdb_nif:stop_delivery(Consumer).
+-spec stop_delivery(consumer_or_process()) -> ok | {error, error()}.
+stop_delivery(Consumer) -> with_consumer(Consumer, fun({Handle, _}) -> hstreamdb_nif:stop_delivery(Handle) end).
 
 %% @doc Returns the consumer's `name', `subscription', `state' and counters. The state is `connecting',
 %% `connected', `reconnecting', `stopping' or `closed'.
--spec consumer_info(consumer()) -> {ok, map()} | {error, error()}.
-consumer_info({Consumer, _}) -> hstreamdb_nif:consumer_info(Consumer).
+-spec consumer_info(consumer_or_process()) -> {ok, map()} | {error, error()}.
+consumer_info(Consumer) -> with_consumer(Consumer, fun({Handle, _}) -> hstreamdb_nif:consumer_info(Handle) end).
 
--spec unsubscribe(consumer()) -> {ok, map()} | {error, error()}.
+-spec unsubscribe(consumer_or_process()) -> {ok, map()} | {error, error()}.
 unsubscribe(Consumer) -> unsubscribe(Consumer, ?CLOSE_MS).
 
 %% @doc Stops the consumer gracefully: stops delivery, sends the acks and waits for the server's confirmation. The
@@ -532,26 +556,29 @@ unsubscribe(Consumer) -> unsubscribe(Consumer, ?CLOSE_MS).
 %%
 %% Inside a handler of this consumer it returns immediately and reports that handler as unfinished. The consumer stops
 %% after the handler returns.
--spec unsubscribe(consumer(), non_neg_integer()) -> {ok, map()} | {error, error()}.
-unsubscribe(Consumer, TimeoutMs) -> hstreamdb_consuming:unsubscribe(Consumer, TimeoutMs).
+-spec unsubscribe(consumer_or_process(), non_neg_integer()) -> {ok, map()} | {error, error()}.
+unsubscribe(Consumer, TimeoutMs) -> with_consumer(Consumer, fun(Open) -> hstreamdb_consuming:unsubscribe(Open, TimeoutMs) end).
 
 %% @doc Opens a reader for one shard. The options `from' (default `earliest') and `until' (default none) take an {@type
 %% offset()} or the position of an earlier reader. `max_batches' limits the number of batches (0: unlimited).
 -spec shard_reader(client(), text(), non_neg_integer(), options()) -> {ok, reader()} | {error, error()}.
 shard_reader(Client, Stream, ShardId, Options) ->
-    hstreamdb_reading:shard_reader(handle(Client), Stream, ShardId, Options).
+    with_handle(Client, fun(Handle) -> hstreamdb_reading:shard_reader(Handle, Stream, ShardId, Options) end).
 
 %% @doc Opens a reader for all shards of a stream, ordered within each shard.
 -spec stream_reader(client(), text(), options()) -> {ok, reader()} | {error, error()}.
-stream_reader(Client, Stream, Options) -> hstreamdb_reading:stream_reader(handle(Client), Stream, Options).
+stream_reader(Client, Stream, Options) ->
+    with_handle(Client, fun(Handle) -> hstreamdb_reading:stream_reader(Handle, Stream, Options) end).
 
 %% @doc Opens a reader for a stream that has exactly one shard.
 -spec single_shard_reader(client(), text(), options()) -> {ok, reader()} | {error, error()}.
-single_shard_reader(Client, Stream, Options) -> hstreamdb_reading:single_shard_reader(handle(Client), Stream, Options).
+single_shard_reader(Client, Stream, Options) ->
+    with_handle(Client, fun(Handle) -> hstreamdb_reading:single_shard_reader(Handle, Stream, Options) end).
 
 %% @doc Opens a reader for the records of one key.
 -spec key_reader(client(), text(), key(), options()) -> {ok, reader()} | {error, error()}.
-key_reader(Client, Stream, Key, Options) -> hstreamdb_core:key_reader(handle(Client), Stream, Key, Options).
+key_reader(Client, Stream, Key, Options) ->
+    with_handle(Client, fun(Handle) -> hstreamdb_core:key_reader(Handle, Stream, Key, Options) end).
 
 %% @doc Returns the records of the next batch, or `eof' at the end.
 %%
@@ -574,7 +601,7 @@ close_reader(Reader) -> hstreamdb_core:close_reader(Reader).
 %% `reader_id', and `timeout_ms' (default 0), which is how long a read waits for records.
 -spec polled_reader(client(), text(), non_neg_integer(), options()) -> {ok, polled_reader()} | {error, error()}.
 polled_reader(Client, Stream, ShardId, Options) ->
-    hstreamdb_reading:polled_reader(handle(Client), Stream, ShardId, Options).
+    with_handle(Client, fun(Handle) -> hstreamdb_reading:polled_reader(Handle, Stream, ShardId, Options) end).
 
 %% @doc Returns up to `MaxBatches' batches, or none if there are no new records. Each batch is a list of records, or
 %% `{error, Error}' if it cannot be decoded.
@@ -585,7 +612,7 @@ read_polled({polled, Reader}, MaxBatches) -> hstreamdb_reply:call(hstreamdb_nif:
 -spec read_shard_reader(client(), text(), pos_integer(), non_neg_integer()) ->
     {ok, [[received()] | {error, error()}]} | {error, error()}.
 read_shard_reader(Client, ReaderId, MaxBatches, WaitMs) ->
-    hstreamdb_reading:read_shard_reader(handle(Client), ReaderId, MaxBatches, WaitMs).
+    with_handle(Client, fun(Handle) -> hstreamdb_reading:read_shard_reader(Handle, ReaderId, MaxBatches, WaitMs) end).
 
 -spec query(client(), text()) -> {ok, rows()} | {error, error()}.
 query(Client, Sql) -> query(Client, Sql, []).
@@ -602,7 +629,8 @@ query(Client, Sql, Parameters) -> query(Client, Sql, Parameters, #{}).
 %%
 %% The server binds the parameters, so they need no quoting. Options:
 %% <ul>
-%% <li>`native': if true, rows have {@type native_value()} terms instead of ISO 8601 and Base64 text.</li>
+%% <li>`native': if true, rows have {@type native_value()} terms instead of ISO 8601 and Base64 text. With
+%% `elixir', they have `nil', `DateTime', `Date', `Time' and `Decimal'.</li>
 %% <li>`on_warning': a fun that the reading process calls once for each {@type query_warning()}. Default: log it.</li>
 %% <li>`owner': a pid whose exit ends the query, even if other processes hold the handle.</li>
 %% </ul>
@@ -611,7 +639,8 @@ query(Client, Sql, Parameters) -> query(Client, Sql, Parameters, #{}).
 %% (the message has the position); `not_found' for an unknown stream or view; `unimplemented' if the server does not
 %% support queries or parameters.
 -spec query(client(), text(), parameters(), options()) -> {ok, rows()} | {error, error()}.
-query(Client, Sql, Parameters, Options) -> hstreamdb_query:start(query, handle(Client), Sql, Parameters, Options).
+query(Client, Sql, Parameters, Options) ->
+    with_handle(Client, fun(Handle) -> hstreamdb_query:start(query, Handle, Sql, Parameters, Options) end).
 
 -spec query_all(client(), text()) -> {ok, [row()]} | {error, error()}.
 query_all(Client, Sql) -> query_all(Client, Sql, []).
@@ -636,7 +665,8 @@ select(Client, Sql, Parameters) -> select(Client, Sql, Parameters, #{}).
 %% close_query/1} cancels it on the server. It fails with `invalid_argument' if it has `EMIT CHANGES' or exceeds its
 %% memory limit.
 -spec select(client(), text(), parameters(), options()) -> {ok, rows()} | {error, error()}.
-select(Client, Sql, Parameters, Options) -> hstreamdb_query:start(select, handle(Client), Sql, Parameters, Options).
+select(Client, Sql, Parameters, Options) ->
+    with_handle(Client, fun(Handle) -> hstreamdb_query:start(select, Handle, Sql, Parameters, Options) end).
 
 -spec select_all(client(), text()) -> {ok, [row()]} | {error, error()}.
 select_all(Client, Sql) -> select_all(Client, Sql, []).
@@ -689,14 +719,14 @@ record_to_row(Record, Options) -> hstreamdb_query:row(Record, Options).
 record_id_to_binary(Id) -> hstreamdb_term:id_to_binary(Id).
 
 %% @doc Encodes a map as a structured record. Numbers become floats, but integers beyond 2^53 become text with all their
-%% digits. Elixir dates, times and decimals become text. An error names the field that cannot be stored, such as a
-%% binary that is not UTF-8.
+%% digits. Elixir dates, times and decimals become text. A {@type native_value()} gets its type label. An error
+%% names the field that cannot be stored, such as a binary that is not UTF-8.
 -spec hrecord_encode(map()) -> {ok, binary()} | {error, error()}.
 hrecord_encode(Fields) when is_map(Fields) -> hstreamdb_hrecord:encode(Fields).
 
 %% @doc Decodes the payload of a structured record to a map.
 -spec hrecord_decode(binary()) -> {ok, #{binary() => term()}} | {error, error()}.
-hrecord_decode(Payload) -> hstreamdb_hrecord:decode(Payload, false).
+hrecord_decode(Payload) -> hstreamdb_hrecord:decode(Payload, plain).
 
 %% == The upstream API ==
 
@@ -743,7 +773,7 @@ to_record(Key, json, Payload) -> {Key, #{header => #{flag => 0, key => Key}, pay
 append(Producer, Records) ->
     case is_list(Records) orelse hstreamdb_published:is_producer(Producer) of
         true -> hstreamdb_published:append(Producer, Records);
-        false -> hstreamdb_appending:append(resolve(Producer), Records, [])
+        false -> with_producer(Producer, fun(Open) -> hstreamdb_appending:append(Open, Records, []) end)
     end.
 
 -spec append(hstreamdb_names:name(), key(), raw | json, iodata()) -> ok | {error, term()}.
@@ -820,24 +850,12 @@ read_stream_key(Name, Key, Limits, Fold) -> hstreamdb_published:read_key(Name, K
 
 %% Runs a management call. Options are the call's named arguments (`named'), or those of the object that it creates
 %% (`options').
-manage(Client, Name, Placed, Form, Options) -> hstreamdb_core:manage(handle(Client), Name, Placed, Form, Options).
+manage(Client, Name, Placed, Form, Options) ->
+    Wait = hstreamdb_options:timeout(total_timeout_ms, Options, default),
+    with_handle(Client, Wait, fun(Handle) -> hstreamdb_core:manage(Handle, Name, Placed, Form, Options) end).
 
 created({ok, _}) -> ok;
 created({error, _} = Error) -> Error.
 
 fields(Name, {ok, All}) -> {ok, [maps:get(Name, Each) || Each <- All]};
 fields(_Name, {error, _} = Error) -> Error.
-
-prefixed(Options) when is_map(Options) -> Options;
-prefixed(Prefix) -> #{prefix => Prefix}.
-
-handle(Name) -> hstreamdb_core:handle(resolve(Name)).
-
-%% Like `handle/1', but keeps the codec of a producer.
-resolve(Handle) when is_reference(Handle); is_map_key(handle, Handle) ->
-    Handle;
-resolve(Name) ->
-    case hstreamdb_names:handle(Name) of
-        {published, _} -> hstreamdb_published:producer(Name);
-        Handle -> Handle
-    end.

@@ -3,7 +3,7 @@
 
 -include("hstreamdb.hrl").
 
--export([producer/3, append/3, append_many/3, append_many/4, append_async/3, await/2, submit/2]).
+-export([producer/3, append/3, append_many/3, append_many/4, append_async/3, await/2, submit/2, is_records/1, sequences/1]).
 -export_type([producer/0]).
 
 %% The numbers of a named producer's records. The list is empty for other producers.
@@ -54,7 +54,10 @@ append_many(Producer, Records, Sequences) -> send(Producer, Records, Sequences, 
     {ok, [#record_id{}]} | {error, hstreamdb:error()}.
 append_many(Client, Stream, Records, Options) ->
     {[Codec], Rest} = hstreamdb_core:split_options([codec], Options),
-    Append = fun(Prepared) -> hstreamdb_core:append_many(Client, Stream, Prepared, Rest) end,
+    Append = fun
+        ({ok, Prepared}) -> hstreamdb_core:append_many(Client, Stream, Prepared, Rest);
+        ({error, _} = Error) -> Error
+    end,
     case hstreamdb_codec:check(Codec, encode) of
         ok -> prepare(Records, Codec, hstreamdb_nif:is_tracing(Client), fun() -> hstreamdb_term:text(Stream) end, Append);
         {error, _} = Error -> Error
@@ -65,6 +68,19 @@ append_many(Client, Stream, Records, Options) ->
     {ok, reference()} | {error, hstreamdb:error()}.
 append_async(Producer, Records, Sequences) when is_list(Records) -> send(Producer, Records, Sequences, accepted);
 append_async(Producer, Record, Sequences) -> send(Producer, [Record], Sequences, accepted).
+
+%% @doc Tells a list of records from the name of a stream.
+-spec is_records(term()) -> boolean().
+is_records([Record | _]) -> is_tuple(Record) orelse is_map(Record);
+is_records(Other) -> Other =:= [].
+
+%% @doc Returns the option `sequences', which must be the only one.
+-spec sequences(hstreamdb:options()) -> sequences().
+sequences(Options) ->
+    case hstreamdb_core:split_options([sequences], Options) of
+        {[Sequences], Rest} when is_list(Sequences), map_size(Rest) =:= 0 -> Sequences;
+        _ -> error({wrong_option, sequences})
+    end.
 
 %% @doc Waits for a receipt of {@link append_async/3}. The producer does not log an error that this has returned.
 -spec await(reference(), timeout()) -> {ok, [#record_id{}]} | {error, hstreamdb:error()}.
@@ -77,65 +93,45 @@ await(Receipt, TimeoutMs) ->
             Stored
     end.
 
-send(Producer, Records, [], Until) ->
-    prepare_and_submit(Producer, Records, [], Until);
-send(Producer, Records, Sequences, Until) ->
+send(Handle, Records, Sequences, Until) when is_reference(Handle) ->
+    send(#{handle => Handle, codec => undefined, tracing => false}, Records, Sequences, Until);
+send(#{handle := Handle, codec := Codec, tracing := Tracing}, Records, Sequences, Until) ->
+    Stream = fun() -> hstreamdb_nif:producer_stream(Handle) end,
+    Append = fun
+        ({ok, Prepared}) ->
+            submit_and_wait(Handle, Prepared, Sequences, Until);
+        ({error, #{message := Message}} = Error) ->
+            %% A single value that the codec refuses fails alone. In a longer list, the valid values are refused with it.
+            _ = length(Sequences) > 1 andalso hstreamdb_nif:stop_if_named(Handle, Message),
+            Error
+    end,
     try
-        send_numbered(Producer, Records, Sequences, Until)
+        prepare(Records, Codec, Tracing, Stream, Append)
     catch
-        error:Reason:Stack ->
-            stop_if_named(Producer, unicode:characters_to_binary(io_lib:format("~0tP", [Reason, 10]))),
+        error:Reason:Stack when Sequences =/= [] ->
+            ok = hstreamdb_nif:stop_if_named(Handle, unicode:characters_to_binary(io_lib:format("~0tP", [Reason, 10]))),
             erlang:raise(error, Reason, Stack)
     end.
 
-%% A single value that the codec refuses fails alone. In a longer list, the valid values are refused with it.
-send_numbered(#{codec := Codec} = Producer, [_, _ | _] = Records, Sequences, Until) when Codec =/= undefined ->
-    case encode(Codec, Records, []) of
-        {ok, Encoded} ->
-            prepare_and_submit(Producer#{codec := undefined}, Encoded, Sequences, Until);
-        {error, #{message := Message}} = Error ->
-            stop_if_named(Producer, Message),
-            Error
-    end;
-send_numbered(Producer, Records, Sequences, Until) ->
-    prepare_and_submit(Producer, Records, Sequences, Until).
-
-stop_if_named(#{handle := Handle}, Reason) -> stop_if_named(Handle, Reason);
-stop_if_named(Handle, Reason) -> ok = hstreamdb_nif:stop_if_named(Handle, Reason).
-
-prepare_and_submit(#{handle := Handle, codec := Codec, tracing := Tracing}, Records, Sequences, Until) ->
-    Stream = fun() -> hstreamdb_nif:producer_stream(Handle) end,
-    prepare(Records, Codec, Tracing, Stream, fun(Prepared) -> submit_and_wait(Handle, Prepared, Sequences, Until) end);
-prepare_and_submit(Handle, Records, Sequences, Until) ->
-    case erlang:module_loaded(telemetry) of
-        false -> submit_and_wait(Handle, Records, Sequences, Until);
-        true -> prepare_and_submit(#{handle => Handle, codec => undefined, tracing => false}, Records, Sequences, Until)
-    end.
-
-%% Encodes the values, adds the trace context, and calls `Append' with the result.
-prepare(Records, undefined, false, Stream, Append) ->
-    case erlang:module_loaded(telemetry) of
-        true -> hstreamdb_telemetry:span(send, #{stream => Stream()}, Records, fun() -> Append(Records) end);
-        false -> Append(Records)
-    end;
-prepare(Records, undefined, true, Stream, Append) ->
-    prepare(hstreamdb_trace_context:inject(Records), undefined, false, Stream, Append);
+%% Encodes the values, adds the trace context, and calls `Append' with the result. This follows the event `start', so
+%% that the records get a span that a handler of the event has started.
 prepare(Records, Codec, Tracing, Stream, Append) ->
-    case encode(Codec, Records, []) of
-        {ok, Encoded} -> prepare(Encoded, undefined, Tracing, Stream, Append);
-        {error, _} = Error -> Error
+    case erlang:module_loaded(telemetry) of
+        true ->
+            Send = fun() ->
+                Prepared = prepare(Records, Codec, Tracing),
+                {Append(Prepared), [Record || {ok, [Record]} <- [Prepared]]}
+            end,
+            hstreamdb_telemetry:send(Stream(), Records, Tracing, Send);
+        false ->
+            Append(prepare(Records, Codec, Tracing))
     end.
 
-encode(Codec, [Record | Records], Encoded) when tuple_size(Record) =:= 2; tuple_size(Record) =:= 3 ->
-    case hstreamdb_codec:encode(Codec, element(2, Record)) of
-        {ok, Payload} -> encode(Codec, Records, [setelement(2, Record, Payload) | Encoded]);
-        {error, _} = Error -> Error
-    end;
-%% A received record is forwarded as it is.
-encode(Codec, [Received | Records], Encoded) ->
-    encode(Codec, Records, [Received | Encoded]);
-encode(_Codec, [], Encoded) ->
-    {ok, lists:reverse(Encoded)}.
+prepare(Records, Codec, Tracing) ->
+    case hstreamdb_codec:encode_records(Codec, Records) of
+        {ok, Encoded} when Tracing -> {ok, hstreamdb_trace_context:inject(Encoded)};
+        Result -> Result
+    end.
 
 submit_and_wait(Producer, Records, Sequences, stored) ->
     case submit(Producer, Records, Sequences, false) of

@@ -13,23 +13,27 @@
 %% Either function raises an exception for an invalid value.
 %%
 %% Two codecs need no module. `structured' converts maps of {@type hstreamdb:native_value()} terms. A {@type schema()}
-%% also validates the fields, and gives them its own keys.
+%% also validates the fields, and gives them its own keys. `{union, Schemas}' takes several kinds of records. `{elixir,
+%% Codec}' decodes null as `nil', and untyped times and decimals as Elixir's structs.
 -module(hstreamdb_codec).
 
--export([check/2, encode/2, decode/2]).
+-export([check/2, encode/2, decode/2, with_value/3, encode_records/2]).
 -export_type([t/0, schema/0, type/0]).
 
--type t() :: structured | schema() | module().
+-type t() :: built_in() | {elixir, built_in()} | module().
+-type built_in() :: structured | schema() | {union, [schema(), ...]}.
 %% The type of each field. An Elixir struct with types as its values decodes to that struct. Decoding ignores other
 %% fields, and encoding refuses them.
 -type schema() :: #{atom() | binary() => type() | module()}.
-%% `string', `uuid' and `bytes' are binaries. A missing optional field is `undefined', or `nil' in a struct.
+%% `string', `uuid' and `bytes' are binaries. A missing optional field is `undefined', or `nil' anywhere in a struct.
+%% `any' takes only the terms that are read back without a type: no atoms, and only binaries as keys.
 -type type() ::
     integer | float | boolean | string | uuid | bytes | any
     | decimal | date | time | timestamp | interval
     | 'Elixir.Decimal' | 'Elixir.Date' | 'Elixir.Time' | 'Elixir.DateTime' | 'Elixir.NaiveDateTime'
     | {enum, [atom()]}
     | {optional, type()}
+    | {union, [type(), ...]}
     | [type()]
     | schema().
 
@@ -42,13 +46,16 @@
 -spec check(term(), encode | decode) -> ok | {error, hstreamdb:error()}.
 check(Codec, _Function) when Codec =:= undefined; Codec =:= structured ->
     ok;
-check(Schema, _Function) when is_map(Schema) ->
+check({elixir, structured}, _Function) ->
+    ok;
+check(Codec, _Function) when not is_atom(Codec) ->
+    {_Language, Schema} = language(Codec),
     case hstreamdb_schema:check(Schema) of
         ok -> ok;
         {error, Reason} -> hstreamdb_reply:invalid("the option codec is not a valid schema: ~ts", [Reason])
     end;
 check(Module, Function) ->
-    case is_atom(Module) andalso code:ensure_loaded(Module) =:= {module, Module} andalso erlang:function_exported(Module, Function, 1) of
+    case code:ensure_loaded(Module) =:= {module, Module} andalso erlang:function_exported(Module, Function, 1) of
         true ->
             ok;
         false ->
@@ -59,13 +66,14 @@ check(Module, Function) ->
 
 %% @private Returns the payload for a value.
 -spec encode(t(), term()) -> {ok, binary() | {hrecord, binary()}} | {error, hstreamdb:error()}.
-encode(structured, Value) ->
+encode(Codec, Value) when Codec =:= structured; Codec =:= {elixir, structured} ->
     case hstreamdb_hrecord:encode_typed(Value) of
         {ok, Payload} -> {ok, {hrecord, Payload}};
         {error, _} = Error -> Error
     end;
-encode(Schema, Value) when is_map(Schema) ->
-    case hstreamdb_schema:cast(encode, Schema, Value) of
+encode(Codec, Value) when not is_atom(Codec) ->
+    {Language, Schema} = language(Codec),
+    case hstreamdb_schema:cast(encode, Language, Schema, Value) of
         {ok, Fields} -> encode(structured, Fields);
         {error, Reason} -> hstreamdb_reply:invalid("encode value: ~ts", [Reason])
     end;
@@ -81,20 +89,30 @@ encode(Module, Value) ->
 
 %% @private Returns the value of a record.
 -spec decode(t(), hstreamdb:received()) -> {ok, term()} | {error, hstreamdb:error()}.
-decode(structured, #{kind := hrecord, payload := Payload}) ->
-    hstreamdb_hrecord:decode(Payload, true);
-decode(structured, #{kind := raw, payload := Payload}) ->
-    hstreamdb_reply:call(hstreamdb_nif:payload_row(Payload, false, true));
+decode(structured, Record) ->
+    fields(Record, native);
 decode(Module, #{kind := raw, payload := Payload}) when is_atom(Module) ->
     convert(Module, Payload);
 decode(Codec, Record) ->
-    case decode(structured, Record) of
+    case fields(Record, form(Codec)) of
         {ok, Fields} -> convert(Codec, Fields);
         {error, _} = Error -> Error
     end.
 
-convert(Schema, Fields) when is_map(Schema) ->
-    case hstreamdb_schema:cast(decode, Schema, Fields) of
+form(Module) when is_atom(Module) -> native;
+form(_Codec) -> precise.
+
+fields(#{kind := hrecord, payload := Payload}, Form) -> hstreamdb_hrecord:decode(Payload, Form);
+fields(#{kind := raw, payload := Payload}, _Form) -> hstreamdb_reply:call(hstreamdb_nif:payload_row(Payload, false, true)).
+
+language({elixir, Schema}) -> {elixir, Schema};
+language(Schema) -> {erlang, Schema}.
+
+convert({elixir, structured}, Fields) ->
+    {ok, hstreamdb_elixir:from_native(Fields)};
+convert(Codec, Fields) when not is_atom(Codec) ->
+    {Language, Schema} = language(Codec),
+    case hstreamdb_schema:cast(decode, Language, Schema, Fields) of
         {ok, _} = Decoded -> Decoded;
         {error, Reason} -> hstreamdb_reply:failed(codec, <<"decode value: ", Reason/binary>>, false)
     end;
@@ -104,6 +122,61 @@ convert(Module, Content) ->
     catch
         Class:Reason:Stack -> raised(codec, "decode value", Module, {Class, Reason, Stack})
     end.
+
+%% @private Adds the value to a record. The record remembers it, so that an append can tell a changed `value' from a
+%% changed `payload'.
+-spec with_value(hstreamdb:received(), t(), term()) -> hstreamdb:received().
+with_value(Record, Codec, Value) -> Record#{value => Value, decoded => {Codec, Value}}.
+
+%% @private Encodes the values of records with a producer's codec. A received record stays as it is, unless its `value'
+%% was changed.
+-spec encode_records(t() | undefined, [hstreamdb:record()]) -> {ok, [hstreamdb:record()]} | {error, hstreamdb:error()}.
+encode_records(undefined, Records) ->
+    case has_values(Records) of
+        true -> encode_records(undefined, Records, []);
+        false -> {ok, Records}
+    end;
+encode_records(Codec, Records) ->
+    encode_records(Codec, Records, []).
+
+has_values([#{value := _} | _]) -> true;
+has_values([_ | Records]) -> has_values(Records);
+has_values(_End) -> false.
+
+encode_records(Codec, [Record | Records], Encoded) ->
+    case encode_record(Codec, Record) of
+        {ok, Next} -> encode_records(Codec, Records, [Next | Encoded]);
+        {error, _} = Error -> Error
+    end;
+encode_records(_Codec, [], Encoded) ->
+    {ok, lists:reverse(Encoded)}.
+
+encode_record(Codec, Record) when Codec =/= undefined, tuple_size(Record) =:= 2 orelse tuple_size(Record) =:= 3 ->
+    case encode(Codec, element(2, Record)) of
+        {ok, Payload} -> {ok, setelement(2, Record, Payload)};
+        {error, _} = Error -> Error
+    end;
+encode_record(_Codec, #{value := Value, decoded := {_, Value}} = Received) ->
+    {ok, Received};
+encode_record(Codec, #{value := Value, kind := _, payload := Payload} = Received) ->
+    Writer = writer(Codec, Received),
+    IsUnchanged = not is_map_key(decoded, Received) andalso is_binary(Payload) andalso decode(Writer, Received) =:= {ok, Value},
+    case IsUnchanged orelse encode_changed(Writer, Value) of
+        true -> {ok, Received};
+        {ok, {hrecord, Encoded}} -> {ok, maps:remove(value, Received#{kind := hrecord, payload := Encoded})};
+        {ok, Bytes} -> {ok, maps:remove(value, Received#{kind := raw, payload := Bytes})};
+        {error, _} = Error -> Error
+    end;
+encode_record(_Codec, Record) ->
+    {ok, Record}.
+
+%% A producer without a codec uses that of the record.
+writer(undefined, #{decoded := {Codec, _Value}}) -> Codec;
+writer(undefined, Received) -> maps:get(codec, Received, structured);
+writer(Codec, _Received) -> Codec.
+
+encode_changed(structured, Bytes) when is_binary(Bytes) -> {ok, Bytes};
+encode_changed(Codec, Value) -> encode(Codec, Value).
 
 raised(Kind, Operation, Module, {Class, Reason, Stack}) ->
     Text = [Operation, ": ", atom_to_binary(Module), " raised ", hstreamdb_exception:summary(Class, Reason)],

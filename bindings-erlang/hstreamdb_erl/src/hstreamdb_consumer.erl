@@ -35,6 +35,12 @@
 %% call stay unacknowledged and the server redelivers them immediately; upstream servers wait for the ack timeout. Only
 %% those records count as a delivery attempt.
 %%
+%% The optional `handle_info/2', `handle_call/3' and `handle_cast/2' work as in a `gen_server', without timeouts and
+%% continuations. They run between handler calls. With workers, a message or cast to the consumer's process goes to every
+%% worker, and a call goes to one. The exit of a linked process is not a message: unless it is normal, it ends the consumer.
+%%
+%% An invalid codec or handler option fails the start. Any other invalid option ends the process.
+%%
 %% While the client is not connected or the subscription does not exist, the process logs the reason and waits. It keeps
 %% its state in the meantime, and also across restarts of the client's process.
 %%
@@ -57,8 +63,8 @@
 %% or `stop'), `on_unreadable' (`acknowledge'), `max_ack_extension_ms' (3600000) and `stop_timeout_ms' (30000).
 %% `name' registers the process with {@link
 %% hstreamdb_names}. With `when_refused => stop' (default `wait'), the process exits with `{shutdown, Error}' after a
-%% non-retryable error, such as a deleted subscription.
--type options() :: #{
+%% non-retryable error, such as a deleted subscription. A keyword list works too.
+-type options() :: [{atom(), term()}] | #{
     client := hstreamdb:client(),
     subscription := hstreamdb:text(),
     module := module(),
@@ -90,13 +96,24 @@
 -callback handle_records(hstreamdb:batch(), State) -> result(State) when State :: term().
 %% Receives consumer events, such as `reconnecting' and `redelivered'.
 -callback handle_event(hstreamdb:event(), State) -> {ok, State} when State :: term().
+-callback handle_info(Message :: term(), State) -> {noreply, State} | {stop, Reason :: term(), State} when State :: term().
+-callback handle_cast(Message :: term(), State) -> {noreply, State} | {stop, Reason :: term(), State} when State :: term().
+-callback handle_call(Request :: term(), gen_server:from(), State) ->
+    {reply, Reply :: term(), State}
+    | {noreply, State}
+    | {stop, Reason :: term(), Reply :: term(), State}
+    | {stop, Reason :: term(), State}
+when
+    State :: term().
 -callback terminate(Reason :: term(), State :: term()) -> term().
--optional_callbacks([handle_record/2, handle_records/2, handle_event/2, terminate/2]).
+-optional_callbacks([handle_record/2, handle_records/2, handle_event/2, handle_info/2, handle_cast/2, handle_call/3, terminate/2]).
 
 -define(CLOSE_MS, 30000).
+%% How long a call by name waits for the consumer.
+-define(WAIT_MS, 30000).
 
 -record(state, {
-    options :: options(),
+    options :: map(),
     module :: module(),
     user :: term(),
     consumer :: hstreamdb:consumer() | undefined,
@@ -107,19 +124,24 @@
     client = {none, none} :: {reference() | none, reference() | none},
     retry = hstreamdb_retry:new() :: hstreamdb_retry:t(),
     watchdog :: pid(),
+    %% The monitor of the registry's table, if the process has a name.
+    registry :: reference() | none,
     %% With a pool, the workers have the states of the module, and `user' is unused.
     pool :: hstreamdb_pool:t() | undefined
 }).
 
 -spec child_spec(options()) -> supervisor:child_spec().
-child_spec(#{subscription := Subscription} = Options) ->
-    hstreamdb_handle_owner:child_spec(?MODULE, maps:get(name, Options, Subscription), Options).
+child_spec(Given) ->
+    Options = hstreamdb_options:to_map(Given),
+    hstreamdb_handle_owner:child_spec(?MODULE, maps:get(name, Options, hstreamdb_options:required(subscription, Options)), Options).
 
 -spec start_link(options() | hstreamdb_secret:hidden()) -> gen_server:start_ret().
 start_link(Given) ->
-    case hstreamdb_secret:show(Given) of
-        #{name := Name} = Options -> gen_server:start_link({via, hstreamdb_names, Name}, ?MODULE, Options, []);
-        Options -> gen_server:start_link(?MODULE, Options, [])
+    Options = hstreamdb_options:of_process(?MODULE, [client, subscription, module, argument, name, handler], Given),
+    _ = [hstreamdb_options:required(Each, Options) || Each <- [client, subscription, module]],
+    case Options of
+        #{name := Name} -> gen_server:start_link({via, hstreamdb_names, Name}, ?MODULE, Options, []);
+        #{} -> gen_server:start_link(?MODULE, Options, [])
     end.
 
 %% @private Whether the calling process is running a handler of this client or consumer, and so must not wait for it.
@@ -127,11 +149,35 @@ start_link(Given) ->
 is_handling(Handle) -> hstreamdb_core:is_handling(Handle).
 
 %% @private
--spec init(options()) -> {ok, #state{}, {continue, subscribe}} | {stop, term()}.
+-spec init(map()) -> {ok, #state{}, {continue, subscribe}} | {stop, term()}.
 init(#{module := Module, subscription := Subscription} = Options) ->
     process_flag(trap_exit, true),
     logger:set_process_metadata(#{domain => [hstreamdb], subscription => Subscription, handler => Module}),
-    State = #state{options = maps:remove(argument, Options), module = Module, watchdog = hstreamdb_watchdog:start()},
+    ok = hstreamdb_consuming:set_role({owner, undefined, false}),
+    case hstreamdb_retry:attempt(fun() -> check(Options) end) of
+        {ok, Checked} ->
+            start(Checked);
+        {error, #{message := Message} = Error} ->
+            ?LOG_ERROR("the consumer of subscription ~ts cannot start: ~ts", [Subscription, Message]),
+            {stop, {shutdown, Error}}
+    end.
+
+check(Options) ->
+    {[Codec], _} = hstreamdb_core:split_options([codec], maps:get(options, Options, #{})),
+    Handling = hstreamdb_term:options(maps:get(handler, Options, #{})),
+    case {hstreamdb_codec:check(Codec, decode), hstreamdb_nif:check_handling(Handling)} of
+        {ok, ok} -> {ok, Options};
+        {ok, Error} -> Error;
+        {Error, _} -> Error
+    end.
+
+start(#{module := Module} = Options) ->
+    State = #state{
+        options = maps:remove(argument, Options),
+        module = Module,
+        watchdog = hstreamdb_watchdog:start(),
+        registry = reserve_name(Options)
+    },
     Concurrency = hstreamdb_pool:concurrency(maps:get(handler, Options, #{})),
     case init_module(Concurrency, maps:get(argument, Options, undefined), State) of
         {ok, Started} ->
@@ -142,6 +188,12 @@ init(#{module := Module, subscription := Subscription} = Options) ->
         {stop, Reason} ->
             {stop, Reason}
     end.
+
+reserve_name(#{name := Name}) ->
+    ok = hstreamdb_names:describe(Name, #{wait_ms => ?WAIT_MS}),
+    hstreamdb_names:watch_table();
+reserve_name(_Options) ->
+    none.
 
 init_module(1, Argument, #state{module = Module} = State) ->
     case hstreamdb_secret:run(fun() -> Module:init(Argument) end) of
@@ -159,61 +211,62 @@ init_module(Concurrency, Argument, #state{module = Module, watchdog = Watchdog} 
 handle_continue(subscribe, State) -> subscribe(State).
 
 subscribe(#state{options = #{client := Client, subscription := Subscription} = Options, module = Module} = State) ->
-    case hstreamdb_names:holder(Client) of
-        undefined ->
-            {error, Error} = hstreamdb_retry:no_client(Client),
-            failed(Error, State);
-        {Handle, Process} ->
-            {Consuming, Handling} = {maps:get(options, Options, #{}), maps:get(handler, Options, #{})},
-            Unit = hstreamdb_handler:unit(Module),
-            Watchdog = {State#state.watchdog, State#state.pool =:= undefined},
-            Run = fun() -> hstreamdb_consuming:run(Handle, Subscription, Consuming, Handling, Unit, Watchdog) end,
-            case hstreamdb_retry:attempt(Run) of
-                {ok, Consumer} ->
-                    ok = hstreamdb_consuming:set_paused(Consumer, State#state.paused),
-                    {noreply, State#state{
-                        consumer = Consumer,
-                        handler = hstreamdb_handler:new(Module, Handle, Subscription, Consuming),
-                        client = {Handle, hstreamdb_names:watch(Process)}
-                    }};
-                {error, Error} ->
-                    failed(Error, State)
-            end
+    {Consuming, Handling} = {maps:get(options, Options, #{}), maps:get(handler, Options, #{})},
+    Watchdog = {State#state.watchdog, State#state.pool =:= undefined},
+    Unit = hstreamdb_handler:unit(Module),
+    Run = fun(Handle) -> hstreamdb_consuming:run(Handle, Subscription, Consuming, Handling, Unit, Watchdog) end,
+    case hstreamdb_retry:open(Client, Run, maps:get(when_refused, Options, wait), State#state.retry) of
+        {ok, Consumer, {Handle, _Monitor} = Held} ->
+            ok = hstreamdb_consuming:set_paused(Consumer, State#state.paused),
+            Handler = hstreamdb_handler:new(Module, Handle, Subscription, Consuming),
+            {noreply, published(State#state{consumer = Consumer, handler = Handler, client = Held})};
+        Failed ->
+            retry(Failed, State)
     end.
 
 failed(Error, #state{options = Options, retry = Retry} = State) ->
-    case hstreamdb_retry:failed(Error, maps:get(when_refused, Options, wait), Retry) of
-        {again, Next} -> {noreply, State#state{retry = Next}};
-        stop -> {stop, {shutdown, Error}, State}
-    end.
+    retry(hstreamdb_retry:failed(Error, maps:get(when_refused, Options, wait), Retry), State).
+
+retry({again, Retry, _Error}, State) -> {noreply, State#state{retry = Retry}};
+retry({stop, Error}, State) -> {stop, {shutdown, Error}, State}.
+
+published(#state{consumer = Consumer, paused = IsPaused} = State) ->
+    ok = hstreamdb_consuming:set_role({owner, Consumer, IsPaused}),
+    State.
 
 %% Resets the state for a new subscribe attempt.
 detached(#state{client = {_, Monitor}} = State) ->
     _ = is_reference(Monitor) andalso erlang:demonitor(Monitor, [flush]),
-    State#state{consumer = undefined, paused = is_paused(State), client = {none, none}, retry = hstreamdb_retry:new()}.
+    published(State#state{consumer = undefined, paused = is_paused(State), client = {none, none}, retry = hstreamdb_retry:new()}).
 
 is_paused(#state{consumer = undefined, paused = IsPaused}) -> IsPaused;
 is_paused(#state{consumer = Consumer}) -> hstreamdb_consuming:is_paused(Consumer).
 
 %% @private
--spec handle_call(term(), gen_server:from(), #state{}) -> {reply, ok | boolean() | {error, term()}, #state{}}.
-handle_call({set_paused, IsPaused}, _From, #state{consumer = undefined} = State) ->
-    {reply, ok, State#state{paused = IsPaused}};
-handle_call({set_paused, IsPaused}, _From, #state{consumer = Consumer} = State) ->
-    {reply, hstreamdb_consuming:set_paused(Consumer, IsPaused), State};
-handle_call(is_paused, _From, State) ->
-    {reply, is_paused(State), State};
-handle_call(_Request, _From, State) ->
-    {reply, {error, unknown_call}, State}.
+-spec handle_call(term(), gen_server:from(), #state{}) -> {noreply, #state{}} | {stop, term(), #state{}}.
+handle_call({?MODULE, Request}, From, State) -> handle_cast({?MODULE, Request, From}, State);
+handle_call(Request, From, State) -> to_module({call, Request, From}, State).
 
 %% @private
--spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
-handle_cast({forwarded, Request, From}, State) ->
-    {reply, Reply, Next} = handle_call(Request, From, State),
-    gen_server:reply(From, Reply),
+-spec handle_cast(term(), #state{}) -> {noreply, #state{}} | {stop, term(), #state{}}.
+handle_cast({?MODULE, Request, From}, State) ->
+    {Reply, Next} = answer(Request, State),
+    _ = From =/= none andalso gen_server:reply(From, Reply),
     {noreply, Next};
-handle_cast(_Message, State) ->
-    {noreply, State}.
+handle_cast(Message, State) ->
+    to_module({cast, Message}, State).
+
+answer({set_paused, IsPaused}, #state{consumer = undefined} = State) -> {ok, published(State#state{paused = IsPaused})};
+answer({set_paused, IsPaused}, #state{consumer = Consumer} = State) -> {hstreamdb_consuming:set_paused(Consumer, IsPaused), State};
+answer(is_paused, State) -> {is_paused(State), State}.
+
+to_module(Message, #state{module = Module, user = User, pool = undefined} = State) ->
+    with_user(hstreamdb_handler:pass(Module, Message, User), State);
+to_module(Message, #state{pool = Pool} = State) ->
+    with_pool(hstreamdb_pool:pass(Pool, Message), State).
+
+with_user({ok, User}, State) -> {noreply, State#state{user = User}};
+with_user({stop, Reason, User}, State) -> {stop, Reason, State#state{user = User}}.
 
 %% @private
 -spec handle_info(term(), #state{}) -> {noreply, #state{}} | {stop, term(), #state{}}.
@@ -229,10 +282,7 @@ with_pool({ok, Pool}, State) -> {noreply, State#state{pool = Pool}};
 with_pool({stop, Reason, Pool}, State) -> {stop, Reason, State#state{pool = Pool}}.
 
 handle_message({hstreamdb_handle, Consumer, _, _, _} = Call, #state{consumer = Consumer, pool = undefined} = State) ->
-    case hstreamdb_handler:handle(State#state.handler, Call, State#state.user) of
-        {ok, User} -> {noreply, State#state{user = User}};
-        {stop, Reason, User} -> {stop, Reason, State#state{user = User}}
-    end;
+    with_user(hstreamdb_handler:handle(State#state.handler, Call, State#state.user), State);
 handle_message({hstreamdb_handle, Consumer, _, _, _} = Call, #state{consumer = Consumer, pool = Pool} = State) ->
     with_pool(hstreamdb_pool:submit(Pool, State#state.handler, Call), State);
 handle_message({hstreamdb_handle, _Earlier, _, _, _} = Call, State) ->
@@ -250,18 +300,23 @@ handle_message({hstreamdb_closed, Consumer, Reason}, #state{consumer = Consumer,
         {noreply, Idle} -> ended(Reason, Idle);
         Stop -> Stop
     end;
-handle_message(open, #state{consumer = undefined} = State) ->
+handle_message({hstreamdb_retry, open}, #state{consumer = undefined} = State) ->
     subscribe(State);
 handle_message({'DOWN', Monitor, process, _, _}, #state{client = {_, Monitor}, options = Options} = State) ->
     ?LOG_WARNING("the client of subscription ~ts has ended; waiting for the next one", [maps:get(subscription, Options)]),
     subscribe(detached(leave(State)));
+handle_message({'DOWN', Monitor, process, _, _}, #state{registry = Monitor} = State) ->
+    hstreamdb_handle_owner:without_registry(State);
 %% A process that a handler linked to may exit normally.
 handle_message({'EXIT', _, normal}, State) ->
     {noreply, State};
 handle_message({'EXIT', _, Reason}, State) ->
     {stop, Reason, State};
-handle_message(_Message, State) ->
-    {noreply, State}.
+%% These are left from an earlier consumer or worker.
+handle_message(Own, State) when element(1, Own) =:= hstreamdb_closed; element(1, Own) =:= hstreamdb_idle; element(1, Own) =:= hstreamdb_retry ->
+    {noreply, State};
+handle_message(Message, State) ->
+    to_module({info, Message}, State).
 
 ended(Reason, #state{client = {Client, _}, options = Options} = State) ->
     IsClientThere =
@@ -278,9 +333,9 @@ ended(Reason, #state{client = {Client, _}, options = Options} = State) ->
         %% A handler has failed and its options say `stop'.
         #{kind := Kind} when Kind =:= closed; Kind =:= codec ->
             {stop, {shutdown, Reason}, detached(State)};
-        %% The handler options may not suit the subscription or the module. Each attempt would then end here, so keep
+        %% The handler options may not suit the subscription. Each attempt would then end here, so keep
         %% the back-off.
-        #{kind := Kind} when Kind =:= failed_precondition; Kind =:= invalid_argument ->
+        #{kind := Kind} when Kind =:= failed_precondition ->
             failed(Reason, (detached(State))#state{retry = State#state.retry});
         Error ->
             failed(Error, detached(State))

@@ -5,12 +5,17 @@
 
 -export([subscribe/3, run/6, set_active/2, set_paused/2, is_paused/1, ack/2, ack_batch/1, unsubscribe/2]).
 -export([nack/3, reject/3, postpone/3, extend/2]).
+-export([set_role/1, consumer_of/1, is_own_process/1]).
 
 %% A native call with more ids than this runs on a dirty scheduler.
 -define(MAX_SHORT_LIST, 100).
 %% The ids of a batch are consecutive, so acknowledging this many takes only tens of microseconds.
 -define(MAX_SHORT_BATCH, 1000).
+%% The process dictionary key of a {@type role()}.
+-define(ROLE, '$hstreamdb_consumer').
 
+%% The part that a process plays in an {@link hstreamdb_consumer}. `IsPaused' applies while there is no consumer.
+-type role() :: {owner, hstreamdb:consumer() | undefined, IsPaused :: boolean()} | {worker, Owner :: pid()}.
 -type started() :: {ok, hstreamdb:consumer()} | {error, hstreamdb:error()}.
 
 -spec subscribe(reference(), hstreamdb:text(), hstreamdb:options()) -> started().
@@ -66,33 +71,66 @@ set_active({Consumer, _}, once) -> hstreamdb_nif:set_granted(Consumer, 1);
 set_active({Consumer, _}, {records, Records}) -> hstreamdb_nif:grant_records(Consumer, Records);
 set_active({Consumer, _}, Batches) -> hstreamdb_nif:grant(Consumer, Batches).
 
--spec set_paused(hstreamdb:consumer_or_process(), boolean()) -> ok | {error, hstreamdb:error()}.
-set_paused(Target, IsPaused) ->
-    case resolve(Target) of
-        {handle, Consumer} -> hstreamdb_nif:set_paused(Consumer, IsPaused);
-        {process, Process} -> gen_server:call(Process, {set_paused, IsPaused}, infinity)
+-spec set_paused(hstreamdb:consumer() | pid(), boolean()) -> ok | {error, hstreamdb:error()}.
+set_paused({Consumer, _}, IsPaused) ->
+    hstreamdb_nif:set_paused(Consumer, IsPaused);
+set_paused(Process, IsPaused) ->
+    Request = {set_paused, IsPaused},
+    case is_own_process(Process) andalso owner(Process) of
+        false -> gen_server:call(Process, {hstreamdb_consumer, Request}, infinity);
+        {Owner, undefined, _} -> gen_server:cast(Owner, {hstreamdb_consumer, Request, none});
+        {_Owner, Consumer, _} -> set_paused(Consumer, IsPaused)
     end.
 
--spec is_paused(hstreamdb:consumer_or_process()) -> boolean().
-is_paused(Target) ->
-    case resolve(Target) of
-        {handle, Consumer} -> hstreamdb_nif:is_paused(Consumer);
-        {process, Process} -> gen_server:call(Process, is_paused, infinity)
+-spec is_paused(hstreamdb:consumer() | pid()) -> boolean().
+is_paused({Consumer, _}) ->
+    hstreamdb_nif:is_paused(Consumer);
+is_paused(Process) ->
+    case is_own_process(Process) andalso owner(Process) of
+        false -> gen_server:call(Process, {hstreamdb_consumer, is_paused}, infinity);
+        {_Owner, undefined, IsPaused} -> IsPaused;
+        {_Owner, Consumer, _} -> is_paused(Consumer)
     end.
 
-resolve({Consumer, Tag}) when is_reference(Consumer), is_reference(Tag) ->
-    {handle, Consumer};
-resolve(Process) when is_pid(Process) ->
-    case {hstreamdb_core:handled_consumer(), hstreamdb_core:handled_task()} of
-        %% A handler cannot call its own process, nor an owner that may be waiting for it.
-        {{Consumer, _}, {Owner, _}} when Process =:= self(); Process =:= Owner -> {handle, Consumer};
-        _ -> {process, Process}
-    end;
-resolve(Name) ->
-    case hstreamdb_names:whereis_name(Name) of
-        undefined -> exit({noproc, {hstreamdb_names, whereis_name, [Name]}});
-        Process -> resolve(Process)
+%% Publishes the role of the calling process. Others read it without a call, because a handler may be waiting for them.
+-spec set_role(role()) -> ok.
+set_role(Role) ->
+    _ = put(?ROLE, Role),
+    ok.
+
+%% Returns the consumer of a process, or `error' while it has none.
+-spec consumer_of(pid() | undefined) -> {ok, hstreamdb:consumer()} | error | {error, hstreamdb:error()}.
+consumer_of(Process) ->
+    case owner(Process) of
+        {_Owner, undefined, _} -> error;
+        {_Owner, Consumer, _} -> {ok, Consumer};
+        starting -> error;
+        other -> hstreamdb_reply:invalid("~p is not an hstreamdb_consumer process of this node", [Process])
     end.
+
+%% Whether the calling process belongs to the same {@link hstreamdb_consumer}. It must then not wait for that process.
+-spec is_own_process(pid() | undefined) -> boolean().
+is_own_process(Process) ->
+    case get(?ROLE) =/= undefined andalso {owner(self()), owner(Process)} of
+        {{Owner, _, _}, {Owner, _, _}} -> true;
+        _ -> false
+    end.
+
+%% Returns the owner with its role. `starting' also stands for a process that has exited.
+owner(undefined) ->
+    starting;
+owner(Process) when node(Process) =/= node() ->
+    other;
+owner(Process) ->
+    case process_info(Process, dictionary) of
+        undefined -> starting;
+        {dictionary, Entries} -> owner(Process, proplists:get_value(?ROLE, Entries), proplists:get_value('$initial_call', Entries))
+    end.
+
+owner(Process, {owner, Consumer, IsPaused}, _Call) -> {Process, Consumer, IsPaused};
+owner(_Process, {worker, Owner}, _Call) -> owner(Owner);
+owner(_Process, undefined, {hstreamdb_consumer, _, _}) -> starting;
+owner(_Process, undefined, _Call) -> other.
 
 -spec ack(hstreamdb:consumer(), [#record_id{}]) -> ok | {error, hstreamdb:error()}.
 ack({Consumer, _}, Ids) when length(Ids) > ?MAX_SHORT_LIST -> hstreamdb_nif:ack_many(Consumer, Ids);

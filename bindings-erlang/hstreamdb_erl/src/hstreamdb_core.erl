@@ -6,7 +6,7 @@
 -include("hstreamdb.hrl").
 
 -export([connect/2, close/2, manage/5, append_many/4, close_producer/2, key_reader/4, read/2, close_reader/1]).
--export([handle/1, split_options/2, enter_handler/3, leave_handler/0, is_handling/1, handled_consumer/0, handled_task/0]).
+-export([handle/1, split_options/2, enter_handler/3, leave_handler/0, is_handling/1, handled_task/0]).
 
 %% The process dictionary key that holds the client, the consumer and the task while a handler runs.
 -define(HANDLING, '$hstreamdb_handling').
@@ -72,7 +72,14 @@ close_reader(Reader) -> hstreamdb_reply:call(hstreamdb_nif:close_reader(Reader))
 %% Makes a management call. `Placed' holds the positional arguments. With the form `options', the options are one
 %% argument; with `named', each is an argument.
 -spec manage(reference(), atom(), [{atom(), term()}], options | named, hstreamdb:options()) -> term().
+manage(Client, execute_query, Placed, Form, Options) ->
+    {[Params], Others} = split_options([params], Options),
+    Given = [{params, hstreamdb_options:parameters(Params)} || Params =/= undefined],
+    call(Client, execute_query, Given ++ Placed, Form, Others);
 manage(Client, Name, Placed, Form, Options) ->
+    call(Client, Name, Placed, Form, Options).
+
+call(Client, Name, Placed, Form, Options) ->
     {TotalMs, Named} = total_timeout(hstreamdb_term:options(Options)),
     Arguments =
         case Form of
@@ -87,11 +94,9 @@ total_timeout(Options) ->
     {0, Options}.
 
 %% Splits the named Erlang-only options from those of the core.
--spec split_options([atom()], hstreamdb:options()) -> {[term()], hstreamdb:options()}.
-split_options(_Names, Options) when not is_map(Options) ->
-    %% The error omits the options, which may contain a password.
-    error({badmap, options});
-split_options(Names, Options) ->
+-spec split_options([atom()], hstreamdb:options()) -> {[term()], map()}.
+split_options(Names, MapOrList) ->
+    Options = hstreamdb_options:to_map(MapOrList),
     Taken = [maps:get(Name, Options, maps:get(atom_to_binary(Name), Options, undefined)) || Name <- Names],
     Given = [
         case hstreamdb_term:is_nothing(Each) of
@@ -119,14 +124,6 @@ is_handling(Handle) ->
     case get(?HANDLING) of
         {Client, Consumer, _Task} -> Handle =:= Client orelse Handle =:= Consumer;
         undefined -> false
-    end.
-
-%% Returns the consumer whose handler the calling process is running.
--spec handled_consumer() -> hstreamdb:consumer() | undefined.
-handled_consumer() ->
-    case get(?HANDLING) of
-        {_Client, Consumer, _Task} -> Consumer;
-        undefined -> undefined
     end.
 
 %% Returns the task that the calling process is running, and the process that owns its consumer.

@@ -1,12 +1,12 @@
 %% @private A process that owns a named client or producer. It retries opening until that succeeds, and closes the
-%% handle when it stops. It reopens a producer after its client restarts.
+%% handle when it stops. It reopens a producer after its client restarts, and a named producer that has stopped.
 -module(hstreamdb_handle_owner).
 
 -behaviour(gen_server).
 
 -include_lib("kernel/include/logger.hrl").
 
--export([start_link/2, child_spec/3]).
+-export([start_link/2, child_spec/3, replace/3, without_registry/1]).
 -export([init/1, handle_continue/2, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
 -type spec() :: #{
@@ -14,8 +14,12 @@
     open := fun((reference() | none) -> {ok, term()} | {error, hstreamdb:error()}),
     close := fun((term()) -> term()),
     needs => hstreamdb:client(),
+    %% How long a call waits for the handle.
+    wait_ms => pos_integer(),
     when_refused => hstreamdb_retry:when_refused()
 }.
+
+-define(REPLACE_MS, 5000).
 
 -record(state, {
     name :: hstreamdb_names:name(),
@@ -25,6 +29,8 @@
     handle = none :: term(),
     %% The monitor of the client's process.
     client = none :: reference() | none,
+    %% The monitor of the registry's table.
+    registry :: reference(),
     retry = hstreamdb_retry:new() :: hstreamdb_retry:t()
 }).
 
@@ -38,55 +44,89 @@ child_spec(Module, Id, Options) ->
     #{
         id => {Module, Id},
         start => {Module, start_link, [hstreamdb_secret:hide(Options)]},
-        shutdown => maps:get(close_ms, Options, 30000) + 1000,
+        shutdown => hstreamdb_options:timeout(close_ms, Options, 30000) + 1000,
         modules => [Module]
     }.
+
+%% @doc Reports that a named producer has stopped. When this returns, the name no longer refers to it.
+-spec replace(hstreamdb_names:name(), term(), {error, hstreamdb:error()}) -> ok.
+replace(Name, Handle, {error, Error}) ->
+    try
+        gen_server:call({via, hstreamdb_names, Name}, {replace, Handle, Error}, ?REPLACE_MS)
+    catch
+        %% The process is already opening the next producer, or has exited.
+        exit:_ -> ok
+    end.
+
+%% @doc Ends a process whose name was lost with the application. At the shutdown of the VM, it may finish its work.
+-spec without_registry(State) -> {noreply, State} | {stop, {shutdown, registry_stopped}, State}.
+without_registry(State) ->
+    case init:get_status() of
+        {stopping, _} ->
+            {noreply, State};
+        _ ->
+            ?LOG_ERROR("the application hstreamdb_erl has stopped, and all names are lost; the process ends"),
+            {stop, {shutdown, registry_stopped}, State}
+    end.
 
 -spec init({hstreamdb_names:name(), spec()}) -> {ok, #state{}, {continue, open}}.
 init({Name, Spec}) ->
     process_flag(trap_exit, true),
     logger:set_process_metadata(#{domain => [hstreamdb], name => Name}),
-    {ok, #state{name = Name, spec = Spec}, {continue, open}}.
+    ok = hstreamdb_names:describe(Name, maps:with([wait_ms], Spec)),
+    {ok, #state{name = Name, spec = Spec, registry = hstreamdb_names:watch_table()}, {continue, open}}.
 
 -spec handle_continue(open, #state{}) -> {noreply, #state{}} | {stop, term(), #state{}}.
 handle_continue(open, State) -> open(State).
 
-open(#state{spec = Spec} = State) ->
+open(#state{name = Name, spec = #{open := Open} = Spec} = State) ->
     Needed = maps:get(needs, Spec, none),
-    case hstreamdb_names:holder(Needed) of
-        undefined ->
-            {error, Error} = hstreamdb_retry:no_client(Needed),
-            failed(Error, State);
-        {Client, Process} ->
-            case hstreamdb_retry:attempt(fun() -> (maps:get(open, Spec))(Client) end) of
-                {ok, Handle} ->
-                    Monitor = hstreamdb_names:watch(Process),
-                    ok = hstreamdb_names:set_handle(State#state.name, Handle),
-                    {noreply, State#state{handle = Handle, client = Monitor}};
-                {error, Error} ->
-                    failed(Error, State)
-            end
+    case hstreamdb_retry:open(Needed, Open, maps:get(when_refused, Spec, wait), State#state.retry) of
+        {ok, Handle, {Client, Monitor}} ->
+            _ = Monitor =/= none andalso hstreamdb_names:describe(Name, #{client => {Needed, Client}}),
+            ok = hstreamdb_names:set_handle(Name, Handle),
+            {noreply, State#state{handle = Handle, client = Monitor}};
+        {again, Retry, #{message := Message}} ->
+            ok = hstreamdb_names:describe(Name, #{failure => Message}),
+            {noreply, State#state{retry = Retry}};
+        {stop, Error} ->
+            {stop, {shutdown, Error}, State}
     end.
 
-failed(Error, #state{spec = Spec, retry = Retry} = State) ->
-    case hstreamdb_retry:failed(Error, maps:get(when_refused, Spec, wait), Retry) of
-        {again, Next} -> {noreply, State#state{retry = Next}};
-        stop -> {stop, {shutdown, Error}, State}
-    end.
+reopen(#state{client = Monitor} = State) ->
+    _ = is_reference(Monitor) andalso erlang:demonitor(Monitor, [flush]),
+    ok = close(State),
+    open(State#state{handle = none, client = none, retry = hstreamdb_retry:new()}).
 
--spec handle_call(term(), gen_server:from(), #state{}) -> {reply, {error, unknown_call}, #state{}}.
-handle_call(_Request, _From, State) -> {reply, {error, unknown_call}, State}.
+-spec handle_call(term(), gen_server:from(), #state{}) ->
+    {reply, ok | {error, unknown_call}, #state{}} | {noreply, #state{}} | {stop, term(), #state{}}.
+handle_call({replace, Handle, #{message := Message} = Error}, From, #state{name = Name, handle = Handle} = State) ->
+    ok = hstreamdb_names:unset_handle(Name),
+    gen_server:reply(From, ok),
+    case State#state.spec of
+        #{when_refused := stop} ->
+            ?LOG_ERROR("the named producer ~0tp has stopped, and its process ends: ~ts", [Name, Message]),
+            {stop, {shutdown, Error}, State};
+        #{} ->
+            ?LOG_WARNING("the named producer ~0tp has stopped, and is opened again: ~ts", [Name, Message]),
+            reopen(State)
+    end;
+handle_call({replace, _Earlier, _Error}, _From, State) ->
+    {reply, ok, State};
+handle_call(_Request, _From, State) ->
+    {reply, {error, unknown_call}, State}.
 
 -spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
 handle_cast(_Message, State) -> {noreply, State}.
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}} | {stop, term(), #state{}}.
-handle_info(open, #state{handle = none} = State) ->
+handle_info({hstreamdb_retry, open}, #state{handle = none} = State) ->
     open(State);
 handle_info({'DOWN', Monitor, process, _, _}, #state{client = Monitor, name = Name} = State) ->
     ?LOG_WARNING("the client of ~0tp has ended; waiting for the next one", [Name]),
-    ok = close(State),
-    open(State#state{handle = none, client = none, retry = hstreamdb_retry:new()});
+    reopen(State);
+handle_info({'DOWN', Monitor, process, _, _}, #state{registry = Monitor} = State) ->
+    without_registry(State);
 handle_info({'EXIT', _, normal}, State) ->
     {noreply, State};
 handle_info({'EXIT', _, Reason}, State) ->

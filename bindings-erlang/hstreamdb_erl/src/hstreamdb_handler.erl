@@ -3,8 +3,8 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([unit/1, new/4, handle/3, decline/1, notify/3, terminate/3, is_cancelled/0, redact/1]).
--export_type([t/0, call/0]).
+-export([unit/1, new/4, handle/3, decline/1, notify/3, pass/3, terminate/3, is_cancelled/0, redact/1]).
+-export_type([t/0, call/0, message/0]).
 
 -record(handler, {
     module :: module(),
@@ -18,6 +18,9 @@
 %% The message in which the core asks for a handler call.
 -type call() ::
     {hstreamdb_handle, hstreamdb:consumer(), Task :: reference(), hstreamdb:batch() | hstreamdb:received(), Tries :: pos_integer()}.
+
+%% A message for the callback module.
+-type message() :: {call, Request :: term(), gen_server:from()} | {cast | info, term()}.
 
 %% Returns the argument of the module's handler. The module must be loaded.
 -spec unit(module()) -> batch | record | none.
@@ -65,20 +68,55 @@ decline({hstreamdb_handle, _Consumer, Task, _Input, _Tries}) ->
 %% Calls the optional `handle_event/2'.
 -spec notify(module(), hstreamdb:event(), State) -> State.
 notify(Module, Event, State) ->
-    case erlang:function_exported(Module, handle_event, 2) of
-        true ->
-            {ok, Next} = hstreamdb_secret:run(fun() -> Module:handle_event(Event, State) end),
+    case optional(Module, handle_event, [Event, State]) of
+        {ok, Result} ->
+            {ok, Next} = Result,
             Next;
-        false ->
+        undefined ->
             State
     end.
+
+%% Calls the optional `handle_call/3', `handle_cast/2' or `handle_info/2'.
+-spec pass(module(), message(), State) -> {ok, State} | {stop, term(), State}.
+pass(Module, {call, Request, From}, State) ->
+    case optional(Module, handle_call, [Request, From, State]) of
+        undefined -> replied(From, {error, unknown_call}, {ok, State});
+        {ok, {reply, Reply, Next}} -> replied(From, Reply, {ok, Next});
+        {ok, {stop, Reason, Reply, Next}} -> replied(From, Reply, {stop, Reason, Next});
+        {ok, Result} -> continued(Result)
+    end;
+%% The answer to a receipt that no handler has awaited.
+pass(_Module, {info, {hstreamdb, Reference, _}}, State) when is_reference(Reference) ->
+    {ok, State};
+pass(Module, {Kind, Message}, State) ->
+    Function = maps:get(Kind, #{cast => handle_cast, info => handle_info}),
+    case optional(Module, Function, [Message, State]) of
+        undefined ->
+            Shown = hstreamdb_secret:outline(Message),
+            ?LOG_WARNING("~tp does not export ~s/2; dropping ~0tP", [Module, Function, Shown, 10]),
+            {ok, State};
+        {ok, Result} ->
+            continued(Result)
+    end.
+
+optional(Module, Function, Arguments) ->
+    case erlang:function_exported(Module, Function, length(Arguments)) of
+        true -> {ok, hstreamdb_secret:run(fun() -> apply(Module, Function, Arguments) end)};
+        false -> undefined
+    end.
+
+replied(From, Reply, Result) ->
+    gen_server:reply(From, Reply),
+    Result.
+
+continued({Tag, State}) when Tag =:= noreply; Tag =:= ok -> {ok, State};
+continued({stop, _Reason, _State} = Stop) -> Stop;
+continued(Other) -> error({bad_return_value, hstreamdb_secret:outline(Other)}).
 
 %% Calls the optional `terminate/2'.
 -spec terminate(module(), term(), term()) -> ok.
 terminate(Module, Reason, State) ->
-    _ =
-        erlang:function_exported(Module, terminate, 2) andalso
-            hstreamdb_secret:run(fun() -> Module:terminate(Reason, State) end),
+    _ = optional(Module, terminate, [Reason, State]),
     ok.
 
 -spec is_cancelled() -> boolean().
@@ -128,7 +166,7 @@ measured(#handler{subscription = Subscription} = Handler, Input, State) ->
         true ->
             Records = maps:get(records, Input, [Input]),
             Call = fun() -> call(Handler, Input, State) end,
-            hstreamdb_telemetry:span(process, #{subscription => Subscription}, Records, Call);
+            hstreamdb_telemetry:process(maps:get(consumer, Input), Subscription, Records, Call);
         false ->
             call(Handler, Input, State)
     end.
@@ -142,7 +180,7 @@ call(#handler{module = Module, codec = undefined}, Record, State) ->
     checked(Module:handle_record(Record, State));
 call(#handler{module = Module, codec = Codec}, Record, State) ->
     case hstreamdb_codec:decode(Codec, Record) of
-        {ok, Value} -> checked(Module:handle_record(Record#{value => Value}, State));
+        {ok, Value} -> checked(Module:handle_record(hstreamdb_codec:with_value(Record, Codec, Value), State));
         {error, Error} -> {invalid, Error, State}
     end.
 

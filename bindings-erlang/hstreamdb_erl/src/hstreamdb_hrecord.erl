@@ -2,7 +2,12 @@
 %% process, because a move to another thread costs more than the conversion.
 -module(hstreamdb_hrecord).
 
--export([encode/1, encode_typed/1, decode/2]).
+-export([encode/1, encode_typed/1, decode/2, read_back/1]).
+-export_type([form/0]).
+
+%% Type labels stay maps (`plain') or become native values. With `precise', each time and timestamp is `{precise, Value,
+%% Digits}', with the length of its stored fraction.
+-type form() :: plain | native | precise.
 
 -spec encode(map()) -> {ok, binary()} | {error, hstreamdb:error()}.
 encode(Fields) ->
@@ -19,10 +24,20 @@ encode_typed(Fields) ->
         Encoded -> Encoded
     end.
 
-%% With `Native', type labels become native values.
--spec decode(binary(), boolean()) -> {ok, #{binary() => term()}} | {error, hstreamdb:error()}.
-decode(Payload, Native) ->
-    case hstreamdb_nif:hrecord_decode_small(Payload, Native) of
-        busy -> hstreamdb_reply:call(hstreamdb_nif:hrecord_decode(Payload, Native));
+-spec decode(binary(), form()) -> {ok, #{binary() => term()}} | {error, hstreamdb:error()}.
+decode(Payload, Form) ->
+    case hstreamdb_nif:hrecord_decode_small(Payload, Form) of
+        busy -> hstreamdb_reply:call(hstreamdb_nif:hrecord_decode(Payload, Form));
         Decoded -> Decoded
+    end.
+
+%% Stores a value in a field and reads it, in the form `precise'.
+-spec read_back(term()) -> {ok, term()} | error.
+read_back(Value) ->
+    case encode_typed(#{value => Value}) of
+        {ok, Payload} ->
+            {ok, #{<<"value">> := Read}} = decode(Payload, precise),
+            {ok, Read};
+        {error, _} ->
+            error
     end.

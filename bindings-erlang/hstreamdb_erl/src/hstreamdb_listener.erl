@@ -1,11 +1,15 @@
 %% @private Processes that run application callbacks: for events, tokens and addresses. Each exits with its client,
-%% producer or consumer.
+%% producer or consumer. They are `gen_server' processes, because reloading a module kills a process that waits in it.
 -module(hstreamdb_listener).
+
+-behaviour(gen_server).
 
 -include_lib("kernel/include/logger.hrl").
 
 -export([events/2, results/1, answers/1]).
--export([loop/1]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
+
+-type state() :: fun((term()) -> term()).
 
 %% @doc Starts a process that calls `Function' for every event. A fun of arity 3 is called like
 %% `telemetry:execute/3', with the name `[hstreamdb, Source, Event]', the measurements and the other fields. Events are
@@ -41,20 +45,28 @@ answers(Function) when is_function(Function, 0); is_function(Function, 1) ->
 answers(_Other) ->
     error({wrong_option, token_provider}).
 
-start(Handle) -> proc_lib:spawn(?MODULE, loop, [Handle]).
+start(Handle) ->
+    {ok, Listener} = gen_server:start(?MODULE, Handle, []),
+    Listener.
 
--spec loop(fun((term()) -> term())) -> ok.
-loop(Handle) ->
-    receive
-        {hstreamdb_notification, Listener, Dropped, What} ->
-            dispatch(Handle, What, Dropped),
-            _ = hstreamdb_nif:notification_handled(Listener),
-            ?MODULE:loop(Handle);
-        hstreamdb_listener_closed ->
-            ok;
-        _ ->
-            ?MODULE:loop(Handle)
-    end.
+-spec init(state()) -> {ok, state()}.
+init(Handle) -> {ok, Handle}.
+
+-spec handle_call(term(), gen_server:from(), state()) -> {reply, {error, unknown_call}, state()}.
+handle_call(_Request, _From, Handle) -> {reply, {error, unknown_call}, Handle}.
+
+-spec handle_cast(term(), state()) -> {noreply, state()}.
+handle_cast(_Message, Handle) -> {noreply, Handle}.
+
+-spec handle_info(term(), state()) -> {noreply, state()} | {stop, normal, state()}.
+handle_info({hstreamdb_notification, Listener, Dropped, What}, Handle) ->
+    dispatch(Handle, What, Dropped),
+    _ = hstreamdb_nif:notification_handled(Listener),
+    {noreply, Handle};
+handle_info(hstreamdb_listener_closed, Handle) ->
+    {stop, normal, Handle};
+handle_info(_Message, Handle) ->
+    {noreply, Handle}.
 
 dispatch(Handle, What, Dropped) ->
     try

@@ -1,7 +1,12 @@
 %% @private Forwards the core's log lines to `logger', in the domain `[hstreamdb]' with the core's module as `target'.
 -module(hstreamdb_logs).
 
--export([show_domain/0, start_link/0, loop/0]).
+-behaviour(gen_server).
+
+-export([show_domain/0, start_link/0]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
+
+-type state() :: reference() | none.
 
 %% @doc Makes OTP's default handler print the domain `[hstreamdb]'. Its initial filters pass only OTP's own domains and
 %% events without a domain. A filter that stops the domain still applies.
@@ -17,29 +22,32 @@ show_domain() ->
             ok
     end.
 
--spec start_link() -> {ok, pid()}.
-start_link() -> {ok, proc_lib:spawn_link(?MODULE, loop, [])}.
+-spec start_link() -> gen_server:start_ret().
+start_link() -> gen_server:start_link(?MODULE, [], []).
 
--spec loop() -> no_return().
-loop() ->
+%% The state is the reference of the next line.
+-spec init([]) -> {ok, state()}.
+init([]) -> {ok, next_line()}.
+
+next_line() ->
     case hstreamdb_nif:next_log() of
-        Reference when is_reference(Reference) ->
-            wait(Reference);
-        {error, _} ->
-            %% Another instance of this library already receives the log lines.
-            wait(none)
+        Reference when is_reference(Reference) -> Reference;
+        %% Another instance of this library already receives the log lines.
+        {error, _} -> none
     end.
 
-wait(Reference) ->
-    receive
-        {hstreamdb, Reference, {ok, {Level, Target, Message}}} ->
-            logger:log(level(Level), "~ts", [Message], #{domain => [hstreamdb], target => Target}),
-            ?MODULE:loop();
-        {hstreamdb, Reference, closed} ->
-            wait(none);
-        _ ->
-            wait(Reference)
-    end.
+-spec handle_call(term(), gen_server:from(), state()) -> {reply, {error, unknown_call}, state()}.
+handle_call(_Request, _From, State) -> {reply, {error, unknown_call}, State}.
+
+-spec handle_cast(term(), state()) -> {noreply, state()}.
+handle_cast(_Message, State) -> {noreply, State}.
+
+-spec handle_info(term(), state()) -> {noreply, state()}.
+handle_info({hstreamdb, Reference, {ok, {Level, Target, Message}}}, Reference) ->
+    logger:log(level(Level), "~ts", [Message], #{domain => [hstreamdb], target => Target}),
+    {noreply, next_line()};
+handle_info(_Message, State) ->
+    {noreply, State}.
 
 level(warn) -> warning;
 level(trace) -> debug;

@@ -1,17 +1,35 @@
 %% @doc A registry for client, producer and consumer processes. Names can be any term, and `{via, hstreamdb_names,
 %% Name}' works.
 %%
-%% Handles are stored in an ETS table, so a call to a named producer does not pass through its process.
+%% Handles are stored in an ETS table, so a call to a named producer does not pass through its process. The
+%% application's supervisor owns the table, so the names survive a restart of the registry's process.
 -module(hstreamdb_names).
 
 -behaviour(gen_server).
 
 -export([register_name/2, unregister_name/1, whereis_name/1, send/2]).
 -export([handle/1, find/1, holder/1, watch/1, set_handle/2, unset_handle/1, whereis/1, keep/3, forget/1]).
--export([start_link/0, init/1, handle_call/3, handle_cast/2, handle_info/2]).
+-export([find_current/1, is_outdated/2, status/1, describe/2, watch_table/0]).
+-export([create_table/0, start_link/0, init/1, handle_call/3, handle_cast/2, handle_info/2]).
 -export_type([name/0]).
 
 -type name() :: term().
+%% `wait_ms' is how long a call waits for the handle, `failure' the reason why it is missing, and `client' the name and
+%% handle of the client that it was opened with.
+-type details() :: #{wait_ms => pos_integer(), failure => binary(), client => {name(), term()} | none}.
+
+%% How long a name is reserved after an orderly stop, which may be a step of its supervisor's restart.
+-define(RESTART_MS, 1000).
+
+%% @private Creates the table for the calling process. A supervisor calls its `init/1' again in a release upgrade.
+-spec create_table() -> ok.
+create_table() ->
+    _ = ets:whereis(?MODULE) =:= undefined andalso ets:new(?MODULE, [named_table, public, {read_concurrency, true}]),
+    ok.
+
+%% @private Monitors the owner of the table. All names are lost when it exits.
+-spec watch_table() -> reference().
+watch_table() -> erlang:monitor(process, ets:info(?MODULE, owner)).
 
 %% @private
 -spec start_link() -> gen_server:start_ret().
@@ -28,13 +46,49 @@ handle(Name) ->
 %% @private Like {@link handle/1}, but returns `error' instead of exiting.
 -spec find(name()) -> {ok, term()} | error.
 find(Name) ->
-    try ets:lookup(?MODULE, Name) of
-        [{_, _Process, {handle, Handle}}] -> {ok, Handle};
+    case lookup(Name) of
+        [{_, _Process, {handle, Handle}, _}] -> {ok, Handle};
         _ -> error
+    end.
+
+lookup(Name) ->
+    try
+        ets:lookup(?MODULE, Name)
     catch
         %% The application is not started.
-        error:badarg -> error
+        error:badarg -> []
     end.
+
+%% @private Like {@link find/1}, but omits a handle whose client is being replaced.
+-spec find_current(name()) -> {ok, term()} | error.
+find_current(Name) ->
+    case lookup(Name) of
+        [{_, _Process, {handle, Handle}, #{client := {ClientName, Client}}}] ->
+            case find(ClientName) of
+                {ok, Client} -> {ok, Handle};
+                _ -> error
+            end;
+        [{_, _Process, {handle, Handle}, _}] ->
+            {ok, Handle};
+        _ ->
+            error
+    end.
+
+%% @private Whether the name's process has given up this handle, or is about to.
+-spec is_outdated(name(), term()) -> boolean().
+is_outdated(Name, Handle) -> not lists:member(find_current(Name), [{ok, Handle}, {ok, {published, Handle}}]).
+
+%% @private Returns whether the name's process is alive, or `undefined' if the name is neither in use nor reserved.
+-spec status(name()) -> {IsAlive :: boolean(), details()} | undefined.
+status(Name) ->
+    case lookup(Name) of
+        [{_, Process, _, Details}] -> {is_process_alive(Process), Details};
+        [] -> undefined
+    end.
+
+%% @private Adds details to the calling process's name. With `wait_ms', the name stays reserved while it restarts.
+-spec describe(name(), details()) -> ok.
+describe(Name, Details) -> gen_server:call(?MODULE, {describe, Name, self(), Details}).
 
 %% @private Returns a handle and its owner process, which is `none' for a plain handle. Returns `undefined' if the name
 %% has no handle.
@@ -98,17 +152,15 @@ unregister_name(Name) -> gen_server:call(?MODULE, {unregister, Name}).
 
 -spec whereis_name(name()) -> pid() | undefined.
 whereis_name(Name) ->
-    try ets:lookup(?MODULE, Name) of
-        [{_, Process, _}] ->
-            %% The entry of a process that has just exited may still exist.
+    case lookup(Name) of
+        [{_, Process, _, _}] ->
+            %% The entry of a process that has exited may still exist.
             case is_process_alive(Process) of
                 true -> Process;
                 false -> undefined
             end;
         [] ->
             undefined
-    catch
-        error:badarg -> undefined
     end.
 
 -spec send(name(), term()) -> pid().
@@ -124,35 +176,37 @@ send(Name, Message) ->
 %% @private
 -spec init([]) -> {ok, #{reference() => name()}}.
 init([]) ->
-    ?MODULE = ets:new(?MODULE, [named_table, protected, {read_concurrency, true}]),
-    {ok, #{}}.
+    {ok, maps:from_list([{erlang:monitor(process, Process), Name} || {Name, Process, _, _} <- ets:tab2list(?MODULE)])}.
 
 %% @private The state maps each monitor to its name.
 -spec handle_call(tuple(), gen_server:from(), Monitors) -> {reply, yes | no | ok, Monitors} when Monitors :: #{reference() => name()}.
 handle_call({register, Name, Process}, _From, Monitors) ->
     case ets:lookup(?MODULE, Name) of
-        [{_, Other, _}] when Other =/= Process ->
+        [{_, Other, _, _}] when Other =/= Process ->
             %% A supervisor can restart the process before its `DOWN' message arrives here.
             case is_process_alive(Other) of
                 true -> {reply, no, Monitors};
-                false -> {reply, yes, kept({Name, Process, none}, forgotten(Name, Monitors))}
+                false -> {reply, yes, kept({Name, Process, none, #{}}, forgotten(Name, Monitors))}
             end;
         _ ->
-            {reply, yes, kept({Name, Process, none}, Monitors)}
+            {reply, yes, kept({Name, Process, none, #{}}, Monitors)}
     end;
 handle_call({set_handle, Name, Process, Handle}, _From, Monitors) ->
     %% If another process has taken the name in the meantime, its handle stays.
     case ets:lookup(?MODULE, Name) of
-        [{_, Process, _}] -> true = ets:insert(?MODULE, {Name, Process, Handle});
+        [{_, Process, _, Details}] -> true = ets:insert(?MODULE, {Name, Process, Handle, maps:remove(failure, Details)});
         _ -> true
     end,
     {reply, ok, Monitors};
+handle_call({describe, Name, Process, More}, _From, Monitors) ->
+    _ = [ets:insert(?MODULE, {Name, Owner, Handle, maps:merge(Details, More)}) || {_, Owner, Handle, Details} <- lookup(Name), Owner =:= Process],
+    {reply, ok, Monitors};
 handle_call({keep, Name, Process, Handle}, _From, Monitors) ->
-    {reply, ok, kept({Name, Process, {handle, Handle}}, forgotten(Name, Monitors))};
+    {reply, ok, kept({Name, Process, {handle, Handle}, #{}}, forgotten(Name, Monitors))};
 handle_call({unregister, Name}, _From, Monitors) ->
     {reply, ok, forgotten(Name, Monitors)}.
 
-kept({Name, Process, _} = Entry, Monitors) ->
+kept({Name, Process, _, _} = Entry, Monitors) ->
     true = ets:insert(?MODULE, Entry),
     Monitors#{erlang:monitor(process, Process) => Name}.
 
@@ -168,13 +222,25 @@ handle_cast(_Message, Monitors) -> {noreply, Monitors}.
 
 %% @private
 -spec handle_info(term(), Monitors) -> {noreply, Monitors} when Monitors :: #{reference() => name()}.
-handle_info({'DOWN', Monitor, process, _Process, _Reason}, Monitors) ->
+handle_info({'DOWN', Monitor, process, _Process, Reason}, Monitors) ->
     case maps:take(Monitor, Monitors) of
         {Name, Left} ->
-            true = ets:delete(?MODULE, Name),
+            lists:foreach(fun(Entry) -> release(Entry, Reason) end, lookup(Name)),
             {noreply, Left};
         error ->
             {noreply, Monitors}
     end;
+handle_info({expire, Name, Process}, Monitors) ->
+    _ = [ets:delete(?MODULE, Name) || {_, Owner, _, _} <- lookup(Name), Owner =:= Process],
+    {noreply, Monitors};
 handle_info(_Message, Monitors) ->
     {noreply, Monitors}.
+
+release({Name, Process, _, #{wait_ms := WaitMs} = Details}, Reason) ->
+    _ = erlang:send_after(reserved_ms(Reason, WaitMs), self(), {expire, Name, Process}),
+    ets:insert(?MODULE, {Name, Process, none, Details});
+release({Name, _, _, _}, _Reason) ->
+    ets:delete(?MODULE, Name).
+
+reserved_ms(Reason, _WaitMs) when Reason =:= normal; Reason =:= shutdown; element(1, Reason) =:= shutdown -> ?RESTART_MS;
+reserved_ms(_Reason, WaitMs) -> min(WaitMs, 16#FFFFFFFF).

@@ -25,10 +25,13 @@
     flush_shard/2,
     producer_stream/1,
     stop_if_named/2,
+    has_stopped/1,
     pending/1,
+    last_sequence/1,
     close_producer/2,
     subscribe/5,
     run/7,
+    check_handling/1,
     handled/1,
     failed/3,
     admit/1,
@@ -53,6 +56,7 @@
     drain/2,
     stop_delivery/1,
     consumer_info/1,
+    consumer_stream/1,
     unsubscribe/2,
     shard_reader/4,
     stream_reader/3,
@@ -109,10 +113,13 @@
     flush_shard/2,
     producer_stream/1,
     stop_if_named/2,
+    has_stopped/1,
     pending/1,
+    last_sequence/1,
     close_producer/2,
     subscribe/5,
     run/7,
+    check_handling/1,
     handled/1,
     failed/3,
     admit/1,
@@ -137,6 +144,7 @@
     drain/2,
     stop_delivery/1,
     consumer_info/1,
+    consumer_stream/1,
     unsubscribe/2,
     shard_reader/4,
     stream_reader/3,
@@ -186,8 +194,8 @@ load() ->
         {error, {upgrade, _}} ->
             %% Threads and open connections of the old library cannot be handed over.
             ?LOG_ERROR(
-                "hstreamdb_nif cannot be loaded again while the VM runs; version ~ts stays in use. Restart the node for the new one.",
-                [version()],
+                "hstreamdb_nif cannot be loaded again while the VM runs; the loaded library stays in use. Restart the node for the new one.",
+                [],
                 #{domain => [hstreamdb]}
             ),
             {error, restart_the_node};
@@ -252,8 +260,14 @@ flush_shard(_Producer, _ShardId) -> erlang:nif_error(not_loaded).
 -spec stop_if_named(reference(), binary()) -> ok.
 stop_if_named(_Producer, _Reason) -> erlang:nif_error(not_loaded).
 
+-spec has_stopped(reference()) -> boolean().
+has_stopped(_Producer) -> erlang:nif_error(not_loaded).
+
 -spec producer_stream(reference()) -> binary().
 producer_stream(_Producer) -> erlang:nif_error(not_loaded).
+
+-spec last_sequence(reference()) -> non_neg_integer() | undefined.
+last_sequence(_Producer) -> erlang:nif_error(not_loaded).
 
 -spec pending(reference()) -> #{records := non_neg_integer(), bytes := non_neg_integer()}.
 pending(_Producer) -> erlang:nif_error(not_loaded).
@@ -266,6 +280,9 @@ subscribe(_Client, _Subscription, _Options, _Events, _Codec) -> erlang:nif_error
 
 -spec run(reference(), binary(), map(), map(), binary(), boolean(), {pid(), boolean()} | nil) -> started().
 run(_Client, _Subscription, _Options, _Handling, _Codec, _PerRecord, _Watchdog) -> erlang:nif_error(not_loaded).
+
+-spec check_handling(map()) -> ok | failed().
+check_handling(_Handling) -> erlang:nif_error(not_loaded).
 
 -spec handled(reference()) -> ok.
 handled(_Task) -> erlang:nif_error(not_loaded).
@@ -339,6 +356,9 @@ stop_delivery(_Consumer) -> erlang:nif_error(not_loaded).
 -spec consumer_info(reference()) -> {ok, map()} | failed().
 consumer_info(_Consumer) -> erlang:nif_error(not_loaded).
 
+-spec consumer_stream(reference()) -> binary() | nil.
+consumer_stream(_Consumer) -> erlang:nif_error(not_loaded).
+
 -spec unsubscribe(reference(), non_neg_integer()) -> started().
 unsubscribe(_Consumer, _TimeoutMs) -> erlang:nif_error(not_loaded).
 
@@ -406,14 +426,14 @@ close_query(_Rows) -> erlang:nif_error(not_loaded).
 -spec hrecord_encode(map()) -> {ok, binary()} | failed().
 hrecord_encode(_Fields) -> erlang:nif_error(not_loaded).
 
--spec hrecord_decode(binary(), boolean()) -> started().
-hrecord_decode(_Payload, _Native) -> erlang:nif_error(not_loaded).
+-spec hrecord_decode(binary(), hstreamdb_hrecord:form()) -> started().
+hrecord_decode(_Payload, _Form) -> erlang:nif_error(not_loaded).
 
 -spec hrecord_encode_small(map()) -> {ok, binary()} | busy.
 hrecord_encode_small(_Fields) -> erlang:nif_error(not_loaded).
 
--spec hrecord_decode_small(binary(), boolean()) -> {ok, map()} | busy | failed().
-hrecord_decode_small(_Payload, _Native) -> erlang:nif_error(not_loaded).
+-spec hrecord_decode_small(binary(), hstreamdb_hrecord:form()) -> {ok, map()} | busy | failed().
+hrecord_decode_small(_Payload, _Form) -> erlang:nif_error(not_loaded).
 
 -spec typed_encode(term()) -> {ok, binary()} | failed().
 typed_encode(_Fields) -> erlang:nif_error(not_loaded).

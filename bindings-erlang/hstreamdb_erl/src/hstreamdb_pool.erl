@@ -4,7 +4,7 @@
 %% passes each call to an idle worker. The consumer's process owns the pool, and is linked to the workers.
 -module(hstreamdb_pool).
 
--export([concurrency/1, start/4, submit/3, notify/2, handle_info/2, await_idle/1, decline_waiting/1, stop/1]).
+-export([concurrency/1, start/4, submit/3, notify/2, pass/2, handle_info/2, await_idle/1, decline_waiting/1, stop/1]).
 -export_type([t/0]).
 
 %% The core's limit.
@@ -87,6 +87,20 @@ dispatch(#pool{idle = Idle, workers = Workers, size = Size} = Pool) ->
 -spec notify(t(), hstreamdb:event()) -> ok.
 notify(#pool{workers = Workers}, Event) ->
     maps:foreach(fun(Worker, _) -> hstreamdb_worker:notify(Worker, Event) end, Workers).
+
+%% Passes a call to one worker, preferably an idle one, and any other message to every worker.
+-spec pass(t(), hstreamdb_handler:message()) -> result().
+pass(#pool{workers = Workers} = Pool, Message) when map_size(Workers) =:= 0 ->
+    case add_worker(Pool) of
+        {ok, Larger} -> pass(Larger, Message);
+        {error, Reason} -> {stop, Reason, Pool}
+    end;
+pass(#pool{idle = Idle, workers = Workers} = Pool, {call, _, _} = Call) ->
+    ok = hstreamdb_worker:pass(hd(Idle ++ maps:keys(Workers)), Call),
+    {ok, Pool};
+pass(#pool{workers = Workers} = Pool, Message) ->
+    maps:foreach(fun(Worker, _) -> hstreamdb_worker:pass(Worker, Message) end, Workers),
+    {ok, Pool}.
 
 %% Handles a message of the owner. Returns `unknown' unless it is from a worker.
 -spec handle_info(term(), t()) -> result() | unknown.

@@ -8,16 +8,20 @@
 %% so any number of processes can append concurrently. On shutdown, it first sends the buffered records, and logs
 %% the failures that no caller has seen.
 %%
-%% While the client is not connected or the stream does not exist, the process logs the reason and waits, and calls exit
-%% with `noproc'. If the client's process exits, it waits for the restart.
+%% While the client is not connected or the stream does not exist, the process logs the reason and waits. If the client's
+%% process exits, it waits for the restart. Meanwhile a call waits for up to `delivery_timeout_ms', and then fails with
+%% `unavailable'. An invalid option ends the process.
+%%
+%% A producer with the option `name' stops at its first failure. The process opens it again after an append has returned
+%% an error, or exits with `when_refused => stop'. The caller must then repeat all records that were not acknowledged.
 -module(hstreamdb_producer).
 
 -export([child_spec/1, start_link/1]).
 
 %% `close_ms' (default 30000) is the timeout for sending the remaining records. With
 %% `when_refused => stop' (default `wait'), the process exits with `{shutdown, Error}' after a non-retryable error, such
-%% as a missing stream.
--type options() :: #{
+%% as a missing stream. A keyword list works too.
+-type options() :: [{atom(), term()}] | #{
     name := hstreamdb_names:name(),
     client := hstreamdb:client(),
     stream := hstreamdb:text(),
@@ -27,14 +31,18 @@
 }.
 
 -spec child_spec(options()) -> supervisor:child_spec().
-child_spec(#{name := Name} = Options) -> hstreamdb_handle_owner:child_spec(?MODULE, Name, Options).
+child_spec(Given) ->
+    Options = hstreamdb_options:to_map(Given),
+    hstreamdb_handle_owner:child_spec(?MODULE, hstreamdb_options:required(name, Options), Options).
 
 -spec start_link(options() | hstreamdb_secret:hidden()) -> gen_server:start_ret().
 start_link(Given) ->
-    #{name := Name, client := Client, stream := Stream} = Options = hstreamdb_secret:show(Given),
+    Options = hstreamdb_options:of_process(?MODULE, [name, client, stream], Given),
+    [Name, Client, Stream] = [hstreamdb_options:required(Each, Options) || Each <- [name, client, stream]],
     hstreamdb_handle_owner:start_link(Name, #{
         needs => Client,
         open => fun(Handle) -> hstreamdb:producer(Handle, Stream, maps:get(options, Options, #{})) end,
         close => fun(Producer) -> hstreamdb:close_producer(Producer, maps:get(close_ms, Options, 30000)) end,
+        wait_ms => hstreamdb_options:timeout(delivery_timeout_ms, maps:get(options, Options, #{}), 120000),
         when_refused => maps:get(when_refused, Options, wait)
     }).

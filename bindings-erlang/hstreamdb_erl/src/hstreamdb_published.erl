@@ -4,7 +4,7 @@
 
 -behaviour(gen_server).
 
--export([start_producer/2, stop_producer/1, producer_options/2, is_producer/1, producer/1]).
+-export([start_producer/2, stop_producer/1, producer_options/2, is_producer/1]).
 -export([append/2, append_sync/3, append_flush/3, flush/1]).
 -export([start_reader/2, stop_reader/1, wait_for_reader/1, read_key/3, read_key/4]).
 -export([start_link/2, init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2, format_status/1]).
@@ -20,8 +20,8 @@
     %% Records accepted before the producer is open, newest first.
     queue = [] :: [[tuple()]],
     queued = 0 :: non_neg_integer(),
-    %% Callers that are waiting for the producer.
-    waiting = [] :: [gen_server:from()],
+    %% Whether a flush was requested before the producer was open.
+    flushes = false :: boolean(),
     retry = hstreamdb_retry:new() :: hstreamdb_retry:t(),
     open :: {reference(), reference()} | undefined
 }).
@@ -76,7 +76,12 @@ is_producer(Name) ->
 %% @doc Queues one or more records. `ok' means that they were accepted; the callback receives each outcome.
 -spec append(hstreamdb_names:name(), hstreamdb:record() | [hstreamdb:record()]) -> ok | {error, term()}.
 append(Name, Records) ->
-    Encoded = [hstreamdb_term:record(Record) || Record <- listed(Records)],
+    case hstreamdb_codec:encode_records(undefined, listed(Records)) of
+        {ok, Encoded} -> append_converted(Name, lists:map(fun hstreamdb_term:record/1, Encoded));
+        {error, _} = Error -> reason(Error)
+    end.
+
+append_converted(Name, Encoded) ->
     case hstreamdb_names:handle(Name) of
         {published, Producer} when is_reference(Producer) -> append_with_callback(Producer, Encoded);
         {published, opening} -> call(Name, {append, Encoded})
@@ -94,7 +99,7 @@ append_with_callback(Producer, Encoded) ->
 -spec append_sync(hstreamdb_names:name(), hstreamdb:record(), timeout()) ->
     {ok, hstreamdb_client:hrecord_id()} | {error, term()}.
 append_sync(Name, Record, TimeoutMs) ->
-    append_one(producer(Name), Record, TimeoutMs, fun(_Producer) -> ok end).
+    append_one(Name, Record, TimeoutMs, fun(_Producer) -> ok end).
 
 -spec append_flush(hstreamdb_names:name(), hstreamdb:record(), timeout()) ->
     {ok, hstreamdb_client:hrecord_id()} | {error, term()}.
@@ -104,18 +109,36 @@ append_flush(Name, Record, TimeoutMs) ->
             #{key := Received} -> Received;
             _ -> element(1, Record)
         end,
-    append_one(producer(Name), Record, TimeoutMs, fun(Producer) ->
+    append_one(Name, Record, TimeoutMs, fun(Producer) ->
         hstreamdb_reply:ignore(hstreamdb_nif:flush_key(Producer, hstreamdb_term:key(Key)))
     end).
 
-append_one(Producer, Record, TimeoutMs, Then) ->
-    case hstreamdb_appending:submit(Producer, [Record]) of
-        {ok, Reference} ->
-            ok = Then(Producer),
-            id(hstreamdb_reply:await(Reference, TimeoutMs));
-        {error, _} = Error ->
+%% The timeout includes the wait for the producer to open.
+append_one(Name, Record, TimeoutMs, Then) ->
+    Start = erlang:monotonic_time(millisecond),
+    case {hstreamdb_codec:encode_records(undefined, [Record]), await(Name, TimeoutMs)} of
+        {{ok, Records}, {ok, Producer}} ->
+            case hstreamdb_appending:submit(Producer, Records) of
+                {ok, Reference} ->
+                    ok = Then(Producer),
+                    id(hstreamdb_reply:await(Reference, time_left(TimeoutMs, Start)));
+                {error, _} = Error ->
+                    reason(Error)
+            end;
+        {{ok, _}, Error} ->
+            Error;
+        {Error, _} ->
             reason(Error)
     end.
+
+await(Name, Wait) ->
+    case hstreamdb_handles:await(Name, Wait) of
+        {error, #{kind := unavailable}} -> {error, timeout};
+        Result -> reason(Result)
+    end.
+
+time_left(infinity, _Start) -> infinity;
+time_left(TimeoutMs, Start) -> max(0, Start + TimeoutMs - erlang:monotonic_time(millisecond)).
 
 id({ok, [Id]}) -> {ok, hstreamdb_client:id_to_map(Id)};
 id({error, _} = Error) -> reason(Error).
@@ -124,15 +147,13 @@ reason({error, Error}) -> {error, hstreamdb_client:error_reason(Error)};
 reason(Other) -> Other.
 
 -spec flush(hstreamdb_names:name()) -> ok.
-flush(Name) -> hstreamdb_reply:ignore(hstreamdb_nif:flush(producer(Name))).
-
-%% @doc Returns the core's producer, and waits until it is open.
--spec producer(hstreamdb_names:name()) -> reference().
-producer(Name) ->
+flush(Name) ->
     case hstreamdb_names:handle(Name) of
-        {published, Producer} when is_reference(Producer) -> Producer;
-        {published, opening} -> call(Name, producer)
+        {published, opening} -> gen_server:cast({via, hstreamdb_names, Name}, flush);
+        {published, Producer} -> start_flush(Producer)
     end.
+
+start_flush(Producer) -> hstreamdb_reply:ignore(hstreamdb_nif:flush(Producer)).
 
 call(Name, Request) -> gen_server:call({via, hstreamdb_names, Name}, Request, infinity).
 
@@ -152,7 +173,8 @@ start_reader_of(Name, #{stream := Stream} = Options) ->
             {error, _} = Error -> Error
         end
     end,
-    Spec = #{open => Open, close => fun({reader, Client, _}) -> hstreamdb_core:close(Client, ?STOP_MS) end},
+    Close = fun({reader, Client, _}) -> hstreamdb_core:close(Client, ?STOP_MS) end,
+    Spec = #{open => Open, close => Close, when_refused => always_wait},
     Start = {hstreamdb_handle_owner, start_link, [{reader, Name}, Spec]},
     started(hstreamdb_sup:start_named(#{id => {reader, Name}, start => Start, shutdown => 2 * ?STOP_MS})).
 
@@ -164,13 +186,9 @@ stop_reader(Name) -> hstreamdb_sup:stop_named({reader, Name}).
 
 -spec wait_for_reader(term()) -> ok.
 wait_for_reader(Name) ->
-    case hstreamdb_names:find({reader, Name}) of
-        {ok, _} ->
-            ok;
-        error ->
-            undefined =/= hstreamdb_names:whereis_name({reader, Name}) orelse exit({noproc, Name}),
-            timer:sleep(10),
-            wait_for_reader(Name)
+    case hstreamdb_handles:await({reader, Name}, infinity) of
+        {ok, _} -> ok;
+        {error, _} -> exit({noproc, Name})
     end.
 
 -spec read_key(term(), hstreamdb:text(), hstreamdb_client:limits()) ->
@@ -185,8 +203,12 @@ read_key(Name, Key, Limits) ->
 -spec read_key(term(), hstreamdb:text(), hstreamdb_client:limits(), {hstreamdb_client:fold(), term()}) ->
     {ok, term()} | {error, term()}.
 read_key(Name, Key, Limits, {Fun, Acc}) ->
-    {reader, Client, Stream} = hstreamdb_names:handle({reader, Name}),
-    hstreamdb_client:fold_key_read_gstream(#{name => Name, options => #{url => ""}, handle => Client}, Stream, Key, Limits, Fun, Acc).
+    case await({reader, Name}, default) of
+        {ok, {reader, Client, Stream}} ->
+            hstreamdb_client:fold_key_read_gstream(#{name => Name, options => #{url => ""}, handle => Client}, Stream, Key, Limits, Fun, Acc);
+        {error, _} = Error ->
+            Error
+    end.
 
 -spec start_link(hstreamdb_names:name(), hstreamdb_secret:hidden()) -> gen_server:start_ret().
 start_link(Name, Options) -> gen_server:start_link({via, hstreamdb_names, Name}, ?MODULE, {Name, Options}, []).
@@ -260,7 +282,7 @@ apply_callback({Module, Function}, Result) -> Module:Function(Result);
 apply_callback({Module, Function, Arguments}, Result) -> apply(Module, Function, [Result | Arguments]);
 apply_callback(Function, Result) -> Function(Result).
 
--spec handle_call({append, [tuple()]} | producer, gen_server:from(), #state{}) -> {reply, term(), #state{}} | {noreply, #state{}}.
+-spec handle_call({append, [tuple()]}, gen_server:from(), #state{}) -> {reply, term(), #state{}}.
 handle_call({append, Records}, _From, #state{open = {_, Producer}} = State) ->
     {reply, append_with_callback(Producer, Records), State};
 handle_call({append, Records}, _From, #state{queue = Queue, queued = Queued, options = Options} = State) ->
@@ -268,26 +290,26 @@ handle_call({append, Records}, _From, #state{queue = Queue, queued = Queued, opt
     case Queued + length(Records) > flow(Buffer) of
         true -> {reply, {error, {queue_full, Queued}}, State};
         false -> {reply, ok, State#state{queue = [Records | Queue], queued = Queued + length(Records)}}
-    end;
-handle_call(producer, _From, #state{open = {_, Producer}} = State) ->
-    {reply, Producer, State};
-handle_call(producer, From, #state{waiting = Waiting} = State) ->
-    {noreply, State#state{waiting = [From | Waiting]}}.
+    end.
 
--spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
-handle_cast(_Message, State) -> {noreply, State}.
+-spec handle_cast(flush, #state{}) -> {noreply, #state{}}.
+handle_cast(flush, #state{open = undefined} = State) ->
+    {noreply, State#state{flushes = true}};
+handle_cast(flush, #state{open = {_, Producer}} = State) ->
+    ok = start_flush(Producer),
+    {noreply, State}.
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}} | {stop, term(), #state{}}.
-handle_info({opened, {ok, {_, Producer} = Open}}, #state{name = Name, queue = Queue, waiting = Waiting} = State) ->
+handle_info({opened, {ok, {_, Producer} = Open}}, #state{name = Name, queue = Queue, flushes = Flushes} = State) ->
     %% Submit the queued records in order, before any new ones.
     _ = [append_with_callback(Producer, Records) || Records <- lists:reverse(Queue)],
     ok = hstreamdb_names:set_handle(Name, {published, Producer}),
-    lists:foreach(fun(From) -> gen_server:reply(From, Producer) end, Waiting),
-    {noreply, State#state{open = Open, queue = [], queued = 0, waiting = []}};
+    _ = Flushes andalso start_flush(Producer),
+    {noreply, State#state{open = Open, queue = [], queued = 0}};
 handle_info({opened, {error, Error}}, #state{retry = Retry} = State) ->
-    {again, Next} = hstreamdb_retry:failed(Error, wait, Retry),
+    {again, Next, _} = hstreamdb_retry:failed(Error, always_wait, Retry),
     {noreply, State#state{retry = Next}};
-handle_info(open, #state{options = Options} = State) ->
+handle_info({hstreamdb_retry, open}, #state{options = Options} = State) ->
     ok = open(Options),
     {noreply, State};
 handle_info({'EXIT', _, normal}, State) ->

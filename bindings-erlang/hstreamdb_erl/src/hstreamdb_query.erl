@@ -6,7 +6,7 @@
 -export([start/5, read/2, all/1, info/1, close/1, row/2]).
 -export_type([t/0]).
 
--record(rows, {handle :: reference(), on_warning :: fun((hstreamdb:query_warning()) -> term())}).
+-record(rows, {handle :: reference(), on_warning :: fun((hstreamdb:query_warning()) -> term()), native :: term()}).
 -type t() :: #rows{}.
 
 -spec start(query | select, reference(), hstreamdb:text(), hstreamdb:parameters(), hstreamdb:options()) ->
@@ -15,19 +15,24 @@ start(Call, Client, Sql, Parameters, Options) ->
     case options([native, on_warning, owner], Options) of
         {ok, [Native, OnWarning, Owner]} ->
             Text = hstreamdb_term:text(Sql),
-            Started = hstreamdb_nif:query(Client, Text, Parameters, Native =:= true, Call =:= select),
-            started(hstreamdb_reply:call(Started), OnWarning, Owner);
+            Started = hstreamdb_nif:query(Client, Text, hstreamdb_options:parameters(Parameters), is_native(Native), Call =:= select),
+            started(hstreamdb_reply:call(Started), OnWarning, Owner, Native);
         {error, _} = Error ->
             Error
     end.
 
-started({error, _} = Error, _OnWarning, _Owner) ->
+started({error, _} = Error, _OnWarning, _Owner, _Native) ->
     Error;
-started(Started, undefined, Owner) ->
-    started(Started, fun log/1, Owner);
-started({ok, Handle}, OnWarning, Owner) ->
+started(Started, undefined, Owner, Native) ->
+    started(Started, fun log/1, Owner, Native);
+started({ok, Handle}, OnWarning, Owner, Native) ->
     _ = is_pid(Owner) andalso hstreamdb_nif:own_query(Handle, Owner),
-    {ok, #rows{handle = Handle, on_warning = OnWarning}}.
+    {ok, #rows{handle = Handle, on_warning = OnWarning, native = Native}}.
+
+is_native(Native) -> Native =:= true orelse Native =:= elixir.
+
+converted({ok, Rows}, elixir) -> {ok, hstreamdb_elixir:from_native(Rows)};
+converted(Result, _Native) -> Result.
 
 log(#{message := Message, reason := Reason, rows := Count}) ->
     ?LOG_WARNING("~ts", [Message], #{domain => [hstreamdb], reason => Reason, rows => Count}).
@@ -40,7 +45,7 @@ read(#rows{handle = Handle, on_warning = OnWarning} = Rows, Timeout) ->
             lists:foreach(OnWarning, hstreamdb_nif:take_warnings(Handle)),
             read(Rows, Timeout);
         Read ->
-            Read
+            converted(Read, Rows#rows.native)
     end.
 
 %% Collects the rows of a query that has started, and closes it.
@@ -77,7 +82,7 @@ close(#rows{handle = Handle}) -> hstreamdb_reply:call(hstreamdb_nif:close_query(
 -spec row(hstreamdb:received(), hstreamdb:options()) -> {ok, hstreamdb:row()} | {error, hstreamdb:error()}.
 row(#{kind := Kind, payload := Payload}, Options) ->
     case options([native], Options) of
-        {ok, [Native]} -> hstreamdb_reply:call(hstreamdb_nif:payload_row(Payload, Kind =:= hrecord, Native =:= true));
+        {ok, [Native]} -> converted(hstreamdb_reply:call(hstreamdb_nif:payload_row(Payload, Kind =:= hrecord, is_native(Native))), Native);
         {error, _} = Error -> Error
     end.
 
@@ -91,10 +96,10 @@ options(Names, Options) ->
     end.
 
 is_valid(_Name, undefined) -> true;
-is_valid(native, Value) -> is_boolean(Value);
+is_valid(native, Value) -> is_boolean(Value) orelse Value =:= elixir;
 is_valid(on_warning, Value) -> is_function(Value, 1);
 is_valid(owner, Value) -> is_pid(Value) andalso node(Value) =:= node().
 
-expected(native) -> "a boolean";
+expected(native) -> "a boolean or elixir";
 expected(on_warning) -> "a fun of one argument";
 expected(owner) -> "a pid of this node".

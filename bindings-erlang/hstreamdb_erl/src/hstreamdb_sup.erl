@@ -25,14 +25,15 @@ stop_named(Id) ->
 
 -spec init(tree | named | shutdown) -> {ok, {supervisor:sup_flags(), [supervisor:child_spec()]}}.
 init(tree) ->
+    ok = hstreamdb_names:create_table(),
     [Named, Shutdown] = [
         #{id => Name, start => {supervisor, start_link, [{local, Name}, ?MODULE, Kind]}, type => supervisor}
      || {Name, Kind} <- [{?NAMED, named}, {?SHUTDOWN, shutdown}]
     ],
     Names = #{id => hstreamdb_names, start => {hstreamdb_names, start_link, []}},
     Logs = #{id => hstreamdb_logs, start => {hstreamdb_logs, start_link, []}},
-    %% The named processes depend on the registry. Consumers stop first, because their handlers may use names.
-    {ok, {#{strategy => rest_for_one, intensity => 5, period => 10}, [Logs, Names, Named, Shutdown]}};
+    %% Consumers stop first, because their handlers may use names.
+    {ok, {#{strategy => one_for_one, intensity => 5, period => 10}, [Logs, Names, Named, Shutdown]}};
 init(shutdown) ->
     %% Each child applies its own timeout.
     Child = #{id => consumer, start => {hstreamdb_shutdown, start_link, []}, restart => temporary, shutdown => infinity},

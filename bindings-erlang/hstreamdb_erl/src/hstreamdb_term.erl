@@ -9,6 +9,7 @@
     key/1,
     offset/1,
     json/1,
+    prefixed/1,
     options/1,
     record/1,
     id_to_binary/1,
@@ -73,18 +74,42 @@ offset(Text) ->
 
 iso(Ms) -> list_to_binary(calendar:system_time_to_rfc3339(Ms, [{unit, millisecond}, {offset, "Z"}])).
 
--spec json(hstreamdb:text() | map()) -> binary() | map().
-json(Value) when is_map(Value) -> Value;
-json(Text) -> text(Text).
+%% A keyword list is an object, also inside another one.
+-spec json(hstreamdb:text() | hstreamdb:options()) -> binary() | map().
+json([]) -> #{};
+json(Value) ->
+    case is_map(Value) orelse hstreamdb_options:is_keyword(Value) of
+        true -> with_objects(Value);
+        false -> text(Value)
+    end.
+
+with_objects(Fields) when is_map(Fields), not is_map_key('__struct__', Fields) ->
+    maps:map(fun(_Name, Value) -> with_objects(Value) end, Fields);
+with_objects(Items) when length(Items) > 0 ->
+    case hstreamdb_options:is_keyword(Items) of
+        true -> with_objects(hstreamdb_options:to_map(Items));
+        false -> lists:map(fun with_objects/1, Items)
+    end;
+with_objects(Value) ->
+    Value.
+
+%% The last argument of a call that lists names is its options, or just the prefix.
+-spec prefixed(hstreamdb:options() | hstreamdb:text() | hstreamdb:nothing()) -> hstreamdb:options().
+prefixed(Given) ->
+    case is_map(Given) orelse hstreamdb_options:is_keyword(Given) of
+        true -> Given;
+        false -> #{prefix => Given}
+    end.
 
 %% A null value selects the option's default.
 -spec options(hstreamdb:options()) -> #{binary() => term()}.
-options(Options) when not is_map(Options) ->
-    error({badmap, options});
 options(Options) ->
-    maps:from_list([option(text(Name), Value) || {Name, Value} <- maps:to_list(Options), not ?IS_NOTHING(Value)]).
+    Pairs = maps:to_list(hstreamdb_options:to_map(Options)),
+    maps:from_list([option(text(Name), Value) || {Name, Value} <- Pairs, not ?IS_NOTHING(Value)]).
 
 option(Name, Value) when Name =:= <<"from">>; Name =:= <<"until">> -> {Name, offset(Value)};
+%% For other options, the empty list is the empty string.
+option(Name, []) when Name =:= <<"metadata">>; Name =:= <<"host_mapping">> -> {Name, #{}};
 option(Name, Value) ->
     try
         {Name, value(Value)}
@@ -96,6 +121,7 @@ option(Name, Value) ->
 value(Value) when is_boolean(Value); is_integer(Value); is_float(Value); is_binary(Value) -> Value;
 value(#record_id{} = Id) -> Id;
 value(Map) when is_map(Map) -> maps:from_list([{text(Name), text(Value)} || {Name, Value} <- maps:to_list(Map)]);
+value([{_, _} | _] = Pairs) -> value(hstreamdb_options:to_map(Pairs));
 %% A list of strings or the parts of one string, depending on the option.
 value([Part | _] = Parts) when not is_integer(Part) -> [text([Each]) || Each <- Parts];
 value(Value) -> text(Value).

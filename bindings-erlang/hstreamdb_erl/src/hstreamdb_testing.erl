@@ -27,7 +27,7 @@
 %% `port' is the client port (default 0: a free port). `data_dir' is the data folder, which is kept when the server
 %% stops (default: a temporary folder). `args' are additional flags for `hstream-server'.
 %% `binary' is the executable (default: `HSTREAM_SERVER_BINARY', then `hstream-server' on the `PATH').
--type options() :: #{
+-type options() :: [{atom(), term()}] | #{
     port => inet:port_number(),
     data_dir => file:name_all(),
     args => [unicode:chardata()],
@@ -43,7 +43,9 @@ start() -> start(#{}).
 
 %% @doc Starts a server and returns when it is ready for clients. An error includes the end of its log.
 -spec start(options()) -> {ok, server()} | {error, binary()}.
-start(Options) ->
+start(Given) ->
+    Options = hstreamdb_options:to_map(Given),
+    ok = hstreamdb_options:warn_unknown(?MODULE, [port, data_dir, args, binary], Options),
     case gen_server:start(?MODULE, Options, [{timeout, ?ANSWER_TIMEOUT_MS}]) of
         {ok, Server} -> {ok, Server};
         {error, {shutdown, Text}} -> {error, Text}
@@ -103,8 +105,9 @@ record(Value) -> record(Value, #{}).
 
 %% @doc Builds the record that a handler receives for a value. `Fields' replaces defaults such as `key', `attributes'
 %% and `delivery_count'. The codec in `Fields' encodes the payload; by default a binary is raw and a map is structured.
--spec record(term(), map()) -> hstreamdb:received().
-record(Value, Fields) ->
+-spec record(term(), hstreamdb:options()) -> hstreamdb:received().
+record(Value, Given) ->
+    Fields = maps:map(fun field/2, hstreamdb_options:to_map(Given)),
     {Kind, Payload} =
         case payload(Value, Fields) of
             {ok, {hrecord, Encoded}} -> {hrecord, Encoded};
@@ -116,12 +119,16 @@ record(Value, Fields) ->
         key => <<>>,
         kind => Kind,
         payload => Payload,
-        value => Value,
         attributes => #{},
         publish_time_ms => 0,
         delivery_count => 1
     },
-    maps:merge(Defaults, Fields).
+    maps:merge(hstreamdb_codec:with_value(Defaults, maps:get(codec, Fields, structured), Value), Fields).
+
+field(attributes, Pairs) when is_list(Pairs) ->
+    maps:from_list([{hstreamdb_term:text(Name), hstreamdb_term:text(Value)} || {Name, Value} <- Pairs]);
+field(_Name, Value) ->
+    Value.
 
 payload(Value, #{codec := Codec}) -> hstreamdb_codec:encode(Codec, Value);
 payload(Value, _Fields) when is_binary(Value) -> {ok, Value};
@@ -135,7 +142,7 @@ value(Server, Name) -> maps:get(Name, gen_server:call(Server, values, ?ANSWER_TI
 -type state() :: {port(), Values :: #{binary() => binary()}}.
 
 %% @private
--spec init(options()) -> {ok, state()} | {stop, {shutdown, binary()}}.
+-spec init(map()) -> {ok, state()} | {stop, {shutdown, binary()}}.
 init(Options) ->
     Binary = maps:get(binary, Options, os:getenv("HSTREAM_SERVER_BINARY", "hstream-server")),
     case os:find_executable(unicode:characters_to_list(Binary)) of

@@ -4,13 +4,15 @@
 %% record that is being handled, so that a trace passes through a service that creates no spans.
 -module(hstreamdb_trace_context).
 
--export([inject/1, with_parent/2, traceparent/1]).
+-export([inject/1, with_parent/2, traceparent/1, current_parent/0]).
 
 -define(CURRENT, '$hstreamdb_trace_context').
 -define(PARENT, <<"traceparent">>).
 -define(STATE, <<"tracestate">>).
 %% The global propagator might use another format, or add baggage.
 -define(PROPAGATOR, otel_propagator_trace_context).
+%% OpenTelemetry sets these in the logger metadata, and does not remove them when it detaches a context.
+-define(LOGGED, [otel_trace_id, otel_span_id, otel_trace_flags]).
 
 %% Adds the current context to the records that have none.
 -spec inject([hstreamdb:record()]) -> [hstreamdb:record()].
@@ -28,6 +30,10 @@ inject(Context, {Key, Payload, Attributes} = Record) ->
         _ -> Record
     end.
 
+%% Returns the current `traceparent', if there is one.
+-spec current_parent() -> [binary()].
+current_parent() -> [Parent || {?PARENT, Parent} <- current()].
+
 current() ->
     case {erlang:module_loaded(opentelemetry), get(?CURRENT)} of
         {true, _} -> hstreamdb_optional:call(otel_propagator_text_map, inject, [?PROPAGATOR, []]);
@@ -38,9 +44,20 @@ current() ->
 %% Calls `Function' with the record's context as the current one.
 -spec with_parent(hstreamdb:received(), fun(() -> Result)) -> Result.
 with_parent(#{attributes := Attributes} = Record, Function) ->
-    case traceparent(Record) of
-        undefined -> Function();
-        _ -> with(erlang:module_loaded(opentelemetry), maps:to_list(maps:with([?PARENT, ?STATE], Attributes)), Function)
+    Logged = maps:with(?LOGGED, logger_metadata()),
+    try
+        case traceparent(Record) of
+            undefined -> Function();
+            _ -> with(erlang:module_loaded(opentelemetry), maps:to_list(maps:with([?PARENT, ?STATE], Attributes)), Function)
+        end
+    after
+        logger:set_process_metadata(maps:merge(maps:without(?LOGGED, logger_metadata()), Logged))
+    end.
+
+logger_metadata() ->
+    case logger:get_process_metadata() of
+        undefined -> #{};
+        Metadata -> Metadata
     end.
 
 with(true, Context, Function) ->

@@ -112,7 +112,7 @@ invalid_records_name_the_field_test() ->
             hstreamdb:value(record(#{lines => [undefined, #{x => Value}]}, structured), #{lines => [{optional, #{x => Type}}]})
         )
      || {Type, Value, Reason} <- [
-            {integer, <<"1">>, "expected the type integer"},
+            {integer, <<"one">>, "expected the type integer"},
             {integer, 1.5, "expected"},
             {integer, {decimal, <<"1.5">>}, "expected"},
             {string, undefined, "a value is required"},
@@ -133,7 +133,7 @@ invalid_values_name_the_field_test() ->
             {structured, #{a => [1, #{b => self()}]}, "field \"a\\[1\\]\\.b\": .*Pid"},
             {structured, #{a => <<255>>}, "field \"a\": .*not UTF-8"},
             {structured, #{a => {date, {2026, 2, 30}}}, "field \"a\""},
-            {structured, #{a => 1 bsl 200}, "field \"a\""},
+            {structured, #{a => 1 bsl 300000}, "field \"a\": .*too many digits"},
             {structured, #{a => [1 | 2]}, "improper"},
             {structured, #{a => 1, <<"a">> => 2}, "keys"},
             {structured, #{a => Deep(100000, 1)}, "too deeply"},

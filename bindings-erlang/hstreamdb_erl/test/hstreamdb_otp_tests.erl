@@ -32,7 +32,7 @@ otp_test_() ->
                 {timeout, 60, {spawn, {Name, fun() -> Test(Server) end}}}
              || {Name, Test} <- [
                     {"a supervisor holds a client and a producer", fun supervised_producer/1},
-                    {"calls to a producer that is not open exit with noproc", fun not_open/1},
+                    {"calls to a producer that is not open fail after its timeout", fun not_open/1},
                     {"a producer crash does not restart its siblings", fun crash_of_one/1},
                     {"a handler gets records and its batch is acknowledged", fun handler/1},
                     {"a failed batch is retried", fun failed_handler/1},
@@ -89,11 +89,11 @@ supervised_producer(Server) ->
 
 not_open(_Server) ->
     {ok, Supervisor} = hstreamdb_test_sup:start_link([
-        hstreamdb_producer:child_spec(#{name => waiting, client => nobody, stream => "s"})
+        hstreamdb_producer:child_spec(#{name => waiting, client => nobody, stream => "s", options => #{delivery_timeout_ms => 10}})
     ]),
-    ?assertExit({noproc, _}, hstreamdb:append(waiting, "k", "x")),
-    ?assertExit({noproc, _}, hstreamdb:append_async(waiting, [{"k", "x"}])),
-    ?assertExit({noproc, _}, hstreamdb:flush(waiting)),
+    ?assertMatch({error, #{kind := unavailable}}, hstreamdb:append(waiting, "k", "x")),
+    ?assertMatch({error, #{kind := unavailable}}, hstreamdb:append_async(waiting, [{"k", "x"}])),
+    ?assertMatch({error, #{kind := unavailable}}, hstreamdb:flush(waiting)),
     stop(Supervisor).
 
 crash_of_one(Server) ->

@@ -70,10 +70,9 @@ refusals(Client) ->
         refused("parameter \\$2\\.a\\[0\\].*" ++ Reason, hstreamdb:query(Client, "SELECT $1, $2", [1, #{a => [Value]}]))
      || {Value, Reason} <- [
             {self(), "Pid"},
-            {1 bsl 200, "28 digits"},
+            {{decimal, <<"1e9999">>}, "exponent"},
             {<<255>>, "not UTF-8"},
             {{date, {2026, 2, 30}}, "not a valid date"},
-            {#{<<"$date">> => <<"2026-01-02">>}, "type label"},
             {lists:foldl(fun(_, Inner) -> #{a => Inner} end, 1, lists:seq(1, 1000)), "nested deeper"}
         ]
     ],

@@ -151,21 +151,20 @@ published(Server) ->
 
 %% Invalid options do not crash the process; it logs the problem.
 wrong_options(Server) ->
+    process_flag(trap_exit, true),
     Url = hstreamdb_server:url(Server),
     [
         begin
             {ok, Process} = hstreamdb_connection:start_link(#{name => wrong, url => Url, options => Options}),
             Line = wrong_line(),
             ?assertNotEqual(nomatch, string:find(Line, Named)),
-            Status = sys:get_status(Process),
-            unlink(Process),
-            exit(Process, kill),
-            hstreamdb_server:eventually(fun() -> undefined =:= hstreamdb_names:whereis_name(wrong) end),
-            Status
+            receive
+                {'EXIT', Process, {shutdown, _} = Reason} -> Reason
+            end
         end
      || {Options, Named} <- [
             {#{password => {?SECRET}}, "password"},
-            {[{password, ?SECRET}], "badmap"},
+            {[{password, ?SECRET}, tls], "badmap"},
             {#{token_provider => ?SECRET}, "token_provider"},
             {#{pasword => ?SECRET}, "pasword"}
         ]

@@ -87,7 +87,7 @@ large_records_leave_the_normal_scheduler_test() ->
         begin
             ?assertEqual(busy, hstreamdb_nif:hrecord_encode_small(Fields)),
             {ok, Payload} = hstreamdb:hrecord_encode(Fields),
-            ?assertEqual(busy, hstreamdb_nif:hrecord_decode_small(Payload, false)),
+            ?assertEqual(busy, hstreamdb_nif:hrecord_decode_small(Payload, plain)),
             ?assertEqual({ok, Fields}, hstreamdb:hrecord_decode(Payload))
         end
      || Value <- [lists:seq(1, 1000), binary:copy(<<"x">>, 100000)], Fields <- [#{<<"a">> => Value}]

@@ -70,17 +70,7 @@ consumer(Name, More) ->
 %% Each child with its process.
 processes(Supervisor) -> lists:sort([{Id, Process} || {Id, Process, _, _} <- supervisor:which_children(Supervisor)]).
 
-%% Appends as soon as the name resolves to a producer.
-append(Producer, Payload) ->
-    hstreamdb_server:eventually(fun() ->
-        try hstreamdb:append(Producer, "k", Payload) of
-            {ok, _} -> ok;
-            %% It was opened with the client that has just ended.
-            {error, #{kind := closed}} -> false
-        catch
-            exit:{noproc, _} -> false
-        end
-    end).
+append(Producer, Payload) -> element(1, hstreamdb:append(Producer, "k", Payload)).
 
 %% Log lines come as messages.
 listen() ->

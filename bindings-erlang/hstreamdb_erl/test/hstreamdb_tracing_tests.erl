@@ -17,6 +17,8 @@
 span(Name, Metadata, Function) ->
     Test = persistent_term:get(?MODULE),
     Test ! {event, {Name ++ [start], Metadata}},
+    %% Like a handler that starts a span.
+    [put(otel, Span) || Span <- [get(next_span)], Span =/= undefined],
     try Function() of
         {Result, Final} ->
             Test ! {event, {Name ++ [stop], Final}},
@@ -29,7 +31,9 @@ span(Name, Metadata, Function) ->
 
 inject(otel_propagator_trace_context, []) -> [Pair || is_list(get(otel)), Pair <- get(otel)].
 
-extract(otel_propagator_trace_context, Carrier) -> put(otel, Carrier).
+extract(otel_propagator_trace_context, Carrier) ->
+    logger:update_process_metadata(#{otel_trace_id => traced}),
+    put(otel, Carrier).
 
 detach(Token) -> put(otel, Token).
 
@@ -67,7 +71,8 @@ tracing_test_() ->
         {"a handler's appends continue the trace of its record", fun(Url) -> continued(Url, true, ?CONTEXT) end},
         {"without the option, a handler's appends carry no trace context", fun(Url) -> continued(Url, false, #{}) end},
         {"OpenTelemetry holds the context if it is loaded", fun opentelemetry/1},
-        {"appends and handler calls emit telemetry events", fun telemetry/1}
+        {"appends and handler calls emit telemetry events", fun telemetry/1},
+        {"a record gets the span that a handler of the event has started", fun started_span/1}
     ]).
 
 attributes(Queue, Stream, Count) -> [Attributes || #{attributes := Attributes} <- read(Queue, Stream, Count)].
@@ -95,9 +100,11 @@ opentelemetry(Url) ->
         Test = self(),
         start(Queue, #{}, fun(_Record) ->
             Test ! {context, maps:from_list(inject(otel_propagator_trace_context, []))},
+            Test ! {logged, is_map_key(otel_trace_id, logger:get_process_metadata())},
             ok
         end),
         ?assertEqual([?CONTEXT, Other, ?CONTEXT, #{}], [await(context) || _ <- lists:seq(1, 4)]),
+        ?assertEqual([true, true, true, false], [await(logged) || _ <- lists:seq(1, 4)]),
         finish(Queue)
     end).
 
@@ -114,10 +121,23 @@ telemetry(Url) ->
         Expect(send, #{stream => Name, count => 1, traceparent => ?PARENT}, stop, #{result => ok}),
         {error, Error} = hstreamdb:append_many(Client, "missing", [{"k", "a"}, {"k", "b"}]),
         Expect(send, #{stream => <<"missing">>, count => 2}, stop, #{result => error, error => Error}),
+        {error, Refusal} = hstreamdb:append_many(Client, Name, [{"k", none}], #{codec => structured}),
+        Expect(send, #{stream => Name, count => 1}, stop, #{result => error, error => Refusal}),
         {ok, _} = hstreamdb:append(Producer, "k", "raise"),
         Expect(send, #{stream => Name, count => 1}, stop, #{result => ok}),
         start(Queue, #{}, fun(#{payload := <<"ok">>}) -> ok end),
-        Expect(process, #{subscription => Name, count => 1, traceparent => ?PARENT}, stop, #{result => ok}),
-        Expect(process, #{subscription => Name, count => 1}, exception, #{reason => function_clause}),
+        Expect(process, #{subscription => Name, stream => Name, count => 1, traceparent => ?PARENT}, stop, #{result => ok}),
+        Expect(process, #{subscription => Name, stream => Name, count => 1}, exception, #{reason => function_clause}),
         finish(Queue)
     end).
+
+started_span(Url) ->
+    #{client := Client, name := Name} = Queue = new(Url, #{tracing => true}, #{}),
+    persistent_term:put(?MODULE, self()),
+    with_modules(#{telemetry => [{span, 3}], opentelemetry => [], otel_propagator_text_map => [{inject, 2}]}, fun() ->
+        put(next_span, maps:to_list(?CONTEXT)),
+        hstreamdb_queue:append(Queue, [<<"x">>])
+    end),
+    ?assertMatch([{[_, send, start], _}, {[_, send, stop], #{traceparent := ?PARENT}}], [await(event), await(event)]),
+    ?assertEqual([?CONTEXT], attributes(Queue, Name, 1)),
+    ok = hstreamdb:close(Client).

@@ -17,8 +17,8 @@ mod atoms {
     rustler::atoms! { ok, error, busy }
 }
 
-/// No date, time or decimal has a longer text.
-const MAX_TEXT_BYTES: usize = 128;
+/// The longest text that is parsed. It fits the largest integer that is encoded.
+const MAX_TEXT_BYTES: usize = 100_000;
 
 /// Encodes a small map. Returns `busy` for a large one.
 #[rustler::nif]

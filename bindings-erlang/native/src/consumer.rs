@@ -442,6 +442,12 @@ fn drain<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>, timeout_ms: 
     })
 }
 
+/// Returns the stream of the subscription, or `nil` if no node has described it yet.
+#[rustler::nif]
+fn consumer_stream(consumer: ResourceArc<ConsumerResource>) -> Option<String> {
+    consumer.get().ok()?.stream_name()
+}
+
 /// Returns the consumer's name, state and counters.
 #[rustler::nif]
 fn consumer_info<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>) -> Term<'a> {

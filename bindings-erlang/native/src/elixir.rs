@@ -1,5 +1,7 @@
 //! Converts Elixir structs that represent one value: dates, times, decimals and sets.
 
+use crate::digits::{integer_digits, is_huge};
+use hstreamdb::{SqlValue, bindings::decimal_parameter};
 use rustler::{Atom, Decoder, MapIterator, Term};
 
 mod atoms {
@@ -52,7 +54,7 @@ pub fn content(map: Term<'_>) -> Option<Result<Content<'_>, &'static str>> {
         return Some(
             decimal(map)
                 .map(|text| Content::Text(Scalar::Decimal, text))
-                .ok_or("the Decimal is not finite, or has more than 38 digits"),
+                .ok_or("the Decimal is not finite, or has too many digits"),
         );
     } else if name == atoms::map_set() {
         return Some(
@@ -107,14 +109,16 @@ fn zone(map: Term<'_>) -> Option<String> {
 /// Formats a decimal as in `1.10`. Uses an exponent if that is positive or below -38.
 fn decimal(map: Term<'_>) -> Option<String> {
     let sign = if field::<i8>(map, atoms::sign())? < 0 { "-" } else { "" };
-    let (coefficient, exponent): (u128, i32) = (field(map, atoms::coef())?, field(map, atoms::exp())?);
-    Some(match exponent {
-        0 => format!("{sign}{coefficient}"),
-        -38..0 => {
-            let scale = exponent.unsigned_abs();
-            let unit = 10_u128.pow(scale);
-            format!("{sign}{}.{:02$}", coefficient / unit, coefficient % unit, scale as usize)
-        }
-        _ => format!("{sign}{coefficient}E{exponent:+}"),
-    })
+    let coefficient = integer_digits(field(map, atoms::coef())?).filter(|digits| !digits.starts_with('-'))?;
+    let exponent: i32 = field(map, atoms::exp())?;
+    let text = format!("{sign}{coefficient}E{exponent:+}");
+    match (-38..=0).contains(&exponent).then(|| decimal_parameter(&text)) {
+        Some(Ok(SqlValue::Decimal(digits))) => Some(digits),
+        _ => Some(text),
+    }
+}
+
+/// Whether the map is a decimal that is too large to format on a normal scheduler.
+pub fn is_huge_decimal(map: Term<'_>) -> bool {
+    field(map, atoms::coef()).is_some_and(is_huge)
 }

@@ -1,8 +1,13 @@
 //! NIFs that convert between maps and the payloads of structured records.
 
 use crate::{
-    binaries::binary_term, budget::Budget, errors::error_term, map_decoder::decode_map,
-    map_encoder::encode_map, records::payload_from, reply::start,
+    binaries::binary_term,
+    budget::Budget,
+    errors::error_term,
+    map_decoder::{Form, decode_map},
+    map_encoder::encode_map,
+    records::payload_from,
+    reply::start,
 };
 use rustler::{Binary, Encoder, Env, Term};
 
@@ -34,26 +39,26 @@ fn hrecord_encode<'a>(env: Env<'a>, fields: Term<'a>) -> Term<'a> {
     }
 }
 
-/// Decodes a small payload. Returns `busy` for a large one. With `native`, type labels become native values.
+/// Decodes a small payload. Returns `busy` for a large one.
 #[rustler::nif]
-fn hrecord_decode_small<'a>(env: Env<'a>, payload: Binary<'a>, native: bool) -> Term<'a> {
+fn hrecord_decode_small<'a>(env: Env<'a>, payload: Binary<'a>, form: Form) -> Term<'a> {
     if payload.len() > MAX_SMALL_BYTES {
         return atoms::busy().encode(env);
     }
     // Without this, a loop of calls would run for tens of milliseconds before the process yields.
     rustler::schedule::consume_timeslice(env, 1 + (payload.len() / 256) as i32);
-    decoded(env, &payload, native)
+    decoded(env, &payload, form)
 }
 
 /// Decodes a payload on the runtime, because deep nesting could overflow a dirty scheduler's stack.
 #[rustler::nif(schedule = "DirtyCpu")]
-fn hrecord_decode<'a>(env: Env<'a>, payload: Binary<'a>, native: bool) -> Term<'a> {
+fn hrecord_decode<'a>(env: Env<'a>, payload: Binary<'a>, form: Form) -> Term<'a> {
     let payload = payload.to_vec();
-    start(env, async move { Ok(payload) }, move |env, payload| decoded(env, &payload, native))
+    start(env, async move { Ok(payload) }, move |env, payload| decoded(env, &payload, form))
 }
 
-fn decoded<'a>(env: Env<'a>, payload: &[u8], native: bool) -> Term<'a> {
-    match decode_map(env, payload, native) {
+fn decoded<'a>(env: Env<'a>, payload: &[u8], form: Form) -> Term<'a> {
+    match decode_map(env, payload, form) {
         Ok(fields) => (atoms::ok(), fields).encode(env),
         Err(error) => error_term(env, &error),
     }

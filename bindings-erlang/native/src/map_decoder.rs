@@ -9,7 +9,7 @@ use hstreamdb::{
     RecordId, SqlValue,
     bindings::{StructDecoder, Token},
 };
-use rustler::{Encoder, Env, Term, types::atom};
+use rustler::{Encoder, Env, NifUnitEnum, Term, types::atom};
 use serde_json::Value as Json;
 use std::{cell::RefCell, slice::Iter};
 
@@ -22,18 +22,34 @@ thread_local! {
     static DECODER: RefCell<StructDecoder> = RefCell::default();
 }
 
-/// Decodes a payload to a map with binary keys. With `native`, type labels become native values.
+/// The terms that type labels become.
+#[derive(Clone, Copy, PartialEq, Eq, NifUnitEnum)]
+pub enum Form {
+    /// Maps, as they are stored.
+    Plain,
+    /// Native values.
+    Native,
+    /// Native values, with each time and timestamp as `{precise, Value, Digits}`. `Digits` is the length of its fraction.
+    Precise,
+}
+
+/// Returns the length of the fraction in the text of a time.
+pub fn fraction_digits(text: &str) -> usize {
+    text.split_once('.').map_or(0, |(_, fraction)| fraction.bytes().take_while(u8::is_ascii_digit).count())
+}
+
+/// Decodes a payload to a map with binary keys.
 ///
 /// # Errors
 /// `Codec` if the payload is not a structured record.
-pub fn decode_map<'a>(env: Env<'a>, payload: &[u8], native: bool) -> hstreamdb::Result<Term<'a>> {
+pub fn decode_map<'a>(env: Env<'a>, payload: &[u8], form: Form) -> hstreamdb::Result<Term<'a>> {
     let decode = |decoder: &mut StructDecoder| {
         decoder.decode(NO_ID, payload, |tokens| match tokens {
             // The record itself is never a label.
-            [Token::Object(fields), rest @ ..] if native => {
-                object_term::<true>(env, *fields, &mut rest.iter())
+            [Token::Object(fields), rest @ ..] if form != Form::Plain => {
+                object_term::<true>(env, form, *fields, &mut rest.iter())
             }
-            _ => next_term::<false>(env, &mut tokens.iter()),
+            _ => next_term::<false>(env, form, &mut tokens.iter()),
         })
     };
     if payload.len() > MAX_RETAINED_BYTES {
@@ -44,25 +60,37 @@ pub fn decode_map<'a>(env: Env<'a>, payload: &[u8], native: bool) -> hstreamdb::
 
 fn object_term<'a, const NATIVE: bool>(
     env: Env<'a>,
+    form: Form,
     fields: usize,
     tokens: &mut Iter<'_, Token<'_>>,
 ) -> Term<'a> {
-    map(env, (0..fields).map(|_| (next_term::<NATIVE>(env, tokens), next_term::<NATIVE>(env, tokens))))
+    map(
+        env,
+        (0..fields).map(|_| (next_term::<NATIVE>(env, form, tokens), next_term::<NATIVE>(env, form, tokens))),
+    )
 }
 
-fn next_term<'a, const NATIVE: bool>(env: Env<'a>, tokens: &mut Iter<'_, Token<'_>>) -> Term<'a> {
+fn next_term<'a, const NATIVE: bool>(env: Env<'a>, form: Form, tokens: &mut Iter<'_, Token<'_>>) -> Term<'a> {
     match tokens.next().copied() {
         Some(Token::Object(fields)) => {
             if NATIVE
                 && fields == 1
+                && let label = tokens.as_slice()
                 && let Some(value) = take_label(tokens)
             {
-                return native_term(env, &mut Names::new(env), value);
+                let has_fraction = matches!(value, SqlValue::Time(_) | SqlValue::Timestamp(_));
+                let term = native_term(env, &mut Names::new(env), value);
+                return match label {
+                    [_, Token::Text(text), ..] if has_fraction && form == Form::Precise => {
+                        (Form::Precise, term, fraction_digits(text)).encode(env)
+                    }
+                    _ => term,
+                };
             }
-            object_term::<NATIVE>(env, fields, tokens)
+            object_term::<NATIVE>(env, form, fields, tokens)
         }
         Some(Token::List(items)) => {
-            (0..items).map(|_| next_term::<NATIVE>(env, tokens)).collect::<Vec<_>>().encode(env)
+            (0..items).map(|_| next_term::<NATIVE>(env, form, tokens)).collect::<Vec<_>>().encode(env)
         }
         Some(Token::Name(text) | Token::Text(text)) => binary_term(env, text.as_bytes()),
         Some(Token::Bool(value)) => value.encode(env),

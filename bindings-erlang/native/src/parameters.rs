@@ -1,19 +1,15 @@
 //! Converts terms to the parameters of a query.
 
 use crate::{
-    elixir::{self, Content, Scalar},
-    row_values::tags,
+    elixir::{self, Content},
+    scalars::{integer_of, refuse, struct_of, tuple_of},
     value::value_from,
 };
 use hstreamdb::{
-    Error, ErrorKind, Interval, Parameters, SqlValue,
-    bindings::{
-        Converted, FieldPath, MAX_PARAMETER_DEPTH, Value,
-        chrono::{NaiveDate, NaiveDateTime, NaiveTime, Timelike as _},
-        decimal_parameter, integer_parameter, named_parameters, positional_parameters,
-    },
+    Error, ErrorKind, Parameters, SqlValue,
+    bindings::{Converted, MAX_PARAMETER_DEPTH, Value, named_parameters, positional_parameters},
 };
-use rustler::{Atom, Binary, MapIterator, Term, TermType};
+use rustler::{MapIterator, Term, TermType};
 
 /// Converted values that the core has not validated yet.
 pub enum Given {
@@ -47,10 +43,6 @@ impl Given {
     }
 }
 
-fn refuse(reason: impl Into<String>) -> Converted {
-    Err((FieldPath::default(), reason.into()))
-}
-
 fn field_of(key: Term<'_>, value: Term<'_>, depth: usize) -> (String, Converted) {
     match key.decode().or_else(|_| key.atom_to_string()) {
         Ok(name) => (name, convert(value, depth)),
@@ -80,11 +72,8 @@ fn convert(term: Term<'_>, depth: usize) -> Converted {
 /// Converts a term that is neither a list nor a map.
 pub fn scalar_of(term: Term<'_>) -> Converted {
     match term.get_type() {
-        TermType::Tuple => tuple_of(term).unwrap_or_else(|| {
-            refuse("the tuple is not a valid date, time, timestamp, interval, decimal or bytes value")
-        }),
-        // An integer beyond 128 bits is refused like any that is too large.
-        TermType::Integer => integer_parameter(&term.decode().unwrap_or(i128::MAX).to_string()),
+        TermType::Tuple => tuple_of(term),
+        TermType::Integer => integer_of(term),
         _ => match value_from(term) {
             Ok(Value::Null) => Ok(SqlValue::Null),
             Ok(Value::Bool(truth)) => Ok(truth.into()),
@@ -113,55 +102,4 @@ fn object_of(map: Term<'_>, depth: usize) -> Converted {
         fields.push((name, value));
     }
     Ok(SqlValue::Object(fields))
-}
-
-/// Converts the text of an Elixir date, time or decimal.
-pub fn struct_of(scalar: Scalar, text: &str) -> Converted {
-    let parsed = match scalar {
-        Scalar::Decimal => return decimal_parameter(text),
-        Scalar::Date => text.parse().map(SqlValue::Date),
-        Scalar::Time => text.parse().map(SqlValue::Time),
-        Scalar::NaiveDateTime => text.parse::<NaiveDateTime>().map(|time| time.and_utc().into()),
-        Scalar::DateTime => text.parse().map(SqlValue::Timestamp),
-    };
-    parsed.or_else(|_| refuse(format!("{text} is not a valid date or time")))
-}
-
-/// Converts a tagged value, or a `calendar:datetime()`.
-fn tuple_of(tuple: Term<'_>) -> Option<Converted> {
-    let Ok((tag, content)) = tuple.decode::<(Atom, Term<'_>)>() else { return timestamp_of(tuple).map(Ok) };
-    Some(Ok(if tag == tags::date() {
-        date_of(content)?.into()
-    } else if tag == tags::time() {
-        time_of(content)?.into()
-    } else if tag == tags::timestamp() {
-        timestamp_of(content)?
-    } else if tag == tags::interval() {
-        let (months, days, micros) = content.decode().ok()?;
-        Interval { months, days, micros }.into()
-    } else if tag == tags::bytes() {
-        content.decode::<Binary<'_>>().ok()?.to_vec().into()
-    } else if tag == tags::decimal() {
-        return content.decode().ok().map(decimal_parameter);
-    } else {
-        return None;
-    }))
-}
-
-fn timestamp_of(term: Term<'_>) -> Option<SqlValue> {
-    let (date, time) = term.decode().ok()?;
-    Some(date_of(date)?.and_time(time_of(time)?).and_utc().into())
-}
-
-fn date_of(term: Term<'_>) -> Option<NaiveDate> {
-    let (year, month, day) = term.decode().ok()?;
-    NaiveDate::from_ymd_opt(year, month, day)
-}
-
-fn time_of(term: Term<'_>) -> Option<NaiveTime> {
-    let (hour, minute, seconds): (u32, u32, Term<'_>) = term.decode().ok()?;
-    let seconds = seconds.decode::<u32>().map(f64::from).or_else(|_| seconds.decode()).ok()?;
-    let nanos = Some(seconds).filter(|seconds| (0.0..60.0).contains(seconds))?.fract() * 1e9;
-    NaiveTime::from_hms_opt(hour, minute, seconds as u32)?
-        .with_nanosecond((nanos.round() as u32).min(999_999_999))
 }

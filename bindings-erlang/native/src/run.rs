@@ -3,6 +3,7 @@
 use crate::{
     client::ClientResource,
     consumer::{Owner, OwnerSink, attach, delivery_count},
+    errors::error_term,
     options::{options_from, set_all},
     received::record_term,
     reply::runtime,
@@ -128,6 +129,13 @@ fn run<'a>(
         })?;
         Ok(consumer)
     })
+}
+
+/// Validates handler options without starting a consumer.
+#[rustler::nif(schedule = "DirtyCpu")]
+fn check_handling<'a>(env: Env<'a>, handling: Term<'a>) -> Term<'a> {
+    set_all(run_options(), options_from(handling), |to, name, value| to.set(name, value))
+        .map_or_else(|error| error_term(env, &error), |_| atoms::ok().encode(env))
 }
 
 fn run_options() -> RunOptions {

@@ -2,9 +2,12 @@
 
 use crate::{
     budget::{Budget, Declined},
+    digits::is_huge,
     elixir::{self, Content, Scalar},
+    map_decoder::fraction_digits,
     map_encoder::{AtomTexts, MAX_RETAINED_BYTES, text},
-    parameters::{scalar_of, struct_of},
+    parameters::scalar_of,
+    scalars::{integer_of, struct_of},
 };
 use hstreamdb::{
     SqlValue,
@@ -17,6 +20,9 @@ use std::cell::RefCell;
 mod atoms {
     rustler::atoms! { struct_name = "__struct__" }
 }
+
+/// Exceeds the budget of a normal scheduler.
+const HUGE_NUMBER_COST: usize = 1 << 20;
 
 thread_local! {
     static ENCODER: RefCell<(StructEncoder, AtomTexts)> = RefCell::new((StructEncoder::default(), AtomTexts::new()));
@@ -122,8 +128,9 @@ impl TypedEncoder<'_> {
     }
 
     fn value(&mut self, term: Term<'_>) -> Result<(), Refusal> {
-        self.budget.spend(content_bytes(term))?;
-        match term.get_type() {
+        let term_type = term.get_type();
+        self.budget.spend(cost(term, term_type))?;
+        match term_type {
             TermType::List => {
                 let mut rest = term;
                 self.list(std::iter::from_fn(|| {
@@ -135,17 +142,22 @@ impl TypedEncoder<'_> {
             }
             TermType::Map => match elixir::content(term).transpose().map_err(Refusal::of)? {
                 Some(Content::Text(Scalar::NaiveDateTime, text)) => self.scalar(&SqlValue::Text(text)),
+                Some(Content::Text(scalar @ (Scalar::Time | Scalar::DateTime), text)) => {
+                    self.label(&with_precision(&struct_of(scalar, &text)?, fraction_digits(&text)))
+                }
                 Some(Content::Text(scalar, text)) => self.scalar(&struct_of(scalar, &text)?),
                 Some(Content::Items(entries)) => self.list(entries.map(|(item, _)| item)),
                 None => self.check_depth().and_then(|()| self.object(term)),
             },
-            _ => {
-                if let Ok(text) = term.decode::<&str>() {
+            TermType::Integer => self.scalar(&integer_of(term)?),
+            TermType::Binary => match term.decode::<&str>() {
+                Ok(text) => {
                     self.wire.text(text);
-                    return Ok(());
+                    Ok(())
                 }
-                self.scalar(&term.decode().map(SqlValue::Integer).or_else(|_| scalar_of(term))?)
-            }
+                Err(_) => self.scalar(&scalar_of(term)?),
+            },
+            _ => self.scalar(&scalar_of(term)?),
         }
     }
 
@@ -180,8 +192,27 @@ impl TypedEncoder<'_> {
     }
 }
 
-/// The size of a binary, also in a tagged value such as `{bytes, Binary}`.
-fn content_bytes(term: Term<'_>) -> usize {
-    let content = term.decode::<(Term<'_>, Term<'_>)>().map_or(term, |(_, content)| content);
-    content.decode::<Binary<'_>>().map_or(0, |binary| binary.len())
+/// The label of a time or a timestamp, with this many digits in its fraction. Elixir compares the precision too.
+fn with_precision(value: &SqlValue, digits: usize) -> Json {
+    let mut label = value.to_labelled();
+    if let Some(Json::String(text)) = label.as_object_mut().and_then(|fields| fields.values_mut().next()) {
+        let (time, zone) = text.strip_suffix('Z').map_or((text.as_str(), ""), |time| (time, "Z"));
+        let (whole, fraction) = time.split_once('.').unwrap_or((time, ""));
+        if digits > 0 {
+            *text = format!("{whole}.{fraction:0<digits$.digits$}{zone}");
+        }
+    }
+    label
+}
+
+/// The work for a term without its items, in bytes.
+fn cost(term: Term<'_>, term_type: TermType) -> usize {
+    let size = |term: Term<'_>| term.decode::<Binary<'_>>().map_or(0, |binary| binary.len());
+    match term_type {
+        TermType::Binary => size(term),
+        TermType::Tuple => term.decode::<(Term<'_>, Term<'_>)>().map_or(0, |(_, content)| size(content)),
+        TermType::Integer if is_huge(term) => HUGE_NUMBER_COST,
+        TermType::Map if elixir::is_huge_decimal(term) => HUGE_NUMBER_COST,
+        _ => 0,
+    }
 }

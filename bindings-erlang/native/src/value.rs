@@ -5,6 +5,7 @@ use crate::{
     errors::error_map,
     ids::id_term,
     maps::map,
+    scalars::{integer_of, tuple_of},
 };
 use bytes::Bytes;
 use hstreamdb::{
@@ -22,6 +23,9 @@ mod atoms {
 
 /// Maximum nesting of lists and maps. It exceeds the limit of structured records; a scheduler's stack has 320 KiB.
 const MAX_DEPTH: usize = 32;
+/// The tags of atoms in the external term format.
+const UTF8_ATOM: u8 = 118;
+const SMALL_UTF8_ATOM: u8 = 119;
 
 /// Encodes a value. Struct field names and words become atoms, and strings become binaries.
 pub fn value_term<'a>(env: Env<'a>, value: Value) -> Term<'a> {
@@ -89,15 +93,15 @@ fn float_term(env: Env<'_>, number: f64) -> Term<'_> {
 /// # Errors
 /// `InvalidArgument`, with the field, for an unsupported term such as a pid.
 pub fn value_from(term: Term<'_>) -> Result<Value, Error> {
-    nested(term, 0).map_err(|refusal| error_of("call", &refusal))
+    nested::<false>(term, 0).map_err(|refusal| error_of("call", &refusal))
 }
 
-/// The JSON of a structured record.
+/// The JSON of a structured record. Tagged values, and integers that are not accepted otherwise, get type labels.
 ///
 /// # Errors
 /// As [`value_from`], and for values that JSON would change, such as a binary that is not UTF-8.
 pub fn json_from(term: Term<'_>) -> Result<Json, Error> {
-    let checked = nested(term, 0).and_then(|value| value.check_json().map(|()| value.into()));
+    let checked = nested::<true>(term, 0).and_then(|value| value.check_json().map(|()| value.into()));
     checked.map_err(|refusal| error_of("encode hrecord", &refusal))
 }
 
@@ -108,46 +112,63 @@ fn error_of(operation: &'static str, (path, reason): &Refusal) -> Error {
     Error::new(ErrorKind::InvalidArgument, operation).with_message(path.describe(reason))
 }
 
-fn nested(term: Term<'_>, depth: usize) -> Result<Value, Refusal> {
+fn nested<const LABELS: bool>(term: Term<'_>, depth: usize) -> Result<Value, Refusal> {
     if depth > MAX_DEPTH {
         return Err(refuse(format!("lists and maps are nested deeper than {MAX_DEPTH}")));
     }
     match term.get_type() {
         TermType::Atom => atom_value(term),
+        TermType::Integer if LABELS => {
+            integer_value(term).or_else(|_| Ok(Value::Json(integer_of(term)?.to_labelled())))
+        }
         TermType::Integer => integer_value(term),
         TermType::Float => term.decode().map(Value::Number).map_err(|_| refuse("a float is malformed")),
-        TermType::Binary => text_value(term),
+        TermType::Binary => match text_value(term)? {
+            Value::Bytes(_) if LABELS => {
+                Err(refuse("the binary is not UTF-8; write {bytes, Binary} for a BYTEA"))
+            }
+            value => Ok(value),
+        },
         TermType::List => {
             let items = term.list_length().and_then(|_| term.decode::<ListIterator<'_>>());
-            list_value(items.map_err(|_| refuse("a list is improper"))?, depth)
+            list_value::<LABELS>(items.map_err(|_| refuse("a list is improper"))?, depth)
         }
         TermType::Map => match elixir::content(term).transpose().map_err(refuse)? {
             Some(Content::Text(_, text)) => Ok(Value::Text(text)),
-            Some(Content::Items(entries)) => list_value(entries.map(|(member, _)| member), depth),
-            None => map_value(term, depth),
+            Some(Content::Items(entries)) => list_value::<LABELS>(entries.map(|(member, _)| member), depth),
+            None => map_value::<LABELS>(term, depth),
         },
+        TermType::Tuple if LABELS => {
+            tuple_value(term).or_else(|_| Ok(Value::Json(tuple_of(term)?.to_labelled())))
+        }
         TermType::Tuple => tuple_value(term),
         other => Err(refuse(format!("a value of the type {other:?} is not accepted"))),
     }
 }
 
-fn list_value<'a>(items: impl Iterator<Item = Term<'a>>, depth: usize) -> Result<Value, Refusal> {
+fn list_value<'a, const LABELS: bool>(
+    items: impl Iterator<Item = Term<'a>>,
+    depth: usize,
+) -> Result<Value, Refusal> {
     let mut values = Vec::new();
     for item in items {
-        values.push(nested(item, depth + 1).map_err(|(path, reason)| (path.in_item(values.len()), reason))?);
+        values.push(
+            nested::<LABELS>(item, depth + 1)
+                .map_err(|(path, reason)| (path.in_item(values.len()), reason))?,
+        );
     }
     Ok(Value::List(values))
 }
 
-fn map_value(map: Term<'_>, depth: usize) -> Result<Value, Refusal> {
+fn map_value<const LABELS: bool>(map: Term<'_>, depth: usize) -> Result<Value, Refusal> {
     let mut pairs = Vec::new();
     for (key, value) in MapIterator::new(map).into_iter().flatten() {
-        let key = match nested(key, depth + 1)? {
+        let key = match nested::<false>(key, depth + 1)? {
             // As a key, `nil` is a name like any other.
             Value::Null => atom_text(key)?,
             key => key,
         };
-        match nested(value, depth + 1) {
+        match nested::<LABELS>(value, depth + 1) {
             Ok(value) => pairs.push((key, value)),
             Err((path, reason)) => {
                 let name = Json::from(key);
@@ -170,9 +191,15 @@ fn atom_value(term: Term<'_>) -> Result<Value, Refusal> {
 }
 
 fn atom_text(term: Term<'_>) -> Result<Value, Refusal> {
-    term.atom_to_string()
-        .map(Value::Text)
-        .map_err(|_| refuse("the atom is not Latin-1; write it as a binary"))
+    // Before OTP 26, the VM gives an atom beyond Latin-1 only in the external term format.
+    let unicode = || match term.to_binary().as_slice() {
+        [_, SMALL_UTF8_ATOM, _, text @ ..] | [_, UTF8_ATOM, _, _, text @ ..] => {
+            String::from_utf8(text.to_vec()).ok()
+        }
+        _ => None,
+    };
+    let text = term.atom_to_string().ok().or_else(unicode);
+    text.map(Value::Text).ok_or_else(|| refuse("the atom is malformed"))
 }
 
 fn integer_value(term: Term<'_>) -> Result<Value, Refusal> {

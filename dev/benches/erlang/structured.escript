@@ -1,6 +1,7 @@
 #!/usr/bin/env escript
 %%! +sbwt none +sbwtdcpu none +sbwtdio none
-%% Appends and consumes maps of six fields, as structured records and as JSON text: escript structured.escript URL RECORDS.
+%% Appends and consumes maps of six fields, as structured records and as JSON text, without and with validation:
+%% escript structured.escript URL RECORDS.
 %% It prints records per second and this VM's CPU microseconds per record for each workload, as JSON.
 %% Scheduler busy-waiting is off, because it would count as the client's CPU use.
 -mode(compile).
@@ -15,7 +16,7 @@
 -define(WAIT_MS, 60000).
 
 main([Url, Records]) ->
-    Codecs = [{"", structured()}, {"json_", json()}],
+    Codecs = [{"", structured()}, {"json_", json()}, {"codec_", codec()}, {"library_", library()}],
     Count = list_to_integer(Records),
     {ok, Client} = hstreamdb:connect(Url),
     _ = works(Client, Codecs, min(Count, ?WARM_UP)),
@@ -26,14 +27,36 @@ main(_) ->
     fail("usage: escript structured.escript URL RECORDS").
 
 structured() ->
-    Decode = fun(Payload) ->
+    Decode = fun(#{payload := Payload}) ->
         {ok, Fields} = hstreamdb:hrecord_decode(Payload),
         Fields
     end,
-    {fun(Fields) -> Fields end, Decode}.
+    #{encode => fun(Fields) -> Fields end, decode => Decode, options => #{}, keys => binary}.
+
+json() ->
+    {Encode, Decode} = json_library(),
+    #{encode => Encode, decode => fun(#{payload := Payload}) -> Decode(Payload) end, options => #{}, keys => binary}.
+
+codec() ->
+    Schema = #{id => integer, user => string, item => string, price => float, quantity => integer, paid => boolean},
+    Decode = fun(Record) ->
+        {ok, Value} = hstreamdb:value(Record),
+        Value
+    end,
+    #{encode => fun(Value) -> Value end, decode => Decode, options => #{codec => Schema}, keys => atom}.
+
+%% The JSON libraries do not validate, so a clause does it, as in a hand-written decoder.
+library() ->
+    #{decode := Decode} = Json = json(),
+    Json#{decode := fun(Record) -> validated(Decode(Record)) end, keys := atom}.
+
+validated(#{<<"id">> := Id, <<"user">> := User, <<"item">> := Item, <<"price">> := Price, <<"quantity">> := Quantity, <<"paid">> := Paid}) when
+    is_integer(Id), is_binary(User), is_binary(Item), is_number(Price), is_integer(Quantity), is_boolean(Paid)
+->
+    #{id => Id, user => User, item => Item, price => float(Price), quantity => Quantity, paid => Paid}.
 
 %% Prefers jiffy, which is a NIF.
-json() ->
+json_library() ->
     case {code:ensure_loaded(jiffy), code:ensure_loaded(json)} of
         {{module, _}, _} -> {fun jiffy:encode/1, fun(Text) -> jiffy:decode(Text, [return_maps]) end};
         {_, {module, _}} -> {fun(Fields) -> iolist_to_binary(json:encode(Fields)) end, fun json:decode/1};
@@ -60,27 +83,28 @@ works(Client, Codecs, Count) ->
     persistent_term:put({calls, Count}, Calls),
     [{Prefix ++ Name, Figures} || {Prefix, Codec} <- Codecs, {Name, Figures} <- work(Client, Codec, Count)].
 
-work(Client, {Encode, Decode}, Count) ->
+work(Client, #{encode := Encode} = Format, Count) ->
     Many = fun(Producer, Objects) -> [submit(Producer, [{<<>>, Encode(Object)} || Object <- Objects])] end,
     Singly = fun(Producer, Objects) ->
         [submit(Producer, [{User, Encode(Object)}]) || #{user := User} = Object <- Objects]
     end,
-    {Appended, Read} = round_trip(Client, Many, Decode, Count),
-    {AppendedSingly, _} = round_trip(Client, Singly, Decode, Count),
-    [{"append", Appended}, {"append_single", AppendedSingly}, {"read", Read}].
+    {Appended, Read} = round_trip(Client, Many, Format, Count),
+    %% The validating formats append only in calls.
+    Single = [{"append_single", element(1, round_trip(Client, Singly, Format, Count))} || #{keys := binary} <- [Format]],
+    [{"append", Appended}, {"read", Read} | Single].
 
-round_trip(Client, Submit, Decode, Count) ->
+round_trip(Client, Submit, #{options := Options} = Format, Count) ->
     Stream = "erlang-structured-" ++ integer_to_list(erlang:system_time()),
     ok = hstreamdb:create_stream(Client, Stream),
     ok = hstreamdb:create_subscription(Client, Stream, Stream, #{offset => earliest}),
     Appended = measure(Count, fun() ->
-        {ok, Producer} = hstreamdb:producer(Client, Stream),
+        {ok, Producer} = hstreamdb:producer(Client, Stream, Options),
         append(fun(Objects) -> Submit(Producer, Objects) end, persistent_term:get({calls, Count}), []),
         {ok, #{unresolved := 0, failed := 0}} = hstreamdb:close_producer(Producer, ?WAIT_MS)
     end),
     Read = measure(Count, fun() ->
-        {ok, Consumer} = hstreamdb:subscribe(Client, Stream, #{active => 2}),
-        consume(Consumer, Decode, 0, Count),
+        {ok, Consumer} = hstreamdb:subscribe(Client, Stream, Options#{active => 2}),
+        consume(Consumer, Format, 0, Count),
         {ok, #{clean := true}} = hstreamdb:unsubscribe(Consumer, ?WAIT_MS)
     end),
     ok = hstreamdb:delete_stream(Client, Stream, #{force => true}),
@@ -98,26 +122,32 @@ append(Submit, Calls, [Oldest | Rest] = Groups) when Calls =:= []; length(Groups
 append(Submit, [Objects | Calls], Groups) ->
     append(Submit, Calls, Groups ++ [Submit(Objects)]).
 
-consume(_Consumer, _Decode, Count, Count) ->
+consume(_Consumer, _Format, Count, Count) ->
     ok;
-consume(Consumer, Decode, Next, Count) ->
+consume(Consumer, Format, Next, Count) ->
     receive
         {hstreamdb_records, Consumer, #{records := Records} = Batch} ->
-            After = check(Records, Decode, Next),
+            After = check(Records, Format, Next),
             ok = hstreamdb:ack_batch(Batch),
             ok = hstreamdb:set_active(Consumer, 1),
-            consume(Consumer, Decode, After, Count)
+            consume(Consumer, Format, After, Count)
     after ?WAIT_MS -> error({missing_records, Count - Next})
     end.
 
 %% Checks that each record arrives once and in order.
-check([], _Decode, Next) ->
+check([], _Format, Next) ->
     Next;
-check([#{payload := Payload} | Records], Decode, Next) ->
-    #{<<"id">> := Next} = Fields = Decode(Payload),
-    Next rem ?SAMPLE =/= 0 orelse
-        (Fields = maps:from_list([{atom_to_binary(Name), Value} || {Name, Value} <- maps:to_list(object(Next))])),
-    check(Records, Decode, Next + 1).
+check([Record | Records], #{decode := Decode, keys := Keys} = Format, Next) ->
+    Fields = Decode(Record),
+    Next = id(Keys, Fields),
+    Next rem ?SAMPLE =/= 0 orelse (Fields = with_keys(Keys, object(Next))),
+    check(Records, Format, Next + 1).
+
+id(atom, #{id := Id}) -> Id;
+id(binary, #{<<"id">> := Id}) -> Id.
+
+with_keys(atom, Object) -> Object;
+with_keys(binary, Object) -> maps:from_list([{atom_to_binary(Name), Value} || {Name, Value} <- maps:to_list(Object)]).
 
 %% Runs the work in a new process. Returns records per second, and microseconds of CPU per record in all threads.
 measure(Count, Work) ->

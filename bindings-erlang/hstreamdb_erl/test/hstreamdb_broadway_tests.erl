@@ -1,0 +1,132 @@
+%% Tests the Broadway producer against a server. Each test calls its callbacks as the producer's process.
+-module(hstreamdb_broadway_tests).
+
+-include_lib("eunit/include/eunit.hrl").
+
+-import(hstreamdb_queue, [new/2, append/2, finish/1, dead_letters/2]).
+
+-define(MESSAGE, 'Elixir.Broadway.Message').
+
+broadway_test_() ->
+    {setup, fun load_message/0, fun(_) -> code:delete(?MESSAGE) end,
+        hstreamdb_queue:suite([
+            {"messages follow the demand, and are settled by their status", fun settled/1},
+            {"a record that the codec refuses takes no demand", fun invalid/1},
+            {"records do not time out in the pipeline", fun extended/1},
+            {"draining keeps acknowledging, and returns the records that were not emitted", fun drained/1},
+            {"the demand survives a restart of the client", fun restarted/1},
+            {"an invalid option ends the producer", fun refused/1}
+        ])}.
+
+%% The tests need no Hex package, so this defines the struct.
+load_message() ->
+    Empty = #{'__struct__' => ?MESSAGE, data => nil, metadata => #{}, acknowledger => nil, status => ok},
+    Function = {function, 1, '__struct__', 0, [{clause, 1, [], [], [erl_parse:abstract(Empty)]}]},
+    {ok, _, Code} = compile:forms([{attribute, 1, module, ?MESSAGE}, {attribute, 1, export, [{'__struct__', 0}]}, Function]),
+    {module, _} = code:load_binary(?MESSAGE, "", Code).
+
+start(#{client := Client, name := Name}, Options, Demand) ->
+    {producer, State} = hstreamdb_broadway:init(Options ++ [{client, Client}, {subscription, Name}, {broadway, [{index, 0}]}]),
+    demand(Demand, State).
+
+demand(Count, State) ->
+    {noreply, [], Next} = hstreamdb_broadway:handle_demand(Count, State),
+    Next.
+
+step(State) ->
+    receive
+        Message -> hstreamdb_broadway:handle_info(Message, State)
+    after 20000 -> error(no_message)
+    end.
+
+take(Count, State) when Count =< 0 ->
+    {[], State};
+take(Count, State) ->
+    {noreply, Messages, Next} = step(State),
+    {More, Last} = take(Count - length(Messages), Next),
+    {Messages ++ More, Last}.
+
+data(Messages) -> [Data || #{data := Data} <- Messages].
+
+ack([#{acknowledger := {Module, Reference, _}} | _] = Messages) ->
+    {Successful, Failed} = lists:partition(fun(#{status := Status}) -> Status =:= ok end, Messages),
+    ok = Module:ack(Reference, Successful, Failed).
+
+failed(#{acknowledger := {Module, Reference, Data}} = Message, Status, Action) ->
+    {ok, Configured} = Module:configure(Reference, Data, [{on_failure, Action}]),
+    Message#{status := Status, acknowledger := {Module, Reference, Configured}}.
+
+counts(Messages) -> lists:sort([{Data, Count} || #{data := Data, metadata := #{delivery_count := Count}} <- Messages]).
+
+stop(Queue, State) ->
+    ok = hstreamdb_broadway:terminate(shutdown, State),
+    finish(Queue).
+
+settled(Url) ->
+    #{name := Name} = Queue = new(Url, #{}),
+    append(Queue, [<<Letter>> || Letter <- "abcdef"]),
+    {[A, B], Idle} = take(2, start(Queue, [], 2)),
+    ?assertMatch(#{'__struct__' := ?MESSAGE, data := <<"a">>, metadata := #{key := <<"k">>, subscription := Name, consumer := _}}, A),
+    hstreamdb_queue:assert_quiet(hstreamdb_records),
+    {[C, D, E, F], State} = take(4, demand(10, Idle)),
+    Raised = {error, badarith, []},
+    ack([A, B#{status := {failed, busy}}, failed(C, {failed, <<"no stock">>}, reject), failed(D, Raised, reject)]),
+    ack([failed(E, Raised, {postpone, 0}), failed(F, Raised, ack)]),
+    ?assertEqual([{<<"c">>, <<"no stock">>}, {<<"d">>, <<"error:badarith">>}], dead_letters(Queue, 2)),
+    {Again, Last} = take(2, State),
+    ?assertEqual([{<<"b">>, 2}, {<<"e">>, 1}], counts(Again)),
+    ?assertError({wrong_option, on_failure, skip, _}, failed(A, ok, skip)),
+    stop(Queue, Last).
+
+invalid(Url) ->
+    Queue = new(Url, #{}),
+    append(Queue, [#{n => none}, #{n => 1}]),
+    {Messages, State} = take(1, start(Queue, [{on_failure, reject}, {options, [{codec, #{n => integer}}]}], 1)),
+    ?assertEqual([#{n => 1}], data(Messages)),
+    ?assertMatch([{_, <<"decode value: field \"n\"", _/binary>>}], dead_letters(Queue, 1)),
+    stop(Queue, State).
+
+extended(Url) ->
+    Queue = new(Url, #{ack_timeout_secs => 2}),
+    append(Queue, [<<"slow">>]),
+    {Messages, State} = take(1, start(Queue, [], 5)),
+    receive
+        {hstreamdb_records, _, _} -> error(redelivered)
+    after 3000 -> ack(Messages)
+    end,
+    stop(Queue, State).
+
+drained(Url) ->
+    Queue = new(Url, #{}),
+    append(Queue, [<<"a">>, <<"b">>]),
+    {Messages, Running} = take(1, start(Queue, [], 1)),
+    Requested = demand(1, Running),
+    Late = receive {hstreamdb_records, _, _} = Batch -> Batch end,
+    {noreply, [], Draining} = hstreamdb_broadway:prepare_for_draining(Requested),
+    {noreply, [], Drained} = hstreamdb_broadway:handle_info(Late, Draining),
+    ack(Messages),
+    ok = hstreamdb_broadway:terminate(shutdown, Drained),
+    {Left, State} = take(1, start(Queue, [], 5)),
+    ?assertEqual([{<<"b">>, 1}], counts(Left)),
+    stop(Queue, State).
+
+restarted(Url) ->
+    #{name := Name} = Queue = new(Url, #{}),
+    Db = {db, Name},
+    Waiting = start(Queue, [{client, Db}], 2),
+    {ok, _} = hstreamdb_test_sup:start_link([hstreamdb_connection:child_spec(#{name => Db, url => Url})]),
+    append(Queue, [<<"a">>]),
+    {[_] = Messages, Running} = take(1, Waiting),
+    ack(Messages),
+    ok = gen_server:stop(hstreamdb_names:whereis_name(Db)),
+    append(Queue, [<<"b">>, <<"c">>]),
+    {Later, State} = take(1, Running),
+    ?assertEqual([<<"b">>], data(Later)),
+    %% The messages of the earlier consumer can still be passed to the acknowledger.
+    ack(Messages),
+    stop(Queue, State).
+
+refused(Url) ->
+    Queue = new(Url, #{}),
+    ?assertMatch({stop, {shutdown, #{kind := invalid_argument}}, _}, step(start(Queue, [{options, [{prefech_bytes, 1}]}], 1))),
+    finish(Queue).
