@@ -116,6 +116,7 @@ sampled_language_suites() {
     done
     install_python
     suite examples examples/test.sh
+    suite values tests/values/test.sh
     suite published tests/compat/python/test.sh
     suite protocol tests/protocol/test.sh
     suite packing python3 -B dev/release/test_packing.py
@@ -206,6 +207,7 @@ part_conformance() {
     suite failover env FAILOVER_SECONDS="$(size 60 300)" dev/failover.sh
     install_python
     suite examples examples/test.sh
+    suite values tests/values/test.sh
     suite conformance target/debug/conformance --broken --languages "$all_languages"
     suite conformance-jetstream env HSTREAM_TEST_STORE=nats target/debug/conformance --languages "$(size raw,rust "$all_languages")"
     suite conformance-nginx target/debug/conformance --nginx --languages "$(size raw,rust "$all_languages")"

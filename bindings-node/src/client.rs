@@ -84,7 +84,12 @@ impl NativeClient {
         name: String,
         arguments: String,
     ) -> Result<()> {
-        let (client, arguments) = (self.inner.clone(), named(&arguments)?);
+        let (client, mut arguments) = (self.inner.clone(), named(&arguments)?);
+        for (_, value) in arguments.iter_mut().filter(|(name, _)| name == "params") {
+            if let hstreamdb::bindings::Value::Text(text) = value {
+                *value = parameters_of(text)?.into();
+            }
+        }
         let timeout = limits.and_then(Limits::timeout);
         let call = async move {
             match timeout {

@@ -2,6 +2,7 @@
 /** Management calls. */
 import { Emitter, type ClientEvents } from './events.js'
 import type { Offset, PolledReaderOptions, StreamOptions, SubscriptionOptions } from './options.js'
+import type { QueryParameters } from './parameters.js'
 import type { RecordId } from './record-id.js'
 import type {
   ClusterDescription,
@@ -462,12 +463,13 @@ export abstract class Calls extends Emitter<ClientEvents> {
 
   /**
    * Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
-   * `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values.
+   * `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values. `params` has the values
+   * for the placeholders of an `INSERT … VALUES` or an `EXPLAIN`.
    *
    * Rejects with `InvalidArgumentError` if the server rejects the statement; `InternalError` if execution fails;
    * `UnimplementedError`; `OutcomeUnknownError`.
    */
-  executeQuery(sql: string, options?: CallOptions): Promise<Row[]> {
+  executeQuery(sql: string, options?: { params?: QueryParameters | undefined } & CallOptions): Promise<Row[]> {
     return this.call('execute_query', { sql }, options)
   }
 

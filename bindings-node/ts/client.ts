@@ -30,7 +30,7 @@ import {
   type Ready,
 } from './outbox.js'
 import { type Outcome, idOf, outcomesOf, storedIds } from './outcome.js'
-import type { QueryParameters } from './parameters.js'
+import { parametersText, type QueryParameters } from './parameters.js'
 import { KeepAlive, afterwards, ask, listen, port, serve } from './port.js'
 import { Producer } from './producer.js'
 import { KeyReader, PolledReader, Reader, ShardReader, StreamReader } from './reader.js'
@@ -447,7 +447,8 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   /** @internal */
   protected override async call<T>(name: string, placed: object, last: object = {}, scope?: string): Promise<T> {
     if (typeof last !== 'object' || last === null) throw refuse(`options are an object, not ${describe(last)}`)
-    const { signal, timeoutMs, ...named } = last as CallOptions
+    const { signal, timeoutMs, ...named } = last as CallOptions & { params?: QueryParameters | string }
+    if (name === 'execute_query') named.params = parametersText(named.params as QueryParameters | undefined)
     // For a reader, `timeoutMs` is how long a read waits, not a limit for this call.
     const options = scope === 'reader' ? { ...named, timeoutMs } : named
     const text = toText(scope === undefined ? { ...named, ...placed } : { ...placed, options })

@@ -62,6 +62,7 @@ mod runtime;
 mod sequences;
 mod settlement;
 mod tables;
+mod times;
 mod tracer;
 mod typed_encoder;
 mod unseen;

@@ -1,6 +1,6 @@
 //! Encodes a dict with values of any supported type. Values that JSON lacks are written with type labels.
 
-use crate::{labels, parameters, row_values::decimal_class, utf8};
+use crate::{labels, row_values::decimal_class, times, utf8};
 use hstreamdb::{
     SqlValue,
     bindings::{
@@ -287,7 +287,7 @@ pub fn write_scalar(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>) -> Re
         let bytes = py.get_type::<PyBytes>().call1((value,))?;
         let bytes = bytes.extract::<&[u8]>().map_err(PyErr::from)?.to_vec();
         write_json(encoder, &SqlValue::Bytes(bytes).to_labelled())?;
-    } else if let Some(time) = parameters::time_of(value)? {
+    } else if let Some(time) = times::time_of(value)? {
         write_json(encoder, &time?.to_labelled())?;
     } else {
         return Ok(false);

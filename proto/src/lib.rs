@@ -71,6 +71,9 @@ pub mod extension {
     /// Path of the call that reads the finite result of a `SELECT`.
     pub const SELECT: &str = "/hstream.server.HStreamApi/Select";
 
+    /// Path of the call that runs an `INSERT` with parameters.
+    pub const EXECUTE_WITH_PARAMETERS: &str = "/hstream.extension.Extensions/ExecuteWithParameters";
+
     /// Path of the call that checks a connector's configuration.
     pub const TEST_CONNECTOR: &str = "/hstream.server.HStreamApi/TestConnector";
     /// Path of the call that lists the streams of a source.

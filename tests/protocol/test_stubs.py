@@ -109,6 +109,12 @@ class Stubs(unittest.TestCase):
         read = [one.recordIds[0].batchId for response in responses for one in response.receivedRecords]
         self.assertEqual(read, self.batch_ids)
 
+    def test_execute_with_parameters(self) -> None:
+        request = select_pb2.ExecuteWithParametersRequest(sql="INSERT INTO s (n) VALUES ($1)", parameters="[9]")
+        self.assertEqual([list(row) for row in self.stub.ExecuteWithParameters(request).result_set], [["record_id"]])
+        pages = self.stub.Select(iter([select_pb2.SelectRequest(sql="SELECT n FROM s WHERE n > 3", credit=1000)]))
+        self.assertEqual([integer(row) for page in pages for row in page.rows], [9])
+
     def test_select_and_push_query(self) -> None:
         pages = self.stub.Select(iter([select_pb2.SelectRequest(sql="SELECT n FROM s WHERE n > 1", credit=1000)]))
         self.assertEqual([integer(row) for page in pages for row in page.rows], [2, 3])

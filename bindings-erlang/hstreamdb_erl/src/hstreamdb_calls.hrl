@@ -32,6 +32,10 @@
     trim_shard/5,
     trim_shards/3,
     trim_shards/4,
+    list_producer_names/2,
+    list_producer_names/3,
+    delete_producer_name/3,
+    delete_producer_name/4,
     create_subscription/3,
     create_subscription/4,
     delete_subscription/2,
@@ -167,6 +171,7 @@
     node_info/0,
     node_failure/0,
     node_stats/0,
+    producer_name/0,
     query_info/0,
     schema/0,
     shard_info/0,
@@ -345,6 +350,21 @@
 %% <li>`node': The node, as `host:port'.</li>
 %% <li>`values': The values, by statistic and then by resource name.</li>
 %% <li>`refusals': The requested statistics that the node did not report.</li>
+%% </ul>
+
+-type producer_name() :: #{
+    name := binary(),
+    last_sequence := non_neg_integer() | undefined,
+    last_used_ms := integer(),
+    is_expired := boolean()
+}.
+%% The name of a named producer in one stream.
+%% <ul>
+%% <li>`name': The name.</li>
+%% <li>`last_sequence': The highest sequence number that any shard has stored for the name, if there is one.</li>
+%% <li>`last_used_ms': Time of the last open or append, in milliseconds since the Unix epoch.</li>
+%% <li>`is_expired': Whether the store has lost the sequence numbers. The name cannot be opened until it is
+%% deleted.</li>
 %% </ul>
 
 -type query_info() :: #{
@@ -672,9 +692,12 @@ create_stream(Client, Name) -> create_stream(Client, Name, #{}).
 
 %% @doc Creates a stream.
 %%
-%% Options: `replication_factor', `backlog_duration_secs' (86400), `shard_count' (1).
+%% Options: `replication_factor', `backlog_duration_secs' (86400), `shard_count' (1), `retention_bytes' (0),
+%% `if_not_exists' (false).
 %%
-%% Errors: `already_exists'; `invalid_argument' if the server rejects the name or an option; `outcome_unknown'.
+%% Errors: `already_exists'; `failed_precondition' if the stream may exist and has another number of shards;
+%% `invalid_argument' if the server rejects the name or an option; `unimplemented' for a size limit on an upstream
+%% server or before `ecff041c'; `outcome_unknown'.
 -spec create_stream(client(), text(), options()) -> ok | {error, error()}.
 create_stream(Client, Name, Options) ->
     created(manage(Client, create_stream, [{name, hstreamdb_term:text(Name)}], options, Options)).
@@ -891,6 +914,39 @@ trim_shards(Client, Stream, Ids) -> trim_shards(Client, Stream, Ids, #{}).
 trim_shards(Client, Stream, Ids, Options) ->
     manage(Client, trim_shards, [{stream, hstreamdb_term:text(Stream)}, {ids, Ids}], named, Options).
 
+%% @equiv list_producer_names(Client, Stream, #{})
+-spec list_producer_names(client(), text()) -> {ok, [producer_name()]} | {error, error()}.
+list_producer_names(Client, Stream) -> list_producer_names(Client, Stream, #{}).
+
+%% @doc Lists the names of a stream's named producers, each with its highest sequence number and its last use.
+%%
+%% Errors: `not_found'; `invalid_argument'; `unimplemented' on an upstream server or before 0.7.
+-spec list_producer_names(client(), text(), options()) -> {ok, [producer_name()]} | {error, error()}.
+list_producer_names(Client, Stream, Options) ->
+    manage(Client, list_producer_names, [{stream, hstreamdb_term:text(Stream)}], named, Options).
+
+%% @equiv delete_producer_name(Client, Stream, Name, #{})
+-spec delete_producer_name(client(), text(), text()) -> ok | {error, error()}.
+delete_producer_name(Client, Stream, Name) -> delete_producer_name(Client, Stream, Name, #{}).
+
+%% @doc Deletes a producer name with its sequence numbers, and fences a running instance. Its records stay. The next
+%% producer with the name skips no record. An expired name becomes usable again.
+%%
+%% Errors: `not_found' if the stream or the name does not exist; `invalid_argument'; `unimplemented' on an upstream
+%% server or before 0.7; `outcome_unknown'.
+-spec delete_producer_name(client(), text(), text(), options()) -> ok | {error, error()}.
+delete_producer_name(Client, Stream, Name, Options) ->
+    manage(
+        Client,
+        delete_producer_name,
+        [
+            {stream, hstreamdb_term:text(Stream)},
+            {name, hstreamdb_term:text(Name)}
+        ],
+        named,
+        Options
+    ).
+
 %% == Subscriptions ==
 
 %% @equiv create_subscription(Client, Subscription, Stream, #{})
@@ -901,11 +957,11 @@ create_subscription(Client, Subscription, Stream) -> create_subscription(Client,
 %%
 %% Options: `ack_timeout_secs' (600), `max_unacked_records' (10000), `offset' (latest), `redeliver_on_disconnect'
 %% (false), `max_deliveries' (0), `dead_letter_stream', `backoff_base_ms' (0), `backoff_max_ms' (0), `strict_order'
-%% (false), `shared' (false).
+%% (false), `shared' (false), `if_not_exists' (false).
 %%
-%% Errors: `already_exists'; `failed_precondition' if the stream does not exist; `invalid_argument'; `not_found' if
-%% the dead-letter stream does not exist; `unimplemented' if the server does not support one of the options;
-%% `outcome_unknown'.
+%% Errors: `already_exists'; `failed_precondition' if the stream does not exist, or the subscription may exist and has
+%% another stream, order or sharing; `invalid_argument'; `not_found' if the dead-letter stream does not exist;
+%% `unimplemented' if the server does not support one of the options; `outcome_unknown'.
 -spec create_subscription(client(), text(), text(), options()) -> ok | {error, error()}.
 create_subscription(Client, Subscription, Stream, Options) ->
     created(manage(
@@ -948,8 +1004,9 @@ get_subscription(Client, Subscription, Options) ->
 alter_subscription(Client, Subscription) -> alter_subscription(Client, Subscription, #{}).
 
 %% @doc Changes the settings of a subscription, also while consumers run. The arguments are the options of
-%% `create_subscription', and an omitted one stays unchanged. A `max_deliveries' of 0 removes the limit and the
-%% dead-letter stream, and a `backoff_base_ms' of 0 removes the back-off. If one argument is invalid, nothing changes.
+%% `create_subscription', and an omitted one stays unchanged. A `max_deliveries' of 0 removes the limit, and also the
+%% dead-letter stream unless the call names one. A `backoff_base_ms' of 0 removes the back-off. If one argument is
+%% invalid, nothing changes.
 %%
 %% Options: `ack_timeout_secs', `max_unacked_records', `redeliver_on_disconnect', `max_deliveries',
 %% `dead_letter_stream', `backoff_base_ms', `backoff_max_ms'.
@@ -1229,7 +1286,10 @@ delete_query(Client, Query, Options) ->
 execute_query(Client, Sql) -> execute_query(Client, Sql, #{}).
 
 %% @doc Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
-%% `{"$numberLong": "22"}'. For a `SELECT', use `query', which returns plain values.
+%% `{"$numberLong": "22"}'. For a `SELECT', use `query', which returns plain values. `params' has the values for the
+%% placeholders of an `INSERT … VALUES' or an `EXPLAIN'.
+%%
+%% Options: `params'.
 %%
 %% Errors: `invalid_argument' if the server rejects the statement; `internal' if execution fails; `unimplemented';
 %% `outcome_unknown'.

@@ -566,12 +566,14 @@ class ClientCalls:
     def execute_query(
         self,
         sql: str,
+        params: Optional[Union[Sequence[object], Mapping[str, object]]] = None,
         *,
         timeout: Optional[Seconds] = None,
         native: bool = False,
     ) -> Future[List[Dict[str, Any]]]:
         """Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
-        `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values.
+        `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values. `params` has the
+        values for the placeholders of an `INSERT … VALUES` or an `EXPLAIN`.
 
         Result: `List[Dict[str, Any]]`.
 
@@ -1591,12 +1593,14 @@ class SyncClientCalls:
     def execute_query(
         self,
         sql: str,
+        params: Optional[Union[Sequence[object], Mapping[str, object]]] = None,
         *,
         timeout: Optional[Seconds] = None,
         native: bool = False,
     ) -> List[Dict[str, Any]]:
         """Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
-        `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values.
+        `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values. `params` has the
+        values for the placeholders of an `INSERT … VALUES` or an `EXPLAIN`.
 
         Result: `List[Dict[str, Any]]`.
 

@@ -5,7 +5,9 @@
 use crate::{
     arguments,
     durations::{Seconds, Timedelta},
-    gate, record_id,
+    gate,
+    parameters::parameters_of,
+    record_id,
 };
 use hstreamdb::bindings::Value;
 use pyo3::{
@@ -59,6 +61,8 @@ forms! {
     Node => node;
     /// JSON text, or any value that `json.dumps` accepts.
     Json => json;
+    /// The values for the placeholders of a statement.
+    Params => |params| parameters_of(params).map(Value::from);
     /// Keyword arguments.
     Options => options;
     /// An object with the fields of a `Schema`.

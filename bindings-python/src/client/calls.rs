@@ -752,7 +752,8 @@ impl ClientBase {
     }
 
     /// Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
-    /// `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values.
+    /// `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values. `params` has the
+    /// values for the placeholders of an `INSERT … VALUES` or an `EXPLAIN`.
     ///
     /// Result: `List[Dict[str, Any]]`.
     ///
@@ -761,15 +762,16 @@ impl ClientBase {
     /// Raises `InvalidArgumentError` if the server rejects the statement; `InternalError` if execution
     /// fails; `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
     /// `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (sql, *, timeout = None, native = false))]
+    #[pyo3(signature = (sql, params = None, *, timeout = None, native = false))]
     fn execute_query<'py>(
         &self,
         py: Python<'py>,
         sql: String,
+        params: Option<Params>,
         timeout: Option<Seconds>,
         native: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
-        self.call_for_rows(py, "execute_query", timeout, native, named_values![sql])
+        self.call_for_rows(py, "execute_query", timeout, native, named_values![sql, params])
     }
 
     /// Returns the name of the view that a statement selects from. Returns no value if this client version

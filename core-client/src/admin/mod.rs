@@ -38,6 +38,7 @@ pub use policy::SubscriptionPolicy;
 pub use producer_names::ProducerName;
 pub use queries::{ParsedSql, QueryInfo, QueryKind, TaskState};
 pub use row::Row;
+pub(crate) use row::from_wire as row_from_wire;
 pub use schemas::{Column, Schema};
 pub use stats::{
     ClusterRates, ClusterStats, NodeFailure, NodeStats, Stat, StatRefusal, StatSubject, StatUnit, StatValues,

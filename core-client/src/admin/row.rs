@@ -20,7 +20,7 @@ pub type Row = Map<String, Json>;
 const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
 
 /// Converts a protobuf row. Non-finite numbers become the strings `NaN`, `Infinity` and `-Infinity`.
-pub(super) fn from_wire(fields: Struct) -> Row {
+pub(crate) fn from_wire(fields: Struct) -> Row {
     fields.fields.into_iter().map(|(name, value)| (name, value_from_wire(value))).collect()
 }
 

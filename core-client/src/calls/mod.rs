@@ -25,6 +25,7 @@ use crate::{
     client::Client,
     cluster::{Node, NodeAddress},
     error::{Error, ErrorKind, Result},
+    push_query::Parameters,
     reader::PolledReaderOptions,
     record::{Offset, RecordId},
     value::{Count, IntoValue as _, Shape, Value},
@@ -516,10 +517,11 @@ calls! {
         |client| client.delete_query(&query);
 
         /// Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
-        /// `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values.
-        execute_query(sql: String) -> Vec<Row>,
+        /// `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values. `params` has the values
+        /// for the placeholders of an `INSERT … VALUES` or an `EXPLAIN`.
+        execute_query(sql: String; params: Parameters) -> Vec<Row>,
         [InvalidArgument "if the server rejects the statement", Internal "if execution fails", Unimplemented, OutcomeUnknown],
-        |client| client.execute_query(&sql);
+        |client| client.execute_query_with(&sql, &params);
 
         /// Returns the name of the view that a statement selects from. Returns no value if this client version does
         /// not know the kind of statement.

@@ -230,8 +230,7 @@ impl Running {
             // Only the server knows whether the source is a view.
             if client.cluster.any_node_has(|capabilities| capabilities.select).await? {
                 let (sql, json) = (statement.select().to_owned(), parameters.json().to_owned());
-                let request =
-                    SelectRequest { sql, parameters: json, detect_push_query: follows, ..Default::default() };
+                let request = SelectRequest { sql, parameters: json, credit: 0, detect_push_query: follows };
                 match select::open(&client.cluster, request).await {
                     Ok(Some((results, info))) => return Ok(Running::new(client, results, info)),
                     Ok(None) => return Running::push(client, &statement, parameters).await,

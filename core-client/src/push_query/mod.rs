@@ -2,6 +2,7 @@
 
 mod conversion;
 mod delivery;
+mod execute;
 mod handle;
 mod parameters;
 mod remote;

@@ -1,6 +1,7 @@
 //! [`Parameters`]: the values for the placeholders of a statement.
 
 use crate::error::{Error, ErrorKind, Result};
+use crate::value::Value;
 use hstreamdb_proto::label::SqlValue;
 use serde_json::{Map, Value as Json};
 use std::fmt;
@@ -86,7 +87,7 @@ impl Parameters {
         self.json.is_empty()
     }
 
-    pub(super) fn json(&self) -> &str {
+    pub(crate) fn json(&self) -> &str {
         &self.json
     }
 
@@ -97,6 +98,13 @@ impl Parameters {
         }
         Err(Error::new(ErrorKind::Unimplemented, "query")
             .with_message("this server cannot bind parameters; upgrade all nodes of the cluster"))
+    }
+}
+
+/// Converts the parameters to the argument of a [call by name](crate::Client::call).
+impl From<Parameters> for Value {
+    fn from(parameters: Parameters) -> Value {
+        if parameters.is_empty() { Value::Null } else { Value::Text(parameters.json) }
     }
 }
 

@@ -69,24 +69,7 @@ With `hstreamdb.sync`, leave out `await` and `async`. In Rust, write `let mut ro
 
 ### Native values
 
-Parameters take these values. Rows have them with the option `native`.
-
-| SQL type | Python | Node.js | Erlang |
-| --- | --- | --- | --- |
-| `INTEGER` | `int` | `number`, or `bigint` beyond 2^53 | integer |
-| `DECIMAL` | `Decimal` | string of digits (rows only) | `{decimal, <<"12.50">>}` |
-| `BYTEA` | `bytes` | `Buffer` | `{bytes, Binary}` |
-| `TIMESTAMP` | `datetime` in UTC | `Date`, in whole milliseconds | `{timestamp, {{Y, M, D}, {H, Min, S}}}` in UTC |
-| `DATE` | `date` | `Date` at midnight UTC (rows only) | `{date, {Y, M, D}}` |
-| `TIME` | `time` | ISO 8601 string (rows only) | `{time, {H, Min, S}}` |
-| `INTERVAL` | `timedelta`, or an ISO 8601 string if it has months | ISO 8601 string (rows only) | `{interval, {Months, Days, Microseconds}}` |
-
-- A `FLOAT` without a fraction arrives as an integer, because records do not distinguish the two.
-- An integer parameter beyond 64 bits becomes a `DECIMAL`. In Node.js, pass the types marked "rows only" as strings, and write `CAST($1 AS DATE)`.
-- A Python `datetime` without a time zone means local time. Python keeps microseconds, and returns a year outside 1 to 9999 as a string.
-- Erlang also takes a `calendar:datetime()` and Elixir's dates, times, decimals and sets. Write strings as binaries, because a list is an array.
-- A parameter that SQL would change fails with `InvalidArgument`, which names it. Examples are NaN, a decimal with too many digits, and an object that has the
-  form of a [type label](protocol.md#type-labels), such as `{"$date": "2026-01-02"}`.
+[Values](values.md) has the types that parameters take, and that rows have with the option `native`.
 
 ### Stored records
 

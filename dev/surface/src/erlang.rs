@@ -215,6 +215,7 @@ fn argument_type(kind: ArgumentKind) -> &'static str {
         ArgumentKind::RecordIds => "[#record_id{}]",
         ArgumentKind::Seconds => "[number()]",
         ArgumentKind::Json => "text() | map()",
+        ArgumentKind::Parameters => "parameters()",
         _ => "map()",
     }
 }

@@ -51,6 +51,7 @@ const CALLS_HEAD: &str = "\
 /** Management calls. */
 import { Emitter, type ClientEvents } from './events.js'
 import type { Offset, PolledReaderOptions, StreamOptions, SubscriptionOptions } from './options.js'
+import type { QueryParameters } from './parameters.js'
 import type { RecordId } from './record-id.js'
 ";
 
@@ -228,6 +229,7 @@ fn taken(kind: ArgumentKind) -> String {
         ArgumentKind::RecordIds => "readonly (RecordId | string)[]".into(),
         ArgumentKind::Seconds => "readonly number[]".into(),
         ArgumentKind::Json => "string | Readonly<Row>".into(),
+        ArgumentKind::Parameters => "QueryParameters".into(),
         ArgumentKind::Options(scope) => interface(scope).into(),
         ArgumentKind::Struct(spec) => spec.name.into(),
         other => panic!("{other:?} has no type in TypeScript yet"),

@@ -206,7 +206,10 @@ fn parameters(call: &CallSpec, spell: impl Fn(&ArgumentSpec) -> String, timeout:
     let of = |is_named| {
         let plain =
             call.arguments.iter().filter(|argument| !matches!(argument.kind, ArgumentKind::Options(_)));
-        plain.filter(move |argument| argument.is_named == is_named).map(&spell)
+        // Parameters follow their statement, as in `select`.
+        let is_keyword =
+            |argument: &ArgumentSpec| argument.is_named && !matches!(argument.kind, ArgumentKind::Parameters);
+        plain.filter(move |argument| is_keyword(argument) == is_named).map(&spell)
     };
     of(false).chain(["*".to_owned()]).chain(of(true)).chain([timeout.to_owned()]).collect()
 }
@@ -320,6 +323,7 @@ fn parameter(kind: ArgumentKind) -> &'static str {
         ArgumentKind::Seconds => "Intervals",
         ArgumentKind::Node => "Node",
         ArgumentKind::Json => "Json",
+        ArgumentKind::Parameters => "Params",
         ArgumentKind::Struct(spec) => spec.name,
         other => panic!("no type for {other:?}"),
     }
@@ -371,6 +375,7 @@ fn argument_type(argument: &ArgumentSpec) -> String {
         ArgumentKind::Seconds => "Sequence[Seconds]",
         ArgumentKind::Node => "Union[str, Node]",
         ArgumentKind::Json => "Union[str, Mapping[str, Any]]",
+        ArgumentKind::Parameters => "Union[Sequence[object], Mapping[str, object]]",
         ArgumentKind::Struct(spec) => return format!("resources.{}", class(spec)),
         other => panic!("no type for {other:?}"),
     }

@@ -176,10 +176,6 @@ pub struct SelectRequest {
     /// First message only: never read stored records. If the statement can run as a push query over a stream, respond with `is_push_query`.
     #[prost(bool, tag = "4")]
     pub detect_push_query: bool,
-    /// For each parameter that is a time without a zone, its wall-clock time as ISO 8601 text: a JSON object whose keys are the parameters' names
-    /// or numbers. A comparison with a stored time without a zone uses it.
-    #[prost(string, tag = "5")]
-    pub wall_clock_parameters: ::prost::alloc::string::String,
 }
 /// One page of a finite result.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -229,6 +225,15 @@ pub struct QueryWarning {
     #[prost(string, tag = "3")]
     pub message: ::prost::alloc::string::String,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExecuteWithParametersRequest {
+    /// An INSERT … VALUES or an EXPLAIN.
+    #[prost(string, tag = "1")]
+    pub sql: ::prost::alloc::string::String,
+    /// As in `SelectRequest`.
+    #[prost(string, tag = "2")]
+    pub parameters: ::prost::alloc::string::String,
+}
 /// A message from the client in a call of `PushQuery`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PushQueryRequest {
@@ -249,10 +254,6 @@ pub struct PushQueryRequest {
     /// With `select` only: the parameters, as in `SelectRequest`.
     #[prost(string, tag = "5")]
     pub parameters: ::prost::alloc::string::String,
-    /// For each parameter that is a time without a zone, its wall-clock time as ISO 8601 text: a JSON object whose keys are the parameters' names
-    /// or numbers. A comparison with a stored time without a zone uses it.
-    #[prost(string, tag = "6")]
-    pub wall_clock_parameters: ::prost::alloc::string::String,
 }
 /// A message from the server in a call of `PushQuery`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -496,6 +497,36 @@ pub mod extensions_client {
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.extension.Extensions", "Select"));
             self.inner.streaming(req, path, codec).await
+        }
+        /// Like the upstream call `ExecuteQuery`, which has no parameters.
+        pub async fn execute_with_parameters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExecuteWithParametersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::api::CommandQueryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/ExecuteWithParameters",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "hstream.extension.Extensions",
+                        "ExecuteWithParameters",
+                    ),
+                );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         /// Checks the configuration of a connector.
         pub async fn test_connector(
@@ -1098,6 +1129,14 @@ pub mod extensions_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::SelectRequest>>,
         ) -> std::result::Result<tonic::Response<Self::SelectStream>, tonic::Status>;
+        /// Like the upstream call `ExecuteQuery`, which has no parameters.
+        async fn execute_with_parameters(
+            &self,
+            request: tonic::Request<super::ExecuteWithParametersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::api::CommandQueryResponse>,
+            tonic::Status,
+        >;
         /// Checks the configuration of a connector.
         async fn test_connector(
             &self,
@@ -1548,6 +1587,52 @@ pub mod extensions_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/ExecuteWithParameters" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExecuteWithParametersSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<super::ExecuteWithParametersRequest>
+                    for ExecuteWithParametersSvc<T> {
+                        type Response = crate::api::CommandQueryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExecuteWithParametersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::execute_with_parameters(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExecuteWithParametersSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

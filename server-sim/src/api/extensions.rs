@@ -8,12 +8,12 @@ use super::peer::untyped_client;
 use super::push_query::push_query;
 use super::select::select;
 use super::service::Api;
-use super::{audit, connector, connector_inspection, stream, streaming_read};
+use super::{audit, connector, connector_inspection, stream, statement, streaming_read};
 use crate::cluster::ownership::Kind;
 use crate::node::access::Access;
 use futures::stream::BoxStream;
 use hstream_streams::status::status;
-use hstreamdb_proto::api::{ReadStreamResponse, Stream};
+use hstreamdb_proto::api::{CommandQueryResponse, ReadStreamResponse, Stream};
 use hstreamdb_proto::extension::{self as wire, extensions_server::Extensions};
 use hstreamdb_proto::internal::call_unary;
 use hstreamdb_proto::management::{self, ManagementCall};
@@ -61,6 +61,8 @@ service! {
         push_query(Streaming<wire::PushQueryRequest>) -> Self::PushQueryStream
             = |node, request| push_query(node, request).await.map_err(status);
         select(Streaming<wire::SelectRequest>) -> Self::SelectStream = |node, request| select(node, request).await;
+        execute_with_parameters(wire::ExecuteWithParametersRequest) -> CommandQueryResponse
+            = |node, request| statement::execute_with_parameters(node, request).await;
 
         test_connector(wire::InspectConnectorRequest) -> wire::TestConnectorResponse = |node, request| {
             let call = OwnedCall::new(Kind::Connector, &request.get_ref().name, &request);

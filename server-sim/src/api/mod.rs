@@ -50,6 +50,6 @@ pub(crate) use forwarded::ForwardedCalls;
 pub(crate) use raw_service::{RawService, SERVICES, route};
 pub(crate) use select::{Pages, ReadOrigin, Selection, Streams};
 pub use service::Api;
-pub(crate) use statement::run as run_statement;
+pub(crate) use statement::{run as run_statement, runs_with_parameters};
 pub(crate) use stats::{QUERY_COUNTERS, VIEW_READS};
 pub(crate) use view_feeds::ClusterFeeds;

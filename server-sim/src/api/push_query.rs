@@ -24,7 +24,7 @@ pub(super) async fn push_query(
 ) -> Result<Responses<PushQueryResponse>> {
     let (tell_gaps, short_ids) = (asks(&request, metadata::READ_GAPS), asks(&request, metadata::ID_RUNS));
     let mut requests = request.into_inner();
-    let PushQueryRequest { resume_token, select, received, close, parameters, .. } =
+    let PushQueryRequest { resume_token, select, received, close, parameters } =
         first_of(&mut requests).await?;
     let id = PushId::of(&resume_token)?;
     if close {

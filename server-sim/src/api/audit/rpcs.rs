@@ -53,7 +53,7 @@ unlogged! {
     wire::ReadShardRequest, wire::ReadShardStreamRequest, wire::ReadSingleShardStreamRequest, wire::ReadStreamRequest,
     wire::ExecuteViewQueryRequest, wire::ExecuteViewQueryWithNamespaceRequest,
     Streaming<wire::ReadStreamByKeyRequest>, Streaming<wire::StreamingFetchRequest>,
-    Streaming<extension::PushQueryRequest>, Streaming<extension::SelectRequest>,
+    Streaming<extension::PushQueryRequest>, Streaming<extension::SelectRequest>, extension::ExecuteWithParametersRequest,
 }
 
 // Descriptions, lookups and statistics.

@@ -26,6 +26,7 @@ use create_stream::create_stream;
 use hstream_query::engine::{Command, Context, Kind, Statement};
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
+use hstreamdb_proto::extension::ExecuteWithParametersRequest;
 use hstreamdb_proto::management::AlterStreamRequest;
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -51,6 +52,32 @@ pub(super) async fn execute_encoded(
     let (command, context) = queries(node).and_then(|queries| queries.parse_text(text)).map_err(status)?;
     let entry = Entry::begin(node, changes::change(&command, sql)).requested_with(request.metadata());
     entry.end(execute_parsed(node, request, command, context).await)
+}
+
+pub(super) async fn execute_with_parameters(
+    node: &Access,
+    request: Request<ExecuteWithParametersRequest>,
+) -> Result<Response<wire::CommandQueryResponse>, Status> {
+    let default_dialect = default_dialect(node, request.metadata());
+    let ExecuteWithParametersRequest { sql, parameters } = request.into_inner();
+    let text = SqlText { parameters: &parameters, ..SqlText::new(&sql, default_dialect) };
+    let (command, context) = queries(node).and_then(|queries| queries.parse_text(text)).map_err(status)?;
+    if !runs_with_parameters(&command) {
+        let text = "only INSERT … VALUES and EXPLAIN take parameters in this call; run a SELECT with select or query";
+        return Err(status(ServerError::new(Class::InvalidSqlStatement, text)));
+    }
+    let rows = run(node, command, sql, &context).await?;
+    Ok(Response::new(wire::CommandQueryResponse {
+        result_set: rows.into_iter().filter_map(structure).collect(),
+    }))
+}
+
+/// Whether [`run`] takes the statement with parameters. Any node can run these statements, and they store no definition.
+pub(crate) fn runs_with_parameters(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Statement(Statement::Insert { .. } | Statement::Explain(_)) | Command::InsertRows { .. }
+    )
 }
 
 async fn execute_parsed(

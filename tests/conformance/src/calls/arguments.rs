@@ -37,6 +37,7 @@ fn value(kind: ArgumentKind, name: &str, node: &str) -> Result<Value> {
         ArgumentKind::Seconds => json!([60]),
         ArgumentKind::Node => node.into(),
         ArgumentKind::Json => json!({ "a": [1, 0.5, "é", null, { "b": true }] }),
+        ArgumentKind::Parameters => json!([text(name)]),
         ArgumentKind::Options(scope) => options(scope),
         ArgumentKind::Struct(spec) => described(spec)?,
         other => bail!("there is no sample of {other:?}"),

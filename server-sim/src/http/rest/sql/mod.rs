@@ -8,7 +8,7 @@ use super::grpc_status::status_to_problem;
 use super::input::{bad_request, bytes, check_encoding, content_type, parse};
 use super::read::NDJSON;
 use super::row::Object;
-use crate::api::{ReadOrigin, Selection, run_statement};
+use crate::api::{ReadOrigin, Selection, run_statement, runs_with_parameters};
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use crate::node::access::Access;
@@ -85,8 +85,7 @@ async fn run_sql(
             as_read(node, async move |node| rows::respond(&node, &selection, &call, warnings).await).await
         }
         _ if parameters.is_empty() => Ok(Json(execute(&calls, sql).await?).into_response()),
-        // `ExecuteQuery` takes no parameters, and any node can run these statements.
-        Command::Statement(Statement::Insert { .. } | Statement::Explain(_)) | Command::InsertRows { .. } => {
+        _ if runs_with_parameters(&command) => {
             let rows = run_statement(&node, command, sql, &context).await.map_err(status_to_problem)?;
             Ok(Json(rows).into_response())
         }

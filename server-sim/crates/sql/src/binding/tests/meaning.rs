@@ -252,6 +252,7 @@ fn a_parameter_finds_the_value_that_a_client_has_returned() {
         r#"{"n": 4, "v": "9007199254740993"}"#,
         r#"{"n": 5, "v": {"$numberDouble": "NaN"}}"#,
         r#"{"n": 6, "v": "9.5"}"#,
+        r#"{"n": 7, "v": 70}"#,
     ];
     for (condition, parameters, expected) in [
         ("v = $1", r#"["0.12345678901234567890"]"#, "n=1"),
@@ -262,6 +263,8 @@ fn a_parameter_finds_the_value_that_a_client_has_returned() {
         ("v = $1", r#"[{"$numberDecimal": "12.5"}]"#, "n=2"),
         ("v < $1", r#"[{"$numberDecimal": "10"}]"#, "n=1; n=6"),
         ("v = $1", r#"["AAE="]"#, "n=3"),
+        ("v = $1", r#"["70"]"#, ""),
+        ("n = 7 AND v < $1", r#"["18446744073709551615"]"#, "n=7"),
         ("v = $1", r#"[{"$numberLong": "9007199254740993"}]"#, "n=4"),
         ("v = $1", r#"[{"$numberDouble": "NaN"}]"#, "n=5"),
         ("v IN ($1, $2)", r#"["AAE=", "0.12345678901234567890"]"#, "n=1; n=3"),
