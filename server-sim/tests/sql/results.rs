@@ -201,6 +201,36 @@ async fn several_rows_are_one_batch_per_shard_and_existing_names_can_be_skipped(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_statements_with_if_not_exists_all_succeed() {
+    let (_server, client) = with_orders("").await;
+    for sql in [
+        "CREATE STREAM IF NOT EXISTS copied AS SELECT n FROM orders",
+        "CREATE VIEW IF NOT EXISTS counted AS SELECT n, COUNT(*) FROM orders GROUP BY n",
+    ] {
+        let results = futures::future::join_all((0..4).map(|_| run(&client, sql))).await;
+        assert_eq!(results.iter().filter(|rows| **rows != json!([])).count(), 1, "{sql}");
+    }
+    assert_eq!(client.list_queries().await.unwrap().len(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_insert_takes_parameters_and_needs_the_right_to_write() {
+    let (server, admin) = with_orders("board read:orders\n").await;
+    let (insert, values) =
+        ("INSERT INTO orders (n, note) VALUES ($1, $2)", Parameters::from_json(r#"[77, "'); --"]"#).unwrap());
+    let refused = server.client("board").await.execute_query_with(insert, &values).await.unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::PermissionDenied, "{refused}");
+    assert_eq!(admin.execute_query_with(insert, &values).await.unwrap().len(), 1);
+    let mut rows =
+        admin.select("SELECT note FROM orders WHERE n = 77", &Parameters::default()).await.unwrap();
+    assert_eq!(all(&mut rows).await, json!([{"note": "'); --"}]));
+
+    let stored = "CREATE STREAM found AS SELECT n FROM orders WHERE n = $1 AND note = $2";
+    let refused = admin.execute_query_with(stored, &values).await.unwrap_err();
+    assert!(refused.to_string().contains("only INSERT … VALUES and EXPLAIN take parameters"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn describing_and_reading_show_values_only_to_readers_of_the_source() {
     let (server, admin) = with_orders("board read:orders\nwatcher describe\nother read:elsewhere\n").await;
     admin.append("orders", Record::raw(r#"{"n": null, "at": {"$date": "2024-02-29"}}"#)).await.unwrap();

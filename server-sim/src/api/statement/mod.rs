@@ -216,12 +216,7 @@ pub(crate) async fn run(
         Command::CreateLimitedStream { name, options, retention_bytes, if_not_exists } => {
             create_stream(node, name, &options, Some(retention_bytes), if_not_exists).await
         }
-        Command::IfNotExists(statement) => match run_statement(node, statement, text, context).await {
-            Err(error) if matches!(error.class(), Some(Class::StreamExists | Class::ViewExists)) => {
-                Ok(Vec::new())
-            }
-            created => created,
-        },
+        Command::IfNotExists(statement) => create_if_missing(node, statement, text, context).await,
         Command::InsertRows { stream, records } => insert::insert(node, &stream, &records).await,
         Command::Describe(kind, name) => catalog::describe(node, kind, &name).await.map(|row| vec![row]),
         Command::ShowFunctions => catalog::functions(node).map(|row| vec![row]),
@@ -239,6 +234,27 @@ pub(crate) async fn run(
         _ => Err(unsupported()),
     };
     rows.map_err(status)
+}
+
+async fn create_if_missing(
+    node: &Access,
+    statement: Statement,
+    text: String,
+    context: &Context,
+) -> Result<Vec<Value>> {
+    let created = match run_statement(node, statement.clone(), text.clone(), context).await {
+        // A concurrent statement has taken the query's name. A second attempt finds its result, if that has the same name.
+        Err(error) if error.class() == Some(Class::QueryExists) => {
+            run_statement(node, statement, text, context).await
+        }
+        created => created,
+    };
+    match created {
+        Err(error) if matches!(error.class(), Some(Class::StreamExists | Class::ViewExists)) => {
+            Ok(Vec::new())
+        }
+        created => created,
+    }
 }
 
 /// Changes the retention of a stream. A second row warns if the change applies only to new records.

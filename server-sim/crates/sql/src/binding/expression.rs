@@ -244,13 +244,13 @@ impl Binder<'_> {
                 ),
             },
             Expr::In { expr, target: InTarget::Unnest(array), negated, .. } => {
-                (self.compared(Operation::Function(&functions::EQUALS_ANY), [&**expr, array]), *negated)
+                (self.equals_any(expr, array), *negated)
             }
             Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right, .. } => {
-                (self.compared(Operation::Function(&functions::EQUALS_ANY), [&**left, right]), false)
+                (self.equals_any(left, right), false)
             }
             Expr::AllOp { left, compare_op: BinaryOperator::NotEq, right } => {
-                (self.compared(Operation::Function(&functions::EQUALS_ANY), [&**left, right]), true)
+                (self.equals_any(left, right), true)
             }
             Expr::AnyOp { left, compare_op, right, .. } | Expr::AllOp { left, compare_op, right } => {
                 let Some((comparison, list)) = comparison(compare_op).zip(listed(right)) else {
@@ -287,13 +287,29 @@ impl Binder<'_> {
         Ok(Some((bound?, is_negated)))
     }
 
+    /// Binds the operand of a `CASE`, if it has one, and then each condition and its result.
+    fn branches(&mut self, operand: Option<&Expr>, branches: &[CaseWhen]) -> Result<Vec<Bound>, SqlError> {
+        let Some(operand) = operand else {
+            return self
+                .bind_conditional(branches.iter().flat_map(|branch| [&branch.condition, &branch.result]));
+        };
+        let (mut compared, mut results) = (vec![self.operand(operand)?], Vec::new());
+        let outer = std::mem::replace(&mut self.is_conditional, true);
+        let bound = branches.iter().try_for_each(|CaseWhen { condition, result }| {
+            compared.push(self.operand(condition)?);
+            self.bind(result).map(|result| results.push(result))
+        });
+        let compared = bound.and_then(|()| self.adapted(compared, false));
+        self.is_conditional = outer;
+        let mut compared = compared?.into_iter();
+        Ok(compared.next().into_iter().chain(compared.zip(results).flat_map(<[Bound; 2]>::from)).collect())
+    }
+
     fn special_form(&mut self, expr: &Expr) -> Outcome {
         match expr {
             Expr::Case { operand, conditions, else_result, .. } => {
-                let branches =
-                    conditions.iter().flat_map(|CaseWhen { condition, result }| [condition, result]);
-                let mut arguments = self.bind_all(operand.as_deref())?;
-                arguments.extend(self.bind_conditional(branches.chain(else_result.as_deref()))?);
+                let mut arguments = self.branches(operand.as_deref(), conditions)?;
+                arguments.extend(self.bind_conditional(else_result.as_deref())?);
                 arguments.extend(else_result.is_none().then(|| Bound::constant(Value::Null)));
                 self.call(
                     self.at,

@@ -2,6 +2,7 @@
 
 use super::bound::Bound;
 use super::call::{name_of, plain_arguments};
+use super::parameters::Operand;
 use super::scope::Binder;
 use crate::expressions::{Comparison, Operation};
 use hstream_query::engine::SqlError;
@@ -39,10 +40,14 @@ impl Binder<'_> {
         combine: Operation,
     ) -> Outcome {
         self.needs_standard(self.at, "ANY or ALL")?;
-        let value = self.bind(value)?;
+        let value = self.operand(value)?;
         let mut results = Vec::new();
         for element in elements {
-            let operands = vec![self.copy(self.at, &value)?, self.bind(element)?];
+            let operands = vec![self.copied(&value)?, self.operand(element)?];
+            let operands = match test {
+                Operation::Compare(_) => self.adapted(operands, false)?,
+                _ => operands.into_iter().map(|operand| operand.bound).collect(),
+            };
             results.push(self.not_if(is_negated, self.call(self.at, test.clone(), operands)?)?);
         }
         self.call(self.at, combine, results)
@@ -56,11 +61,11 @@ impl Binder<'_> {
         others: impl IntoIterator<Item = &'e Expr>,
     ) -> Outcome {
         self.needs_standard(self.at, "a row value")?;
-        let row = self.bind_all(row)?;
+        let row = self.operands(row)?;
         let mut results = Vec::new();
         for other in others {
             let other = match other {
-                Expr::Tuple(other) if other.len() == row.len() => self.bind_all(other)?,
+                Expr::Tuple(other) if other.len() == row.len() => self.operands(other)?,
                 _ => return Err(self.error(self.at, &format!("expected a row of {} values", row.len()))),
             };
             results.push(self.compare_rows(&row, comparison, &other)?);
@@ -68,11 +73,21 @@ impl Binder<'_> {
         self.call(self.at, Operation::Or, results)
     }
 
+    fn operands<'e>(&mut self, row: &'e [Expr]) -> Result<Vec<Operand<'e>>, SqlError> {
+        row.iter().map(|expr| self.operand(expr)).collect()
+    }
+
     /// The first pair of values that are not equal decides an order.
-    fn compare_rows(&mut self, left: &[Bound], comparison: Comparison, right: &[Bound]) -> Outcome {
+    fn compare_rows(
+        &mut self,
+        left: &[Operand<'_>],
+        comparison: Comparison,
+        right: &[Operand<'_>],
+    ) -> Outcome {
         let at = self.at;
-        let pair = |binder: &mut Self, comparison, (left, right): (&Bound, &Bound)| {
-            let operands = vec![binder.copy(at, left)?, binder.copy(at, right)?];
+        let pair = |binder: &mut Self, comparison, (left, right): (&Operand<'_>, &Operand<'_>)| {
+            let operands = vec![binder.copied(left)?, binder.copied(right)?];
+            let operands = binder.adapted(operands, false)?;
             binder.call(at, Operation::Compare(comparison), operands)
         };
         let mut pairs = left.iter().zip(right);

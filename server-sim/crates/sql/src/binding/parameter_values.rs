@@ -1,7 +1,7 @@
 //! Decodes the values of a statement's parameters, and counts their uses.
 
 use crate::syntax::suggest::nearest;
-use crate::values::{Value, json};
+use crate::values::{Type, Value, json};
 use hstreamdb_proto::label::{self, Label};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -25,6 +25,10 @@ pub(super) struct ParameterValues {
     /// The highest position that the statement uses.
     highest_used: usize,
     used_bytes: usize,
+    /// The number of uses of the parameters in `wall_clock`.
+    pub(super) wall_clock_uses: usize,
+    /// Whether [`ParameterValues::take`] returns a time without a zone as that time in UTC, as SQL reads it in a record.
+    pub(super) gives_wall_clock: bool,
 }
 
 impl ParameterValues {
@@ -66,6 +70,11 @@ impl ParameterValues {
             let near = nearest(name(placeholder), self.values.keys().map(String::as_str));
             return Err(format!("no value was given for the parameter {placeholder}{near}"));
         };
+        let value = match self.wall_clock(placeholder) {
+            Some(Value::Text(time)) if self.gives_wall_clock => Type::Timestamp.read(time)?,
+            _ => value,
+        };
+        self.wall_clock_uses += usize::from(self.wall_clock(placeholder).is_some());
         self.used_bytes += value.text_bytes();
         self.highest_used = self.highest_used.max(name(placeholder).parse().unwrap_or(0));
         if self.used_bytes > MAX_BYTES { Err(too_large()) } else { Ok(value) }

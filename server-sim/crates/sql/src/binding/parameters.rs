@@ -15,6 +15,15 @@ use sqlparser::ast::{self, Expr};
 
 type Outcome = Result<Bound, SqlError>;
 
+/// One side of a comparison.
+#[derive(Clone)]
+pub(super) struct Operand<'e> {
+    expr: &'e Expr,
+    pub(super) bound: Bound,
+    /// Whether it is computed from a parameter that has a time without a zone.
+    has_wall_clock: bool,
+}
+
 impl Binder<'_> {
     /// Binds `$1`, `$name` or `:name`. The value becomes a constant, and is never parsed as SQL.
     pub(super) fn parameter(&mut self, at: usize, placeholder: &str) -> Outcome {
@@ -26,38 +35,87 @@ impl Binder<'_> {
         self.parameters.wall_clock(placeholder(expr)?)
     }
 
+    pub(super) fn operand<'e>(&mut self, expr: &'e Expr) -> Result<Operand<'e>, SqlError> {
+        // Such an operand is bound twice, which must not add a subquery or a window function.
+        let added = |binder: &Self| (binder.subqueries.len(), binder.sources.len(), binder.scope.calls.len());
+        let before = (self.parameters.wall_clock_uses, added(self));
+        let bound = self.bind(expr)?;
+        let has_wall_clock = self.parameters.wall_clock_uses > before.0 && added(self) == before.1;
+        Ok(Operand { expr, bound, has_wall_clock })
+    }
+
+    /// Copies an operand for a further comparison.
+    pub(super) fn copied<'e>(&mut self, operand: &Operand<'e>) -> Result<Operand<'e>, SqlError> {
+        Ok(Operand { bound: self.copy(self.at, &operand.bound)?, ..*operand })
+    }
+
     /// Binds an operation that compares its first operand with the others.
     pub(super) fn compared<'e>(
         &mut self,
         operation: Operation,
         exprs: impl IntoIterator<Item = &'e Expr>,
     ) -> Outcome {
-        let exprs: Vec<&Expr> = exprs.into_iter().collect();
-        let mut operands = self.bind_all(exprs.iter().copied())?;
-        let is_list = operation.function() == Some(&functions::EQUALS_ANY);
+        let operands = exprs.into_iter().map(|expr| self.operand(expr)).collect::<Result<_, _>>()?;
+        let arguments = self.adapted(operands, false)?;
+        self.call(self.at, operation, arguments)
+    }
+
+    /// Binds `value = ANY(array)`.
+    pub(super) fn equals_any(&mut self, value: &Expr, array: &Expr) -> Outcome {
+        let operands = vec![self.operand(value)?, self.operand(array)?];
+        let arguments = self.adapted(operands, true)?;
+        self.call(self.at, Operation::Function(&functions::EQUALS_ANY), arguments)
+    }
+
+    /// Adapts the first operand and the others to each other. With `is_list`, the second is an array of values to compare with.
+    pub(super) fn adapted(
+        &mut self,
+        mut operands: Vec<Operand<'_>>,
+        is_list: bool,
+    ) -> Result<Vec<Bound>, SqlError> {
+        let is_given = |operand: &Operand<'_>| operand.has_wall_clock || placeholder(operand.expr).is_some();
         // `$1 = field`
-        let position =
-            usize::from(matches!(exprs[..], [first, _] if placeholder(first).is_some() && !is_list));
-        if !exprs.iter().any(|expr| placeholder(expr).is_some()) || placeholder(exprs[position]).is_some() {
-            return self.call(self.at, operation, operands);
+        let position = usize::from(matches!(&operands[..], [first, _] if is_given(first) && !is_list));
+        if !operands.iter().any(is_given) || placeholder(operands[position].expr).is_some() {
+            return Ok(operands.into_iter().map(|operand| operand.bound).collect());
         }
-        let mut subject = operands.remove(position);
-        let others = exprs.iter().enumerate().filter(|(index, _)| *index != position);
-        let mut has_long_number = false;
-        for ((_, expr), operand) in others.zip(&mut operands) {
-            let Some(value) = placeholder(expr).and_then(|name| self.parameters.get(name)) else { continue };
-            has_long_number |= elements(value, is_list).iter().any(may_be_stored_as_digits);
-            let forms = Forms::of(value, self.wall_clock(expr), is_list).possible_for(subject.types);
-            if let Some(forms) = forms {
-                let arguments = [self.copy(self.at, &subject)?, operand.clone()].into_iter().chain(forms);
-                *operand = self.call(self.at, Operation::Function(&PARAMETER_FOR), arguments.collect())?;
+        let mut subject = operands.remove(position).bound;
+        let (mut arguments, mut has_long_number) = (Vec::new(), false);
+        for Operand { expr, bound, has_wall_clock } in operands {
+            let mut forms = Forms::default();
+            if let Some(value) = placeholder(expr).and_then(|name| self.parameters.get(name)) {
+                has_long_number |= elements(value, is_list).iter().any(may_be_stored_as_digits);
+                forms = Forms::of(value, self.wall_clock(expr), is_list);
+            } else if has_wall_clock
+                && (is_list || bound.types.may_be(Type::Timestamp))
+                && subject.types.may_be(Type::Text)
+            {
+                forms.wall_clock = self.with_wall_clock(expr)?;
             }
+            arguments.push(match forms.possible_for(subject.types) {
+                None => bound,
+                Some(forms) => {
+                    let all = [self.copy(self.at, &subject)?, bound].into_iter().chain(forms);
+                    self.call(self.at, Operation::Function(&PARAMETER_FOR), all.collect())?
+                }
+            });
         }
         if has_long_number && subject.types.may_be(Type::Text) {
             subject = self.call(self.at, Operation::Function(&DIGITS_AS_DECIMAL), vec![subject])?;
         }
-        operands.insert(position, subject);
-        self.call(self.at, operation, operands)
+        arguments.insert(position, subject);
+        Ok(arguments)
+    }
+
+    /// Binds an expression such as `$1 + INTERVAL 1 HOUR` again, with the wall-clock times of its parameters.
+    fn with_wall_clock(&mut self, expr: &Expr) -> Result<Option<Bound>, SqlError> {
+        // The comparisons within it are not bound a third time, so nesting does not multiply the work.
+        if std::mem::replace(&mut self.parameters.gives_wall_clock, true) {
+            return Ok(None);
+        }
+        let bound = self.bind(expr);
+        self.parameters.gives_wall_clock = false;
+        self.copy(self.at, &bound?).map(Some)
     }
 }
 
@@ -86,10 +144,13 @@ fn may_be_stored_as_digits(value: &Value<'_>) -> bool {
 }
 
 /// The other values that a parameter stands for, as the last arguments of [`PARAMETER_FOR`].
+#[derive(Default)]
 struct Forms {
     decimal: Option<Value<'static>>,
     bytes: Option<Value<'static>>,
-    wall_clock: Option<Value<'static>>,
+    wall_clock: Option<Bound>,
+    /// Whether the parameter can stand for an object or an array that differs from it.
+    is_structured: bool,
 }
 
 impl Forms {
@@ -113,21 +174,21 @@ impl Forms {
             bytes: converted(value, |text| Some(Value::Bytes(BASE64_STANDARD.decode(text).ok()?.into()))),
             // In an object or an array, the strings are compared as they are stored.
             wall_clock: wall_clock.map(|time| {
-                converted(time, |text| Type::Timestamp.read(text).ok()).unwrap_or_else(|| time.clone())
+                let parsed = converted(time, |text| Type::Timestamp.read(text).ok());
+                Bound::constant(parsed.unwrap_or_else(|| time.clone()))
             }),
+            is_structured: !is_list && (value.kind() == Type::Json || functions::has_many_digits(value)),
         }
     }
 
     /// Returns `None` if no form applies to a value of these types.
     fn possible_for(self, types: Types) -> Option<[Bound; 3]> {
         let forms = [
-            self.decimal.filter(|_| types.may_be(Type::Decimal)),
-            self.bytes.filter(|_| types.may_be(Type::Bytes)),
+            self.decimal.filter(|_| types.may_be(Type::Decimal)).map(Bound::constant),
+            self.bytes.filter(|_| types.may_be(Type::Bytes)).map(Bound::constant),
             self.wall_clock.filter(|_| types.may_be(Type::Text) || types.may_be(Type::Json)),
         ];
-        forms
-            .iter()
-            .any(Option::is_some)
-            .then(|| forms.map(|form| Bound::constant(form.unwrap_or(Value::Null))))
+        let applies = forms.iter().any(Option::is_some) || self.is_structured && types.may_be(Type::Json);
+        applies.then(|| forms.map(|form| form.unwrap_or_else(|| Bound::constant(Value::Null))))
     }
 }

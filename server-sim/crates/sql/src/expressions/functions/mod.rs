@@ -35,7 +35,7 @@ pub(crate) use operators::{
     FIELD_TEXT, HAS_KEY, IN, IS_DISTINCT_FROM, IS_FALSE, IS_TRUE, ITEM, JSON_CONTAINS, NEGATE, PATH,
     PATH_TEXT, SHIFT_LEFT, SHIFT_RIGHT, SLICE, SLICE_EXCLUSIVE, UNQUALIFIED,
 };
-pub(crate) use parameters::{DIGITS_AS_DECIMAL, PARAMETER_FOR, decimal_of_digits};
+pub(crate) use parameters::{DIGITS_AS_DECIMAL, PARAMETER_FOR, decimal_of_digits, has_many_digits};
 pub(crate) use regexps::{REGEX_IMATCH, REGEX_MATCH, SUBSTRING_MATCH};
 
 use crate::expressions::aggregates;

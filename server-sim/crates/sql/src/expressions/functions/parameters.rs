@@ -2,7 +2,7 @@
 
 use super::arguments::ANY;
 use crate::expressions::function_entry::Function;
-use crate::values::Value;
+use crate::values::{Type, Value, json};
 use hstreamdb_proto::label::{Label, name::DECIMAL};
 
 /// Chooses the form of a parameter. The arguments are the value that it is compared with, the parameter, and its forms for a
@@ -11,15 +11,43 @@ pub(crate) static PARAMETER_FOR: Function = Function::new("PARAMETER", &[ANY; 5]
     let form = match &of[0] {
         Value::Decimal(_) => &of[2],
         // Plain rows have such a number as a string, and the same field can have shorter numbers in other rows.
-        Value::Integer(_) | Value::Float(_) if is_long(&of[1]) => &of[2],
+        Value::Integer(_) | Value::Float(_) if has_many_digits(&of[1]) => &of[2],
         Value::Bytes(_) => &of[3],
         Value::Text(text) if !of[4].is_null() && lacks_zone(text) => &of[4],
-        Value::Json(_) if of[0] == of[4] => &of[4],
+        Value::Json(_) if stands_for(&of[1], &of[0]) || stands_for(&of[4], &of[0]) => &of[0],
         _ => &Value::Null,
     };
     Ok(if form.is_null() { &of[1] } else { form }.clone())
 })
 .accepting_null();
+
+/// Whether a parameter is a stored value as a client returns it. The depth of a parameter is limited, which bounds the recursion.
+fn stands_for(parameter: &Value<'_>, stored: &Value<'_>) -> bool {
+    let inner = |parameter: &str, stored: &str| {
+        parameter == stored
+            || Value::of_json(parameter)
+                .zip(Value::of_json(stored))
+                .is_some_and(|(one, other)| stands_for(&one, &other))
+    };
+    match (parameter, stored) {
+        (Value::Text(digits), _)
+            if stored.is_number() && has_many_digits(parameter) || stored.kind() == Type::Decimal =>
+        {
+            decimal_of_digits(digits).is_some_and(|number| number.is(stored) == Ok(true))
+        }
+        (Value::Text(text), Value::Bytes(_)) => *text == stored.to_text(),
+        (Value::Text(digits), Value::Json(_)) => stored.oversized_decimal() == Some(digits),
+        (Value::Decimal(_), Value::Text(_)) => stands_for(stored, parameter),
+        (Value::Json(one), Value::Json(other)) if parameter.oversized_decimal().is_none() => {
+            // The elements of an object are its names and values.
+            let (mut given, mut found) = (json::elements(one), json::elements(other));
+            one.get(..1) == other.get(..1)
+                && given.all(|element| found.next().is_some_and(|other| inner(element, other)))
+                && found.next().is_none()
+        }
+        _ => !parameter.is_null() && !stored.is_null() && parameter.is(stored) == Ok(true),
+    }
+}
 
 /// Converts a string of digits to a DECIMAL, and leaves other values unchanged.
 pub(crate) static DIGITS_AS_DECIMAL: Function = Function::new("DIGITS", &[ANY], ANY, |of| {
@@ -33,7 +61,7 @@ pub(crate) fn decimal_of_digits(text: &str) -> Option<Value<'static>> {
 }
 
 /// Whether the value is a string with more digits than a double always keeps.
-fn is_long(value: &Value<'_>) -> bool {
+pub(crate) fn has_many_digits(value: &Value<'_>) -> bool {
     matches!(value, Value::Text(text) if text.bytes().filter(u8::is_ascii_digit).count() > f64::DIGITS as usize)
 }
 
