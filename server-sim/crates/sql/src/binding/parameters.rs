@@ -170,7 +170,13 @@ impl Forms {
             }
         };
         Forms {
-            decimal: converted(value, functions::decimal_of_digits),
+            decimal: match value {
+                // A plain row has the DECIMAL 10^30 as the float with those digits, whose exact value differs.
+                Value::Float(number) if number.abs() > u64::MAX as f64 => {
+                    functions::decimal_of_digits(&number.to_string())
+                }
+                _ => converted(value, functions::decimal_of_digits),
+            },
             bytes: converted(value, |text| Some(Value::Bytes(BASE64_STANDARD.decode(text).ok()?.into()))),
             // In an object or an array, the strings are compared as they are stored.
             wall_clock: wall_clock.map(|time| {
