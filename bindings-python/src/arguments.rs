@@ -366,8 +366,10 @@ pub fn batch(
                 None => return Err(count_mismatch(py, "attributes", each.len(), "fewer")),
             },
         };
-        let mut push =
-            |key: Option<&str>| with_view(codec, key, &payload, attributes, |view| batch.push_view(view));
+        let mut push = |key: Option<&str>| {
+            with_view(codec, key, &payload, attributes, |view| batch.push_view(view))
+                .inspect_err(|error| errors::name_item(py, error, index))
+        };
         match &keys {
             Keys::One(key) => push(key.as_deref())?,
             Keys::Each(keys) => match keys.get(index) {

@@ -44,6 +44,8 @@ struct Functions {
     plan: Option<Plan>,
     /// Whether the plan can also build the values.
     plan_reads: bool,
+    /// Takes the fields of a raw record and its JSON text, and returns the fields with the digits that floats have lost.
+    with_digits: Option<Py<PyAny>>,
 }
 
 impl Codec {
@@ -53,8 +55,8 @@ impl Codec {
         let Some(option) = option else { return Ok(None) };
         let _staying = gate::stay(option.py());
         let adapter = ADAPT.import(option.py(), "hstreamdb._codecs", "adapt")?.call1((option,))?;
-        let (encode, decode, needs_fields, verify, plan, plan_reads) =
-            adapter.extract::<(_, _, _, _, Option<Bound<'_, PyAny>>, _)>()?;
+        let (encode, decode, needs_fields, verify, plan, plan_reads, with_digits) =
+            adapter.extract::<(_, _, _, _, Option<Bound<'_, PyAny>>, _, _)>()?;
         let (option, plan) = (option.clone().unbind(), plan.as_ref().map(Plan::of).transpose()?);
         Ok(Some(Codec(Arc::new(Functions {
             option,
@@ -64,6 +66,7 @@ impl Codec {
             verify,
             plan,
             plan_reads,
+            with_digits,
         }))))
     }
 
@@ -167,7 +170,14 @@ impl Codec {
             Ok(PyBytes::new(py, payload).into_any())
         } else {
             let fields = decoder.native_dict(kind, payload);
-            fields.map_err(|error| errors::raise(py, &invalid().with_message(error.message())))?
+            let fields =
+                fields.map_err(|error| errors::raise(py, &invalid().with_message(error.message())))?;
+            match self.0.with_digits.as_ref().filter(|_| kind == PayloadKind::Raw) {
+                Some(with_digits) => {
+                    fields.and_then(|fields| with_digits.bind(py).call1((fields, PyBytes::new(py, payload))))
+                }
+                None => fields,
+            }
         };
         let value = payload.and_then(|payload| self.0.decode.bind(py).call1((payload,)));
         value.map_err(|cause| caused(py, invalid(), cause))

@@ -114,6 +114,20 @@ pub fn raise(py: Python<'_>, error: &Error) -> PyErr {
     exception(py, error).unwrap_or_else(|problem| problem)
 }
 
+/// Adds the position in `append_many` to the message of an exception that refuses a payload.
+pub fn name_item(py: Python<'_>, error: &PyErr, index: usize) {
+    let exception = error.value(py);
+    let extended = |text: String| format!("{text} (item {index} of the payloads)");
+    // An exception of another form stays as it is.
+    if error.is_instance_of::<PyException>(py)
+        && let Ok((text,)) = exception.getattr("args").and_then(|args| args.extract::<(String,)>())
+        && exception.setattr("args", (extended(text),)).is_ok()
+        && let Ok(message) = exception.getattr("message").and_then(|message| message.extract::<String>())
+    {
+        exception.setattr("message", extended(message)).ok();
+    }
+}
+
 fn exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
     let tree = tree(py)?;
     let class = tree

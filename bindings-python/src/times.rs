@@ -6,6 +6,7 @@ use hstreamdb::{
 };
 use pyo3::{
     prelude::*,
+    sync::PyOnceLock,
     types::{PyDate, PyDateTime, PyDelta, PyTime, PyTzInfo},
 };
 use std::str::FromStr;
@@ -13,8 +14,7 @@ use std::str::FromStr;
 /// Converts a `datetime`, `date`, `time` or `timedelta`. Returns `None` for other types.
 pub fn time_of(value: &Bound<'_, PyAny>) -> PyResult<Option<Converted>> {
     Ok(Some(if value.is_instance_of::<PyDateTime>() {
-        // As for the positions of readers, a time without a zone is local time.
-        parsed(&value.call_method1("astimezone", (PyTzInfo::utc(value.py())?,))?, SqlValue::Timestamp)?
+        parsed(&in_utc(value)?, SqlValue::Timestamp)?
     } else if value.is_instance_of::<PyDate>() {
         parsed(value, SqlValue::Date)?
     } else if value.is_instance_of::<PyTime>() {
@@ -33,6 +33,15 @@ pub fn time_of(value: &Bound<'_, PyAny>) -> PyResult<Option<Converted>> {
     } else {
         return Ok(None);
     }))
+}
+
+/// As for the positions of readers, a time without a zone is local time.
+fn in_utc<'py>(at: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+    static LOCAL_INSTANT: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    if at.call_method0("utcoffset")?.is_none() {
+        return LOCAL_INSTANT.import(at.py(), "hstreamdb._scalars", "local_instant")?.call1((at,));
+    }
+    at.call_method1("astimezone", (PyTzInfo::utc(at.py())?,))
 }
 
 fn parsed<T: FromStr>(value: &Bound<'_, PyAny>, variant: fn(T) -> SqlValue) -> PyResult<Converted> {

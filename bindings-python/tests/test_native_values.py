@@ -133,8 +133,9 @@ class WithServer(SubscriptionCase):
         self.assertRaisesRegex(
             hstreamdb.InvalidArgumentError, "expected Created", self.client.append_many, name, [Created(1), Closed(1)]
         )
-        values = [record.value() for record in self.read(name, 5, codec=codec)]
-        self.assertEqual(values, [Created(1), Created(2), Closed(3), Created(4), Closed(5)])
+        records = self.read(name, 5, codec=codec)
+        self.assertEqual([record.json() for record in records[:2]], [{"id": 1}, {"id": 2}])
+        self.assertEqual([record.value() for record in records[2:]], [Closed(3), Created(4), Closed(5)])
         rows = self.client.select("SELECT id FROM %s WHERE type = 'Closed'" % name).all()
         self.assertEqual(rows, [{"id": 3}, {"id": 5}])
 

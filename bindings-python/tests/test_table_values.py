@@ -233,7 +233,7 @@ class GivenSchema(TableCase):
             (pa.bool_(), 1, "an integer"),
             (pa.null(), 1, "an integer"),
             (pa.float64(), {"$numberLong": "9007199254740993"}, "an integer that does not fit exactly"),
-            (pa.float64(), {"$numberDecimal": "0.12345678901234567891"}, "a decimal that does not fit exactly"),
+            (pa.float64(), {"$numberDecimal": "1" + "0" * 400}, "a decimal that does not fit exactly"),
             (pa.float32(), 1e300, "a float that does not fit exactly"),
             (pa.decimal128(5, 2), 0.125, "a float that does not fit exactly"),
             (pa.decimal128(5, 2), 1000, "an integer that does not fit exactly"),

@@ -9,7 +9,7 @@ import typing
 from typing import Any, Callable, Dict, List, Optional, Tuple, Union
 
 from ._scalars import FORMS
-from ._shapes import Anything, Choice, Entries, Field, Items, Model, Row, Scalar, Shape, either, empty_model
+from ._shapes import Anything, Choice, Entries, Field, Items, Model, Row, Scalar, Shape, either, empty_model, unwrapped
 
 #: The classes that are built from a list, by the origin of their annotation.
 _COLLECTIONS: Dict[Any, type] = {
@@ -70,6 +70,17 @@ def bare(hint: Any) -> Any:
 def _is_alias(hint: Any) -> bool:
     """Before Python 3.11, `list[int]` claims to be a class."""
     return type(hint).__name__ == "GenericAlias"
+
+
+def _name(hint: Any) -> str:
+    """Returns an annotation as text, without modules."""
+    hint = bare(hint)
+    arguments = [_name(each) for each in getattr(hint, "__args__", None) or ()]
+    if is_union(hint):
+        return " | ".join(sorted(arguments))
+    cls = class_of(hint)
+    name = cls.__name__ if isinstance(cls, type) else str(cls).rpartition(".")[2]
+    return "%s[%s]" % (name, ", ".join(arguments)) if arguments else name
 
 
 def _substituted(hint: Any, bindings: Bindings) -> Any:
@@ -151,11 +162,12 @@ class _Reader:
         if issubclass(cls, enum.Enum):
             return Choice(tuple(cls), cls)
         known = next((model for each, model in self._known if each == hint), None) or self._foreign(hint)
-        if known is not None:
-            return known
-        if not (dataclasses.is_dataclass(cls) or is_typed_dict(cls) or is_named_tuple(cls)):
-            return None
-        return self._model(cls, hint)
+        if known is None and (dataclasses.is_dataclass(cls) or is_typed_dict(cls) or is_named_tuple(cls)):
+            known = self._model(cls, hint)
+        model = known and unwrapped(known)
+        if isinstance(model, Model) and hint is not cls:
+            model.generic_name = _name(hint)
+        return known
 
     def _model(self, cls: Any, hint: Any) -> Model:
         model = empty_model(cls)

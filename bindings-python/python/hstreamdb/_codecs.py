@@ -14,10 +14,12 @@ from typing import Any, Callable, Dict, NamedTuple, Optional
 
 from . import _annotations, _msgspec_shapes, _pydantic_shapes
 from ._annotations import bare, class_of, is_named_tuple, is_typed_dict, is_union
+from ._event_types import naming_twins, union_encoder, warning_of_others
+from ._numbers import digit_restorer
 from ._plans import Plan, can_build, plan_of
 from ._restoring import needs_restoring, restorer
 from ._round_trip import RoundTrip
-from ._shapes import Choice, Convert, Either, Foreign, Items, Opaque, Row, Scalar, Shape
+from ._shapes import Choice, Convert, Either, Foreign, Items, Opaque, Row, Scalar, Shape, generic_origin
 from ._unions import Members
 from ._validation import validator
 
@@ -56,6 +58,8 @@ class Adapter(NamedTuple):
     plan: Optional[Plan] = None
     #: Whether the plan can also build the values.
     plan_reads: bool = False
+    #: Takes the fields of a raw record and its JSON text, and restores the digits that floats have lost.
+    with_digits: Optional[Callable[[Any, bytes], Any]] = None
 
 
 class _Converter(NamedTuple):
@@ -115,6 +119,8 @@ def simplify(value: Any) -> Any:
         return None
     if hasattr(value, "__index__"):
         return int(value)
+    if _is_instance(value, "zoneinfo", "ZoneInfo") and value.key is not None:
+        return value.key
     if hasattr(value, "get_secret_value"):
         raise TypeError("a %s is not stored by itself; give the field a serializer that reveals it" % cls.__name__)
     if cls.__module__.startswith(("pydantic", "ipaddress", "pathlib")):
@@ -173,8 +179,10 @@ def _is_model(cls: Any) -> bool:
 
 
 def _checking(cls: type, encode: Convert) -> Convert:
+    origin = generic_origin(cls)
+
     def encode_instance(value: Any) -> Any:
-        if not isinstance(value, cls):
+        if not isinstance(value, cls) and type(value) is not origin:
             raise TypeError("expected %s, got %s" % (cls.__name__, type(value).__name__))
         return encode(value)
 
@@ -194,8 +202,9 @@ def _adapter(converter: _Converter) -> Adapter:
             raise TypeError(reason % (type(value).__name__, type(fields).__name__))
         return fields
 
-    verify = RoundTrip(shape, decode, simplify).verify
-    return Adapter(encode_fields, decode, True, verify, plan_of(shape), can_build(shape))
+    verify = RoundTrip(shape, encode_fields, decode, simplify).verify
+    read = decode if isinstance(shape, Either) and shape.is_codec else warning_of_others(shape, decode)
+    return Adapter(encode_fields, read, True, verify, plan_of(shape), can_build(shape), digit_restorer(shape))
 
 
 def _encoder(cls: Any) -> Convert:
@@ -228,26 +237,13 @@ def _of_union(hint: Any, _order: Any) -> Adapter:
     if len(members.models) < len(union.members):
         raise TypeError("codec: every member of %r must be a class with named fields" % (hint,))
     encoders = {model.cls: _encoder(model.cls) for model in members.models.values()}
-    has_dicts = any(map(is_typed_dict, encoders))
-
-    def encode(value: Any) -> Any:
-        cls = next((base for base in type(value).__mro__ if base in encoders), None)
-        if cls is None and has_dicts and isinstance(value, dict):
-            # A dict does not know its `TypedDict`.
-            return value
-        if cls is None:
-            raise TypeError(
-                "expected %s, got %s" % (" or ".join(cls.__name__ for cls in encoders), type(value).__name__)
-            )
-        fields = encoders[cls](value)
-        return {**fields, members.type_field: cls.__name__} if members.type_field and type(fields) is dict else fields
-
-    return _adapter(_Converter(union, encode, validator(union)))
+    return _adapter(_Converter(union, union_encoder(members, encoders), validator(union)))
 
 
 @functools.lru_cache(maxsize=1024)
 def _of_type_adapter(model: Any) -> Adapter:
-    return _adapter(_of_pydantic(model))
+    converter = _of_pydantic(model)
+    return _adapter(converter._replace(encode=naming_twins(converter.shape, converter.encode)))
 
 
 def _foreign(hint: Any) -> Optional[Shape]:

@@ -1,6 +1,7 @@
 """Finds the columns whose values pandas or polars would change in their export to Arrow."""
 
 import datetime
+import decimal
 import numbers
 import sys
 from typing import Any, Optional, Set, Tuple
@@ -28,7 +29,13 @@ def lossy_column(table: Any) -> Optional[Tuple[str, str]]:
 def _loss(cells: Any) -> Optional[str]:
     """Describes the change to Python objects, which pyarrow converts to the type of the first one."""
     kinds: Set[str] = set()
-    for class_ in set(map(type, cells)):
+    classes = set(map(type, cells))
+    if int in classes and decimal.Decimal not in classes:
+        if any(type(cell) is int and not -(2**63) <= cell < 2**63 for cell in cells):
+            return (
+                "an integer does not fit into int64; convert the column with map(decimal.Decimal, na_action='ignore')"
+            )
+    for class_ in classes:
         if issubclass(class_, (datetime.datetime, datetime.time)):
             for cell in cells:
                 if type(cell) is not class_:

@@ -15,7 +15,6 @@ from typing import (
     Mapping,
     Optional,
     Protocol,
-    Sequence,
     Sized,
     Tuple,
     Type,
@@ -67,8 +66,17 @@ Id = Union[RecordId, Tuple[int, int, int]]
 #: A time is a `datetime`, a `date` (midnight), ISO 8601 text, milliseconds since 1970 or a `timedelta` before now.
 Offset = Union[str, float, date, timedelta, Id]
 Seconds = Union[float, timedelta]
+
+class _Values(Protocol):
+    """A sequence other than `str` and `bytes`, whose `__contains__` does not take every object."""
+
+    def __contains__(self, __value: object) -> bool: ...
+    def __iter__(self) -> Iterator[object]: ...
+    def __len__(self) -> int: ...
+    def count(self, __value: Any) -> int: ...
+
 #: A sequence for `$1` and `?`, or a mapping for `$name` and `:name`.
-Params = Union[None, Sequence[object], Mapping[str, object]]
+Params = Union[None, _Values, Mapping[str, object]]
 Token = Union[str, Tuple[str, Seconds]]
 TokenProvider = Callable[[], Union[Token, Awaitable[Token]]]
 NameResolver = Callable[[str], Union[Iterable[str], Awaitable[Iterable[str]]]]

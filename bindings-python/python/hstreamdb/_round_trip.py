@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from typing import Any, Dict, Iterator, Optional, Set, Tuple
 
 from ._native import _native_values
+from ._numbers import float_finder
+from ._refusals import changed, unreadable
 from ._shapes import Anything, Convert, Either, Model, Shape, is_generated, within
 from ._unions import ESCAPED_TYPE, Members
 from ._validation import ValidationError
@@ -16,10 +18,16 @@ _SEQUENCES = (list, tuple, deque)
 _COLLECTIONS = (*_SEQUENCES, set, frozenset)
 
 
+class _Declared(dict):  # type: ignore[type-arg]
+    """The fields of the value that was read back, whose numbers have their declared types."""
+
+
 class RoundTrip:
     """`simplify` returns the fields of a model's instance."""
 
-    def __init__(self, shape: Shape, decode: Convert, simplify: Convert) -> None:
+    def __init__(self, shape: Shape, encode: Convert, decode: Convert, simplify: Convert) -> None:
+        self._encode = encode
+        self._has_floats = float_finder(shape)
         self._decode = decode
         self._simplify = simplify
         self._models = {each.cls: each for each in within(shape) if isinstance(each, Model) and each.cls is not dict}
@@ -48,17 +56,41 @@ class RoundTrip:
         try:
             back = self._decode(stored)
         except Exception as cause:
-            back = _ABSENT
-            error = ValueError("the codec cannot read the record back; correct the value or its type: %s" % cause)
-            error.__cause__ = cause
+            back, error = _ABSENT, unreadable(cause, stored)
         else:
             error = self._difference(value, back, "", self._is_typed)
         if error is None:
-            return None
+            has_floats = self._has_floats is not None and type(fields) is not _Declared and self._has_floats(value)
+            return _Declared(self._encode(back)) if has_floats else None
         revised: Dict[str, Any] = self._with_names(value, back, fields)
+        if revised is fields and back is _ABSENT:
+            revised = self._without_unset(value, fields)
         if revised is fields:
             raise error
-        return revised
+        return _Declared(revised) if type(fields) is _Declared else revised
+
+    def _without_unset(self, value: Any, encoded: Any) -> Any:
+        """Omits the fields that are `None` by default, for a validator that looks at `model_fields_set`.
+
+        Returns `encoded` if there are none.
+        """
+        if isinstance(value, _SEQUENCES) and isinstance(encoded, _SEQUENCES) and len(value) == len(encoded):
+            items = [self._without_unset(*pair) for pair in zip(value, encoded)]
+            return encoded if all(item is old for item, old in zip(items, encoded)) else items
+        model = self._models.get(type(value))
+        fields = self._simplify(encoded) if model and type(encoded) is type(value) else encoded
+        if not isinstance(fields, Mapping):
+            return encoded
+        parts = dict(zip(fields, value.values())) if isinstance(value, Mapping) else {}
+        unset = set()
+        for field in model.fields if model else ():
+            parts[field.name] = getattr(value, field.attribute, None)
+            if parts[field.name] is None and field.attribute not in getattr(
+                value, "model_fields_set", [field.attribute]
+            ):
+                unset.add(field.name)
+        kept = {name: self._without_unset(parts.get(name), part) for name, part in fields.items() if name not in unset}
+        return encoded if all(kept.get(name, _ABSENT) is part for name, part in fields.items()) else kept
 
     def _difference(self, value: Any, back: Any, path: str, is_typed: bool) -> Optional[ValidationError]:
         """Returns the error for the first part of `value` that is not equal in `back`."""
@@ -75,7 +107,7 @@ class RoundTrip:
                     "the dict is a type label and would change its type; pass the value itself", path
                 )
         if not self._have_same_layout(value, back):
-            return None if _are_equal(value, back) and type(value) not in self._models else _change(value, back, path)
+            return None if _are_equal(value, back) and type(value) not in self._models else changed(value, back, path)
         for step, attribute, part, part_back in self._parts(value, back):
             part_is_typed = is_typed if attribute is None else (type(value), attribute) not in self._untyped
             error = self._difference(part, part_back, path + step, part_is_typed)
@@ -125,7 +157,7 @@ class RoundTrip:
             backs = back if isinstance(back, _SEQUENCES) and len(back) == len(value) else [_ABSENT] * len(value)
             items = [self._with_names(*parts) for parts in zip(value, backs, encoded)]
             return encoded if all(item is old for item, old in zip(items, encoded)) else items
-        fields = self._simplify(value) if encoded is value and cls in self._models else encoded
+        fields = self._simplify(encoded) if type(encoded) is cls and cls in self._models else encoded
         if not isinstance(fields, Mapping):
             return encoded
         if isinstance(value, Mapping):
@@ -173,14 +205,3 @@ def _are_equal(value: Any, back: Any) -> bool:
 def _instant(at: datetime.datetime) -> Tuple[datetime.datetime, int]:
     in_utc = datetime.datetime.combine(at.date(), at.timetz()).astimezone(datetime.timezone.utc)
     return in_utc, getattr(at, "nanosecond", 0)
-
-
-def _change(value: Any, back: Any, path: str) -> ValidationError:
-    written, read = type(value).__name__, type(back).__name__
-    if type(value) is type(back):
-        advice = "check the field's validators and serializers, and whether it is excluded"
-        return ValidationError("the %s would be read back with another value; %s" % (written, advice), path)
-    advice = "declare its type, or convert it"
-    if isinstance(value, type(back)):
-        advice = "declare the subclass, as in %s | %s" % (read, written)
-    return ValidationError("the %s would be read back as %s; %s" % (written, read, advice), path)

@@ -61,6 +61,24 @@ def _day(at: datetime.datetime) -> datetime.date:
     return in_utc.date()
 
 
+def local_instant(at: datetime.datetime) -> datetime.datetime:
+    """Returns a time without a zone as local time in UTC, limited to the range of `datetime`."""
+    # A timestamp of pandas refuses `astimezone`.
+    plain = datetime.datetime.combine(at.date(), at.time())
+    try:
+        return plain.astimezone(datetime.timezone.utc)
+    except (ValueError, OverflowError, OSError):
+        # Near the ends of the range, take the offset of a day within it.
+        nearby = min(max(plain, datetime.datetime(1, 1, 4)), datetime.datetime(9999, 12, 28))
+        offset = nearby.astimezone().utcoffset() or datetime.timedelta()
+    try:
+        return (plain - offset).replace(tzinfo=datetime.timezone.utc)
+    except OverflowError:
+        return (datetime.datetime.min if plain.year == 1 else datetime.datetime.max).replace(
+            tzinfo=datetime.timezone.utc
+        )
+
+
 def _duration(text: str) -> datetime.timedelta:
     match = _ISO_DURATION.fullmatch(text) or _PRINTED_DURATION.fullmatch(text)
     if match is None:

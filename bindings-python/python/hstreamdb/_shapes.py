@@ -114,6 +114,11 @@ class Field:
     #: The paths at which pydantic looks for the value, if `name` is not one of them.
     sources: Tuple[Tuple[Any, ...], ...] = ()
 
+    @property
+    def paths(self) -> Tuple[Tuple[Any, ...], ...]:
+        """The paths at which a record can have the value."""
+        return (*self.sources, (self.name,))
+
 
 @dataclass(eq=False)
 class Model(Shape):
@@ -127,6 +132,8 @@ class Model(Shape):
     is_positional: bool = False
     #: The name and the value of msgspec's tag.
     tag: Optional[Tuple[str, Any]] = None
+    #: `Page[Item]`, if `cls` is the generic class `Page`.
+    generic_name: Optional[str] = None
     #: The `InitVar`s of a dataclass, which are not stored.
     init_only: List[Field] = dataclasses.field(default_factory=list, repr=False)
 
@@ -165,6 +172,11 @@ def either(members: List[Shape]) -> Shape:
 
 def stored_choice(value: Any) -> Any:
     return value.value if isinstance(value, enum.Enum) else value
+
+
+def generic_origin(cls: Any) -> Any:
+    """Returns `Page` for pydantic's class `Page[Item]`, and any other class as it is."""
+    return getattr(cls, "__pydantic_generic_metadata__", {}).get("origin") or cls
 
 
 def is_generated(method: Any) -> bool:

@@ -18,17 +18,52 @@ class Members:
         self.objects = [index for index, each in enumerate(self.shapes) if isinstance(each, (Model, Entries, Anything))]
         #: The field that has its own values in each member, and the member of each value.
         self.discriminator = _discriminator(self.models) if len(self.models) == len(self.objects) > 1 else None
-        #: The field for the name of the class, if the union may need one.
+        #: The field that is free for the name of the class.
+        self.name_field = ESCAPED_TYPE if any(TYPE in field_names(each) for each in self.models.values()) else TYPE
+        #: That field, if the union may need it.
         self.type_field: Optional[str] = None
         if self.discriminator is None and self.models and len(self.objects) > 1:
-            self.type_field = ESCAPED_TYPE if any(TYPE in _names(each) for each in self.models.values()) else TYPE
+            self.type_field = self.name_field
+        self._is_codec = union.is_codec
 
     def named(self, fields: Dict[str, Any]) -> Tuple[Optional[str], List[int]]:
         """Returns the field of a record that names its class, and the members with that name."""
-        for field in (ESCAPED_TYPE, self.type_field) if self.type_field else ():
+        if self.type_field is None and not self._is_codec:
+            return None, []
+        for field in ESCAPED_TYPE, self.name_field:
             if field in fields:
-                return field, [index for index, model in self.models.items() if model.cls.__name__ == fields[field]]
+                return field, self._with_name(fields[field])
+        if self._is_codec and TYPE in fields:
+            # The writer's union may have lacked the member that has a field `type` of its own.
+            dropped = [_misfit(shape, fields)[0] for shape in self.shapes]
+            named = [each for each in self._with_name(fields[TYPE]) if TYPE not in field_names(self.models[each])]
+            named = [each for each in named if dropped[each] == min(dropped)]
+            if named:
+                return TYPE, named
         return None, []
+
+    def _with_name(self, name: Any) -> List[int]:
+        return [
+            index
+            for index, model in self.models.items()
+            if name in (model.cls.__name__, model.generic_name or model.cls.__name__)
+        ]
+
+    def twins(self) -> Set[type]:
+        """Returns the classes that have the same fields as another member."""
+        names = [field_names(model) for model in self.models.values()]
+        return {model.cls for model in self.models.values() if names.count(field_names(model)) > 1}
+
+    def closest(self, fields: Dict[str, Any], indices: Sequence[int]) -> List[List[int]]:
+        """Returns the members that drop the fewest fields, in groups that fit equally well, with the best first.
+
+        A member must not drop a field that is the tag or a `Literal` of another.
+        """
+        marks = {name for index in indices for name in _constants(self.models[index]) if name in fields}
+        indices = [index for index in indices if marks <= field_names(self.models[index])] or indices
+        misfits = {index: _misfit(self.shapes[index], fields) for index in indices}
+        levels = sorted(set(misfits.values()))
+        return [[each for each in indices if misfits[each] == level] for level in levels if level[0] == levels[0][0]]
 
     def discriminated(self, fields: Dict[str, Any]) -> Optional[int]:
         """Returns the member that the record's own discriminator selects."""
@@ -46,7 +81,7 @@ def without(fields: Dict[str, Any], name: Optional[str]) -> Dict[str, Any]:
     return {each: value for each, value in fields.items() if each != name}
 
 
-def _names(model: Model) -> Set[str]:
+def field_names(model: Model) -> Set[str]:
     return {field.name for field in model.fields} | ({model.tag[0]} if model.tag else set())
 
 
@@ -79,7 +114,7 @@ def _misfit(shape: Shape, value: Any) -> Tuple[int, int]:
         members = [member for member in shape.members if isinstance(unwrapped(member), containers)]
         return min((_misfit(member, value) for member in members), default=(0, 0))
     if isinstance(shape, Model) and type(value) is dict:
-        names = _names(shape)
+        names = field_names(shape)
         parts = [_misfit(field.shape, value[field.name]) for field in shape.fields if field.name in value]
         parts.append((len(value.keys() - names - {TYPE, ESCAPED_TYPE}), len(names - value.keys())))
         parts.append((int(TYPE in value and TYPE not in names and value[TYPE] != shape.cls.__name__), 0))

@@ -1,5 +1,6 @@
 """Builds dataclasses from the fields of a record, and checks the fields against the annotations."""
 
+import contextlib
 import dataclasses
 import json
 from typing import Any, Dict, List, Optional, Sequence, Tuple
@@ -103,6 +104,23 @@ def _literal(choices: Sequence[Any]) -> Convert:
     return convert
 
 
+def _enum(cls: type, members: Sequence[Any]) -> Convert:
+    by_value = _constructed(cls.__name__, cls)
+    listed = [(_as_lists(member.value), member) for member in members if isinstance(member.value, tuple)]
+
+    def convert(value: Any) -> Any:
+        for form, member in listed:
+            if form == value:
+                return member
+        return by_value(value)
+
+    return convert if listed else by_value
+
+
+def _as_lists(value: Any) -> Any:
+    return [_as_lists(item) for item in value] if isinstance(value, (tuple, list)) else stored_choice(value)
+
+
 def _first_match(converters: Sequence[Convert], value: Any) -> Any:
     errors: Dict[str, ValidationError] = {}
     for convert in converters:
@@ -113,6 +131,32 @@ def _first_match(converters: Sequence[Convert], value: Any) -> Any:
     if len(errors) == 1:
         raise errors.popitem()[1]
     raise ValidationError("no type of the union matches (%s)" % "; ".join(errors))
+
+
+def _event(
+    members: Members, converters: List[Convert], fields: Dict[str, Any], field: Optional[str], named: List[int]
+) -> Any:
+    """Builds the member of a union that is a codec, where no discriminator selects it. It does not guess."""
+    if field is not None and not named:
+        names = ", ".join(model.generic_name or model.cls.__name__ for model in members.models.values())
+        raise ValidationError("expected one of %s" % names, "." + field)
+    if members.discriminator is not None and not named:
+        name, choices = members.discriminator
+        raise ValidationError("expected one of %s" % ", ".join(map(repr, choices)), "." + name)
+    if len(named) == 1:
+        return converters[named[0]](fields)
+    groups = members.closest(fields, named or list(members.models))
+    for group in groups:
+        values = []
+        for index in group:
+            with contextlib.suppress(ValidationError):
+                values.append(converters[index](fields))
+        if any(type(value) is not type(values[0]) or value != values[0] for value in values[1:]):
+            reason = "the record fits %s equally well; append it with the union as the codec, which stores its class"
+            raise ValidationError(reason % " and ".join(type(value).__name__ for value in values))
+        if values:
+            return values[0]
+    return _first_match([converters[index] for group in groups for index in group], fields)
 
 
 def _union(union: Either, converters: List[Convert]) -> Convert:
@@ -138,9 +182,8 @@ def _union(union: Either, converters: List[Convert]) -> Convert:
             field, named = members.named(value)
             if named:
                 value, candidates = without(value, field), named
-            elif field is not None and union.is_codec:
-                names = ", ".join(model.cls.__name__ for model in members.models.values())
-                raise ValidationError("expected one of %s" % names, "." + field)
+            if union.is_codec:
+                return _event(members, converters, value, field, named)
         if len(candidates) > 1:
             candidates = members.by_fit(value, candidates)
         return _first_match([converters[index] for index in candidates], value)
@@ -221,7 +264,7 @@ class _Compiler:
         if isinstance(shape, Scalar):
             return _scalar(shape.cls, all_forms(shape.cls))
         if isinstance(shape, Choice):
-            return _literal(shape.values) if shape.cls is None else _constructed(shape.cls.__name__, shape.cls)
+            return _literal(shape.values) if shape.cls is None else _enum(shape.cls, shape.values)
         if isinstance(shape, Either):
             return _union(shape, [self._member(member) for member in shape.members])
         if isinstance(shape, Row):

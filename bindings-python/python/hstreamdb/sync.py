@@ -1,4 +1,4 @@
-"""Blocking HStreamDB client, with the same classes and methods as :mod:`hstreamdb`.
+"""Blocking HStreamDB client, whose `SyncClient` and so on have the methods of :mod:`hstreamdb`.
 
 >>> import hstreamdb.sync
 >>> with hstreamdb.sync.connect(url) as client:

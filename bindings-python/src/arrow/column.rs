@@ -21,7 +21,8 @@ use std::collections::HashMap;
 pub struct Rules {
     /// Skips the fields that have no column.
     pub ignores_extra: bool,
-    /// Whether the application gave the schema. Only then does an integer column take digits in a string.
+    /// Whether the application gave the schema. Only then does an integer column take digits in a string, and
+    /// a float column round a decimal.
     pub is_declared: bool,
 }
 
@@ -145,11 +146,12 @@ enum Content {
     Struct(Columns),
 }
 
-/// A further stored form that a column of integers takes.
+/// A further stored form that a column of numbers takes.
 #[derive(Clone, Copy)]
 enum Notation {
     None,
     Digits,
+    RoundedDecimal,
     Boolean,
     Period(Frequency),
 }
@@ -157,6 +159,7 @@ enum Notation {
 impl Notation {
     fn of(field: &FieldRef, rules: Rules) -> Self {
         match field.extension_type_name() {
+            _ if field.data_type().is_floating() && rules.is_declared => Notation::RoundedDecimal,
             _ if !field.data_type().is_integer() || !rules.is_declared => Notation::None,
             Some(extensions::BOOL8) => Notation::Boolean,
             Some(extensions::PERIOD) => Frequency::of(field).map_or(Notation::None, Notation::Period),
@@ -171,6 +174,10 @@ impl Notation {
             (Notation::Boolean, Value::Bool(truth)) => Ok(Value::Integer(truth.into())),
             (Notation::Period(frequency), Value::Text(text)) => {
                 frequency.number(text).map(Value::Integer).ok_or(MALFORMED)
+            }
+            (Notation::RoundedDecimal, Value::Decimal(text)) => {
+                let number: f64 = text.parse().map_err(|_| MALFORMED)?;
+                number.is_finite().then_some(Value::Float(number, None)).ok_or(fixed_width::INEXACT)
             }
             // A text such as `007` would not come back.
             (Notation::Digits, Value::Text(text)) => {
@@ -413,6 +420,12 @@ fn refused(field: &FieldRef, value: Value<'_>, refusal: Refusal) -> Mismatch {
     let column = field.extension_type_name().map_or_else(|| field.data_type().to_string(), str::to_owned);
     Mismatch::new(match refusal {
         Refusal::Type => format!("the column is {column}, but the value is {}", value.noun()),
+        fixed_width::INEXACT if matches!(value, Value::Decimal(_)) && !field.data_type().is_floating() => {
+            format!(
+                "the column is {column}, but the value is a decimal that does not fit exactly; \
+             call as_table with a schema that has a float column for it, or ROUND the column in SQL"
+            )
+        }
         Refusal::Value(reason) => {
             format!("the column is {column}, but the value is {} that {reason}", value.noun())
         }

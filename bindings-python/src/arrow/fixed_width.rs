@@ -23,7 +23,7 @@ pub enum Refusal {
 }
 
 const NO_ZONE: Refusal = Refusal::Value("has no time zone");
-const INEXACT: Refusal = Refusal::Value("does not fit exactly");
+pub const INEXACT: Refusal = Refusal::Value("does not fit exactly");
 pub const MALFORMED: Refusal = Refusal::Value("has the wrong format");
 
 /// Returns the bytes per value, or `None` if [`bits`] does not support the type.

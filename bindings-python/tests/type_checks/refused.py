@@ -65,3 +65,8 @@ def blocking(consumer: hstreamdb.sync.SyncConsumer) -> None:
     consumer.run_records(coroutine)  # type: ignore[arg-type]
     consumer.run_records(generator)  # type: ignore[arg-type]
     consumer.run_records(plain, on_failure=coroutine)  # type: ignore[arg-type]
+
+
+def parameters(client: hstreamdb.sync.SyncClient) -> None:
+    client.select("SELECT $1", "text")  # type: ignore[arg-type]
+    client.query("SELECT $1", b"bytes")  # type: ignore[arg-type]

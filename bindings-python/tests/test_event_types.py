@@ -1,0 +1,81 @@
+"""Tests that a record is not silently read as another class when the codecs of its writer and its reader differ."""
+
+from dataclasses import make_dataclass
+from typing import Generic, Union
+
+import hstreamdb
+from hstreamdb import ReceivedRecord
+from subscription_case import optional
+from test_models import Closed, Created, ModelCase, Page, T, read, typing_form
+
+
+def kind_of(name):
+    return make_dataclass(name, [("id", int), ("kind", typing_form("Literal")[name.lower()], name.lower())])
+
+
+def passed(value, writer, reader):
+    return read(ReceivedRecord(value, codec=writer).json(), reader)
+
+
+class DifferentCodecs(ModelCase):
+    def assert_invalid(self, message, *arguments):
+        self.assertRaisesRegex(hstreamdb.CodecError, message, passed, *arguments)
+
+    def test_a_default_does_not_replace_the_discriminator(self):
+        paid, void, lost = map(kind_of, ["Paid", "Void", "Lost"])
+        reader = Union[paid, void]
+        self.assert_invalid('"type": expected one of Paid, Void', Closed(1), Union[paid, void, Closed], reader)
+        self.assert_invalid('"kind": expected one of', Closed(1), Closed, reader)
+        self.assert_invalid('"kind": expected one of', lost(1), Union[paid, lost], Union[paid, Closed])
+        self.assertEqual(passed(void(1), Union[paid, void, Closed], reader), void(1))
+        self.assertEqual(passed(void(1), reader, Union[Closed, paid, void]), void(1))
+
+    def test_an_omitted_discriminator_is_replaced_by_the_name(self):
+        define, literal = optional("msgspec").defstruct, typing_form("Literal")
+        first, second = (define(kind.upper(), [("kind", literal[kind], kind)], omit_defaults=True) for kind in "ab")
+        self.assertEqual(self.stored(second(), Union[first, second]), {"type": "B"})
+
+    def test_a_new_member_with_a_field_named_type(self):
+        dispute = make_dataclass("Dispute", [("id", int), ("type", str)])
+        reader = Union[dispute, Created, Closed]
+        self.assertEqual(passed(Closed(1), Union[Created, Closed], reader), Closed(1))
+        self.assertEqual(passed(dispute(1, "fraud"), dispute, reader), dispute(1, "fraud"))
+        self.stored(dispute(1, "Closed"), reader)
+
+    def test_a_tie_is_invalid(self):
+        self.assert_invalid("fits Created and Closed equally well", Closed(1), None, Union[Created, Closed])
+
+    def test_a_type_adapter_names_members_with_the_same_fields(self):
+        pydantic = optional("pydantic")
+        first, second = (pydantic.create_model(name, id=(int, ...)) for name in ("First", "Second"))
+        other = pydantic.create_model("Other", name=(str, ...))
+        writer, reader = pydantic.TypeAdapter(Union[second, first, other]), pydantic.TypeAdapter(Union[first, second])
+        self.assertEqual(passed(second(id=1), writer, reader), second(id=1))
+        self.assertEqual(self.stored(other(name="a"), writer), {"name": "a"})
+        with self.assertLogs("hstreamdb", "WARNING") as logs:
+            self.assertEqual(read({"id": 1}, reader), first(id=1))
+        self.assertIn("fits several", logs.output[0])
+
+    def test_a_single_class_warns_once_of_another_name(self):
+        cls = make_dataclass("Capture", [("id", int)])
+        with self.assertLogs("hstreamdb", "WARNING") as logs:
+            for name in "Capture", "card", "Refund", "Refund":
+                self.assertEqual(read({"id": 1, "type": name}, cls), cls(1))
+        self.assertEqual(len(logs.output), 1)
+        self.assertIn("names another class", logs.output[0])
+        strict = make_dataclass("Created", [("id", int), ("type", typing_form("Literal")["Created"])])
+        self.assert_invalid('field "type"', Closed(1), Union[Created, Closed], strict)
+
+    def test_generic_members(self):
+        codec = Union[Page[Created], Page[Closed]]
+        self.assertEqual(self.stored(Page([Closed(1)]), codec)["type"], "Page[Closed]")
+        self.stored(Page([Created(1)]), codec)
+        self.stored(Page([]), codec)
+        self.assert_invalid('field "type"', Page([Closed(1)]), codec, Union[Page[Created], Closed])
+
+    def test_a_pydantic_envelope_without_its_argument(self):
+        class Envelope(optional("pydantic").BaseModel, Generic[T]):
+            data: T
+
+        for codec in Envelope[Closed], Union[Envelope[Created], Envelope[Closed]]:
+            self.assertEqual(passed(Envelope(data=Closed(1)), codec, codec), Envelope[Closed](data=Closed(1)))
