@@ -1,7 +1,7 @@
 //! Converts Python values to the parameters of a query.
 
 use crate::{
-    errors, gate, labels, record_id,
+    errors, gate, labels,
     row_values::decimal_class,
     times::{refuse, time_of},
     typed_encoder,
@@ -144,9 +144,7 @@ impl Converter {
             Ok(value.call_method0("isoformat")?.extract::<String>()?.into())
         } else if let Some(time) = time_of(value)? {
             time
-        } else if value.is_instance(typed_encoder::uuid_class(py)?)?
-            || value.is_instance(record_id::class(py)?)?
-        {
+        } else if value.is_instance(typed_encoder::uuid_class(py)?)? {
             Ok(value.str()?.to_string().into())
         } else {
             self.container_of(value, depth + 1)?

@@ -11,12 +11,6 @@ use pyo3::{
 /// A shard id and batch id, with their Python integers.
 type BatchNumbers<'py> = ((u64, u64), Bound<'py, PyInt>, Bound<'py, PyInt>);
 
-/// The class `RecordId`.
-pub fn class(py: Python<'_>) -> PyResult<&Bound<'_, PyType>> {
-    static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
-    CLASS.import(py, "hstreamdb.record_id", "RecordId")
-}
-
 /// Makes ids for Python. The numbers that all records of a batch share are made once per batch.
 pub struct TupleFactory<'py> {
     ids: named_tuple::TupleFactory<'py>,
@@ -26,7 +20,8 @@ pub struct TupleFactory<'py> {
 impl<'py> TupleFactory<'py> {
     /// Creates a factory.
     pub fn new(py: Python<'py>) -> PyResult<Self> {
-        let ids = named_tuple::TupleFactory::new(class(py)?)?;
+        static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+        let ids = named_tuple::TupleFactory::new(CLASS.import(py, "hstreamdb.record_id", "RecordId")?)?;
         Ok(TupleFactory { ids, shared: None })
     }
 

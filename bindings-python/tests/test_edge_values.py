@@ -38,8 +38,9 @@ class EdgeValues(TableCase):
 
     def test_a_record_id(self):
         ids = self.new_stream([{"n": n} for n in range(3)])
-        self.assertEqual(self.found("@id = $1", ids[1]), [1])
-        self.assertEqual(self.found("@id = ANY($1)", ids[1:]), [1, 2])
+        self.assertEqual(self.found("@id = $1", str(ids[1])), [1])
+        self.client.append(self.stream, {"n": 3, "cause": ids[1]})
+        self.assertEqual(self.found("cause = $1", ids[1]), [3])
 
     def test_append_many_names_the_refused_item(self):
         with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, r'field "id".*\(item 1 of the payloads\)'):
