@@ -70,7 +70,7 @@ pub use record::{
 pub use routing::ShardMap;
 pub use typed::{
     Codec, CodecError, Protobuf, Serde, TypedBatch, TypedConsumer, TypedConsumerBuilder, TypedDelivery,
-    TypedProducer, TypedProducerBuilder, TypedRecord, serialize_interval,
+    TypedProducer, TypedProducerBuilder, TypedRecord, interval,
 };
 
 /// Former paths of the items in [`bindings`].

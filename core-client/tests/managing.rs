@@ -1,10 +1,14 @@
 //! Tests of stream, subscription, lookup and cluster calls against a real node.
 
-use crate::node_under_test::{TestNode, soon};
+use crate::{
+    members::{Member, Script},
+    node_under_test::{TestNode, soon},
+};
 use hstream_testkit::{Fault, RpcProxy};
 use hstreamdb::{
     DeleteStreamOptions, ErrorKind, NodeState, Record, StartFrom, StreamOptions, SubscriptionOptions,
 };
+use std::time::Duration;
 
 #[tokio::test]
 async fn oversized_name_is_an_invalid_argument() {
@@ -69,7 +73,7 @@ async fn the_shard_of_a_key_is_the_one_its_records_go_to() {
     let client = node.client().await;
     client.create_stream("s", StreamOptions::new().shard_count(3)).await.unwrap();
     let shards = client.list_shards("s").await.unwrap();
-    let producer = client.producer("s").batch_max_age(std::time::Duration::ZERO).build().await.unwrap();
+    let producer = client.producer("s").batch_max_age(Duration::ZERO).build().await.unwrap();
     // Expected shard indexes from the upstream clients' golden vectors for three shards.
     for (key, index) in [("", 2), ("a", 0), ("key1", 2), ("hello", 1), ("demo-key", 1), ("中文", 1)] {
         let shard = soon(client.shard_for_key("s", key)).await.unwrap();
@@ -152,6 +156,7 @@ async fn a_redelivery_policy_is_refused_where_the_server_would_ignore_it() {
     let client = hstreamdb::Client::connect(&proxy.url()).await.unwrap();
     for options in [
         SubscriptionOptions::new().dead_letter("dead", 3),
+        SubscriptionOptions::new().dead_letter("dead", 3).if_not_exists(true),
         SubscriptionOptions::new().redeliver_on_disconnect(true),
     ] {
         let error = soon(client.create_subscription("sub", "s", options)).await.unwrap_err();
@@ -191,6 +196,16 @@ async fn size_limit_at_creation_is_set_or_refused_by_a_server_without_the_call()
     client.create_stream("s", limited.retention_bytes(1).if_not_exists(true)).await.unwrap();
     assert_eq!(client.stream_storage("s").await.unwrap().retention_bytes, 5000);
 
+    proxy.set(Fault::LoseCreationReplies(1));
+    client.create_stream("lost", limited.if_not_exists(true)).await.unwrap();
+    assert_eq!(client.stream_storage("lost").await.unwrap().retention_bytes, 5000);
+    proxy.set(Fault::LoseCreationReplies(u32::MAX));
+    let unknown = client.create_stream("unknown", limited.if_not_exists(true)).await.unwrap_err();
+    assert!(
+        unknown.kind() == ErrorKind::OutcomeUnknown && unknown.message().contains("no size limit"),
+        "{unknown}"
+    );
+
     let upstream = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
     upstream.answer("SendAdminCommand", tonic::Code::Unimplemented as i32, "");
     let client = hstreamdb::Client::connect(&upstream.url()).await.unwrap();
@@ -220,4 +235,45 @@ async fn subscription_of_a_deleted_stream_does_not_pass_for_one_of_its_successor
     client.create_stream("s", StreamOptions::new().if_not_exists(true)).await.unwrap();
     let refused = client.create_subscription("sub", "s", options).await.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::FailedPrecondition, "{refused}");
+}
+
+#[tokio::test]
+async fn times_out_of_range_are_refused_with_their_limits() {
+    let mut node = TestNode::start().await;
+    node.stream("s", 1).await;
+    let client = node.client().await;
+    let century = StreamOptions::new().backlog_duration(Duration::from_secs(3_153_600_000));
+    let no_time = SubscriptionOptions::new().ack_timeout(Duration::ZERO);
+    for (error, limit) in [
+        (client.create_stream("long", century).await.unwrap_err(), "at most 2147483647"),
+        (client.create_subscription("sub", "s", no_time).await.unwrap_err(), "at least 1 second"),
+    ] {
+        assert!(error.kind() == ErrorKind::InvalidArgument && error.to_string().contains(limit), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn idempotent_creation_with_a_policy_outlasts_the_failure_of_its_node() {
+    let script = Script::default();
+    let first = Member::start(1, &script).await;
+    let second = first.another(2, &script, None).await;
+    script.running(&[&first, &second]);
+    let client = hstreamdb::Client::connect(&first.link.url()).await.unwrap();
+    client.create_stream("s", StreamOptions::new()).await.unwrap();
+    script.slow("CreateSubscription", Duration::from_secs(60));
+    let fail = async {
+        loop {
+            if let Some(member) =
+                [&first, &second].iter().find(|member| member.calls("CreateSubscription") > 0)
+            {
+                script.slow("CreateSubscription", Duration::ZERO);
+                return member.link.go_down().await;
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    let options = SubscriptionOptions::new().redeliver_on_disconnect(true).if_not_exists(true);
+    let (created, ()) =
+        soon(async { tokio::join!(client.create_subscription("sub", "s", options), fail) }).await;
+    assert_eq!(created.unwrap().id, "sub");
 }

@@ -5,12 +5,9 @@
 use super::{
     stream_changes::AlterStreamOptions, streams::StreamOptions,
     subscription_changes::AlterSubscriptionOptions, subscriptions::SubscriptionOptions,
+    whole_seconds as seconds,
 };
 use std::time::Duration;
-
-fn seconds(duration: Duration) -> u32 {
-    u32::try_from(duration.as_nanos().div_ceil(1_000_000_000)).unwrap_or(u32::MAX)
-}
 
 fn milliseconds(duration: Duration) -> u32 {
     seconds(duration.saturating_mul(1000))
@@ -34,7 +31,6 @@ durations! {
     StreamOptions { backlog_duration => backlog_duration_secs in seconds }
     AlterStreamOptions { backlog_duration => backlog_duration_secs in seconds }
     SubscriptionOptions {
-        ack_timeout => ack_timeout_secs in seconds,
         backoff_base => backoff_base_ms in milliseconds,
         backoff_max => backoff_max_ms in milliseconds
     }
@@ -61,8 +57,11 @@ mod tests {
         ] {
             assert_eq!(stream().backlog_duration(duration), stream().backlog_duration_secs(secs));
             assert_eq!(
-                subscription().ack_timeout(duration).backoff_base(duration).backoff_max(duration),
-                subscription().ack_timeout_secs(secs).backoff_base_ms(ms).backoff_max_ms(ms)
+                subscription()
+                    .ack_timeout(duration.max(Duration::from_nanos(1)))
+                    .backoff_base(duration)
+                    .backoff_max(duration),
+                subscription().ack_timeout_secs(secs.max(1)).backoff_base_ms(ms).backoff_max_ms(ms)
             );
         }
     }

@@ -65,3 +65,8 @@ fn timestamp_ms(time: Option<Timestamp>) -> Option<i64> {
 fn positive_secs_as_ms(seconds: i64) -> Option<i64> {
     (seconds > 0).then(|| seconds.saturating_mul(1000))
 }
+
+/// Rounds a duration up to whole seconds, and saturates.
+fn whole_seconds(duration: std::time::Duration) -> u32 {
+    u32::try_from(duration.as_nanos().div_ceil(1_000_000_000)).unwrap_or(u32::MAX)
+}

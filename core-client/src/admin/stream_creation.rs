@@ -8,8 +8,8 @@ use super::{
 use crate::{
     client::Client,
     cluster::Target,
-    error::{ErrorKind, Result},
-    retry::Operation,
+    error::{Error, ErrorKind, Result},
+    retry::{Effect, Operation},
     spelling::advice,
 };
 use hstreamdb_proto::{api, management::CreateLimitedStreamRequest, metadata::REPLICATION_CHOSEN};
@@ -17,6 +17,7 @@ use tonic::{Request, metadata::MetadataValue};
 
 const OPERATION: &str = "create stream";
 const DEFAULT_RETENTION_SECS: u32 = 86_400;
+const MAX_RETENTION_SECS: u32 = i32::MAX.cast_unsigned();
 
 impl StreamOptions {
     /// Returns the settings of a new stream, with the defaults filled in.
@@ -40,7 +41,7 @@ impl Client {
     /// - `InvalidArgument` if the server rejects the name or an option.
     /// - `Unimplemented` for a size limit on an upstream server or a release before `ecff041c`. Nothing was created.
     /// - `OutcomeUnknown` if the connection broke after the request was sent. Only with `if_not_exists` does the client
-    ///   retry instead.
+    ///   retry instead. Also if a node before 0.7 may have created the stream without its size limit.
     pub async fn create_stream(&self, name: &str, options: StreamOptions) -> Result<StreamInfo> {
         let request = options.request(name);
         let created = if options.if_not_exists {
@@ -49,7 +50,7 @@ impl Client {
         } else {
             self.send_creation(Operation::once(OPERATION), &request).await
         };
-        created.map(StreamInfo::from)
+        created.map(StreamInfo::from).map_err(|error| explain_retention(error, request.backlog_duration_secs))
     }
 
     async fn send_creation(
@@ -98,7 +99,7 @@ impl Client {
         request: &CreateLimitedStreamRequest,
     ) -> Result<api::Stream> {
         let name = request.stream_name.as_str();
-        match self.stream_storage(name).await {
+        let created = match self.stream_storage(name).await {
             Err(error) if error.kind() == ErrorKind::Unimplemented => {
                 let text = advice(
                     "the server has no size limits, and nothing was created; leave out {retention_bytes}",
@@ -106,18 +107,37 @@ impl Client {
                 return Err(error.with_operation(OPERATION).with_message(text));
             }
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.with_operation(OPERATION)),
-            _ => {}
-        }
-        let created = self.create_unlimited(operation, request).await?;
-        match self.alter_stream(name, AlterStreamOptions::new().retention_bytes(request.retention_bytes)).await {
+            Err(_) if operation.effect == Effect::Repeatable => self.create_missing(request).await?,
+            _ => self.create_unlimited(operation, request).await?,
+        };
+        match self
+            .alter_stream(name, AlterStreamOptions::new().retention_bytes(request.retention_bytes))
+            .await
+        {
             Ok(_) => Ok(created),
-            Err(error) => Err(error
-                .with_operation(OPERATION)
-                .with_kind(ErrorKind::OutcomeUnknown)
-                .map_message(|cause| {
-                    format!("the stream was created, but may have no size limit; alter the stream to set it: {cause}")
-                })),
+            Err(error) => Err(without_limit(error, "was created")),
         }
+    }
+
+    /// Creates a stream that did not exist a moment ago, without its limit.
+    ///
+    /// After a lost response, `AlreadyExists` may refer to this call's own stream. The stream counts as that if it has the
+    /// requested settings and no limit.
+    async fn create_missing(&self, request: &CreateLimitedStreamRequest) -> Result<api::Stream> {
+        match self.create_unlimited(Operation::once(OPERATION), request).await {
+            Err(error) if error.may_have_been_applied() => {}
+            created => return created,
+        }
+        let unknown = |error| without_limit(error, "may have been created");
+        let refusal = match self.create_unlimited(Operation::repeatable(OPERATION), request).await {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => error,
+            created => return created.map_err(unknown),
+        };
+        let stream = self.stream_message(&request.stream_name).await.map_err(unknown)?;
+        let is_own = (stream.shard_count, stream.backlog_duration)
+            == (request.shard_count, request.backlog_duration_secs)
+            && self.stream_storage(&request.stream_name).await.map_err(unknown)?.retention_bytes == 0;
+        if is_own { Ok(stream) } else { Err(refusal) }
     }
 
     async fn existing_stream(&self, name: &str, options: StreamOptions) -> Result<Existing<api::Stream>> {
@@ -138,4 +158,27 @@ impl Client {
             may_be_incomplete,
         })
     }
+}
+
+/// Returns the error for a failure between the creation of a stream and the setting of its size limit.
+fn without_limit(error: Error, what_happened: &str) -> Error {
+    error.with_operation(OPERATION).with_kind(ErrorKind::OutcomeUnknown).map_message(|cause| {
+        format!("the stream {what_happened}, but may have no size limit; alter the stream to set it: {cause}")
+    })
+}
+
+/// Rewords the refusal of a long retention time, which the server reports as a negative number.
+///
+/// The client does not refuse such a time itself, because the protocol allows it.
+fn explain_retention(error: Error, seconds: u32) -> Error {
+    error.map_message(|text| {
+        if seconds > MAX_RETENTION_SECS && text.contains("backlogDuration") {
+            format!(
+                "the retention time is {seconds} seconds, but can be at most {MAX_RETENTION_SECS} (68 years); \
+                 0 is unlimited"
+            )
+        } else {
+            text.to_owned()
+        }
+    })
 }

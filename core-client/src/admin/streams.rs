@@ -54,7 +54,7 @@ impl StreamOptions {
         self
     }
 
-    /// Sets the retention time in seconds. Default: 86,400; 0 keeps records indefinitely.
+    /// Sets the retention time in seconds. Default: 86,400; maximum: 2^31 - 1; 0 keeps records indefinitely.
     pub fn backlog_duration_secs(mut self, seconds: u32) -> Self {
         self.chosen.backlog_duration_secs = Some(seconds);
         self

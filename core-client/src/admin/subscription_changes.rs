@@ -60,7 +60,8 @@ impl AlterSubscriptionOptions {
         self
     }
 
-    /// Sets the dead-letter stream, which must already exist. It needs a delivery limit.
+    /// Sets the dead-letter stream, which must already exist. Without a delivery limit, only rejected records move
+    /// there; that needs a server of release 0.7.
     pub fn dead_letter_stream(mut self, stream: impl Into<String>) -> Self {
         self.dead_letter_stream = Some(stream.into());
         self

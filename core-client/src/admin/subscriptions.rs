@@ -3,22 +3,23 @@
 use super::{
     idempotent::Existing,
     policy::{Selection, SubscriptionPolicy},
-    timestamp_ms,
+    timestamp_ms, whole_seconds,
 };
 use crate::{
     client::Client,
-    cluster::{Target, unary},
+    cluster::{Capabilities, Target, unary},
     error::{Error, ErrorKind, Result},
     named_enum::named_enum,
     options::{OptionScope, OptionValue, Setting},
-    retry::Operation,
+    retry::{Effect, Operation},
     value::{described, words},
 };
 use hstreamdb_proto::api::{self, SpecialOffset};
 use hstreamdb_proto::management::ChosenSubscriptionSettings;
 use hstreamdb_proto::metadata::STORED_CHECKPOINTS;
-use tonic::Request;
+use std::time::Duration;
 use tonic::metadata::MetadataValue;
+use tonic::{Request, Status};
 
 named_enum! {
     /// Where a new subscription starts.
@@ -58,6 +59,8 @@ named_enum! {
 pub struct SubscriptionOptions {
     chosen: ChosenSubscriptionSettings,
     if_not_exists: bool,
+    /// Whether the ack timeout was a `Duration` of zero, which is refused.
+    has_zero_duration: bool,
 }
 
 impl SubscriptionOptions {
@@ -71,6 +74,13 @@ impl SubscriptionOptions {
     pub fn ack_timeout_secs(mut self, seconds: u32) -> Self {
         self.chosen.ack_timeout_secs = Some(i32::try_from(seconds).unwrap_or(i32::MAX));
         self
+    }
+
+    /// Like [`ack_timeout_secs`](Self::ack_timeout_secs), with a duration that is rounded up to whole seconds. With
+    /// zero, the creation fails with `InvalidArgument`.
+    pub fn ack_timeout(mut self, duration: Duration) -> Self {
+        self.has_zero_duration = duration.is_zero();
+        self.ack_timeout_secs(whole_seconds(duration))
     }
 
     /// Sets the number of unacknowledged records at which the server suspends delivery. Default: 10,000. With 0,
@@ -280,6 +290,10 @@ impl Client {
     ) -> Result<(SubscriptionInfo, SubscriptionPolicy)> {
         const OPERATION: &str = "create subscription";
         let (request, policy) = options.request(id, stream);
+        if options.has_zero_duration && request.ack_timeout_seconds == 0 {
+            let error = Error::new(ErrorKind::InvalidArgument, OPERATION).with_resource(id);
+            return Err(error.with_message("ack_timeout is zero; it must be at least 1 second"));
+        }
         let create = |operation| self.send_subscription(operation, &request, &policy);
         if !options.if_not_exists {
             return create(Operation::once(OPERATION)).await;
@@ -295,11 +309,25 @@ impl Client {
         policy: &SubscriptionPolicy,
     ) -> Result<(SubscriptionInfo, SubscriptionPolicy)> {
         let (id, keys) = (request.subscription_id.as_str(), policy.to_metadata());
-        let target = if keys.is_empty() { Target::Any } else { self.node_for(policy, id).await? };
+        // A node would ignore a policy that it lacks. A repeatable call may move to another node, so each attempt asks its
+        // node. Another call asks beforehand, because any failure within its attempt would leave the outcome unknown.
+        let (target, asks_node) = match (keys.is_empty(), operation.effect) {
+            (true, _) => (Target::Any, false),
+            (false, Effect::Once) => (self.node_for(policy, id).await?, false),
+            (false, _) => (Target::Any, true),
+        };
         let created = self.cluster.call(operation, Some(id), target, |mut client| {
             let mut request = Request::new(request.clone());
             *request.metadata_mut() = keys.clone();
-            async move { client.create_subscription(request).await }
+            async move {
+                if asks_node {
+                    let node = Capabilities::from_metadata(client.describe_cluster(()).await?.metadata());
+                    if let Some(reason) = policy.unsupported_by(node.unwrap_or_default()) {
+                        return Err(Status::unimplemented(reason));
+                    }
+                }
+                client.create_subscription(request).await
+            }
         });
         Ok((created.await?.into(), policy.clone()))
     }

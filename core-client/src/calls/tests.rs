@@ -23,6 +23,7 @@ const WITHOUT_ROW: &[&str] = &[
     "describe_subscription",
     "delete_subscription_with",
     "seek_subscription_with",
+    "execute_query_with",
     "create_query_with_namespace",
     "execute_view_query_with_namespace",
 ];

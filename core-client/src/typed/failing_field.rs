@@ -10,7 +10,7 @@ use hstreamdb_proto::label::SqlValue;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
-/// The number of fields of one object that are tried. Each try decodes the whole record.
+/// The number of fields of one object that are tried. Each try decodes the whole record a few times.
 const MAX_TRIED_FIELDS: usize = 64;
 
 /// Descends to the field whose removal changes the error. The path is empty if there is none.
@@ -20,21 +20,34 @@ pub(super) fn find<T: DeserializeOwned>(record: &Json) -> FieldPath {
     // An error about a missing field already names it, and any removal could change that error.
     let mut object = record.as_object().filter(|_| !error.contains("missing field"));
     while let Some(fields) = object.filter(|fields| SqlValue::from_label(fields).is_none()) {
-        let error_with = |name: &str, value: Option<Json>| {
+        let error_with = |changes: &[(&str, Option<Json>)]| {
             let mut changed = record.clone();
             let parent = names.iter().try_fold(&mut changed, |json, name| json.get_mut(*name));
             if let Some(Json::Object(parent)) = parent {
-                parent.remove(name);
-                parent.extend(value.map(|value| (name.to_owned(), value)));
+                for (name, value) in changes {
+                    parent.remove(*name);
+                    parent.extend(value.clone().map(|value| ((*name).to_owned(), value)));
+                }
             }
             error_of::<T>(&changed)
         };
-        let is_tag = |name: &str| error_with(name, Some("\0".into())).contains("unknown variant");
-        let mut tried = fields.iter().take(MAX_TRIED_FIELDS);
-        let Some((name, value)) = tried.find(|(name, _)| error_with(name, None) != error && !is_tag(name))
-        else {
-            break;
+        // A tag is not at fault, and neither is a field whose errors have a position that this error lacks.
+        let is_innocent = |name: &str| {
+            let position = format!("field \"{}", [&names[..], &[name]].concat().join("."));
+            [Json::from("\0"), Json::from(true)].into_iter().any(|wrong| {
+                let provoked = error_with(&[(name, Some(wrong))]);
+                provoked.contains("unknown variant")
+                    || (provoked.starts_with(&position) && !error.starts_with(&position))
+            })
         };
+        let tried = fields.iter().take(MAX_TRIED_FIELDS).map(|(name, value)| (name.as_str(), value));
+        let suspects = tried.filter(|(name, _)| error_with(&[(name, None)]) != error && !is_innocent(name));
+        // Serde misses the fields of a struct before it reads the flattened ones. The fault is in the field that it reads last.
+        let last = suspects.reduce(|one, other| {
+            let hides_other = error_with(&[(one.0, None), (other.0, None)]) == error_with(&[(one.0, None)]);
+            if hides_other { other } else { one }
+        });
+        let Some((name, value)) = last else { break };
         names.push(name);
         object = value.as_object();
     }

@@ -3,7 +3,7 @@
 mod codec;
 mod consumer;
 mod failing_field;
-mod interval;
+pub mod interval;
 mod parameters;
 mod producer;
 mod read_back;
@@ -15,6 +15,5 @@ mod tests;
 
 pub use codec::{Codec, CodecError, Protobuf, Serde};
 pub use consumer::{TypedConsumer, TypedConsumerBuilder};
-pub use interval::serialize_interval;
 pub use producer::{TypedProducer, TypedProducerBuilder};
 pub use record::{TypedBatch, TypedDelivery, TypedRecord};

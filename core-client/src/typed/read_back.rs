@@ -81,7 +81,7 @@ fn check<T: Serialize + DeserializeOwned>(value: &T, payload: &[u8]) -> Result<b
     {
         return Err(refused);
     }
-    Ok(findings.is_rigid)
+    Ok(findings.is_rigid && structured::serializes_plainly(value, &findings))
 }
 
 /// Converts a payload that is known to be valid.

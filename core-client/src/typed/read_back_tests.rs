@@ -1,12 +1,12 @@
 //! Tests that `Serde` reads back what it accepts, and converts other writers' values without loss.
 
-use super::{Codec, Serde, serialize_interval};
+use super::{Codec, Serde, interval};
 use crate::{allocations, push_query::Parameters, record::Record};
 use chrono::{DateTime, NaiveDate, NaiveDateTime, TimeDelta, Utc};
 use hstreamdb_proto::label::SqlValue;
 use proptest::prelude::*;
 use rust_decimal::Decimal;
-use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 use serde_json::{Value as Json, json};
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -31,6 +31,7 @@ models! {
     #[serde(tag = "kind", content = "data")]
     enum Adjacent<T> { One(T), Two(T, T), Nothing }
     enum External<T> { One(T), Named { v: T }, Nothing }
+    struct Within<T> { id: u8, #[serde(flatten)] rest: T }
     struct Flat<T> { id: u8, #[serde(flatten)] rest: BTreeMap<String, T> }
     #[serde(rename_all = "camelCase", deny_unknown_fields)]
     struct Renamed<T> {
@@ -128,6 +129,81 @@ fn conversions_and_validators_are_checked_for_every_value() {
 }
 
 #[test]
+fn a_value_that_survives_a_conversion_does_not_vouch_for_others() {
+    fn doubled<S: Serializer>(
+        number: impl std::borrow::Borrow<u8>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.serialize_u8(number.borrow() * 2)
+    }
+    models! {
+        struct With { #[serde(serialize_with = "doubled")] n: u8 }
+        struct Crossed {
+            #[serde(rename(serialize = "b"))]
+            a: bool,
+            #[serde(rename(serialize = "a"))]
+            b: bool,
+        }
+        enum CrossedVariant {
+            V {
+                #[serde(rename(deserialize = "b"))]
+                a: u8,
+                #[serde(rename(deserialize = "a"))]
+                b: u8,
+            },
+        }
+        #[serde(into = "Created")]
+        struct Converted { id: u8 }
+        enum Alike { A, #[serde(rename(serialize = "A"))] B }
+    }
+    impl From<Converted> for Created {
+        fn from(converted: Converted) -> Self {
+            Created { id: converted.id * 2 }
+        }
+    }
+    #[derive(Debug, Clone, PartialEq, Deserialize)]
+    struct Scalar(u8);
+    impl Serialize for Scalar {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            doubled(self.0, serializer)
+        }
+    }
+    #[derive(Debug, Clone, PartialEq, Deserialize)]
+    struct Newtype(u8);
+    impl Serialize for Newtype {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.serialize_newtype_struct("Newtype", &(self.0 * 2))
+        }
+    }
+    #[track_caller]
+    fn assert_second_refused<T: Model>(values: [T; 2]) {
+        let [first, second] = values.clone().map(|v| append(&Field { v }));
+        assert!(first.is_ok() && second.is_err(), "{first:?} {second:?}");
+        let [first, second] = values.map(|v| append(&Field { v: vec![Some(Box::new(v))] }));
+        assert!(first.is_ok() && second.is_err(), "{first:?} {second:?}");
+    }
+
+    assert_second_refused([0, 5].map(|n| With { n }));
+    assert_second_refused([false, true].map(|b| Crossed { a: false, b }));
+    assert_second_refused([1, 2].map(|b| CrossedVariant::V { a: 1, b }));
+    assert_second_refused([0, 5].map(|id| Converted { id }));
+    assert_second_refused([0, 5].map(Scalar));
+    assert_second_refused([0, 5].map(Newtype));
+    assert_second_refused([Alike::A, Alike::B]);
+}
+
+#[test]
+fn a_refusal_in_a_flattened_struct_names_its_field_or_none() {
+    let within = Within { id: 1, rest: Field { v: i128::MAX } };
+    assert_refused(within.clone(), r#"field "v": "#);
+    assert_refused(Field { v: within.clone() }, r#"field "v.v": "#);
+    assert_refused(Tagged::Paid { v: within }, r#"field "v.v": "#);
+    let rest = ["a", "z"].map(|name| (name.to_owned(), i128::MAX));
+    assert_refused(Flat { id: 1, rest: [rest[0].clone()].into() }, r#"field "a": "#);
+    assert_refused(Flat { id: 1, rest: rest.into() }, "the value would not read back");
+}
+
+#[test]
 fn an_ambiguous_variant_is_refused_and_a_tag_names_the_event() {
     models! {
         #[serde(untagged)]
@@ -187,6 +263,26 @@ fn a_plain_type_is_read_back_once_for_each_shape() {
 }
 
 #[test]
+fn derived_and_standard_types_are_not_read_back_again() {
+    models! {
+        struct Unit;
+        struct Pair(u8, Unit);
+        enum Step { Move { from: Pair, to: Option<Box<Pair>> }, Both(u8, Created), Stop }
+    }
+
+    let pair = Pair(0, Unit);
+    let steps = [
+        Step::Move { from: pair.clone(), to: Some(pair.into()) },
+        Step::Both(0, Created { id: 0 }),
+        Step::Stop,
+    ];
+    let first_value = (steps, Duration::ZERO, 0..1, BTreeMap::from([(String::new(), Created { id: 0 })]));
+    let (codec, value) = (Serde::new(), Renamed { second: Some(first_value.clone()), first_value });
+    codec.encode(&value).unwrap();
+    assert_eq!(allocations::count(|| codec.encode(&value).unwrap()).1, 1);
+}
+
+#[test]
 fn plain_strings_of_other_writers_are_read_where_nothing_is_lost() {
     assert_eq!(read(json!("9007199254740993")), Ok((1_i64 << 53) + 1));
     assert_eq!(read(json!(i128::MIN.to_string())), Ok(i128::MIN));
@@ -206,11 +302,29 @@ fn plain_strings_of_other_writers_are_read_where_nothing_is_lost() {
 #[test]
 fn a_duration_can_be_stored_as_an_interval() {
     models! {
-        struct Lap { #[serde(serialize_with = "serialize_interval")] time: Duration }
+        struct Lap {
+            #[serde(with = "interval")]
+            time: Duration,
+            #[serde(with = "interval::option", default)]
+            wait: Option<Duration>,
+        }
     }
 
-    append(&Lap { time: Duration::from_micros(90_061_000_001) }).unwrap();
-    assert_refused(Lap { time: Duration::from_nanos(1) }, r#"field "time": an interval holds"#);
+    let time = Duration::from_micros(90_061_000_001);
+    for lap in [Lap { time, wait: None }, Lap { time: Duration::ZERO, wait: Some(time) }] {
+        append(&lap).unwrap();
+        append(&Tagged::Paid { v: lap.clone() }).unwrap();
+        append(&Within { id: 1, rest: External::Named { v: lap.clone() } }).unwrap();
+        assert_eq!(serde_json::from_value::<Lap>(json!(lap)).unwrap(), lap);
+    }
+    for stored in [json!("PT2S"), json!({"$interval": "PT2S"}), json!({"secs": 2, "nanos": 0})] {
+        let v = Lap { time: Duration::from_secs(2), wait: None };
+        assert_eq!(decode(&json!({"type": "Paid", "v": {"time": stored}})), Ok(Tagged::Paid { v }));
+    }
+    for lossy in ["P1M", "PT-1S", "PT0.0000001S"] {
+        assert!(decode::<Lap>(&json!({"time": lossy})).is_err(), "{lossy}");
+    }
+    assert_refused(Lap { time: Duration::from_nanos(1), wait: None }, r#"field "time": an interval holds"#);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value as Json, json};
-use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
+use std::{borrow::Cow, cell::RefCell, cmp::Reverse, collections::BTreeMap, fmt::Debug, rc::Rc, sync::Arc};
 use uuid::Uuid;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -97,6 +97,41 @@ fn labels_reach_into_containers_pointers_and_enums() {
     assert_eq!(stored(event)["v"], label);
     // A map that looks like a label stays a map.
     stored(BTreeMap::from([("$date".to_owned(), "soon".to_owned())]));
+}
+
+#[test]
+fn labels_reach_into_cells_and_through_structs_in_variants() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Price(Decimal);
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Amount {
+        Exact(Price),
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Payment {
+        Card(One<Decimal>),
+        Cash { v: Decimal },
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Order {
+        #[serde(flatten)]
+        payment: Payment,
+    }
+
+    let (v, label) = (parse::<Decimal>("0.10"), json!({"$numberDecimal": "0.10"}));
+    assert_eq!(
+        stored((Cow::<Decimal>::Owned(v), Rc::new(RefCell::new(v)), Reverse(v))),
+        json!([label, label, label])
+    );
+    assert_eq!(
+        stored(Cow::<DateTime<Utc>>::Owned(DateTime::UNIX_EPOCH)),
+        json!({"$timestamp": "1970-01-01T00:00:00Z"})
+    );
+    assert_eq!(stored(Amount::Exact(Price(v))), label);
+    assert_eq!(stored(Order { payment: Payment::Card(One { v }) }), json!({"Card": {"v": label}}));
+    // Serde converts the fields of this variant to strings before the codec sees them.
+    assert_eq!(stored(Order { payment: Payment::Cash { v } }), json!({"Cash": {"v": "0.10"}}));
 }
 
 #[test]

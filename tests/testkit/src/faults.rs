@@ -24,6 +24,8 @@ pub enum Fault {
     LoseReplies(u32),
     /// The next N calls that create or poll a reader take effect but fail with UNAVAILABLE.
     LoseReaderReplies(u32),
+    /// The next N calls of `CreateStream` take effect but fail with UNAVAILABLE.
+    LoseCreationReplies(u32),
     /// Appends never get a response.
     Hang,
     /// Each append is delayed by up to this many milliseconds, so appends can be reordered. It reaches the server even if the

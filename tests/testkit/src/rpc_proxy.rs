@@ -73,6 +73,7 @@ impl Shared {
     fn lose_reply(&self, method: &str) -> bool {
         match (method, &mut *self.fault.lock()) {
             ("Append" | "AppendBatches", Fault::LoseReplies(left))
+            | ("CreateStream", Fault::LoseCreationReplies(left))
             | ("ReadShard" | "CreateShardReader", Fault::LoseReaderReplies(left))
                 if *left > 0 =>
             {
@@ -257,7 +258,8 @@ impl Proxy {
             }
             ("Append" | "AppendBatches", Fault::Late(most)) => self.forward_late(request, most).await?,
             ("Append", Fault::ForgetAppends) => forget(request),
-            ("Append" | "AppendBatches" | "ReadShard" | "CreateShardReader", _) => {
+            ("Append" | "AppendBatches" | "ReadShard" | "CreateShardReader", _)
+            | ("CreateStream", Fault::LoseCreationReplies(_)) => {
                 let lose = self.shared.lose_reply(method);
                 let response = self.forward(request).await?;
                 if lose {

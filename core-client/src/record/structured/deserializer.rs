@@ -10,7 +10,7 @@ use chrono::NaiveDate;
 use hstreamdb_proto::label::{Label, name};
 use serde::de::{
     self, DeserializeOwned, DeserializeSeed, MapAccess, SeqAccess, Visitor,
-    value::{MapAccessDeserializer, SeqDeserializer, StrDeserializer},
+    value::{SeqDeserializer, StrDeserializer},
 };
 use std::{any::type_name, time::Duration};
 
@@ -147,6 +147,13 @@ impl<'a, const LABELS: bool> Values<'a, LABELS> {
     }
 
     #[inline]
+    fn note_fields<T>(&mut self, fields: &'static [&'static str]) {
+        if LABELS {
+            self.findings.note_fields(type_name::<T>(), fields);
+        }
+    }
+
+    #[inline]
     fn note<'de, V: Visitor<'de>>(&mut self) {
         if LABELS {
             self.findings.note_visitor(type_name::<V>(), type_name::<V::Value>());
@@ -266,8 +273,14 @@ impl<'de, const LABELS: bool> de::Deserializer<'de> for &mut Values<'_, LABELS> 
     }
 
     #[inline]
-    fn deserialize_struct<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Read<V::Value> {
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Read<V::Value> {
         self.note::<V>();
+        self.note_fields::<V::Value>(fields);
         if LABELS
             && type_name::<V::Value>() == type_name::<Duration>()
             && let Some(parts) = self.take_duration()
@@ -310,9 +323,7 @@ impl<'de, const LABELS: bool> de::Deserializer<'de> for &mut Values<'_, LABELS> 
         self.note::<V>();
         self.take(|token, values| match token {
             Token::Text(variant) => visitor.visit_enum(StrDeserializer::new(variant)),
-            Token::Object(1) => {
-                values.within(1, |field| visitor.visit_enum(MapAccessDeserializer::new(field)))
-            }
+            Token::Object(1) => values.within(1, |field| visitor.visit_enum(field)),
             _ => Err(Refused::new("expected the name of a variant, or an object with one field")),
         })
     }
@@ -430,5 +441,53 @@ impl<'de, const LABELS: bool> MapAccess<'de> for Children<'_, '_, LABELS> {
 
     fn size_hint(&self) -> Option<usize> {
         Some(self.left)
+    }
+}
+
+/// Reads an object with one field as a variant. Serde's own adapter hides the fields of a struct variant.
+impl<'de, const LABELS: bool> de::EnumAccess<'de> for &mut Children<'_, '_, LABELS> {
+    type Error = Refused;
+    type Variant = Self;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Read<(S::Value, Self)> {
+        let variant = self.next_key_seed(seed)?.ok_or_else(|| Refused::new("a variant is missing"))?;
+        Ok((variant, self))
+    }
+}
+
+impl<'de, const LABELS: bool> de::VariantAccess<'de> for &mut Children<'_, '_, LABELS> {
+    type Error = Refused;
+
+    fn unit_variant(self) -> Read<()> {
+        self.next_value()
+    }
+
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Read<S::Value> {
+        self.next_value_seed(seed)
+    }
+
+    fn tuple_variant<V: Visitor<'de>>(self, length: usize, visitor: V) -> Read<V::Value> {
+        self.next_value_seed(VariantContent::Tuple(length, visitor))
+    }
+
+    fn struct_variant<V: Visitor<'de>>(self, fields: &'static [&'static str], visitor: V) -> Read<V::Value> {
+        self.values.note_fields::<V::Value>(fields);
+        self.next_value_seed(VariantContent::Struct(visitor))
+    }
+}
+
+enum VariantContent<V> {
+    Tuple(usize, V),
+    Struct(V),
+}
+
+impl<'de, V: Visitor<'de>> DeserializeSeed<'de> for VariantContent<V> {
+    type Value = V::Value;
+
+    fn deserialize<D: de::Deserializer<'de>>(self, content: D) -> Result<V::Value, D::Error> {
+        match self {
+            VariantContent::Tuple(length, visitor) => content.deserialize_tuple(length, visitor),
+            VariantContent::Struct(visitor) => content.deserialize_map(visitor),
+        }
     }
 }

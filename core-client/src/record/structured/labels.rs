@@ -6,6 +6,10 @@ use hstreamdb_proto::label::Label;
 use hstreamdb_proto::label::name::{BINARY, DATE, DECIMAL, TIME, TIMESTAMP};
 use std::{any::type_name, borrow::Cow};
 
+const STANDARD_CRATES: [&str; 3] = ["alloc::", "core::", "std::"];
+const POINTERS: [&str; 9] =
+    ["::Box", "::Arc", "::Rc", "::Cow", "::Cell", "::RefCell", "::Mutex", "::RwLock", "::Reverse"];
+
 /// Returns the label and the stored text of a value that serialises as the string `text`.
 ///
 /// Serde has no times and decimals, so only the name of the Rust type distinguishes them from strings.
@@ -30,14 +34,20 @@ pub(super) fn of_string<'t>(rust_type: &str, text: &'t str) -> Option<(&'static 
     }
 }
 
-/// Removes references and smart pointers, which serialise as their target.
-fn without_pointers(mut rust_type: &str) -> &str {
+/// Removes references, smart pointers and cells, which serialise as their target.
+pub(super) fn without_pointers(mut rust_type: &str) -> &str {
     loop {
         rust_type = rust_type.trim_start_matches('&');
-        let pointer = rust_type.strip_suffix('>').filter(|_| rust_type.starts_with("alloc::"));
-        match pointer.and_then(|pointer| pointer.split_once('<')) {
-            Some((_, target)) => rust_type = target,
-            None => return rust_type,
+        rust_type = rust_type.strip_prefix("mut ").unwrap_or(rust_type);
+        let generic = rust_type
+            .strip_suffix('>')
+            .filter(|_| STANDARD_CRATES.iter().any(|name| rust_type.starts_with(name)));
+        match generic.and_then(|generic| generic.split_once('<')) {
+            // The first argument of a `Cow` is a lifetime.
+            Some((name, target)) if POINTERS.iter().any(|pointer| name.ends_with(pointer)) => {
+                rust_type = target.strip_prefix("'_, ").unwrap_or(target);
+            }
+            _ => return rust_type,
         }
     }
 }

@@ -13,7 +13,7 @@ pub(super) fn date_of(timestamp: &str) -> Option<NaiveDate> {
 }
 
 /// Returns the seconds and nanoseconds of an interval without months. A day has 24 hours.
-pub(super) fn duration_of(text: &str) -> Option<[i64; 2]> {
+pub(crate) fn duration_of(text: &str) -> Option<[i64; 2]> {
     let Interval { months: 0, days, micros } = text.parse().ok()? else { return None };
     let fraction = text.split_once('.').map_or("", |(_, fraction)| fraction.trim_end_matches(['S', '0']));
     let seconds = i64::from(days) * 86_400 + micros.div_euclid(1_000_000);

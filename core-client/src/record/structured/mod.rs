@@ -13,6 +13,7 @@ mod lenient;
 mod output;
 mod refused;
 mod serializer;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -20,7 +21,7 @@ mod tree;
 pub use decoder::{StructDecoder, Token};
 pub use encoder::StructEncoder;
 pub use labels::split_label;
-pub(crate) use lenient::exceeds_decimal;
+pub(crate) use lenient::{duration_of, exceeds_decimal};
 pub(crate) use output::{EXACT_DECIMAL, EXACT_SOME, EXACT_TYPE, Style};
 pub(crate) use refused::Refused;
 
@@ -31,7 +32,8 @@ use findings::Findings;
 use hstreamdb_proto::label::has_label;
 use output::Output;
 use serde::{Serialize, de::DeserializeOwned};
-use std::cell::Cell;
+use std::{cell::Cell, hint::black_box};
+use survey::Survey;
 
 /// A thread keeps the buffers of a payload up to this size for the next one.
 const MAX_REUSED_BYTES: usize = 64 << 10;
@@ -66,6 +68,21 @@ pub(crate) fn encode_labelled<T: Serialize + ?Sized>(
         serializer::serialize_labelled(value, output).map(|()| shape = output.shape)
     })?;
     Ok((payload, shape))
+}
+
+/// Returns whether a value passes its fields to the serialiser unchanged, under the names that `read` has found.
+///
+/// This function and the next need their own stack frames: see [`Survey::new`].
+#[inline(never)]
+pub(crate) fn serializes_plainly<T: Serialize>(value: &T, read: &Findings) -> bool {
+    let boundary = 0;
+    surveyed(value, Survey::new(black_box(&boundary))).is_some_and(|survey| survey.is_plain(read))
+}
+
+#[inline(never)]
+fn surveyed<T: Serialize>(value: &T, survey: Survey) -> Option<Survey> {
+    let mut output = Output { survey: Some(survey), ..Output::default() };
+    serializer::serialize_labelled(value, &mut output).ok().and(output.survey)
 }
 
 /// Decodes a typed record from a `Struct`, or from the text of a JSON object.

@@ -1,6 +1,6 @@
 //! [`Output`]: an encoder, with the serialiser's state for one record.
 
-use super::encoder::StructEncoder;
+use super::{encoder::StructEncoder, survey::Survey};
 use std::ops::{Deref, DerefMut};
 
 /// In [`Style::Exact`], the name of the field that holds the name of a struct.
@@ -29,6 +29,8 @@ pub(super) struct Output {
     pub style: Style,
     /// A hash of the value's fields, variants and options, but not of its scalars.
     pub shape: u64,
+    /// Present while the type is examined.
+    pub survey: Option<Survey>,
 }
 
 impl Output {

@@ -8,7 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hstreamdb_proto::label::{MAX_PLAIN_INTEGER, name};
 use hstreamdb_proto::structure::MAX_DEPTH;
 use serde::ser::{self, Serialize};
-use std::{any::type_name, mem};
+use std::{any::type_name, mem, ptr};
 
 /// The steps of a shape, besides names.
 const NULL_STEP: u64 = 1;
@@ -40,7 +40,7 @@ enum Role {
 struct Value<'e, const LABELS: bool> {
     encoder: &'e mut Output,
     role: Role,
-    /// The name of the type that is being serialised.
+    /// The name of the type that is being serialised. Before `write`, it is the type that contains the value.
     rust_type: &'static str,
     /// The number of `Some`s around the value.
     somes: u8,
@@ -54,7 +54,19 @@ impl<'e, const LABELS: bool> Value<'e, LABELS> {
 
     #[inline]
     fn write<T: Serialize + ?Sized>(self, value: &T) -> Written {
+        if LABELS && let Some(survey) = &mut self.encoder.survey {
+            survey.note_value(self.rust_type, type_name::<T>(), ptr::from_ref(value).addr());
+        }
         value.serialize(Value::<LABELS> { rust_type: if LABELS { type_name::<T>() } else { "" }, ..self })
+    }
+
+    /// Notes that the value is a struct or a variant.
+    #[inline]
+    fn derived(self) -> Self {
+        if LABELS && let Some(survey) = &mut self.encoder.survey {
+            survey.note_derived();
+        }
+        self
     }
 
     /// Returns whether the value can have a label, which a key and the record itself cannot.
@@ -157,7 +169,19 @@ impl<'e, const LABELS: bool> Value<'e, LABELS> {
             return Err(Refused::new(format_args!("the record is nested deeper than {MAX_DEPTH} levels")));
         }
         begin(self.encoder);
-        Ok(Children { encoder: self.encoder, ends, items: 0, last_shape: 0 })
+        Ok(self.children(ends))
+    }
+
+    #[inline]
+    fn children(self, ends: u8) -> Children<'e, LABELS> {
+        Children {
+            encoder: self.encoder,
+            owner: self.rust_type,
+            ends,
+            items: 0,
+            last_shape: 0,
+            last_name: None,
+        }
     }
 
     #[inline]
@@ -175,12 +199,12 @@ impl<'e, const LABELS: bool> Value<'e, LABELS> {
 
     /// Begins the object whose only field holds the content of a variant.
     fn variant(self, name: &str) -> Written<Self> {
-        let encoder = self.object(1)?.encoder;
+        let Children { encoder, owner, .. } = self.derived().object(1)?;
         if LABELS {
             encoder.note_name(name);
         }
         encoder.name(name);
-        Ok(Value::new(encoder, Role::Value))
+        Ok(Value { rust_type: owner, ..Value::new(encoder, Role::Value) })
     }
 }
 
@@ -292,18 +316,23 @@ impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
     }
 
     fn serialize_unit_struct(self, _: &str) -> Written {
-        self.serialize_unit()
+        self.derived().serialize_unit()
     }
 
-    fn serialize_unit_variant(self, _: &str, _: u32, variant: &str) -> Written {
+    fn serialize_unit_variant(self, _: &str, index: u32, variant: &str) -> Written {
         if LABELS {
             self.encoder.note_name(variant);
+            self.encoder.note(index.into());
         }
-        self.serialize_str(variant)
+        if self.is_exact() {
+            // Two variants may have been renamed alike.
+            return self.label(variant, &index.to_string());
+        }
+        self.derived().serialize_str(variant)
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> Written {
-        self.write(value)
+        self.derived().write(value)
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
@@ -313,7 +342,7 @@ impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
         variant: &str,
         value: &T,
     ) -> Written {
-        let mut object = self.object(1)?;
+        let mut object = self.derived().object(1)?;
         object.field(variant, value)?;
         object.finish()
     }
@@ -327,7 +356,7 @@ impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
     }
 
     fn serialize_tuple_struct(self, _: &str, _: usize) -> Written<Children<'e, LABELS>> {
-        self.list(1)
+        self.derived().list(1)
     }
 
     fn serialize_tuple_variant(
@@ -347,9 +376,9 @@ impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
     #[inline]
     fn serialize_struct(self, name: &str, _: usize) -> Written<Children<'e, LABELS>> {
         if self.role == Role::Value && name.starts_with(tree::SERDE_JSON_PREFIX) {
-            return Ok(Children { encoder: self.encoder, ends: 0, items: 0, last_shape: 0 });
+            return Ok(self.children(0));
         }
-        let object = self.object(1)?;
+        let object = self.derived().object(1)?;
         if LABELS && object.encoder.style == Style::Exact {
             object.encoder.name(EXACT_TYPE);
             object.encoder.text(name);
@@ -385,18 +414,22 @@ fn write_json<const LABELS: bool>(text: &str, value: Value<'_, LABELS>) -> Writt
 /// The fields of an object or the items of a list.
 struct Children<'e, const LABELS: bool> {
     encoder: &'e mut Output,
+    /// The name of the container's type.
+    owner: &'static str,
     /// The number of containers that end with this one: two in a variant, and none around JSON text.
     ends: u8,
     /// The number of list items so far.
     items: usize,
     /// The shape of the previous item or entry.
     last_shape: u64,
+    /// The previous field of a struct, during a survey.
+    last_name: Option<&'static str>,
 }
 
 impl<const LABELS: bool> Children<'_, LABELS> {
     #[inline]
     fn write<T: Serialize + ?Sized>(&mut self, role: Role, value: &T) -> Written {
-        Value::<LABELS>::new(self.encoder, role).write(value)
+        Value::<LABELS> { rust_type: self.owner, ..Value::new(self.encoder, role) }.write(value)
     }
 
     #[inline]
@@ -491,6 +524,12 @@ macro_rules! named_child {
     () => {
         #[inline]
         fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Written {
+            if LABELS
+                && let Some(survey) = &mut self.encoder.survey
+                && let Some(last_name) = self.last_name.replace(name)
+            {
+                survey.note_neighbours(self.owner, last_name, name);
+            }
             self.field(name, value)
         }
     };

@@ -31,7 +31,7 @@ struct Sample {
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-struct Length(#[serde(serialize_with = "hstreamdb::serialize_interval")] Duration);
+struct Length(#[serde(with = "hstreamdb::interval")] Duration);
 
 /// A field, and a record with it. There is no record if Rust's type cannot hold the value.
 struct Case {
