@@ -7,12 +7,14 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 
 import * as yup from 'yup'
 import { z } from 'zod'
+import * as mini from 'zod/mini'
+import { z as z3 } from 'zod/v3'
 
 import { AppendQueue } from '../dist/append-queue.js'
 import { connect } from '../dist/index.js'
 import { testRecord } from '../dist/testing.js'
 import { Validations, AsyncValue } from '../dist/validations.js'
-import { client, firstRecords, queue, server } from './queue.mjs'
+import { client, firstRecords, queue, rejected, server } from './queue.mjs'
 
 /** A schema that waits for `check`. Unlike zod, it calls it once for each value. */
 const waitingFor = (check) => ({ '~standard': { validate: async (value) => (await check(value), { value }) } })
@@ -151,4 +153,47 @@ test('batches, iterators, readers and both kinds of handler have validated value
   }
   const consumer = await consumerOf('handled')
   await consumer.run((batch) => (check(batch), consumer.stop()), { onError: 'stop' })
+})
+
+test('closing the client waits for its own appends, up to the timeout', async () => {
+  await queue('direct')
+  const { open, codec } = gate()
+  const [patient, hasty] = await Promise.all([connect(server.url), connect(server.url)])
+  const abandoned = assert.rejects(hasty.append('direct', { n: 0 }, { codec }), { name: 'ClosedError' })
+  await Promise.all([hasty.close({ timeoutMs: 1 }), abandoned])
+  const appended = [patient.append('direct', { n: 0 }, { codec }), patient.append('direct', { n: 1 }, { codec })]
+  const closed = patient.close()
+  await nextTurn()
+  open()
+  await Promise.all([closed, ...appended])
+  assert.deepEqual((await numbersOf('direct')).sort(), [0, 1])
+})
+
+test("an exception of zod's asynchronous code is no unhandled rejection", async () => {
+  await queue('throwing', [{ n: 1 }])
+  const fail = async () => assert.fail('no connection')
+  for (const codec of [
+    () => z.object({ n: z.int().refine(fail) }),
+    () => z.object({ n: z.int().transform(fail) }),
+    () => z.object({ n: z.custom(fail) }),
+    () => z.object({ n: z.codec(z.int(), z.int(), { decode: fail, encode: fail }) }),
+    () => mini.object({ n: mini.pipe(mini.int(), mini.transform(fail)) }),
+    () => z3.object({ n: z3.number().refine(fail) }),
+    () => z3.object({ n: z3.number().transform(fail) }),
+    () => z3.object({ n: z3.lazy(() => z3.number().refine(fail)) }),
+  ]) {
+    await assert.rejects(client.append('throwing', { n: 1 }, { codec: codec() }), /no connection/)
+    await assert.rejects(client.select('SELECT n FROM throwing', { codec: codec() }).all(), /no connection/)
+  }
+})
+
+test('a handler is retried after an exception of the schema, but not after an issue', async () => {
+  await queue('retried', [{ n: -1 }, { n: 1 }])
+  const seen = []
+  const check = async (n) => (seen.push(n) === 2 ? assert.fail('no connection') : n > 0)
+  const consumer = await client.consumer('retried', { codec: z.object({ n: z.int().refine(check) }) })
+  consumer.on('failure', () => undefined)
+  await consumer.runRecords(() => consumer.stop(), { retries: 3, onError: 'reject' })
+  assert.deepEqual(seen, [-1, 1, 1])
+  assert.match((await rejected('retried', 1))[0][1], /is invalid/)
 })

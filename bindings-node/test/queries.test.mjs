@@ -65,7 +65,7 @@ test('an error names the parameter', async () => {
   const cycle = []
   cycle.push(cycle, cycle)
   for (const [value, reason] of [
-    [undefined, 'undefined'],
+    [Symbol(), 'symbol'],
     [NaN, 'no NaN'],
     [new Date(NaN), 'invalid'],
     [new URL('file:///'), 'URL has no SQL type'],
@@ -75,6 +75,8 @@ test('an error names the parameter', async () => {
     const message = new RegExp(`parameter \\$2\\.a\\[0\\].*${reason}`)
     await assert.rejects(client.query('SELECT $1, $2', [1, { a: [value] }]), { name: 'InvalidArgumentError', message })
   }
+  await assert.rejects(client.query('SELECT $1', [undefined]), /parameter \$1.*undefined/)
+  await assert.rejects(client.query('SELECT :a', { a: undefined }), /undefined/)
   await assert.rejects(client.query('SELECT $1', 'a').all(), /not string/)
 })
 

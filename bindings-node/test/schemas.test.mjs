@@ -222,3 +222,160 @@ test('a codec converts rows, and an invalid row ends the query after the rows be
     assert.equal(await rows.nextBatch(), null)
   }
 })
+
+test('the encoder of a field runs whatever the other fields are', async () => {
+  const secret = z.codec(z.string(), z.string(), {
+    decode: (text) => text.replace(/^hidden:/, ''),
+    encode: (text) => `hidden:${text}`,
+  })
+  const upper = z.string().transform((text) => text.toUpperCase())
+  const card = z.object({ card: secret })
+  for (const [codec, more] of [
+    [card.extend({ code: upper }), { code: 'X' }],
+    [card.extend({ code: z.preprocess((text) => text || undefined, z.string().optional()) }), { code: 'X' }],
+    [card.extend({ code: z.string().default('X'), n: cents(z).default(1), m: cents(z).catch(1) }), {}],
+    [card.extend({ code: z.string().default('X') }).refine(({ code }) => code.length > 0), {}],
+    [card.transform((value) => value), {}],
+    [z.preprocess((value) => value, card), {}],
+    [z.object({ card: secret.transform((text) => text) }), {}],
+    [card.and(z.object({ code: upper })), { code: 'X' }],
+    [z.union([z.object({ n: z.int() }), card.extend({ code: upper, n: z.int().default(1) })]), { code: 'X' }],
+    [
+      z.discriminatedUnion('t', [z.object({ t: z.literal(1) }), card.extend({ t: z.literal(2), code: upper })]),
+      { t: 2, code: 'X' },
+    ],
+    [z.lazy(() => card.extend({ day: z.date() })), { day: { $date: '2026-01-31' } }],
+  ]) {
+    assert.deepEqual((await stored({ card: '4111', ...more }, codec)).json(), { card: 'hidden:4111', ...more })
+  }
+  await assert.rejects(stored({ card: '4111', code: 'x' }, card.extend({ code: upper })), /field "code"/)
+})
+
+test('the method encode of another library is not called', async () => {
+  const codec = { '~standard': { vendor: 'other', validate: (value) => ({ value }) }, encode: assert.fail }
+  assert.deepEqual((await stored({ a: 1 }, codec)).value, { a: 1 })
+})
+
+test('a number comes back exactly, or its record is invalid', async () => {
+  const decimal = z.instanceof(Decimal)
+  for (const [field, text, expected] of [
+    [z.bigint(), '9007199254740993', 9007199254740993n],
+    [z.bigint(), '1.5e30', 15n * 10n ** 29n],
+    [z.bigint(), '1.0000000000000000001'],
+    [z.any(), '9007199254740993', 9007199254740993n],
+    [z.number(), '9007199254740993'],
+    [z.number(), '123456789012345670000', 1.2345678901234567e20],
+    [z.number(), '0.10000000000000001', 0.1],
+    [z.string(), '"a:12345678901234567890\\""', 'a:12345678901234567890"'],
+    [
+      z.array(decimal),
+      '[0.12345678901234567890123, -25E-3]',
+      [new Decimal('0.12345678901234567890123'), new Decimal('-0.025')],
+    ],
+    [decimal, '1e-999'],
+    [z.number(), '{"$numberLong": "100000000000000000"}', 1e17],
+    [z.number(), '{"$numberDecimal": "1000000000000000000000"}', 1e21],
+    [z.number(), '{"$numberLong": "9007199254740993"}'],
+  ]) {
+    const record = await stored(`{"field": ${text}}`, null, z.object({ field }).and(z.object({})))
+    if (expected === undefined) assert.throws(() => record.value, { name: 'CodecError' }, text)
+    else assert.deepEqual(record.value, { field: expected })
+  }
+  const { value } = await stored({ a: [1e-7, 1e21] }, null, z.object({ a: z.array(decimal) }))
+  assert.deepEqual(value.a.map(String), ['0.0000001', '1000000000000000000000'])
+})
+
+test('a type is converted behind metadata, refinements, preprocessing and lazy schemas', async () => {
+  const day = new SqlDate('2026-01-31')
+  const value = { id: 1n, tags: new Set([2n]), day }
+  const order = (z) => z.object({ id: z.bigint(), tags: z.set(z.bigint()), day: z.instanceof(SqlDate) })
+  const Order = v.object({ id: v.bigint(), tags: v.set(v.bigint()), day: v.instance(SqlDate) })
+  for (const codec of [
+    order(z).extend({ day: z.instanceof(SqlDate).describe('day').meta({ title: 'day' }).refine(Boolean) }),
+    order(z).extend({ day: z.custom((given) => given instanceof SqlDate) }),
+    z.preprocess((given) => ({ version: 2, ...given }), order(z)),
+    z.unknown().pipe(order(z)),
+    z3.preprocess((given) => given, order(z3)),
+    v.pipe(v.unknown(), Order),
+    v.lazy((given) => ('id' in given ? Order : v.never())),
+    v.lazyAsync(async () => v.objectAsync({ ...Order.entries, id: v.lazyAsync(async () => v.bigint()) })),
+  ]) {
+    assert.deepEqual((await stored(value, codec)).value, value)
+  }
+  // A function that converts a field itself gets the native value.
+  const sizes = z.preprocess((fields) => new Map(Object.entries(fields)), z.map(z.string(), z.int()))
+  const codec = z.preprocess((given) => given, z.object({ id: z.bigint(), sizes }))
+  assert.deepEqual((await stored({ id: 1, sizes: { a: 1 } }, null, codec)).value, {
+    id: 1n,
+    sizes: new Map([['a', 1]]),
+  })
+  const wrong = await stored({ id: 1, sizes: { a: 'x' } }, null, codec)
+  assert.throws(() => wrong.value, { name: 'CodecError' })
+})
+
+test('a codec that loses private state is refused', async () => {
+  class Money {
+    #amount
+    constructor(amount) {
+      this.#amount = amount
+    }
+    get amount() {
+      return this.#amount
+    }
+  }
+  const money = z.codec(z.int(), z.instanceof(Money), {
+    decode: (n) => new Money(n),
+    encode: ({ amount }) => Math.round(amount),
+  })
+  const query = z.codec(z.record(z.string(), z.string()), z.instanceof(URLSearchParams), {
+    decode: (fields) => new URLSearchParams(fields),
+    encode: (pairs) => Object.fromEntries(pairs),
+  })
+  for (const [field, exact, lossy] of [
+    [money, new Money(1), new Money(1.5)],
+    [query, new URLSearchParams('a=1'), new URLSearchParams('a=1&a=2')],
+  ]) {
+    await stored({ field: exact }, z.object({ field }))
+    await assert.rejects(stored({ field: lossy }, z.object({ field })), /field "field" .*another value/)
+  }
+})
+
+test('the integers of a row are appended as integers', async () => {
+  const big = { $numberLong: '9007199254740993' }
+  const json = { id: big, list: [big], inner: { id: big } }
+  await queue('integers', [json])
+  const [[record], [row]] = [await firstRecords('integers', 1), await client.select('SELECT * FROM integers').all()]
+  for (const given of [row, record.row()]) assert.deepEqual((await stored(given, null, null)).json(), json)
+  assert.deepEqual(JSON.parse(JSON.stringify(row)).list, [big.$numberLong])
+})
+
+test('a parameter takes the maps and undefined fields of a record', async () => {
+  const value = {
+    map: new Map([
+      [1, 'a'],
+      [2n, 'b'],
+      [true, 'c'],
+    ]),
+    none: undefined,
+    list: [undefined],
+  }
+  const rows = await client.select('SELECT $1 AS v', [value]).all()
+  assert.deepEqual(rows, [{ v: (await stored(value, null, null)).json() }])
+  await assert.rejects(
+    client.select('SELECT $1 AS v', [
+      new Map([
+        [1, 1],
+        ['1', 2],
+      ]),
+    ]),
+    /two keys/,
+  )
+})
+
+test('messages name the field or the misplaced argument', async () => {
+  await assert.rejects(stored({ a: [{ b: 'x' }] }, z.object({ a: z.array(z.object({ b: z.int() })) })), /"a\[0\]\.b"/)
+  await assert.rejects(stored({ a: new Set([1, 'x']) }, v.object({ a: v.set(v.number()) })), /field "a\[1\]"/)
+  await assert.rejects(client.appendMany('any', [{}], { codec: z.object({}) }), /options follow the keys/)
+  await assert.rejects(client.executeQuery('SHOW STREAMS', { codec: z.object({}) }), /no option "codec"/)
+  await assert.rejects(client.select('SELECT 1 AS a').all({ signal: AbortSignal.abort() }), { name: 'CancelledError' })
+})

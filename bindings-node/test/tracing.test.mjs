@@ -163,3 +163,13 @@ test('without the option, OpenTelemetry is not loaded; without an SDK, records g
   assert.equal(output, 'false\ntrue\n')
   for (const record of await firstRecords('off', 2)) assert.deepEqual(record.attributes, [])
 })
+
+test('the span of a handler ends with an error at maxAckExtensionMs', async (t) => {
+  await queue('late', ['order'])
+  const consumer = await (await traced(t)).consumer('late')
+  consumer.on('failure', () => undefined)
+  const never = () => new Promise(() => undefined)
+  await assert.rejects(consumer.runRecords(never, { maxAckExtensionMs: 100, onError: 'stop' }))
+  const [{ status, attributes }] = spans('process late')
+  assert.deepEqual([status.code, attributes['error.type']], [SpanStatusCode.ERROR, 'TimeoutError'])
+})

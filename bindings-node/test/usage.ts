@@ -4,6 +4,7 @@ import {
   Decimal,
   setLogger,
   SqlDate,
+  SqlTime,
   type Rows,
   type Codec,
   type Consumer,
@@ -138,6 +139,9 @@ export async function typed(client: HStreamClient): Promise<void> {
   // @ts-expect-error a typed producer takes no text
   await inferred.append('order')
   producer.toWritable({ key: ({ price }) => price.digits })
+  use((await client.producer('s')).toWritable({ key: (payload: { customer: string }) => payload.customer }))
+  // @ts-expect-error: a time is no date.
+  new SqlTime('06:00:00') satisfies SqlDate
 
   const consumer = (await client.consumer('sub', { codec: Order })).stopOnSignal()
   await consumer.runRecords(({ value }) => use(value.tags.join(), value.quantity.toFixed()), {

@@ -1,4 +1,7 @@
 /** The analysis of a Standard Schema, which the standard itself does not describe. */
+import { types } from 'node:util'
+
+import { nativeOf } from './labels.js'
 import { ANY, deferred, object, type Shape } from './shapes.js'
 
 /** Beyond this many parts, the rest is analysed on demand. A schema's getters can create parts without end. */
@@ -13,12 +16,25 @@ export class Analysis {
   isPure = true
   /** Whether a part may convert in both directions. */
   mayEncode = false
+  /** Whether a part calls a function that may return a promise. */
+  mayReject = false
+  /** Whether some parts are analysed only on demand. */
+  hasDeferredParts = false
+  /** Whether the application's code stands between the stored value and the type of a part. */
+  hasHiddenTypes = false
+  /** Whether the shape remembers values that it has read, so that it serves only one record. */
+  hasChoices = false
+  /** The parts that `shape.read` has had to skip. Read again when they have resolved. */
+  readonly pending: Promise<unknown>[] = []
   /** The names of all declared fields, at any depth. */
   readonly fieldNames = new Set<string>()
   readonly #describe: Describer
+  readonly #revealsTypes: boolean
   readonly #parts = new Map<unknown, Shape>()
 
-  constructor(schema: unknown, describe: Describer) {
+  /** @param revealsTypes whether the shape also converts values for the hidden types. */
+  constructor(schema: unknown, describe: Describer, revealsTypes = false) {
+    this.#revealsTypes = revealsTypes
     this.#describe = describe
     this.shape = this.of(schema)
   }
@@ -33,11 +49,37 @@ export class Analysis {
   /** Returns the shape of a part that cannot be analysed yet. */
   later(get: () => unknown): Shape {
     this.isPure = false
-    this.mayEncode = true
+    this.mayEncode = this.mayReject = this.hasDeferredParts = true
     return deferred(() => {
       const schema = get()
       return this.#parts.get(schema) ?? this.#add(schema)
     })
+  }
+
+  /** Returns the shape of a part that takes any value, and passes it or another one to `schema`. */
+  before(schema: unknown): Shape {
+    const shape = this.of(schema)
+    if (shape !== ANY) this.hasHiddenTypes = true
+    return this.#revealsTypes ? shape : ANY
+  }
+
+  /** Returns the shape of a part that is chosen by its input, possibly asynchronously. */
+  chosen(choose: (input: unknown) => unknown): Shape {
+    this.isPure = false
+    this.hasHiddenTypes = this.hasChoices = true
+    if (!this.#revealsTypes) return ANY
+    const shapes = new Map<unknown, Shape>()
+    const shapeFor = (stored: unknown) => {
+      if (!shapes.has(stored)) {
+        const schema = choose(nativeOf(stored))
+        const keep = (schema: unknown) => shapes.set(stored, this.of(schema))
+        // The validation reports the exception.
+        if (types.isPromise(schema)) this.pending.push(schema.then(keep, () => undefined))
+        shapes.set(stored, types.isPromise(schema) ? ANY : this.of(schema))
+      }
+      return shapes.get(stored)!
+    }
+    return { fit: (stored) => shapeFor(stored).fit(stored), read: (stored) => shapeFor(stored).read(stored) }
   }
 
   /** Returns the shapes of several parts. */
@@ -64,7 +106,7 @@ export class Analysis {
     } catch {
       // Another version of the library. Reading back still checks every append.
     }
-    if (shape === undefined) this.isPure = false
+    if (shape === undefined) [this.isPure, this.mayReject] = [false, true]
     this.#parts.set(schema, shape ?? ANY)
     return shape ?? ANY
   }

@@ -112,12 +112,17 @@ export class AppendQueue {
     const begin = (left: CallOptions) => ((hasBegun = true), close(left.timeoutMs!))
     return this.run([], { timeoutMs }, begin).catch((error: unknown) => {
       if (hasBegun) throw error
-      const message = `${this.#what}: the producer was closed before the schema had checked the records`
-      const closed = new ClosedError(message, { kind: 'closed' })
-      this.#abandoned += this.#records
-      for (const fail of this.#calls) fail(closed)
+      this.abandon('producer')
       return close(0)
     })
+  }
+
+  /** Makes the waiting calls fail. */
+  abandon(closed: 'producer' | 'client'): void {
+    const message = `${this.#what}: the ${closed} was closed before the schema had checked the records`
+    const error = new ClosedError(message, { kind: 'closed' })
+    this.#abandoned += this.#records
+    for (const fail of this.#calls) fail(error)
   }
 
   get #what(): string {
@@ -142,5 +147,35 @@ export class AppendQueue {
     this.#isFull = false
     // The exception of a listener must not break the chain of calls.
     queueMicrotask(() => this.#owner.drained?.())
+  }
+}
+
+/** The calls of `client.append` and `client.appendMany` with an asynchronous schema. They have no order. */
+export class DirectAppends {
+  readonly #calls = new Map<AppendQueue, Promise<unknown>>()
+
+  /** Like `AppendQueue.run`. */
+  run<T>(
+    stream: string,
+    records: Ready[],
+    options: CallOptions,
+    submit: (left: CallOptions) => Promise<T>,
+  ): Promise<T> {
+    const queue = new AppendQueue({ stream })
+    const appended = queue.run(records, options, submit)
+    this.#calls.set(queue, appended)
+    return appended.finally(() => this.#calls.delete(queue))
+  }
+
+  /** Calls `close` with the time that is left when the calls have ended. At the timeout, the unchecked ones fail. */
+  async beforeClose<T>(timeoutMs: number, close: (leftMs: number) => Promise<T>): Promise<T> {
+    if (this.#calls.size === 0) return close(timeoutMs)
+    const began = performance.now()
+    await new Promise((resolve) => {
+      const forget = watchLimits('close client', { timeoutMs }, resolve)
+      void Promise.allSettled(this.#calls.values()).then(forget).then(resolve)
+    })
+    for (const queue of this.#calls.keys()) queue.abandon('client')
+    return close(Math.max(0, Math.ceil(timeoutMs - (performance.now() - began))))
   }
 }

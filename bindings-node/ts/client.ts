@@ -1,5 +1,5 @@
 /** The client: `connect`, management calls, and methods that create producers, consumers and readers. */
-import { AppendQueue } from './append-queue.js'
+import { AppendQueue, DirectAppends } from './append-queue.js'
 import { ReceivedBatch } from './batch.js'
 import { Calls, type CallOptions } from './calls.js'
 import { conversionsOf, type CodecOption } from './codec.js'
@@ -138,6 +138,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   #tracing: Tracing | undefined
   #stopServing: () => void
   #isHeard = false
+  #directAppends = new DirectAppends()
 
   private constructor(
     inner: NativeClient,
@@ -230,7 +231,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
       return this.#tracing?.send(stream, records, isBulk, write) ?? write()
     }
     if (!records.some((record) => record.pending !== undefined)) return await submit({})
-    return await new AppendQueue({ stream }).run(records, options, submit)
+    return await this.#directAppends.run(stream, records, options, submit)
   }
 
   async #write(
@@ -423,13 +424,17 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   /**
    * Closes the client and its producers, consumers and readers. Idempotent. The default timeout is 30 s.
    *
+   * It first waits for the appends of an asynchronous schema. Other calls in progress fail, so await them before.
+   *
    * Inside a handler of one of its consumers it resolves immediately, and the client closes after the handler ends.
    */
   async close(options: { timeoutMs?: number | undefined } = {}): Promise<void> {
     warnOfUnknown('close', options, ['timeoutMs'])
     const { timeoutMs = CLOSE_TIMEOUT_MS } = options
+    const close = (leftMs: number) =>
+      ask<void>(this.#keepAlive, 'close client', undefined, (to) => this.#native.close(to, leftMs))
     const closed = AppendQueue.beforeClose(this.#keepAlive, timeoutMs, (leftMs) =>
-      ask<void>(this.#keepAlive, 'close client', undefined, (to) => this.#native.close(to, leftMs)),
+      this.#directAppends.beforeClose(leftMs, close),
     )
     const handler = callingHandler(this.#keepAlive)
     if (handler !== undefined) return handler.leave(closed.finally(this.#stopServing))

@@ -3,6 +3,7 @@ import { snapshotOf } from './equality.js'
 import { CodecError, InvalidArgumentError, withCause } from './errors.js'
 import { encodeFields, type Encoded } from './fields.js'
 import { nativeContentOf, withLabels } from './labels.js'
+import { withLongNumbers } from './long-numbers.js'
 import type { RecordId } from './record-id.js'
 import { SchemaCodec, isThenable } from './schema-codec.js'
 import { textOfIssues, type StandardSchema, type Validation } from './standard-schema.js'
@@ -83,7 +84,7 @@ export function conversionsOf(codec: unknown): Conversions | undefined {
 
 function withSchema(schema: StandardSchema<unknown>): Conversions {
   const codec = SchemaCodec.of(schema)
-  const encode = refusing((value) => codec.encode(value))
+  const encode = refusing((value) => codec.encode(value), throwSchemaException)
   const decode = validator(codec)
   const store = refusing((value) => codec.store(value))
   if (!codec.mayWait) return { encode, decode, store }
@@ -92,18 +93,18 @@ function withSchema(schema: StandardSchema<unknown>): Conversions {
     const given = validations.isFull ? snapshotOf(value) : value
     return validations.run(() => {
       const encoded = encode(given)
-      return encoded instanceof AsyncValue ? new AsyncValue(encoded.promise.catch(throwRefusal)) : encoded
+      return encoded instanceof AsyncValue ? new AsyncValue(encoded.promise.catch(throwSchemaException)) : encoded
     })
   }
   return { encode: encodeInTurn, decode: Object.assign(decode, { validations }), store }
 }
 
-function refusing<T>(encode: (value: unknown) => T): (value: unknown) => T {
+function refusing<T>(encode: (value: unknown) => T, fail = throwRefusal): (value: unknown) => T {
   return (value) => {
     try {
       return encode(value)
     } catch (error) {
-      return throwRefusal(error)
+      return fail(error)
     }
   }
 }
@@ -111,6 +112,20 @@ function refusing<T>(encode: (value: unknown) => T): (value: unknown) => T {
 function throwRefusal(error: unknown): never {
   if (error instanceof InvalidArgumentError) throw error
   throw withCause(refuse(`the codec cannot encode the value: ${messageOf(error)}`), error)
+}
+
+const schemaExceptions = new WeakSet<object>()
+
+/** Whether an append has failed because the schema's code threw, which says nothing about the value. */
+export function isSchemaException(error: object): boolean {
+  return schemaExceptions.has(error)
+}
+
+function throwSchemaException(error: unknown): never {
+  if (error instanceof InvalidArgumentError) throw error
+  const refusal = withCause(refuse(`the codec cannot encode the value: ${messageOf(error)}`), error)
+  schemaExceptions.add(refusal)
+  throw refusal
 }
 
 function encodeWith(codec: Codec<unknown> & { verify?(message: unknown): unknown }, value: unknown): unknown {
@@ -140,7 +155,8 @@ function validator(codec: SchemaCodec): Decoder {
   return (record) => {
     let result: Validation<unknown> | Promise<Validation<unknown>>
     try {
-      result = codec.decode(record.json())
+      const json = record.json()
+      result = codec.decode(record.type === 'raw' ? withLongNumbers(json, record.payload!.toString()) : json)
     } catch (error) {
       throw invalid(record, messageOf(error), error)
     }
@@ -151,7 +167,7 @@ function validator(codec: SchemaCodec): Decoder {
 function valueLater(record: Stored, result: Promise<Validation<unknown>>): Promise<unknown> {
   return result.then(
     (result) => valueOf(record, result),
-    (error: unknown) => Promise.reject(invalid(record, messageOf(error), error)),
+    (error: unknown) => Promise.reject(unchecked(record, error)),
   )
 }
 
@@ -192,10 +208,17 @@ export function isInvalidRecord(error: unknown): boolean {
   return invalidRecords.has(error as object)
 }
 
-function invalid({ id }: Stored, reason: string, cause: unknown): CodecError {
-  const subject = id === undefined ? 'a row of the query' : `record ${id}`
-  const error = withCause(new CodecError(`${subject} is invalid: ${reason}`, { kind: 'codec' }), cause)
+const subjectOf = ({ id }: Stored) => (id === undefined ? 'a row of the query' : `record ${id}`)
+
+/** An asynchronous schema has thrown. The record may be valid, so a handler's call is retried. */
+function unchecked(record: Stored, cause: unknown): CodecError {
+  const message = `${subjectOf(record)} could not be validated: ${messageOf(cause)}`
+  return withCause(new CodecError(message, { kind: 'codec' }), cause)
+}
+
+function invalid(record: Stored, reason: string, cause: unknown): CodecError {
+  const error = withCause(new CodecError(`${subjectOf(record)} is invalid: ${reason}`, { kind: 'codec' }), cause)
   // A handler that fails on the row of its own query may be retried.
-  if (id !== undefined) invalidRecords.add(error)
+  if (record.id !== undefined) invalidRecords.add(error)
   return error
 }

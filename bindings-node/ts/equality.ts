@@ -1,13 +1,16 @@
 /** Compares a value with the one that a codec reads back. */
 import { isDeepStrictEqual, types } from 'node:util'
 
-import { labelNameOf, nativeOf, type Path } from './labels.js'
+import { labelNameOf, nativeOf } from './labels.js'
 import { SqlDate, SqlInterval, SqlText, SqlTime } from './sql-times.js'
+import type { Path } from './standard-schema.js'
 import { copyStoredForms } from './stored-forms.js'
 import { hasHiddenContent, isBytes, isOpaque, isPlain } from './values.js'
 
 /** Exceeds the depth of any record, and ends a cycle. */
 const MAX_DEPTH = 64
+/** Ends the comparison of an endless iterable. */
+const MAX_ITEMS = 100_000
 const NO_NAMES: ReadonlySet<string> = new Set()
 
 /** The first place where two values differ. */
@@ -65,6 +68,7 @@ function inInstance(
   depth: number,
 ): Difference | undefined {
   const isSameClass = Object.getPrototypeOf(given) === Object.getPrototypeOf(read)
+  if (isSameClass && looksDifferent(given, read, depth)) return { path: [], given, read }
   if (hasJson(given)) {
     const json = given.toJSON()
     if (isSameClass && hasJson(read)) return unless(isDeepStrictEqual(json, read.toJSON()), given, read)
@@ -75,6 +79,38 @@ function inInstance(
   const fields: Fields = { ...given }
   for (const name of fieldNames) if (name in given) fields[name] = (given as Fields)[name]
   return inFields(fields, read as Fields, fieldNames, depth)
+}
+
+/** Compares what two instances of a class show of their private state. */
+function looksDifferent(given: object, read: object, depth: number): boolean {
+  if (types.isTypedArray(given)) return false
+  const views = isOpaque(given) && !hasJson(given) ? [String, itemsOf, gettersOf] : [String, itemsOf]
+  return views.some((view) => {
+    try {
+      return differenceOf(view(given), view(read), NO_NAMES, depth) !== undefined
+    } catch {
+      // The class refuses this view, or the instance is a snapshot without the private state.
+      return false
+    }
+  })
+}
+
+function itemsOf(value: object): unknown[] {
+  const items: unknown[] = []
+  // An iterator can be read only once.
+  if (!(Symbol.iterator in value) || 'next' in value) return items
+  for (const item of value as Iterable<unknown>) if (items.push(item) === MAX_ITEMS) break
+  return items
+}
+
+/** Returns the results of the getters, except objects, whose own getters can go on without end. */
+function gettersOf(value: object): unknown[] {
+  const results: unknown[] = []
+  for (let owner = value; !isPlain(owner);) {
+    owner = Object.getPrototypeOf(owner) as object
+    for (const { get } of Object.values(Object.getOwnPropertyDescriptors(owner))) results.push(get?.call(value))
+  }
+  return results.filter((result) => Object(result) !== result)
 }
 
 function inFields(given: Fields, read: Fields, fieldNames: ReadonlySet<string>, depth: number): Difference | undefined {

@@ -7,7 +7,8 @@ import { HStreamError } from './errors.js'
 import { SqlText } from './sql-times.js'
 import { exactTextOf, isReadBytes, storedBinary, storedInteger } from './stored-forms.js'
 import { encodeStruct } from './struct-encoder.js'
-import { describe, isOpaque, isPlain, refuse } from './values.js'
+import { withoutJsonForRow } from './to-json.js'
+import { describe, isFieldKey, isOpaque, isPlain, refuse } from './values.js'
 
 /** Exceeds the maximum depth of an HRecord, and ends the check of a cycle. */
 const MAX_DEPTH = 32
@@ -71,7 +72,7 @@ function converter(): (this: Record<string, unknown>, name: string, value: unkno
     const exact = typeof original === 'object' ? exactFormOf(original) : undefined
     if (exact !== undefined) return exact
     if (given === undefined && original !== undefined) fail('its toJSON gives nothing')
-    const value: unknown = types.isBoxedPrimitive(given) ? given.valueOf() : given
+    const value: unknown = withoutJsonForRow(original) ?? (types.isBoxedPrimitive(given) ? given.valueOf() : given)
     if (!name.isWellFormed() || (typeof value === 'string' && !value.isWellFormed()))
       fail('it has half a surrogate pair')
     if (typeof value === 'number' && !Number.isFinite(value)) fail(`JSON has no ${value}; write null or a string`)
@@ -111,7 +112,7 @@ function convertObject(value: object, fail: (reason: string) => never): object {
 function objectOfMap(map: ReadonlyMap<unknown, unknown>, fail: (reason: string) => never): object {
   const fields: Record<string, unknown> = Object.create(null)
   for (const [key, value] of map) {
-    if (!['string', 'number', 'bigint', 'boolean'].includes(typeof key)) {
+    if (!isFieldKey(key)) {
       fail(`a key of a Map must be a string or a number, not ${describe(key)}`)
     }
     const name = String(key)

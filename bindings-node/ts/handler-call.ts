@@ -183,13 +183,26 @@ export class HandlerCall extends AsyncResource {
   }
 
   async #trace(tracing: Tracing): Promise<unknown> {
-    let result: unknown
-    const handle = async () => {
-      result = await this.#invoke()
-      return this.#rejection
-    }
+    const signal = this.#signal
+    let result: Promise<unknown> | undefined
+    // The span ends with the attempt, although the handler may go on.
+    const handle = () =>
+      new Promise<string | undefined>((resolve, reject) => {
+        const endIfLate = () => {
+          const { name, message } = signal.reason as DOMException
+          if (name === 'TimeoutError') reject(new TimeoutError(message, { kind: 'timeout' }))
+        }
+        signal.addEventListener('abort', endIfLate)
+        result = (async () => this.#invoke())().finally(() => signal.removeEventListener('abort', endIfLate))
+        result.then(() => resolve(this.#rejection), reject)
+      })
     const { subscription, consumer } = this.#run
-    await tracing.process({ subscription, ...consumer.origin() }, this.#records(), this.#position === undefined, handle)
+    const origin = { subscription, ...consumer.origin() }
+    try {
+      await tracing.process(origin, this.#records(), this.#position === undefined, handle)
+    } catch (error) {
+      if (result === undefined) throw error
+    }
     return result
   }
 

@@ -7,17 +7,16 @@ import { types } from 'node:util'
 
 import { Decimal } from './decimal.js'
 import { native } from './errors.js'
+import { LongNumber } from './long-numbers.js'
 import { binding } from './native.js'
 import { rowsOf } from './row-values.js'
 import { SqlText } from './sql-times.js'
+import { textOfPath, type Path } from './standard-schema.js'
 import { parseDate, readBytes, storedBinary, storedDate, storedInteger } from './stored-forms.js'
 import { hasHiddenContent, isBytes, isPlain, refuse } from './values.js'
 
 /** Maximum nesting depth of an HRecord. It also ends a cycle. */
 const MAX_DEPTH = 30
-
-/** The names and indexes that lead to a field. */
-export type Path = (string | number)[]
 
 /** Returns a value with labels for times, decimals, bytes and large integers. `encodeFields` checks all other values. */
 export function withLabels(value: unknown, path: Path = []): unknown {
@@ -66,9 +65,8 @@ function inner(value: unknown, step: string | number, path: Path): unknown {
 
 /** Returns the error for a field that an append refuses. */
 export function unstorable(path: Path, reason: string): Error {
-  const steps = path.map((step, index) => (typeof step === 'number' ? `[${step}]` : index > 0 ? `.${step}` : step))
   return refuse(
-    `${path.length > 0 ? `field ${JSON.stringify(steps.join(''))}` : 'the value'} cannot be stored: ${reason}`,
+    `${path.length > 0 ? `field ${JSON.stringify(textOfPath(path))}` : 'the value'} cannot be stored: ${reason}`,
   )
 }
 
@@ -113,7 +111,8 @@ export function nativeOf(stored: unknown): unknown {
 /** Like `nativeOf`, for a whole record, which is never a label itself. */
 export function nativeContentOf(stored: unknown): unknown {
   if (Array.isArray(stored)) return mapItems(stored, nativeOf)
-  return isPlain(stored) ? mapFields(stored, nativeOf) : stored
+  if (isPlain(stored)) return mapFields(stored, nativeOf)
+  return stored instanceof LongNumber ? stored.native() : stored
 }
 
 /** Reads the most common forms directly, and leaves all others to the core. */

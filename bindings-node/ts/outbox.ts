@@ -1,8 +1,8 @@
 /** Validates appended records and buffers copies of them, to pass many to the core in one call. */
-import type { Encoder } from './codec.js'
-import { InvalidArgumentError } from './errors.js'
+import { isSchemaException, type Encoder } from './codec.js'
+import { InvalidArgumentError, native } from './errors.js'
 import { hrecordJson, type Encoded } from './fields.js'
-import type { NativeColumn, NativeRecords } from './native.js'
+import { binding, type NativeColumn, type NativeRecords } from './native.js'
 import { BatchRecord, isReceived } from './record.js'
 import { encodeStruct } from './struct-encoder.js'
 import { MAX_BYTES_PER_UNIT, writeUtf8 } from './utf8.js'
@@ -162,6 +162,8 @@ export interface Ready extends Encoded {
   attributes: string[][]
   /** Why the record cannot be stored. Only this record fails, with an `error` event, as if the core had rejected it. */
   refusal?: string
+  /** Whether a refusal stops a named producer. */
+  stopsIfRefused?: true
   sequence?: bigint
   /** Resolves when an asynchronous schema has set the payload or the refusal. */
   pending?: Promise<unknown>
@@ -201,7 +203,20 @@ export function ready(payload: Payload | Fields, givenKey: AppendOptions['key'],
 
 function refused(error: unknown): Ready {
   if (!(error instanceof InvalidArgumentError)) throw error
-  return { payload: '', key: '', hrecord: false, attributes: NO_ATTRIBUTES, refusal: error.message }
+  const record = { payload: '', key: '', hrecord: false, attributes: NO_ATTRIBUTES, refusal: error.message }
+  // The value may be valid.
+  return isSchemaException(error) ? { ...record, stopsIfRefused: true } : record
+}
+
+/** Returns a record's refusal before it is submitted. The core encodes JSON text now, because it can refuse that. */
+export function settle(record: Ready): string | undefined {
+  const { payload, hrecord } = record
+  try {
+    if (hrecord && typeof payload === 'string') record.payload = native(() => binding.hrecordPayload(payload))
+  } catch (error) {
+    Object.assign(record, refused(error))
+  }
+  return record.refusal
 }
 
 /** Like `ready`, for the values of a codec. A received record is forwarded as it is. */
@@ -266,6 +281,9 @@ export function readyMany(
   const attributesOf = attributesByIndex(attributes, list.length)
   if (keys === undefined || keys === null || typeof keys === 'string')
     return list.map((payload, index) => readyOne(payload, keys, attributesOf(index)))
+  if (typeof keys.length !== 'number') {
+    throw refuse(`keys are a string, a list or null, not ${describe(keys)}; options follow the keys`)
+  }
   if (keys.length !== list.length) throw refuse(`${list.length} payloads need as many keys, not ${keys.length}`)
   return list.map((payload, index) => readyOne(payload, keys[index] ?? null, attributesOf(index)))
 }

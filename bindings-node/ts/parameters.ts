@@ -4,7 +4,7 @@ import { types } from 'node:util'
 import { Decimal } from './decimal.js'
 import { SqlText } from './sql-times.js'
 import { exactTextOf, storedDate } from './stored-forms.js'
-import { describe, isBytes, isPlain, refuse } from './values.js'
+import { describe, isBytes, isFieldKey, isPlain, refuse } from './values.js'
 
 /** The core's `MAX_PARAMETER_DEPTH`. It also ends a cycle. */
 const MAX_DEPTH = 30
@@ -21,8 +21,12 @@ export function parametersText(params: QueryParameters | null | undefined): stri
   if (params === undefined || params === null) return '[]'
   const writer = new Writer()
   if (Array.isArray(params)) return JSON.stringify(writer.items(params, 0))
-  if (isPlain(params) || types.isMap(params)) return JSON.stringify(writer.fields(params, 0))
+  if (isPlain(params) || types.isMap(params)) return JSON.stringify(writer.fields(entriesOf(params), 0))
   throw refuse(`parameters are an array or a plain object, not ${describe(params)}; write [value] for one value`)
+}
+
+function entriesOf(fields: object): [unknown, unknown][] {
+  return types.isMap(fields) ? [...fields] : Object.entries(fields)
 }
 
 /** Writes each value as JSON, as a type label, or as `[tag, content]`. It skips the values after the first that it refuses. */
@@ -33,8 +37,7 @@ class Writer {
     return Array.from(items, (item) => this.#write(item, depth))
   }
 
-  fields(fields: object, depth: number): object {
-    const entries: [unknown, unknown][] = types.isMap(fields) ? [...fields] : Object.entries(fields)
+  fields(entries: [unknown, unknown][], depth: number): object {
     return Object.fromEntries(
       entries.map(([name, value]) =>
         typeof name === 'string' && name.isWellFormed()
@@ -70,9 +73,22 @@ class Writer {
     if (value instanceof SqlText) return value.stored()
     if (isBytes(value)) return ['bytes', Buffer.from(value).toString('base64')]
     if (depth > MAX_DEPTH) return this.#refuse(`arrays and objects are nested deeper than ${MAX_DEPTH}`)
-    if (Array.isArray(value) || types.isSet(value)) return ['array', this.items(value, depth)]
-    if (isPlain(value) || types.isMap(value)) return ['object', this.fields(value, depth)]
+    if (Array.isArray(value) || types.isSet(value)) {
+      // As in a record, an undefined item is null.
+      const items = Array.from(value, (item: unknown) => item ?? null)
+      return ['array', this.items(items, depth)]
+    }
+    if (isPlain(value) || types.isMap(value)) return this.#writeFields(value, depth)
     return this.#refuse(`a ${describe(value)} has no SQL type; convert it first`)
+  }
+
+  /** As in a record, keys become strings, and undefined fields are left out. */
+  #writeFields(value: object, depth: number): unknown {
+    const entries = entriesOf(value)
+      .filter(([, field]) => field !== undefined)
+      .map(([key, field]): [unknown, unknown] => [isFieldKey(key) ? String(key) : key, field])
+    if (new Map(entries).size < entries.length) return this.#refuse('two keys of the Map have the same text')
+    return ['object', this.fields(entries, depth)]
   }
 
   #refuse(reason: string): unknown {

@@ -18,6 +18,7 @@ import {
   readyMany,
   readyWith,
   sequenceOf,
+  settle,
   type AppendOptions,
   type BulkAttributes,
   type Fields,
@@ -30,7 +31,7 @@ import type { ReceivedRecord, RecordId } from './record.js'
 import { writableOf, type PayloadSink, type WritableOptions } from './streams.js'
 import type { Tracing } from './tracing.js'
 import { countUnresolved } from './unresolved.js'
-import { messageOf, toText } from './values.js'
+import { messageOf, refuse, toText } from './values.js'
 import { CALL_OPTIONS, warnOfUnknown } from './warnings.js'
 
 /** Default timeout of `close`, in milliseconds. */
@@ -115,6 +116,11 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
    * for an asynchronous schema.
    */
   append(payload: T | ReceivedRecord, options?: AppendOptions): Promise<RecordId> {
+    return this.#appendOne(payload, options, false)
+  }
+
+  /** @param isInSeries whether further records follow without waiting for this one's outcome. */
+  #appendOne(payload: unknown, options: AppendOptions | undefined, isInSeries: boolean): Promise<RecordId> {
     let record: Ready | undefined
     try {
       checkOptions(options)
@@ -122,11 +128,12 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
       if (isQueued) this.#checkRoom()
       record = this.#ready(payload as Payload, options?.key, options?.attributes)
       if (options?.sequence !== undefined) record.sequence = sequenceOf(options.sequence)
+      if (isInSeries) record.stopsIfRefused = true
       if (isQueued || record.pending !== undefined) return this.#watched(this.#appendInTurn(record, options))
       return this.#watched(this.#tracing === undefined ? this.#append(record, options) : this.#traced(record, options))
     } catch (error) {
-      // An invalid record fails alone.
-      if (record !== undefined && options?.sequence !== undefined) this.#stopIfNamed(error)
+      // A single invalid record fails alone.
+      if (isInSeries || (record !== undefined && options?.sequence !== undefined)) this.#stopIfNamed(error)
       return this.#watched(Promise.reject(this.#refused(error)))
     }
   }
@@ -145,6 +152,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   }
 
   #append(record: Ready, options: AppendOptions | undefined): Promise<RecordId> {
+    if (record.stopsIfRefused && settle(record) !== undefined) this.#stopIfNamed(refuse(record.refusal!))
     if (options?.signal !== undefined || options?.timeoutMs !== undefined) return this.#appendRevocable(record, options)
     this.#push(record)
     return this.#pendingAppends.one()
@@ -166,7 +174,8 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
    * record.
    *
    * @param keys one key for all, or one per payload. If omitted, received records keep their keys.
-   * @param options for a producer with a `name`, `sequences` has one increasing number per payload.
+   * @param options for a producer with a `name`, `sequences` has one increasing number per payload. If a value
+   * cannot be encoded, the call then stores nothing, and the producer stops.
    */
   appendMany(
     payloads: Iterable<T | ReceivedRecord>,
@@ -178,6 +187,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
       const records = this.#readyMany(payloads as Iterable<Payload>, keys, options?.attributes, options?.sequences)
       if (records.length === 0) return []
       const submit = (left: CallOptions | undefined) => {
+        if (options?.sequences !== undefined) this.#checkAll(records)
         const isRevocable = left?.signal !== undefined || left?.timeoutMs !== undefined
         const push = async () =>
           storedIds(await (isRevocable ? this.#pushRevocable(records, left) : this.#pushMany(records)))
@@ -189,12 +199,25 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
     return this.#watched(append())
   }
 
+  /** Refuses a whole call if it has an invalid record, which the next instance would otherwise skip. */
+  #checkAll(records: Ready[]): void {
+    const index = records.findIndex((record) => settle(record) !== undefined)
+    if (index < 0) return
+    const error = refuse(`the record at index ${index} is invalid, so the call stores none: ${records[index]!.refusal}`)
+    this.#drop(error)
+    throw Object.assign(error, { ids: records.map(() => null) })
+  }
+
   /**
    * Like `append`, but returns `undefined` while earlier records are waiting for buffer space, or a thousand for an
    * asynchronous schema. The `drain` event then signals when to continue. Use it for sources that can pause, such as sockets.
    */
   tryAppend(payload: T | ReceivedRecord, options?: AppendOptions): Promise<RecordId> | undefined {
-    return this.#isFull || this.#queue.isFull ? undefined : this.append(payload, options)
+    return this.#hasRoom ? this.append(payload, options) : undefined
+  }
+
+  get #hasRoom(): boolean {
+    return !this.#isFull && !this.#queue.isFull
   }
 
   /**
@@ -263,10 +286,19 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
    * Returns a `Writable` of payloads, for `pipeline`.
    *
    * It applies back-pressure while the buffer is full, finishes when all records are stored, and fails if one is not.
-   * The producer stays open.
+   * The producer stays open. A named producer stops at a value that cannot be encoded.
    */
-  toWritable(options?: WritableOptions<Payload extends T ? Payload : T>): Writable {
-    return writableOf(this as PayloadSink, options as WritableOptions | undefined)
+  toWritable(options?: WritableOptions<Payload extends T ? Payload : T>): Writable
+  /** Returns a `Writable` whose payloads have the type that the options' functions declare. */
+  toWritable<P extends T>(options: WritableOptions<P>): Writable
+  toWritable(options?: WritableOptions<never>): Writable {
+    const sink: PayloadSink = {
+      tryAppend: (payload, options) =>
+        this.#hasRoom ? this.#appendOne(payload, options, options?.sequence !== undefined) : undefined,
+      once: (event, listener) => this.once(event, listener),
+      flush: () => this.flush(),
+    }
+    return writableOf(sink, options as WritableOptions | undefined)
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -10,8 +10,8 @@ import { idColumn, idsOf, type RecordId } from './record-id.js'
 import type { Row } from './resources.js'
 import { rowsOf, type RowOptions } from './row-values.js'
 import { AsyncValue } from './validations.js'
-import { refuse } from './values.js'
-import { warnOfUnknown } from './warnings.js'
+import { isPlain, refuse } from './values.js'
+import { warn, warnOfUnknown } from './warnings.js'
 
 export { RecordId } from './record-id.js'
 
@@ -124,7 +124,9 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
     this.json = BatchRecord.#json.bind(this)
   }
 
-  static #json = function json(this: BatchRecord<unknown>): unknown {
+  static #json = function json(this: BatchRecord<unknown>, options?: unknown): unknown {
+    if (options !== undefined && isPlain(options))
+      warn('json ignores its options; for native values, call row({ native: true })')
     const { objects } = this.#origin
     if (objects?.has(this.#index)) return objects.create(this.#index)
     if (!isUtf8(this.payload)) {

@@ -1,7 +1,7 @@
 /** Parses the rows that `src/row_values.rs` writes. */
 import type { Row } from './resources.js'
 import { readBytes, readDate } from './stored-forms.js'
-import { withJsonForBigInts } from './to-json.js'
+import { withJsonForRow } from './to-json.js'
 
 /** Selects the values of rows. */
 export interface RowOptions {
@@ -52,7 +52,7 @@ function parse(text: string, makers: typeof NATIVE): Row[] {
     const holder = path.reduce<object>((inner, step) => (inner as Record<string, object>)[step]!, rows) as Row
     const value = (holder[name] = makers[kind](content, holder[name] as string))
     // It may already be set, or be the name of a column.
-    if (typeof value === 'bigint' && !('toJSON' in holder)) withJsonForBigInts(holder)
+    if (typeof value === 'bigint' && !('toJSON' in holder)) withJsonForRow(holder)
   }
   return rows
 }

@@ -1,4 +1,6 @@
 /** The `Rows` class, which iterates over the result of a query. */
+import { performance } from 'node:perf_hooks'
+
 import type { CallOptions } from './calls.js'
 import { Undecoded, conversionsOf, decodeAll, type CodecOption, type Decoder } from './codec.js'
 import { native } from './errors.js'
@@ -40,7 +42,7 @@ export interface QueryOptions extends CallOptions, RowOptions {
 /** A query that is starting. Await it for the `Rows`, or read from it directly. */
 export interface PendingRows<T = Row> extends Promise<Rows<T>>, AsyncIterable<T> {
   /** See `Rows.all`. */
-  all(): Promise<T[]>
+  all(options?: CallOptions): Promise<T[]>
 }
 
 type Options = QueryOptions & CodecOption<unknown>
@@ -127,7 +129,7 @@ export class Rows<T = Row> implements AsyncIterable<T>, AsyncDisposable {
     }
     const started = Rows.#start<T>(client, keepAlive, stored, sql, params, options ?? {})
     return Object.assign(started, {
-      all: async () => (await started).all(),
+      all: async (limits?: CallOptions) => (await started).all(limits),
       [Symbol.asyncIterator]: (): AsyncIterator<T, undefined> => {
         const iterator = started.then((rows) => rows[Symbol.asyncIterator]())
         return { next: async () => (await iterator).next(), return: async () => (await iterator).return!() }
@@ -210,15 +212,22 @@ export class Rows<T = Row> implements AsyncIterable<T>, AsyncDisposable {
   }
 
   /**
-   * Resolves with all remaining rows. An error closes the query.
+   * Resolves with all remaining rows. An error closes the query, and so do `signal` and `timeoutMs`.
    *
    * Rejects with `InvalidArgumentError` for a push query without `LIMIT`.
    */
-  async all(): Promise<T[]> {
+  async all(options?: CallOptions): Promise<T[]> {
+    warnOfUnknown('all', options)
+    const { signal, timeoutMs } = options ?? {}
+    const began = performance.now()
+    const left = () => ({
+      signal,
+      timeoutMs: timeoutMs && Math.max(1, Math.ceil(timeoutMs - (performance.now() - began))),
+    })
     try {
       native(() => this.#native.checkFinite())
       const batches: T[][] = []
-      for (let batch; (batch = await this.nextBatch()) !== null;) batches.push(batch)
+      for (let batch; (batch = await this.nextBatch(left())) !== null;) batches.push(batch)
       return batches.flat()
     } catch (error) {
       // The first error is the one to report.

@@ -5,30 +5,36 @@ import { Analysis, type Describer } from './analysis.js'
 import { differenceOf, snapshotOf, type Difference } from './equality.js'
 import { withCause } from './errors.js'
 import { encodeFields, hrecordJson, type Encoded } from './fields.js'
+import { HiddenTypes } from './hidden-types.js'
 import { labelNameOf, nativeContentOf, unstorable, withLabels } from './labels.js'
 import { textOfIssues, type Issue, type StandardSchema, type Validation } from './standard-schema.js'
 import { copyStoredForms, rememberedDates } from './stored-forms.js'
 import { describeValibot } from './valibot.js'
 import { AsyncValue, promiseOf, type MaybeAsync } from './validations.js'
 import { describe, isPlain, refuse } from './values.js'
-import { describeZod3, describeZod4, encodeWithZod, type Zod4 } from './zod.js'
+import { zodEncoder, zodValidation, type Validate } from './zod-runs.js'
+import { describeZod3, describeZod4, type Zod4 } from './zod.js'
 
 type Result = Validation<unknown>
-type Schema = StandardSchema<unknown> & Partial<Zod4> & { encode?(value: unknown): unknown }
+type Schema = StandardSchema<unknown> & Partial<Zod4>
 
 const codecs = new WeakMap<object, SchemaCodec>()
 
 export class SchemaCodec {
-  readonly #schema: Schema
-  readonly #standard: Schema['~standard']
   readonly #analysis: Analysis
-  readonly #hasEncoder: boolean
+  readonly #hiddenTypes: HiddenTypes
+  readonly #validator: { validate: Validate }
+  /** Only zod 4 has one. A method `encode` of another library may mean anything. */
+  readonly #encoder: Validate | undefined
 
   private constructor(schema: Schema) {
-    this.#schema = schema
-    this.#standard = schema['~standard']
-    this.#analysis = new Analysis(schema, describerOf(schema))
-    this.#hasEncoder = schema._zod ? this.#analysis.mayEncode : typeof schema.encode === 'function'
+    const describer = describerOf(schema)
+    this.#analysis = new Analysis(schema, describer)
+    this.#hiddenTypes = new HiddenTypes(schema, describer)
+    const isZod = describer === describeZod4 || describer === describeZod3
+    const validate = isZod ? zodValidation(schema, this.#analysis) : undefined
+    this.#validator = validate ? { validate } : schema['~standard']
+    this.#encoder = describer === describeZod4 && this.#analysis.mayEncode ? zodEncoder(schema as Zod4) : undefined
   }
 
   /** Analyses each schema only once. */
@@ -46,9 +52,32 @@ export class SchemaCodec {
   /** Validates the JSON of a record or row. */
   decode(stored: unknown): Result | Promise<Result> {
     const dates = rememberedDates()
+    const input = this.#read(stored)
+    return this.#analysis.hasHiddenTypes ? this.#validateTwice(stored, input, dates) : this.#validate(input, dates)
+  }
+
+  #read(stored: unknown): unknown {
     const isLikeLabel = isPlain(stored) && labelNameOf(stored) !== undefined
-    const input = isLikeLabel ? nativeContentOf(stored) : this.#analysis.shape.read(stored)
-    const result = this.#standard.validate(input)
+    return isLikeLabel ? nativeContentOf(stored) : this.#analysis.shape.read(stored)
+  }
+
+  #validateTwice(stored: unknown, input: unknown, dates: number): Result | Promise<Result> {
+    // The application's code may change its input.
+    const copy = snapshotOf(stored)
+    const retry = (result: Result) => {
+      if (!result.issues) return result
+      const again = this.#read(copy)
+      return this.#hiddenTypes.convert(copy, again, result.issues, (converted) =>
+        converted === again ? result : this.#validate(converted, dates),
+      )
+    }
+    const result = this.#validate(input, dates)
+    return isThenable(result) ? result.then(retry) : retry(result)
+  }
+
+  /** @param dates the number of remembered dates before the input was read. */
+  #validate(input: unknown, dates: number): Result | Promise<Result> {
+    const result = this.#validator.validate(input)
     if (dates === rememberedDates()) return result
     // Some schemas copy each `Date`.
     const restore = (result: Result) => (result.issues || copyStoredForms(input, result.value), result)
@@ -57,54 +86,26 @@ export class SchemaCodec {
 
   /** Returns the payload of a value. Throws unless `decode` returns an equal value for it. */
   encode(value: unknown): MaybeAsync<Encoded> {
-    if (!this.#hasEncoder) return this.#checked(value, value)
-    const input = this.#inputOf(value)
+    const encoder = this.#encoder
+    if (encoder === undefined) return this.#checked(value, value)
+    const input = encoder(value)
     if (!types.isPromise(input)) return this.#checkedInput(value, input)
+    // The application may change the value while the encoder waits.
+    input.catch(() => undefined)
     const given = snapshotOf(value)
-    return new AsyncValue(input.then((input) => promiseOf(this.#checkedInput(given, input))))
+    return new AsyncValue(Promise.resolve(encoder(given)).then((input) => promiseOf(this.#checkedInput(given, input))))
   }
 
   /** Returns the JSON of a value without checking it, and without waiting. */
   store(value: unknown): unknown {
-    const input = this.#hasEncoder ? this.#inputOf(value) : { value }
+    const input = this.#encoder?.(value) ?? { value }
     if (types.isPromise(input)) input.catch(() => undefined)
     return withLabels(types.isPromise(input) || input.issues ? value : input.value)
   }
 
-  /** Runs the schema's encoder. */
-  #inputOf(value: unknown): Result | Promise<Result> {
-    const schema = this.#schema
-    if (!schema._zod) {
-      const input = schema.encode!(value)
-      return types.isPromise(input) ? input.then((value) => ({ value })) : { value: input }
-    }
-    // A transform has no encoder, but may leave this value as it is.
-    const isOneWay = (error: unknown) => (error as Error | null | undefined)?.name === 'ZodEncodeError'
-    try {
-      const input = encodeWithZod(schema as Zod4, value, false)
-      if (!types.isPromise(input)) return input
-      input.catch(() => undefined)
-    } catch (error) {
-      // An asynchronous part causes various errors. A real one happens again below.
-      if (isOneWay(error)) return { value }
-    }
-    const given = snapshotOf(value)
-    const encoding = (async () => encodeWithZod(schema as Zod4, given, true))()
-    return encoding.catch((error: unknown) => (isOneWay(error) ? { value: given } : Promise.reject(error)))
-  }
-
   #checkedInput(value: unknown, input: Result): MaybeAsync<Encoded> {
-    if (!input.issues) return this.#checked(value, input.value)
-    // The encoder is stricter than the decoder: it applies no defaults.
-    const fail = (): never => {
-      throw misfit(input.issues)
-    }
-    try {
-      const encoded = this.#checked(value, value)
-      return encoded instanceof AsyncValue ? new AsyncValue(encoded.promise.catch(fail)) : encoded
-    } catch {
-      return fail()
-    }
+    if (input.issues) throw misfit(input.issues)
+    return this.#checked(value, input.value)
   }
 
   #checked(value: unknown, input: unknown): MaybeAsync<Encoded> {

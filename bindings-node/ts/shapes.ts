@@ -7,6 +7,7 @@ import { types } from 'node:util'
 
 import { Decimal } from './decimal.js'
 import { labelNameOf, mapFields, mapItems, nativeOf } from './labels.js'
+import { LongNumber, isWrittenAs, withoutExponent } from './long-numbers.js'
 import { SqlDate, SqlInterval, SqlTime } from './sql-times.js'
 import { parseDate, textOfDate } from './stored-forms.js'
 import { isPlain } from './values.js'
@@ -27,20 +28,27 @@ export interface Shape {
   readonly isLiteral?: boolean
   /** Whether `read` returns strings, numbers and booleans as they are. */
   readonly keepsPrimitives?: boolean
+  /** The fields of an object that declares no others. */
+  readonly fields?: ReadonlyMap<string, Shape> | undefined
 }
 
 /** Returns another form of a native value, or `undefined` if that would lose something. */
 type Conversion = (value: unknown) => unknown
 
 function scalar(accepts: (value: unknown) => boolean, convert: Conversion = () => undefined): Shape {
+  const converted = (stored: unknown, value: unknown) => {
+    const result = convert(value)
+    if (result === undefined || !(stored instanceof LongNumber)) return result
+    return stored.digits === undefined ? undefined : convert(new Decimal(stored.digits))
+  }
   return {
     fit(stored) {
       const value = nativeOf(stored)
-      return accepts(value) ? Fit.Exact : convert(value) === undefined ? Fit.None : Fit.Converted
+      return accepts(value) ? Fit.Exact : converted(stored, value) === undefined ? Fit.None : Fit.Converted
     },
     read(stored) {
       const value = nativeOf(stored)
-      return accepts(value) ? value : (convert(value) ?? value)
+      return accepts(value) ? value : (converted(stored, value) ?? value)
     },
   }
 }
@@ -55,14 +63,19 @@ function toBigInt(value: unknown): bigint | undefined {
 }
 
 function toNumber(value: unknown): number | undefined {
+  if (typeof value === 'bigint') {
+    const number = Number(value)
+    return Number.isFinite(number) && BigInt(number) === value ? number : undefined
+  }
   if (!(value instanceof Decimal)) return undefined
   const number = Number(value.digits)
-  return String(number) === withoutTrailingZeros(value.digits) ? number : undefined
+  return isWrittenAs(number, withoutTrailingZeros(value.digits)) ? number : undefined
 }
 
 function toDecimal(value: unknown): Decimal | undefined {
-  const isScalar = typeof value === 'string' || typeof value === 'number' || typeof value === 'bigint'
-  return isScalar && Decimal.isValid(String(value)) ? new Decimal(String(value)) : undefined
+  if (value instanceof Decimal) return value
+  const digits = typeof value === 'number' || typeof value === 'bigint' ? withoutExponent(String(value)) : value
+  return typeof digits === 'string' && Decimal.isValid(digits) ? new Decimal(digits) : undefined
 }
 
 function toText(value: unknown): string | undefined {
@@ -104,7 +117,17 @@ export function instance(Class: abstract new (...args: never[]) => unknown): Sha
 }
 
 /** A check that does not name its class. */
-export function checked(accepts: (value: unknown) => boolean): Shape {
+export function checked(check: (value: unknown) => unknown): Shape {
+  const accepts = (value: unknown) => {
+    try {
+      const result = check(value)
+      if (types.isPromise(result)) result.catch(() => undefined)
+      return Boolean(result)
+    } catch {
+      // The check is asynchronous, or the validation will report its exception.
+      return true
+    }
+  }
   return scalar(accepts, (value) =>
     Array.from(CLASSES.values(), (convert) => convert(value)).find((made) => made !== undefined && accepts(made)),
   )
@@ -156,6 +179,15 @@ export function union(members: readonly Shape[]): Shape {
 }
 
 export function intersection(parts: readonly Shape[]): Shape {
+  // Each field must get the stored value, not the one that another part has made of it.
+  if (parts.every((part) => part.fields)) {
+    const fields = new Map<string, Shape>()
+    for (const [name, shape] of parts.flatMap((part) => [...part.fields!])) {
+      const other = fields.get(name)
+      fields.set(name, other === undefined || other === shape ? shape : intersection([other, shape]))
+    }
+    return object(fields)
+  }
   return {
     fit: (stored) => worst(parts, (part) => part.fit(stored)),
     read: (stored) => parts.reduce((value, part) => part.read(value), stored),
@@ -220,6 +252,7 @@ export function object(fields: ReadonlyMap<string, Shape>, rest?: Shape): Shape 
       return worst(Object.keys(stored), (name) => (fields.has(name) ? Fit.Exact : rest.fit(stored[name])), fit)
     },
     read: (stored) => (isObject(stored) ? mapFields(stored, readField) : nativeOf(stored)),
+    fields: rest === undefined ? fields : undefined,
     keepsPrimitives: true,
   }
 }

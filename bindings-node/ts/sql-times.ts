@@ -32,6 +32,9 @@ export abstract class SqlText {
 
 /** A calendar date, which SQL reads as a `DATE`. */
 export class SqlDate extends SqlText {
+  /** Makes the type distinct from the other two. */
+  readonly #isSqlDate = true
+
   /** Throws `InvalidArgumentError` unless the text is a date such as `2026-01-31`. */
   constructor(text: string) {
     super(text, SqlDate.isValid, "a SqlDate is made from a date such as '2026-01-31'")
@@ -50,6 +53,9 @@ export class SqlDate extends SqlText {
 
 /** A time of day, which SQL reads as a `TIME`. */
 export class SqlTime extends SqlText {
+  /** Makes the type distinct from the other two. */
+  readonly #isSqlTime = true
+
   /** Throws `InvalidArgumentError` unless the text is a time such as `13:00:00` or `13:00:00.123456`. */
   constructor(text: string) {
     super(text, SqlTime.isValid, "a SqlTime is made from a time such as '13:00:00'")
@@ -72,6 +78,9 @@ const INTERVAL =
 
 /** A duration, which SQL reads as an `INTERVAL`. */
 export class SqlInterval extends SqlText {
+  /** Makes the type distinct from the other two. */
+  readonly #isSqlInterval = true
+
   /** Throws `InvalidArgumentError` unless the text is a duration such as `P1DT2H` or `PT-1.5S`. Each part has its own sign. */
   constructor(text: string) {
     super(text, SqlInterval.isValid, "a SqlInterval is made from a duration such as 'P1DT2H' or 'PT-1.5S'")

@@ -3,9 +3,24 @@
  * enumerable, so comparisons, copies, `console.log` and `structuredClone` ignore it.
  */
 
-/** For an array or object that holds a bigint. */
+/** For an object that holds a bigint. */
 export function withJsonForBigInts<T extends object>(value: T): T {
-  return withJson(value, Array.isArray(value) ? (itemsToJson as () => unknown) : fieldsToJson)
+  return withJson(value, fieldsToJson)
+}
+
+/** Like `withJsonForBigInts`, for a part of a row. An append ignores this `toJSON`, and stores integers. */
+export function withJsonForRow<T extends object>(value: T): T {
+  return withJson(value, rowToJson)
+}
+
+/** Returns a copy without the `toJSON` of `withJsonForRow`, or `undefined` if the value has none. */
+export function withoutJsonForRow(value: unknown): object | undefined {
+  if (typeof value !== 'object' || (value as { toJSON?: unknown } | null)?.toJSON !== rowToJson) return undefined
+  return Array.isArray(value) ? [...value] : { ...value }
+}
+
+function rowToJson(this: object): unknown {
+  return Array.isArray(this) ? itemsToJson.call(this) : fieldsToJson.call(this)
 }
 
 export function withJsonForMap(map: Map<unknown, unknown>): Map<unknown, unknown> {

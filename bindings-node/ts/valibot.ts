@@ -19,14 +19,20 @@ interface Valibot {
   wrapped: unknown
   literal: unknown
   class: new () => unknown
-  getter(): unknown
+  getter(input?: unknown): unknown
 }
 
 export function describeValibot(schema: Valibot, analysis: Analysis): Shape | undefined {
   const { pipe = [] } = schema
   if (schema.async || pipe.some(({ kind }) => kind === 'transformation')) analysis.isPure = false
-  analysis.all(pipe.filter(({ kind }) => kind === 'schema'))
+  const steps = pipe.filter(({ kind }) => kind === 'schema')
+  analysis.all(steps)
   switch (schema.type) {
+    case 'any':
+    case 'unknown': {
+      const typed = steps.find((step) => analysis.of(step) !== shapes.ANY)
+      return typed ? analysis.before(typed) : shapes.ANY
+    }
     case 'string':
       return pipe.some(({ type }) => type === 'iso_date') ? shapes.DAY : shapes.STRING
     case 'instance':
@@ -73,7 +79,9 @@ export function describeValibot(schema: Valibot, analysis: Analysis): Shape | un
       return shapes.intersection(analysis.all(schema.options))
     case 'lazy':
       // A getter with a parameter chooses the schema by the input.
-      return schema.async || schema.getter.length > 0 ? undefined : analysis.later(() => schema.getter())
+      return schema.async || schema.getter.length > 0
+        ? analysis.chosen((input) => schema.getter(input))
+        : analysis.later(() => schema.getter())
   }
   return shapes.SIMPLE.get(schema.type)
 }

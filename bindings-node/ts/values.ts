@@ -30,6 +30,11 @@ export function hasHiddenContent(value: object): boolean {
   return types.isTypedArray(value) || types.isNativeError(value) || types.isBoxedPrimitive(value) || isOpaque(value)
 }
 
+/** Whether the key of a `Map` can be the name of a field. */
+export function isFieldKey(key: unknown): boolean {
+  return ['string', 'number', 'bigint', 'boolean'].includes(typeof key)
+}
+
 /** Refuses a string that UTF-8 cannot hold. */
 export function checkUnicode(text: string, what: string): string {
   if (!text.isWellFormed()) throw refuse(`${what} is not Unicode: it has half a surrogate pair`)
@@ -97,6 +102,11 @@ export function toText(values: object | null | undefined): string {
 function plain(this: Record<string, unknown>, name: string): unknown {
   // Read the original value: the replacer's second argument has already passed through `toJSON`, as for a Buffer.
   const value = this[name]
+  if (name === 'codec' && ('~standard' in Object(value) || typeof Object(value).decode === 'function')) {
+    throw refuse(
+      'this call has no option "codec"; pass it to the client\'s producer, consumer, reader, append, select or query',
+    )
+  }
   switch (typeof value) {
     case 'bigint':
       return String(value)

@@ -1,8 +1,7 @@
-/** Reads the definitions of schemas of zod 4 and zod 3, and runs the encoder of zod 4. */
+/** Reads the definitions of schemas of zod 4 and zod 3. */
 import type { Analysis } from './analysis.js'
 import * as shapes from './shapes.js'
 import type { Shape } from './shapes.js'
-import type { Issue, Validation } from './standard-schema.js'
 
 /** The fields that the definitions have between them. Each is set only for some types. */
 interface Definition {
@@ -21,7 +20,7 @@ interface Definition {
   getter(): unknown
 }
 
-interface Definition4 extends Definition {
+export interface Definition4 extends Definition {
   type: string
   format?: string
   checks?: { _zod: { def: { check: string; format?: string } } }[]
@@ -30,30 +29,38 @@ interface Definition4 extends Definition {
   entries: object
   values: unknown[]
   reverseTransform?: unknown
+  discriminator?: string
+  fn(value: unknown): unknown
 }
 
-interface Payload {
+export interface Payload {
   value: unknown
-  issues: (Partial<Issue> & { code: string })[]
+  issues: unknown[]
 }
 
-type Encoded = { success: true; data: unknown } | { success: false; error: { issues: readonly Issue[] } }
+export type Run = (payload: Payload, context: object) => Payload | Promise<Payload>
 
 export interface Zod4 {
   _zod: {
     def: Definition4
     bag: { Class?: new () => unknown }
-    run(payload: Payload, context: object): Payload | Promise<Payload>
+    constr: new (def: object) => Zod4
+    /** The schema of which this one is a copy with more checks or metadata. */
+    parent?: Zod4
+    /** Set if the schema takes only these values. */
+    values?: unknown
+    optin?: string
+    run: Run
   }
-  /** Schemas of `zod/mini` have no methods. */
-  safeEncode?(value: unknown): Encoded
-  safeEncodeAsync?(value: unknown): Promise<Encoded>
 }
 
 const CHECKS_WITH_CODE = ['custom', 'overwrite', 'property']
 
-export function describeZod4({ _zod: { def, bag } }: Zod4, analysis: Analysis): Shape | undefined {
-  if (def.checks?.some((check) => CHECKS_WITH_CODE.includes(check._zod.def.check))) analysis.isPure = false
+export function describeZod4(schema: Zod4, analysis: Analysis): Shape | undefined {
+  const { def } = schema._zod
+  const checks = def.checks?.map((check) => check._zod.def.check).filter((name) => CHECKS_WITH_CODE.includes(name))
+  if (checks?.length) analysis.isPure = false
+  if (checks?.some((name) => name !== 'overwrite')) analysis.mayReject = true
   switch (def.type) {
     case 'string':
       if (def.coerce) return shapes.ANY
@@ -66,12 +73,29 @@ export function describeZod4({ _zod: { def, bag } }: Zod4, analysis: Analysis): 
       return analysis.object(def.shape, def.catchall)
     case 'array':
       return shapes.list(analysis.of(def.element))
-    case 'custom':
-      return bag.Class && shapes.instance(bag.Class)
+    case 'custom': {
+      const Class = classOf(schema)
+      if (Class) return shapes.instance(Class)
+      ;[analysis.isPure, analysis.mayReject] = [false, true]
+      return shapes.checked((value) => def.fn(value))
+    }
     case 'pipe':
-      if (def.reverseTransform !== undefined) [analysis.mayEncode, analysis.isPure] = [true, false]
+      if (def.reverseTransform === undefined) break
+      ;[analysis.isPure, analysis.mayEncode, analysis.mayReject] = [false, true, true]
+      analysis.of(def.out)
+      return analysis.of(def.in)
   }
   return describeShared(def.type, def, analysis)
+}
+
+function classOf({ _zod: { bag, parent } }: Zod4): (new () => unknown) | undefined {
+  return bag.Class ?? (parent && classOf(parent))
+}
+
+interface Effect {
+  type: string
+  refinement?(...args: unknown[]): unknown
+  transform?(...args: unknown[]): unknown
 }
 
 interface Zod3 {
@@ -81,7 +105,7 @@ interface Zod3 {
     shape(): object
     type: unknown
     schema: Zod3
-    effect: { type: string }
+    effect: Effect
     value: unknown
     values: object
   }
@@ -111,23 +135,33 @@ export function describeZod3(schema: Zod3, analysis: Analysis): Shape | undefine
       return analysis.of(def.type)
     case 'effects':
       analysis.isPure = false
-      if (def.effect.type === 'preprocess') return shapes.ANY
+      observeRejections(def.effect)
+      if (def.effect.type === 'preprocess') return analysis.before(def.schema)
       // `z.instanceof` is a refinement of `z.any()`.
-      if (def.effect.type === 'refinement' && def.schema._def.typeName === 'ZodAny') return checkedBy(schema)
+      if (def.effect.type === 'refinement' && def.schema._def.typeName === 'ZodAny') {
+        return shapes.checked((value) => schema.safeParse(value).success)
+      }
       return analysis.of(def.schema)
   }
   return describeShared(type, def, analysis)
 }
 
-function checkedBy(schema: Zod3): Shape {
-  return shapes.checked((value) => {
-    try {
-      return schema.safeParse(value).success
-    } catch {
-      // The check is asynchronous, or the validation will report its exception.
-      return true
-    }
-  })
+const observed = new WeakSet<Effect>()
+
+/**
+ * zod 3 first validates synchronously, and drops the promise of an asynchronous function. Its rejection would end the
+ * process. The wrapper changes no result, and `parseAsync` instead would make every refinement wait.
+ */
+function observeRejections(effect: Effect): void {
+  if (observed.has(effect)) return
+  observed.add(effect)
+  const name = effect.type === 'refinement' ? 'refinement' : 'transform'
+  const call = effect[name]!
+  effect[name] = (...args) => {
+    const result = call.apply(effect, args)
+    if (result instanceof Promise) result.catch(() => undefined)
+    return result
+  }
 }
 
 function describeShared(type: string, def: Definition, analysis: Analysis): Shape | undefined {
@@ -165,25 +199,9 @@ function describeShared(type: string, def: Definition, analysis: Analysis): Shap
     case 'pipe':
     case 'pipeline':
       analysis.of(def.out)
-      return analysis.of(def.in)
+      return analysis.of(def.in) === shapes.ANY ? analysis.before(def.out) : analysis.of(def.in)
     case 'lazy':
       return analysis.later(() => def.getter())
   }
   return shapes.SIMPLE.get(type)
-}
-
-/** Converts a value of a schema's output type to its input type. Throws if a part converts in only one direction. */
-export function encodeWithZod(
-  schema: Zod4,
-  value: unknown,
-  isAsync: boolean,
-): Validation<unknown> | Promise<Validation<unknown>> {
-  if (schema.safeEncode && schema.safeEncodeAsync) {
-    const resultOf = (result: Encoded) => (result.success ? { value: result.data } : { issues: result.error.issues })
-    return isAsync ? schema.safeEncodeAsync(value).then(resultOf) : resultOf(schema.safeEncode(value))
-  }
-  const resultOf = ({ value, issues }: Payload) =>
-    issues.length === 0 ? { value } : { issues: issues.map(({ code, message = code, path }) => ({ message, path })) }
-  const result = schema._zod.run({ value, issues: [] }, { direction: 'backward', async: isAsync })
-  return result instanceof Promise ? result.then(resultOf) : resultOf(result)
 }
