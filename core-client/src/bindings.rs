@@ -73,9 +73,12 @@ pub async fn close_unlogged(producer: &Producer, timeout: Duration) -> CloseRepo
     producer.close_unlogged(timeout).await
 }
 
-/// Returns whether a named producer has stopped after a failure, and must be opened again.
-pub fn has_stopped(producer: &Producer) -> bool {
-    producer.has_stopped()
+/// Checks that a named producer has not stopped after a failure.
+///
+/// # Errors
+/// The error that its appends get until it is opened again.
+pub fn check_running(producer: &Producer) -> crate::Result<()> {
+    producer.check_instance()
 }
 
 /// Stops a named producer because the binding has refused valid records. Other producers are not affected.
@@ -197,6 +200,19 @@ pub fn delivery_number(batch: &ReceivedBatch) -> u64 {
 /// Like [`Acker::for_batch`], for the delivery `number` of the batch that holds `ids`. 0 means the latest delivery.
 pub fn acker_for_delivery(acker: Acker, number: u64, ids: &[RecordId]) -> Acker {
     acker.for_delivery(number, ids)
+}
+
+/// Like [`Acker::nack`]. If this was the last attempt, the dead letters have `reason`.
+///
+/// # Errors
+/// As for [`Acker::nack`].
+pub fn nack_with_reason(
+    acker: &Acker,
+    ids: &[RecordId],
+    delay: Option<Duration>,
+    reason: &str,
+) -> crate::Result<()> {
+    acker.nack_with_reason(ids, delay, reason)
 }
 
 /// Gives back records that a sink received but the application never saw. They do not count as a delivery attempt.

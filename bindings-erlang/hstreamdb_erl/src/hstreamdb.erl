@@ -161,7 +161,8 @@
 -opaque rows() :: hstreamdb_query:t().
 -opaque receipt() :: reference().
 -type options() :: #{atom() | binary() => term()} | [{atom() | binary(), term()}].
--type sequences() :: #{sequences := [non_neg_integer()]} | [{sequences, [non_neg_integer()]}].
+%% The numbers may also be an Elixir range.
+-type sequences() :: #{sequences => [non_neg_integer()] | map()} | [{sequences, [non_neg_integer()] | map()}].
 -type text() :: unicode:chardata() | atom().
 %% `undefined', `nil' and `null' mean no key, which equals the empty key.
 -type key() :: text() | nothing().
@@ -218,7 +219,7 @@
 %% a boolean, {@type nothing()} for NULL, a UTF-8 binary or an atom for a string, a {@type native_value()}, a
 %% `calendar:datetime()' in UTC, an Elixir date, time, decimal or set, or a list or map of values. A list is always an
 %% array, never a string.
--type parameters() :: [term()] | #{atom() | binary() => term()}.
+-type parameters() :: [term()] | #{atom() | binary() => term()} | nothing().
 %% A value of a type that JSON lacks. A timestamp is in UTC. Seconds are a float if they have a fraction.
 -type native_value() ::
     {date, calendar:date()}
@@ -850,6 +851,9 @@ read_stream_key(Name, Key, Limits, Fold) -> hstreamdb_published:read_key(Name, K
 
 %% Runs a management call. Options are the call's named arguments (`named'), or those of the object that it creates
 %% (`options').
+manage(Client, execute_query, Placed, _Form, Options) ->
+    Wait = hstreamdb_options:timeout(total_timeout_ms, Options, default),
+    with_handle(Client, Wait, fun(Handle) -> hstreamdb_query:execute(Handle, Placed, Options) end);
 manage(Client, Name, Placed, Form, Options) ->
     Wait = hstreamdb_options:timeout(total_timeout_ms, Options, default),
     with_handle(Client, Wait, fun(Handle) -> hstreamdb_core:manage(Handle, Name, Placed, Form, Options) end).

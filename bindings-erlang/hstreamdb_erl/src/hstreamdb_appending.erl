@@ -10,7 +10,9 @@
 -type sequences() :: [non_neg_integer()].
 
 %% A producer without a codec and without tracing is just its handle.
--type producer() :: reference() | #{handle := reference(), codec := hstreamdb_codec:t() | undefined, tracing := boolean()}.
+-type producer() ::
+    reference()
+    | #{handle := reference(), codec := hstreamdb_codec:t() | undefined, tracing := boolean(), succession => hstreamdb_succession:key()}.
 
 -spec producer(reference(), hstreamdb:text(), hstreamdb:options()) -> {ok, producer()} | {error, hstreamdb:error()}.
 producer(Client, Stream, Options) ->
@@ -74,13 +76,20 @@ append_async(Producer, Record, Sequences) -> send(Producer, [Record], Sequences,
 is_records([Record | _]) -> is_tuple(Record) orelse is_map(Record);
 is_records(Other) -> Other =:= [].
 
-%% @doc Returns the option `sequences', which must be the only one.
+%% @doc Returns the option `sequences', which is a list or an Elixir range.
 -spec sequences(hstreamdb:options()) -> sequences().
 sequences(Options) ->
-    case hstreamdb_core:split_options([sequences], Options) of
-        {[Sequences], Rest} when is_list(Sequences), map_size(Rest) =:= 0 -> Sequences;
+    {[Sequences], Rest} = hstreamdb_core:split_options([sequences], Options),
+    ok = hstreamdb_options:warn_unknown(append, [sequences], Rest),
+    case Sequences of
+        undefined -> [];
+        #{'__struct__' := 'Elixir.Range', first := First, last := Last} -> range(First, Last, maps:get(step, Sequences, 1));
+        _ when is_list(Sequences) -> Sequences;
         _ -> error({wrong_option, sequences})
     end.
+
+range(First, Last, Step) when (Last - First) * Step < 0 -> [];
+range(First, Last, Step) -> lists:seq(First, Last, Step).
 
 %% @doc Waits for a receipt of {@link append_async/3}. The producer does not log an error that this has returned.
 -spec await(reference(), timeout()) -> {ok, [#record_id{}]} | {error, hstreamdb:error()}.
@@ -95,22 +104,58 @@ await(Receipt, TimeoutMs) ->
 
 send(Handle, Records, Sequences, Until) when is_reference(Handle) ->
     send(#{handle => Handle, codec => undefined, tracing => false}, Records, Sequences, Until);
-send(#{handle := Handle, codec := Codec, tracing := Tracing}, Records, Sequences, Until) ->
+send(Producer, Records, Sequences, Until) ->
+    Key = maps:get(succession, Producer, none),
+    case hstreamdb_succession:admit(Key, Sequences) of
+        ok -> send(Producer, Key, Records, Sequences, Until);
+        {error, _} = Error -> Error
+    end.
+
+send(#{handle := Handle, codec := Codec, tracing := Tracing} = Producer, Key, Records, Sequences, Until) ->
     Stream = fun() -> hstreamdb_nif:producer_stream(Handle) end,
     Append = fun
-        ({ok, Prepared}) ->
-            submit_and_wait(Handle, Prepared, Sequences, Until);
-        ({error, #{message := Message}} = Error) ->
-            %% A single value that the codec refuses fails alone. In a longer list, the valid values are refused with it.
-            _ = length(Sequences) > 1 andalso hstreamdb_nif:stop_if_named(Handle, Message),
-            Error
+        ({ok, Prepared}) -> submit_and_wait(Handle, Prepared, {Key, Sequences}, Until);
+        ({error, _} = Error) -> Error
     end,
-    try
-        prepare(Records, Codec, Tracing, Stream, Append)
+    try prepare(Records, Codec, Tracing, Stream, Append) of
+        {error, #{kind := invalid_argument, message := Message}} = Error when Sequences =/= [] ->
+            ok = refused(Producer, Records, Sequences, Message),
+            Error;
+        Result ->
+            Result
     catch
         error:Reason:Stack when Sequences =/= [] ->
-            ok = hstreamdb_nif:stop_if_named(Handle, unicode:characters_to_binary(io_lib:format("~0tP", [Reason, 10]))),
+            Text = unicode:characters_to_binary(io_lib:format("~0tP", [Reason, 10])),
+            ok = refused(Producer, Records, Sequences, Text),
+            ok = hstreamdb_nif:stop_if_named(Handle, Text),
             erlang:raise(error, Reason, Stack)
+    end.
+
+%% A single value that cannot be encoded fails alone. In a longer list, the valid values are refused with it.
+refused(#{handle := Handle, codec := Codec} = Producer, Records, Sequences, Reason) when length(Records) =:= length(Sequences) ->
+    Key = maps:get(succession, Producer, none),
+    case lists:partition(fun({Record, _}) -> is_encodable(Codec, Record) end, lists:zip(Records, Sequences)) of
+        {_Valid, []} ->
+            ok;
+        {Valid, Invalid} ->
+            _ = hstreamdb_succession:take_missing(Key, [Sequence || {_, Sequence} <- Invalid]),
+            ok = hstreamdb_succession:add_missing(Key, [Sequence || {_, Sequence} <- Valid]),
+            _ = length(Sequences) > 1 andalso hstreamdb_nif:stop_if_named(Handle, Reason),
+            ok
+    end;
+refused(#{handle := Handle}, _Records, _Sequences, Reason) ->
+    hstreamdb_nif:stop_if_named(Handle, Reason).
+
+is_encodable(Codec, Record) ->
+    try
+        {ok, [Encoded]} = hstreamdb_codec:encode_records(Codec, [Record]),
+        case element(2, hstreamdb_term:record(Encoded)) of
+            Fields when is_map(Fields) -> element(1, hstreamdb_hrecord:encode(Fields)) =:= ok;
+            {json, Text} -> element(1, hstreamdb_reply:call(hstreamdb_nif:payload_row(Text, false, false))) =:= ok;
+            _ -> true
+        end
+    catch
+        error:_ -> false
     end.
 
 %% Encodes the values, adds the trace context, and calls `Append' with the result. This follows the event `start', so
@@ -133,20 +178,21 @@ prepare(Records, Codec, Tracing) ->
         Result -> Result
     end.
 
-submit_and_wait(Producer, Records, Sequences, stored) ->
-    case submit(Producer, Records, Sequences, false) of
-        {ok, Reference} -> hstreamdb_reply:await(Reference, infinity);
-        {error, _} = Error -> Error
-    end;
-submit_and_wait(Producer, Records, Sequences, accepted) ->
-    case submit(Producer, Records, Sequences, true) of
+submit_and_wait(Producer, Records, {Key, Sequences}, Until) ->
+    %% The producer keeps track of the numbers that it accepts.
+    Repeated = hstreamdb_succession:take_missing(Key, Sequences),
+    Submitted = submit(Producer, Records, Sequences, Until =:= accepted),
+    _ = element(1, Submitted) =:= error andalso hstreamdb_succession:add_missing(Key, Repeated),
+    case Submitted of
+        {ok, Reference} when Until =:= stored ->
+            hstreamdb_reply:await(Reference, infinity);
         {wait, Admitted, Reference} ->
             %% The producer's options limit this wait.
             case hstreamdb_reply:await(Admitted, infinity) of
                 ok -> {ok, Reference};
                 {error, _} = Error -> Error
             end;
-        Submitted ->
+        _ ->
             Submitted
     end.
 

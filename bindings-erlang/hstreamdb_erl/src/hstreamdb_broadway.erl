@@ -15,6 +15,8 @@
 %% A record that the codec refuses is logged and does not enter the pipeline; `on_failure' applies to it. A batch that
 %% cannot be decoded is logged and acknowledged.
 %%
+%% A redelivered record on its last attempt is alone in the pipeline, and has `batch_mode: :flush'.
+%%
 %% The producer waits while its client or subscription is missing, and subscribes again after the client has restarted.
 %% When the pipeline drains, it stops the delivery, and sends the remaining acknowledgements before it exits.
 %%
@@ -25,7 +27,7 @@
 -include_lib("kernel/include/logger.hrl").
 
 -export([init/1, handle_demand/2, handle_info/2, prepare_for_draining/1, terminate/2]).
--export([ack/3, configure/3]).
+-export([ack/3, configure/3, with_trace/2]).
 -export_type([options/0, action/0]).
 
 %% A map or a keyword list. `options' are the consumer's options, including `codec'; `auto_extend_ms' defaults to ten
@@ -37,17 +39,28 @@
         options => hstreamdb:options(),
         on_failure => action(),
         when_refused => wait | stop,
-        close_ms => non_neg_integer()
+        close_ms => timeout()
     }
     | [{atom(), term()}].
 %% Acts like {@link hstreamdb:ack/2}, {@link hstreamdb:nack/3}, {@link hstreamdb:postpone/3} or {@link
-%% hstreamdb:reject/3}. If the subscription refuses an action, the records are nacked instead.
+%% hstreamdb:reject/3}. A delay is at most 24 hours. If the subscription has no back-off, `nack' waits 100 ms, and twice as
+%% long after each further attempt, up to 30 s. A `postpone' or `reject' that is refused becomes a nack with a delay.
 -type action() :: ack | nack | {nack, DelayMs :: non_neg_integer()} | {postpone, DelayMs :: non_neg_integer()} | reject.
 %% A `%Broadway.Message{}'.
 -type message() :: #{atom() => term()}.
--type ack_data() :: #{id := tuple(), on_failure := action()}.
+%% `retry_ms' is the delay of a plain nack, or `undefined' for the subscription's back-off.
+-type ack_data() :: #{id := tuple(), on_failure := action(), retry_ms := pos_integer() | undefined, producer := pid()}.
 
--define(CLOSE_MS, 30000).
+-define(MAX_DELAY_MS, 86400000).
+-define(RETRY_BASE_MS, 100).
+-define(RETRY_MAX_MS, 30000).
+%% The longest wait of a suspect for the other messages, and of those for the suspect.
+-define(MAX_ISOLATION_MS, 20000).
+%% The interval at which the deadlines of waiting records are extended. The shortest ack timeout is a second.
+-define(TICK_MS, 300).
+%% How long the subscription's settings are used before they are read again, and how long reading them may take.
+-define(SETTINGS_MS, 10000).
+-define(SETTINGS_TIMEOUT_MS, 2000).
 %% A message that is lost with a killed processor returns after this time.
 -define(AUTO_EXTEND_MS, 600000).
 
@@ -60,6 +73,13 @@
     client = none :: reference() | none,
     %% The number of messages that the pipeline has requested and not yet received.
     demand = 0 :: non_neg_integer(),
+    isolation = hstreamdb_isolation:new() :: hstreamdb_isolation:t(),
+    is_ticking = false :: boolean(),
+    %% The client's handle.
+    handle :: reference() | undefined,
+    %% The subscription's policy and ack timeout, which are empty if unknown, and when they were read.
+    settings = #{} :: map(),
+    settings_ms = none :: integer() | none,
     is_draining = false :: boolean(),
     retry = hstreamdb_retry:new() :: hstreamdb_retry:t()
 }).
@@ -82,8 +102,8 @@ init(Given) ->
     {producer, #state{options = Options#{subscription := Subscription}, template = Template}}.
 
 check_action(Action) when Action =:= ack; Action =:= nack; Action =:= reject -> ok;
-check_action({Tag, DelayMs}) when (Tag =:= nack orelse Tag =:= postpone), is_integer(DelayMs), DelayMs >= 0 -> ok;
-check_action(Other) -> error({wrong_option, on_failure, Other, "use ack, nack, {nack, Ms}, {postpone, Ms} or reject"}).
+check_action({Tag, DelayMs}) when (Tag =:= nack orelse Tag =:= postpone), is_integer(DelayMs), DelayMs >= 0, DelayMs =< ?MAX_DELAY_MS -> ok;
+check_action(Other) -> error({wrong_option, on_failure, Other, "use ack, nack, {nack, Ms}, {postpone, Ms} or reject; Ms is at most 24 hours"}).
 
 %% @private
 -spec handle_demand(pos_integer(), #state{}) -> result().
@@ -99,10 +119,10 @@ request(_Count, _State) ->
 %% @private
 -spec handle_info(term(), #state{}) -> result().
 handle_info({hstreamdb_records, Consumer, Batch}, #state{consumer = Consumer, is_draining = false} = State) ->
-    Messages = messages(Batch, State),
-    Count = length(Messages),
-    ok = request(maps:get(count, Batch) - Count, State),
-    {noreply, Messages, State#state{demand = State#state.demand - Count}};
+    Current = with_settings(State),
+    Messages = messages(Batch, Current),
+    ok = request(maps:get(count, Batch) - length(Messages), Current),
+    emit(lists:foldl(fun add/2, Current, Messages));
 %% No processor will take these records, so their attempt does not count.
 handle_info({hstreamdb_records, {Consumer, _}, #{handle := Batch}}, State) ->
     _ = hstreamdb_nif:return_unseen(Consumer, Batch),
@@ -112,6 +132,12 @@ handle_info({'EXIT', _, Reason}, State) when Reason =/= normal ->
 %% The consumer stays, because the pipeline still acknowledges records.
 handle_info(_Message, #state{is_draining = true} = State) ->
     {noreply, [], State};
+handle_info({?MODULE, settled, Consumer, Ids}, #state{consumer = Consumer, isolation = Isolation} = State) ->
+    emit(State#state{isolation = hstreamdb_isolation:settled(Ids, Isolation)});
+handle_info({?MODULE, tick}, #state{consumer = Consumer, isolation = Isolation} = State) ->
+    Waiting = hstreamdb_isolation:waiting(Isolation),
+    _ = Waiting =/= [] andalso hstreamdb_consuming:extend(Consumer, Waiting),
+    emit(State#state{is_ticking = false});
 handle_info({hstreamdb_retry, open}, #state{consumer = undefined} = State) ->
     subscribe(State);
 handle_info({hstreamdb_closed, Consumer, normal}, #state{consumer = Consumer} = State) ->
@@ -124,11 +150,40 @@ handle_info({'DOWN', Monitor, process, _, _}, #state{client = Monitor} = State) 
 handle_info(_Message, State) ->
     {noreply, [], State}.
 
+add(#{metadata := #{id := Id, delivery_count := Count}} = Message, #state{settings = Settings, isolation = Isolation} = State) ->
+    %% If the limit is unknown, any redelivery may be the last.
+    Limit = maps:get(max_deliveries, Settings, 2),
+    case is_integer(Count) andalso Count > 1 andalso Limit > 0 andalso Count >= Limit of
+        true -> State#state{isolation = hstreamdb_isolation:add(Id, true, Message#{batch_mode => flush}, Isolation)};
+        false -> State#state{isolation = hstreamdb_isolation:add(Id, false, Message, Isolation)}
+    end.
+
+emit(#state{settings = Settings, demand = Demand, is_ticking = WasTicking} = State) ->
+    LimitMs = min(1000 * maps:get(ack_timeout_secs, Settings, ?MAX_ISOLATION_MS), ?MAX_ISOLATION_MS),
+    {Messages, Isolation} = hstreamdb_isolation:take(LimitMs, State#state.isolation),
+    Starts = not WasTicking andalso hstreamdb_isolation:waiting(Isolation) =/= [],
+    _ = Starts andalso erlang:send_after(?TICK_MS, self(), {?MODULE, tick}),
+    {noreply, Messages, State#state{isolation = Isolation, demand = Demand - length(Messages), is_ticking = WasTicking orelse Starts}}.
+
+%% The waiting records have not entered the pipeline, so their attempt does not count.
+return_waiting(#state{consumer = Consumer, isolation = Isolation} = State) ->
+    _ = hstreamdb_consuming:postpone(Consumer, hstreamdb_isolation:waiting(Isolation), 0),
+    State#state{isolation = hstreamdb_isolation:new()}.
+
+with_settings(#state{settings_ms = ReadMs, handle = Client} = State) ->
+    Now = erlang:monotonic_time(millisecond),
+    Options = #{total_timeout_ms => ?SETTINGS_TIMEOUT_MS},
+    case (ReadMs =:= none orelse Now - ReadMs > ?SETTINGS_MS) andalso hstreamdb:get_subscription(Client, subscription(State), Options) of
+        false -> State;
+        {ok, #{policy := #{} = Policy, ack_timeout_secs := Secs}} -> State#state{settings = Policy#{ack_timeout_secs => Secs}, settings_ms = Now};
+        _ -> State#state{settings_ms = Now}
+    end.
+
 subscribe(#state{options = #{client := Client} = Options} = State) ->
     Open = fun(Handle) -> hstreamdb_consuming:subscribe(Handle, subscription(State), consumer_options(Options)) end,
     case hstreamdb_retry:open(Client, Open, maps:get(when_refused, Options, wait), State#state.retry) of
-        {ok, Consumer, {_Handle, Monitor}} ->
-            Subscribed = State#state{consumer = Consumer, client = Monitor},
+        {ok, Consumer, {Handle, Monitor}} ->
+            Subscribed = State#state{consumer = Consumer, client = Monitor, handle = Handle, settings_ms = none},
             ok = request(State#state.demand, Subscribed),
             {noreply, [], Subscribed};
         Failed ->
@@ -155,25 +210,31 @@ messages(#{records := {error, #{message := Reason}}} = Batch, State) ->
 messages(#{records := Records}, State) ->
     lists:filtermap(fun(Record) -> message(Record, State) end, Records).
 
-message(#{codec := Codec, id := Id} = Record, #state{consumer = Consumer, options = #{on_failure := Action}} = State) ->
+message(#{codec := Codec, id := Id} = Record, #state{consumer = Consumer} = State) ->
     case hstreamdb_codec:decode(Codec, Record) of
         {ok, Value} ->
             {true, message(Value, Record, State)};
         {error, #{message := Reason}} ->
             Arguments = [hstreamdb_term:id_to_binary(Id), subscription(State), Reason],
             ?LOG_WARNING("record ~ts of subscription ~ts is invalid: ~ts", Arguments, #{domain => [hstreamdb]}),
-            ok = settle(Consumer, with_reason(Action, {failed, Reason}), [Id]),
+            ok = settle(Consumer, outcome(ack_data(Record, State), {failed, Reason}), [Id]),
             false
     end;
 message(#{payload := Payload} = Record, State) ->
     {true, message(Payload, Record, State)}.
 
-message(Data, #{id := Id, delivery_count := Count} = Record, #state{consumer = Consumer, options = Options} = State) ->
+message(Data, #{delivery_count := Count} = Record, #state{consumer = Consumer} = State) ->
     Metadata = Record#{
         consumer => Consumer, subscription => subscription(State), delivery_count := hstreamdb_elixir:from_native(Count)
     },
-    Acknowledger = {?MODULE, Consumer, #{id => Id, on_failure => maps:get(on_failure, Options)}},
-    (State#state.template)#{data := Data, metadata := Metadata, acknowledger := Acknowledger}.
+    (State#state.template)#{data := Data, metadata := Metadata, acknowledger := {?MODULE, Consumer, ack_data(Record, State)}}.
+
+ack_data(#{id := Id, delivery_count := Count}, #state{options = #{on_failure := Action}, settings = Settings}) ->
+    #{id => Id, on_failure => Action, retry_ms => retry_ms(Count, Settings), producer => self()}.
+
+retry_ms(_Count, #{backoff_base_ms := BaseMs}) when BaseMs > 0 -> undefined;
+retry_ms(Count, _Settings) when is_integer(Count) -> min(?RETRY_BASE_MS bsl min(Count - 1, 16), ?RETRY_MAX_MS);
+retry_ms(_Count, _Settings) -> ?RETRY_BASE_MS.
 
 %% @private
 -spec prepare_for_draining(#state{}) -> result().
@@ -181,7 +242,7 @@ prepare_for_draining(#state{consumer = undefined} = State) ->
     {noreply, [], State#state{is_draining = true}};
 prepare_for_draining(#state{consumer = {Consumer, _}} = State) ->
     _ = hstreamdb_nif:stop_delivery(Consumer),
-    {noreply, [], State#state{is_draining = true}}.
+    {noreply, [], return_waiting(State#state{is_draining = true})}.
 
 %% @private
 -spec terminate(term(), #state{}) -> ok.
@@ -191,18 +252,34 @@ terminate(_Reason, State) ->
 
 leave(#state{consumer = undefined} = State) ->
     State;
-leave(#state{consumer = Consumer, client = Monitor, options = Options} = State) ->
+leave(#state{consumer = {Handle, _} = Consumer, client = Monitor, options = #{close_ms := CloseMs}} = State) ->
     _ = is_reference(Monitor) andalso erlang:demonitor(Monitor, [flush]),
-    _ = hstreamdb_consuming:unsubscribe(Consumer, maps:get(close_ms, Options, ?CLOSE_MS)),
-    State#state{consumer = undefined, client = none}.
+    _ = hstreamdb_nif:stop_delivery(Handle),
+    Left = return_waiting(State),
+    case hstreamdb_consuming:unsubscribe(Consumer, CloseMs) of
+        {ok, #{unsent_acks := Count}} when Count > 0 ->
+            Text = "the server has not confirmed ~b acknowledgements of subscription ~ts, and may redeliver their records",
+            ?LOG_WARNING(Text, [Count, subscription(State)], #{domain => [hstreamdb]});
+        _ ->
+            ok
+    end,
+    Left#state{consumer = undefined, client = none}.
+
+%% @doc Calls `Function' in the trace context of a message, as `handle_record/2' runs in that of its record.
+-spec with_trace(message(), fun(() -> Result)) -> Result.
+with_trace(#{metadata := #{attributes := _} = Record}, Function) -> hstreamdb_trace_context:with_parent(Record, Function);
+with_trace(_Message, Function) -> Function().
 
 %% @private Runs in the pipeline's processes.
 -spec ack(hstreamdb:consumer(), Successful :: [message()], Failed :: [message()]) -> ok.
 ack(Consumer, Successful, Failed) ->
     Id = fun(#{acknowledger := {_, _, #{id := Each}}}) -> Each end,
-    Action = fun(#{acknowledger := {_, _, #{on_failure := Each}}, status := Status}) -> with_reason(Each, Status) end,
+    Producer = fun(#{acknowledger := {_, _, #{producer := Each}}}) -> Each end,
+    Outcome = fun(#{acknowledger := {_, _, Data}, status := Status}) -> outcome(Data, Status) end,
     ok = settle(Consumer, ack, lists:map(Id, Successful)),
-    maps:foreach(fun(Each, Ids) -> settle(Consumer, Each, Ids) end, maps:groups_from_list(Action, Id, Failed)).
+    maps:foreach(fun(Each, Ids) -> settle(Consumer, Each, Ids) end, maps:groups_from_list(Outcome, Id, Failed)),
+    Notify = fun(Each, Ids) -> Each ! {?MODULE, settled, Consumer, Ids} end,
+    maps:foreach(Notify, maps:groups_from_list(Producer, Id, Successful ++ Failed)).
 
 %% @private
 -spec configure(hstreamdb:consumer(), ack_data(), [{on_failure, action()}]) -> {ok, ack_data()}.
@@ -213,28 +290,34 @@ configure(_Consumer, Data, Given) ->
     ok = check_action(Action),
     {ok, Configured}.
 
-with_reason(reject, {failed, Reason}) -> {reject, Reason};
-with_reason(reject, {Class, Reason, _Stack}) -> {reject, hstreamdb_exception:summary(Class, Reason)};
-with_reason(reject, Status) -> {reject, Status};
-with_reason(Action, _Status) -> Action.
+%% The delay of `reject', and the second one of `postpone', apply if the action is refused.
+outcome(#{on_failure := ack}, _Status) -> ack;
+outcome(#{on_failure := nack, retry_ms := RetryMs}, Status) -> {nack, RetryMs, reason(Status)};
+outcome(#{on_failure := {nack, DelayMs}}, Status) -> {nack, DelayMs, reason(Status)};
+outcome(#{on_failure := {postpone, DelayMs}}, Status) -> {{postpone, DelayMs}, max(DelayMs, ?RETRY_MAX_MS), reason(Status)};
+outcome(#{on_failure := reject}, Status) -> {reject, ?RETRY_MAX_MS, reason(Status)}.
 
-settle(_Consumer, _Action, []) ->
+reason({failed, Reason}) -> hstreamdb_term:reason(Reason);
+reason({Class, Reason, _Stack}) -> hstreamdb_term:reason(hstreamdb_exception:summary(Class, Reason));
+reason(Status) -> hstreamdb_term:reason(Status).
+
+settle(_Consumer, _Outcome, []) ->
     ok;
-settle(Consumer, Action, Ids) ->
-    case apply_action(Consumer, Action, Ids) of
-        ok ->
+settle(Consumer, Outcome, Ids) ->
+    case {apply_outcome(Consumer, Outcome, Ids), Outcome} of
+        {ok, _} ->
             ok;
         %% The server has given the records to the next consumer.
-        {error, #{kind := closed}} ->
+        {{error, #{kind := closed}}, _} ->
             ok;
-        {error, #{message := Reason}} ->
-            ?LOG_WARNING("~ts; the server redelivers ~b records", [Reason, length(Ids)], #{domain => [hstreamdb]}),
-            _ = apply_action(Consumer, nack, Ids),
-            ok
+        {{error, #{message := Message}}, {Action, DelayMs, Reason}} when Action =/= nack ->
+            ?LOG_WARNING("~ts; ~b records are nacked for ~b ms", [Message, length(Ids), DelayMs], #{domain => [hstreamdb]}),
+            settle(Consumer, {nack, DelayMs, Reason}, Ids);
+        {{error, #{message := Message}}, _} ->
+            ?LOG_WARNING("~ts; the server redelivers ~b records after their deadline", [Message, length(Ids)], #{domain => [hstreamdb]})
     end.
 
-apply_action(Consumer, ack, Ids) -> hstreamdb_consuming:ack(Consumer, Ids);
-apply_action(Consumer, nack, Ids) -> hstreamdb_consuming:nack(Consumer, Ids, undefined);
-apply_action(Consumer, {nack, DelayMs}, Ids) -> hstreamdb_consuming:nack(Consumer, Ids, DelayMs);
-apply_action(Consumer, {postpone, DelayMs}, Ids) -> hstreamdb_consuming:postpone(Consumer, Ids, DelayMs);
-apply_action(Consumer, {reject, Reason}, Ids) -> hstreamdb_consuming:reject(Consumer, Ids, Reason).
+apply_outcome(Consumer, ack, Ids) -> hstreamdb_consuming:ack(Consumer, Ids);
+apply_outcome(Consumer, {nack, DelayMs, Reason}, Ids) -> hstreamdb_consuming:nack(Consumer, Ids, DelayMs, Reason);
+apply_outcome(Consumer, {{postpone, DelayMs}, _, _}, Ids) -> hstreamdb_consuming:postpone(Consumer, Ids, DelayMs);
+apply_outcome(Consumer, {reject, _, Reason}, Ids) -> hstreamdb_consuming:reject(Consumer, Ids, Reason).

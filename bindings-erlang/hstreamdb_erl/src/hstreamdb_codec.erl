@@ -14,7 +14,7 @@
 %%
 %% Two codecs need no module. `structured' converts maps of {@type hstreamdb:native_value()} terms. A {@type schema()}
 %% also validates the fields, and gives them its own keys. `{union, Schemas}' takes several kinds of records. `{elixir,
-%% Codec}' decodes null as `nil', and untyped times and decimals as Elixir's structs.
+%% Codec}' decodes null as `nil', and times and decimals as Elixir's structs.
 -module(hstreamdb_codec).
 
 -export([check/2, encode/2, decode/2, with_value/3, encode_records/2]).
@@ -105,7 +105,7 @@ form(_Codec) -> precise.
 fields(#{kind := hrecord, payload := Payload}, Form) -> hstreamdb_hrecord:decode(Payload, Form);
 fields(#{kind := raw, payload := Payload}, _Form) -> hstreamdb_reply:call(hstreamdb_nif:payload_row(Payload, false, true)).
 
-language({elixir, Schema}) -> {elixir, Schema};
+language({elixir, Schema}) -> {structs, Schema};
 language(Schema) -> {erlang, Schema}.
 
 convert({elixir, structured}, Fields) ->

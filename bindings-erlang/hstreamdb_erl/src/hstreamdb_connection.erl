@@ -21,7 +21,7 @@
     url := hstreamdb:text(),
     options => hstreamdb:options(),
     when_refused => wait | stop,
-    close_ms => non_neg_integer()
+    close_ms => timeout()
 }.
 
 -spec child_spec(options()) -> supervisor:child_spec().
@@ -35,7 +35,7 @@ start_link(Given) ->
     [Name, Url] = [hstreamdb_options:required(Each, Options) || Each <- [name, url]],
     hstreamdb_handle_owner:start_link(Name, #{
         open => fun(none) -> hstreamdb:connect(Url, maps:get(options, Options, #{})) end,
-        close => fun(Client) -> hstreamdb:close(Client, maps:get(close_ms, Options, 30000)) end,
+        close => fun(Client) -> hstreamdb:close(Client, maps:get(close_ms, Options)) end,
         wait_ms => hstreamdb_options:timeout(total_timeout_ms, maps:get(options, Options, #{}), 30000),
         when_refused => maps:get(when_refused, Options, wait)
     }).

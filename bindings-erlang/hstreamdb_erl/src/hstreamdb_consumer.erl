@@ -62,7 +62,8 @@
 %% `retries' (0), `retry_base_ms' (100), `retry_max_ms' (5000), `on_error' (`skip'; or `acknowledge', `nack', `reject'
 %% or `stop'), `on_unreadable' (`acknowledge'), `max_ack_extension_ms' (3600000) and `stop_timeout_ms' (30000).
 %% `name' registers the process with {@link
-%% hstreamdb_names}. With `when_refused => stop' (default `wait'), the process exits with `{shutdown, Error}' after a
+%% hstreamdb_names}. `{local, Atom}', `{global, Term}' and `{via, Module, Term}' are also registered as for a
+%% `gen_server', and so is an atom if the module takes messages. With `when_refused => stop' (default `wait'), the process exits with `{shutdown, Error}' after a
 %% non-retryable error, such as a deleted subscription. A keyword list works too.
 -type options() :: [{atom(), term()}] | #{
     client := hstreamdb:client(),
@@ -73,7 +74,7 @@
     options => hstreamdb:options(),
     handler => hstreamdb:options(),
     when_refused => wait | stop,
-    close_ms => non_neg_integer()
+    close_ms => timeout()
 }.
 
 %% `ok' acknowledges the records. `nack', `postpone' and `reject' act like {@link hstreamdb:nack/3}, {@link
@@ -89,6 +90,9 @@
     | {error, Reason :: term(), State}
     | {stop, Reason :: term(), State}.
 
+%% `hibernate' only collects the garbage.
+-type no_reply(State) :: {noreply, State} | {noreply, State, hibernate} | {stop, Reason :: term(), State}.
+
 -callback init(Argument :: term()) -> {ok, State :: term()} | {stop, Reason :: term()}.
 %% With a codec, the record has its `value'. An invalid record does not reach the handler; `on_error' applies to it.
 -callback handle_record(hstreamdb:received(), State) -> result(State) when State :: term().
@@ -96,19 +100,18 @@
 -callback handle_records(hstreamdb:batch(), State) -> result(State) when State :: term().
 %% Receives consumer events, such as `reconnecting' and `redelivered'.
 -callback handle_event(hstreamdb:event(), State) -> {ok, State} when State :: term().
--callback handle_info(Message :: term(), State) -> {noreply, State} | {stop, Reason :: term(), State} when State :: term().
--callback handle_cast(Message :: term(), State) -> {noreply, State} | {stop, Reason :: term(), State} when State :: term().
+-callback handle_info(Message :: term(), State) -> no_reply(State) when State :: term().
+-callback handle_cast(Message :: term(), State) -> no_reply(State) when State :: term().
 -callback handle_call(Request :: term(), gen_server:from(), State) ->
     {reply, Reply :: term(), State}
-    | {noreply, State}
+    | {reply, Reply :: term(), State, hibernate}
     | {stop, Reason :: term(), Reply :: term(), State}
-    | {stop, Reason :: term(), State}
+    | no_reply(State)
 when
     State :: term().
 -callback terminate(Reason :: term(), State :: term()) -> term().
 -optional_callbacks([handle_record/2, handle_records/2, handle_event/2, handle_info/2, handle_cast/2, handle_call/3, terminate/2]).
 
--define(CLOSE_MS, 30000).
 %% How long a call by name waits for the consumer.
 -define(WAIT_MS, 30000).
 
@@ -126,6 +129,9 @@ when
     watchdog :: pid(),
     %% The monitor of the registry's table, if the process has a name.
     registry :: reference() | none,
+    %% The exit of a worker while the process was unsubscribing.
+    failure = none :: {worker, Reason :: term()} | none,
+    on_event :: fun((hstreamdb:event()) -> term()) | undefined,
     %% With a pool, the workers have the states of the module, and `user' is unused.
     pool :: hstreamdb_pool:t() | undefined
 }).
@@ -163,7 +169,8 @@ init(#{module := Module, subscription := Subscription} = Options) ->
     end.
 
 check(Options) ->
-    {[Codec], _} = hstreamdb_core:split_options([codec], maps:get(options, Options, #{})),
+    {[Codec, OnEvent], _} = hstreamdb_core:split_options([codec, on_event], maps:get(options, Options, #{})),
+    _ = hstreamdb_listener:callback(consumer, OnEvent),
     Handling = hstreamdb_term:options(maps:get(handler, Options, #{})),
     case {hstreamdb_codec:check(Codec, decode), hstreamdb_nif:check_handling(Handling)} of
         {ok, ok} -> {ok, Options};
@@ -172,8 +179,10 @@ check(Options) ->
     end.
 
 start(#{module := Module} = Options) ->
+    {[OnEvent], Consuming} = hstreamdb_core:split_options([on_event], maps:get(options, Options, #{})),
     State = #state{
-        options = maps:remove(argument, Options),
+        options = maps:remove(argument, Options#{options => Consuming}),
+        on_event = hstreamdb_listener:callback(consumer, OnEvent),
         module = Module,
         watchdog = hstreamdb_watchdog:start(),
         registry = reserve_name(Options)
@@ -183,7 +192,7 @@ start(#{module := Module} = Options) ->
         {ok, Started} ->
             case hstreamdb_handler:unit(Module) of
                 none -> {stop, {undef, [{Module, handle_record, 2, []}]}};
-                _ -> {ok, Started, {continue, subscribe}}
+                _ -> {ok, registered(Started), {continue, subscribe}}
             end;
         {stop, Reason} ->
             {stop, Reason}
@@ -194,6 +203,17 @@ reserve_name(#{name := Name}) ->
     hstreamdb_names:watch_table();
 reserve_name(_Options) ->
     none.
+
+%% Also registers the name where `gen_server:call/2' finds it. An atom is left free unless the module takes messages.
+registered(#state{options = #{name := Name}, module = Module} = State) when is_atom(Name) ->
+    Takes = fun({Function, Arity}) -> erlang:function_exported(Module, Function, Arity) end,
+    _ = lists:any(Takes, [{handle_call, 3}, {handle_cast, 2}, {handle_info, 2}]) andalso hstreamdb_names:register_also({local, Name}),
+    State;
+registered(#state{options = #{name := Name}} = State) ->
+    ok = hstreamdb_names:register_also(Name),
+    State;
+registered(State) ->
+    State.
 
 init_module(1, Argument, #state{module = Module} = State) ->
     case hstreamdb_secret:run(fun() -> Module:init(Argument) end) of
@@ -288,11 +308,15 @@ handle_message({hstreamdb_handle, Consumer, _, _, _} = Call, #state{consumer = C
 handle_message({hstreamdb_handle, _Earlier, _, _, _} = Call, State) ->
     ok = hstreamdb_handler:decline(Call),
     {noreply, State};
-handle_message({hstreamdb_event, _Consumer, Event}, #state{module = Module, user = User, pool = undefined} = State) ->
-    {noreply, State#state{user = hstreamdb_handler:notify(Module, Event, User)}};
-handle_message({hstreamdb_event, _Consumer, Event}, #state{pool = Pool} = State) ->
-    ok = hstreamdb_pool:notify(Pool, Event),
-    {noreply, State};
+handle_message({hstreamdb_event, _Consumer, Event}, #state{module = Module, user = User, on_event = OnEvent} = State) ->
+    _ = OnEvent =/= undefined andalso hstreamdb_listener:dispatch(OnEvent, Event, 0),
+    case State#state.pool of
+        undefined ->
+            {noreply, State#state{user = hstreamdb_handler:notify(Module, Event, User)}};
+        Pool ->
+            ok = hstreamdb_pool:notify(Pool, Event),
+            {noreply, State}
+    end;
 handle_message({hstreamdb_closed, Consumer, Reason}, #state{consumer = Consumer, pool = undefined} = State) ->
     ended(Reason, State);
 handle_message({hstreamdb_closed, Consumer, Reason}, #state{consumer = Consumer, pool = Pool} = State) ->
@@ -304,7 +328,10 @@ handle_message({hstreamdb_retry, open}, #state{consumer = undefined} = State) ->
     subscribe(State);
 handle_message({'DOWN', Monitor, process, _, _}, #state{client = {_, Monitor}, options = Options} = State) ->
     ?LOG_WARNING("the client of subscription ~ts has ended; waiting for the next one", [maps:get(subscription, Options)]),
-    subscribe(detached(leave(State)));
+    case detached(leave(State)) of
+        #state{failure = {worker, Reason}} = Left -> {stop, Reason, Left};
+        Left -> subscribe(Left)
+    end;
 handle_message({'DOWN', Monitor, process, _, _}, #state{registry = Monitor} = State) ->
     hstreamdb_handle_owner:without_registry(State);
 %% A process that a handler linked to may exit normally.
@@ -355,23 +382,28 @@ terminate(_Reason, State) ->
 leave(#state{consumer = undefined} = State) ->
     State;
 leave(#state{consumer = {Consumer, _}, options = Options, pool = Pool} = State) ->
-    Leaving = hstreamdb_nif:unsubscribe(Consumer, maps:get(close_ms, Options, ?CLOSE_MS)),
-    Next =
-        case Pool of
-            undefined -> State;
-            _ -> State#state{pool = hstreamdb_pool:decline_waiting(Pool)}
-        end,
-    ok = left(Leaving),
-    Next.
+    Leaving = hstreamdb_nif:unsubscribe(Consumer, maps:get(close_ms, Options)),
+    case Pool of
+        undefined -> left(Leaving, State);
+        _ -> left(Leaving, State#state{pool = hstreamdb_pool:decline_waiting(Pool)})
+    end.
 
-%% Declines the calls that arrive in the meantime, because unsubscribing waits for every call.
-left(Reference) ->
+%% Unsubscribing waits for every call. This declines those that arrive in the meantime, and ends those of workers that exit.
+left(Reference, #state{pool = Pool} = State) ->
+    Workers = hstreamdb_pool:workers(Pool),
     receive
         {hstreamdb, Reference, _Report} ->
-            ok;
+            State;
         {hstreamdb_handle, _, _, _, _} = Call ->
             ok = hstreamdb_handler:decline(Call),
-            left(Reference)
+            left(Reference, State);
+        Message when
+            element(1, Message) =:= 'EXIT' orelse element(1, Message) =:= hstreamdb_idle, is_map_key(element(2, Message), Workers)
+        ->
+            case hstreamdb_pool:handle_info(Message, Pool) of
+                {ok, Next} -> left(Reference, State#state{pool = Next});
+                {stop, Reason, Next} -> left(Reference, State#state{pool = Next, failure = {worker, Reason}})
+            end
     end.
 
 %% @private Redacts crash reports and `sys:get_status/1'. The handler's state may hold secrets, and records may be

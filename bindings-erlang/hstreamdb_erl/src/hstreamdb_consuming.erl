@@ -4,7 +4,7 @@
 -include("hstreamdb.hrl").
 
 -export([subscribe/3, run/6, set_active/2, set_paused/2, is_paused/1, ack/2, ack_batch/1, unsubscribe/2]).
--export([nack/3, reject/3, postpone/3, extend/2]).
+-export([nack/3, nack/4, reject/3, postpone/3, extend/2]).
 -export([set_role/1, consumer_of/1, is_own_process/1]).
 
 %% A native call with more ids than this runs on a dirty scheduler.
@@ -146,10 +146,15 @@ ack_batch(#{consumer := {Consumer, _}, handle := Handle, records := Records}) ->
 %% `Records' is a list of ids, or the handle of a batch.
 -spec nack(hstreamdb:consumer(), [#record_id{}] | reference(), non_neg_integer() | hstreamdb:nothing()) ->
     ok | {error, hstreamdb:error()}.
-nack({Consumer, _}, Records, DelayMs) ->
+nack(Consumer, Records, DelayMs) -> nack(Consumer, Records, DelayMs, <<>>).
+
+%% If this was their last attempt, the dead letters have the reason.
+-spec nack(hstreamdb:consumer(), [#record_id{}] | reference(), non_neg_integer() | hstreamdb:nothing(), binary()) ->
+    ok | {error, hstreamdb:error()}.
+nack({Consumer, _}, Records, DelayMs, Reason) ->
     case hstreamdb_term:is_nothing(DelayMs) of
-        true -> hstreamdb_nif:nack(Consumer, Records, nil);
-        false -> hstreamdb_nif:nack(Consumer, Records, DelayMs)
+        true -> hstreamdb_nif:nack(Consumer, Records, nil, Reason);
+        false -> hstreamdb_nif:nack(Consumer, Records, DelayMs, Reason)
     end.
 
 -spec reject(hstreamdb:consumer(), [#record_id{}] | reference(), term()) -> ok | {error, hstreamdb:error()}.

@@ -72,14 +72,7 @@ close_reader(Reader) -> hstreamdb_reply:call(hstreamdb_nif:close_reader(Reader))
 %% Makes a management call. `Placed' holds the positional arguments. With the form `options', the options are one
 %% argument; with `named', each is an argument.
 -spec manage(reference(), atom(), [{atom(), term()}], options | named, hstreamdb:options()) -> term().
-manage(Client, execute_query, Placed, Form, Options) ->
-    {[Params], Others} = split_options([params], Options),
-    Given = [{params, hstreamdb_options:parameters(Params)} || Params =/= undefined],
-    call(Client, execute_query, Given ++ Placed, Form, Others);
 manage(Client, Name, Placed, Form, Options) ->
-    call(Client, Name, Placed, Form, Options).
-
-call(Client, Name, Placed, Form, Options) ->
     {TotalMs, Named} = total_timeout(hstreamdb_term:options(Options)),
     Arguments =
         case Form of

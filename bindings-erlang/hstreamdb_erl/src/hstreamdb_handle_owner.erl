@@ -6,13 +6,15 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([start_link/2, child_spec/3, replace/3, without_registry/1]).
+-export([start_link/2, child_spec/3, replace/3, reset/1, without_registry/1]).
 -export([init/1, handle_continue/2, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
 -type spec() :: #{
     %% Called with the handle of the client in `needs'.
     open := fun((reference() | none) -> {ok, term()} | {error, hstreamdb:error()}),
     close := fun((term()) -> term()),
+    %% Discards what one handle passes on to the next.
+    forget => fun(() -> ok),
     needs => hstreamdb:client(),
     %% How long a call waits for the handle.
     wait_ms => pos_integer(),
@@ -31,6 +33,8 @@
     client = none :: reference() | none,
     %% The monitor of the registry's table.
     registry :: reference(),
+    %% Whether it has logged that its producer is fenced.
+    is_fenced = false :: boolean(),
     retry = hstreamdb_retry:new() :: hstreamdb_retry:t()
 }).
 
@@ -44,11 +48,11 @@ child_spec(Module, Id, Options) ->
     #{
         id => {Module, Id},
         start => {Module, start_link, [hstreamdb_secret:hide(Options)]},
-        shutdown => hstreamdb_options:timeout(close_ms, Options, 30000) + 1000,
+        shutdown => hstreamdb_options:close_ms(Options) + 1000,
         modules => [Module]
     }.
 
-%% @doc Reports that a named producer has stopped. When this returns, the name no longer refers to it.
+%% @doc Reports that a named producer has stopped. When this returns, the name no longer refers to it, unless it is fenced.
 -spec replace(hstreamdb_names:name(), term(), {error, hstreamdb:error()}) -> ok.
 replace(Name, Handle, {error, Error}) ->
     try
@@ -57,6 +61,9 @@ replace(Name, Handle, {error, Error}) ->
         %% The process is already opening the next producer, or has exited.
         exit:_ -> ok
     end.
+
+-spec reset(hstreamdb_names:name()) -> ok.
+reset(Name) -> gen_server:call({via, hstreamdb_names, Name}, reset, infinity).
 
 %% @doc Ends a process whose name was lost with the application. At the shutdown of the VM, it may finish its work.
 -spec without_registry(State) -> {noreply, State} | {stop, {shutdown, registry_stopped}, State}.
@@ -101,20 +108,37 @@ reopen(#state{client = Monitor} = State) ->
 -spec handle_call(term(), gen_server:from(), #state{}) ->
     {reply, ok | {error, unknown_call}, #state{}} | {noreply, #state{}} | {stop, term(), #state{}}.
 handle_call({replace, Handle, #{message := Message} = Error}, From, #state{name = Name, handle = Handle} = State) ->
-    ok = hstreamdb_names:unset_handle(Name),
-    gen_server:reply(From, ok),
-    case State#state.spec of
-        #{when_refused := stop} ->
+    case {State#state.spec, hstreamdb_succession:is_fenced({error, Error})} of
+        {#{when_refused := stop}, _} ->
+            ok = withdraw(From, State),
             ?LOG_ERROR("the named producer ~0tp has stopped, and its process ends: ~ts", [Name, Message]),
             {stop, {shutdown, Error}, State};
-        #{} ->
+        {_, true} ->
+            _ = State#state.is_fenced orelse
+                ?LOG_ERROR("the named producer ~0tp stays stopped until hstreamdb_producer:reset/1: ~ts", [Name, Message]),
+            {reply, ok, State#state{is_fenced = true}};
+        {_, false} ->
+            ok = withdraw(From, State),
             ?LOG_WARNING("the named producer ~0tp has stopped, and is opened again: ~ts", [Name, Message]),
             reopen(State)
+    end;
+handle_call(reset, From, #state{spec = #{forget := Forget}, handle = Handle} = State) ->
+    ok = close(State),
+    ok = Forget(),
+    gen_server:reply(From, ok),
+    case Handle of
+        %% The next attempt to open it is scheduled.
+        none -> {noreply, State};
+        _ -> reopen(State#state{handle = none, is_fenced = false})
     end;
 handle_call({replace, _Earlier, _Error}, _From, State) ->
     {reply, ok, State};
 handle_call(_Request, _From, State) ->
     {reply, {error, unknown_call}, State}.
+
+withdraw(From, #state{name = Name}) ->
+    ok = hstreamdb_names:unset_handle(Name),
+    gen_server:reply(From, ok).
 
 -spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
 handle_cast(_Message, State) -> {noreply, State}.

@@ -61,8 +61,11 @@ handle(Handler, {hstreamdb_handle, _Consumer, Task, Input, Tries}, State) ->
 -spec decline(call()) -> ok.
 decline({hstreamdb_handle, _Consumer, Task, _Input, _Tries}) ->
     case hstreamdb_nif:admit(Task) of
-        true -> hstreamdb_nif:failed(Task, exiting, <<"the consumer has left">>);
-        false -> ok
+        true ->
+            _ = hstreamdb_nif:interrupt(Task),
+            hstreamdb_nif:failed(Task, exiting, <<"the consumer has left">>);
+        false ->
+            ok
     end.
 
 %% Calls the optional `handle_event/2'.
@@ -82,6 +85,7 @@ pass(Module, {call, Request, From}, State) ->
     case optional(Module, handle_call, [Request, From, State]) of
         undefined -> replied(From, {error, unknown_call}, {ok, State});
         {ok, {reply, Reply, Next}} -> replied(From, Reply, {ok, Next});
+        {ok, {reply, Reply, Next, hibernate}} -> replied(From, Reply, continued({noreply, Next, hibernate}));
         {ok, {stop, Reason, Reply, Next}} -> replied(From, Reply, {stop, Reason, Next});
         {ok, Result} -> continued(Result)
     end;
@@ -109,9 +113,16 @@ replied(From, Reply, Result) ->
     gen_server:reply(From, Reply),
     Result.
 
-continued({Tag, State}) when Tag =:= noreply; Tag =:= ok -> {ok, State};
-continued({stop, _Reason, _State} = Stop) -> Stop;
-continued(Other) -> error({bad_return_value, hstreamdb_secret:outline(Other)}).
+continued({Tag, State}) when Tag =:= noreply; Tag =:= ok ->
+    {ok, State};
+%% The next record would wake the process, so it only frees its memory.
+continued({noreply, State, hibernate}) ->
+    true = erlang:garbage_collect(),
+    {ok, State};
+continued({stop, _Reason, _State} = Stop) ->
+    Stop;
+continued(Other) ->
+    error({bad_return_value, hstreamdb_secret:outline(Other)}).
 
 %% Calls the optional `terminate/2'.
 -spec terminate(module(), term(), term()) -> ok.

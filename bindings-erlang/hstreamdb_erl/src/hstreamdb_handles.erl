@@ -32,18 +32,30 @@ with_handle(Name, Wait, Function) ->
 with_producer(Target, Function) when ?IS_HANDLE(Target) ->
     Function(Target);
 with_producer(Name, Function) ->
-    Call = fun(Producer) ->
-        case Function(Producer) of
-            {error, _} = Error ->
-                %% Only now that the caller knows of the failure may a new instance accept its records.
-                _ = hstreamdb_nif:has_stopped(hstreamdb_core:handle(Producer)) andalso
-                    hstreamdb_handle_owner:replace(Name, Producer, Error),
-                Error;
-            Result ->
-                Result
-        end
-    end,
-    by_name(Name, default, Call, ?MAX_TRIES).
+    by_name(Name, default, fun(Producer) -> if_running(Name, Producer, Function) end, ?MAX_TRIES).
+
+%% The caller of an asynchronous append may be the first to find that a named producer has stopped.
+if_running(Name, Producer, Function) ->
+    case replace_stopped(Name, Producer) of
+        ok ->
+            case Function(Producer) of
+                {error, _} = Error ->
+                    _ = replace_stopped(Name, Producer),
+                    Error;
+                Result ->
+                    Result
+            end;
+        {error, #{message := Message} = Error} = Stopped ->
+            case hstreamdb_succession:is_fenced(Stopped) of
+                true -> {error, Error#{message := <<Message/binary, "; to take the name back, call hstreamdb_producer:reset/1">>}};
+                false -> {error, Error#{kind := closed}}
+            end
+    end.
+
+replace_stopped(Name, Producer) ->
+    Status = hstreamdb_nif:check_running(hstreamdb_core:handle(Producer)),
+    _ = Status =:= ok orelse hstreamdb_handle_owner:replace(Name, Producer, Status),
+    Status.
 
 by_name(Name, Wait, Function, Tries) ->
     case await(Name, Wait) of

@@ -6,7 +6,7 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([events/2, results/1, answers/1]).
+-export([events/2, callback/2, dispatch/3, results/1, answers/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -type state() :: fun((term()) -> term()).
@@ -15,16 +15,20 @@
 %% `telemetry:execute/3', with the name `[hstreamdb, Source, Event]', the measurements and the other fields. Events are
 %% dropped if the fun is too slow.
 -spec events(client | producer | consumer, hstreamdb:event_function() | undefined) -> pid() | undefined.
-events(_Source, undefined) ->
-    undefined;
-events(_Source, Function) when is_function(Function, 1) ->
-    start(Function);
-events(Source, Function) when is_function(Function, 3) ->
-    start(fun(#{event := Name} = Event) ->
+events(Source, Function) -> results(callback(Source, Function)).
+
+%% @doc Returns the fun that {@link events/2} calls with each event.
+-spec callback(client | producer | consumer, hstreamdb:event_function() | undefined) -> state() | undefined.
+callback(_Source, Function) when Function =:= undefined; is_function(Function, 1) ->
+    Function;
+callback(Source, Function) when is_function(Function, 3) ->
+    fun(#{event := Name} = Event) ->
         Numbers = maps:filter(fun(Key, Value) -> is_measure(Key) andalso is_integer(Value) end, Event),
         Function([hstreamdb, Source, Name], Numbers, maps:without([event | maps:keys(Numbers)], Event))
-    end);
-events(_Source, _Other) ->
+    end;
+callback(producer, _Other) ->
+    error({wrong_option, on_batch});
+callback(_Source, _Other) ->
     error({wrong_option, on_event}).
 
 is_measure(Key) -> lists:member(Key, [records, bytes, took_us, delay_us, acked, connections, dropped]).
@@ -68,6 +72,8 @@ handle_info(hstreamdb_listener_closed, Handle) ->
 handle_info(_Message, Handle) ->
     {noreply, Handle}.
 
+%% @doc Calls an event callback, and logs its exception.
+-spec dispatch(state(), term(), non_neg_integer()) -> ok.
 dispatch(Handle, What, Dropped) ->
     try
         _ = Handle(with_dropped(What, Dropped)),

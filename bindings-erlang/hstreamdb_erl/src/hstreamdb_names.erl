@@ -7,9 +7,11 @@
 
 -behaviour(gen_server).
 
+-include_lib("kernel/include/logger.hrl").
+
 -export([register_name/2, unregister_name/1, whereis_name/1, send/2]).
 -export([handle/1, find/1, holder/1, watch/1, set_handle/2, unset_handle/1, whereis/1, keep/3, forget/1]).
--export([find_current/1, is_outdated/2, status/1, describe/2, watch_table/0]).
+-export([find_current/1, is_outdated/2, status/1, describe/2, watch_table/0, register_also/1]).
 -export([create_table/0, start_link/0, init/1, handle_call/3, handle_cast/2, handle_info/2]).
 -export_type([name/0]).
 
@@ -143,6 +145,30 @@ forget(Name) ->
         undefined -> ok;
         _ -> unregister_name(Name)
     end.
+
+%% @private Registers the calling process in the registry that a `gen_server' name selects. Any term is a valid name
+%% here, so a failure is only logged.
+-spec register_also(name()) -> ok.
+register_also(Name) ->
+    try register_in(Name) of
+        yes -> ok;
+        no -> warn_unregistered(Name)
+    catch
+        _:_ -> warn_unregistered(Name)
+    end.
+
+register_in({local, Atom}) when is_atom(Atom) ->
+    true = erlang:whereis(Atom) =:= self() orelse register(Atom, self()),
+    yes;
+register_in({global, Term}) ->
+    global:register_name(Term, self());
+register_in({via, Module, Term}) when is_atom(Module) ->
+    Module:register_name(Term, self());
+register_in(_Name) ->
+    yes.
+
+warn_unregistered(Name) ->
+    ?LOG_WARNING("~0tp is taken, or its registry is not running; send messages to {via, hstreamdb_names, Name} instead", [Name]).
 
 -spec register_name(name(), pid()) -> yes | no.
 register_name(Name, Process) -> gen_server:call(?MODULE, {register, Name, Process}).

@@ -25,7 +25,8 @@
     flush_shard/2,
     producer_stream/1,
     stop_if_named/2,
-    has_stopped/1,
+    check_running/1,
+    unconfirmed/1,
     pending/1,
     last_sequence/1,
     close_producer/2,
@@ -38,6 +39,7 @@
     interrupt/1,
     is_cancelled/1,
     is_overdue/1,
+    is_unstarted/1,
     return_unseen/2,
     grant/2,
     grant_records/2,
@@ -48,7 +50,7 @@
     ack_many/2,
     ack_batch/2,
     ack_large_batch/2,
-    nack/3,
+    nack/4,
     reject/3,
     postpone/3,
     extend/2,
@@ -113,7 +115,8 @@
     flush_shard/2,
     producer_stream/1,
     stop_if_named/2,
-    has_stopped/1,
+    check_running/1,
+    unconfirmed/1,
     pending/1,
     last_sequence/1,
     close_producer/2,
@@ -126,6 +129,7 @@
     interrupt/1,
     is_cancelled/1,
     is_overdue/1,
+    is_unstarted/1,
     return_unseen/2,
     grant/2,
     grant_records/2,
@@ -136,7 +140,7 @@
     ack_many/2,
     ack_batch/2,
     ack_large_batch/2,
-    nack/3,
+    nack/4,
     reject/3,
     postpone/3,
     extend/2,
@@ -260,8 +264,11 @@ flush_shard(_Producer, _ShardId) -> erlang:nif_error(not_loaded).
 -spec stop_if_named(reference(), binary()) -> ok.
 stop_if_named(_Producer, _Reason) -> erlang:nif_error(not_loaded).
 
--spec has_stopped(reference()) -> boolean().
-has_stopped(_Producer) -> erlang:nif_error(not_loaded).
+-spec check_running(reference()) -> ok | failed().
+check_running(_Producer) -> erlang:nif_error(not_loaded).
+
+-spec unconfirmed(reference()) -> [non_neg_integer()].
+unconfirmed(_Producer) -> erlang:nif_error(not_loaded).
 
 -spec producer_stream(reference()) -> binary().
 producer_stream(_Producer) -> erlang:nif_error(not_loaded).
@@ -295,6 +302,9 @@ interrupt(_Task) -> erlang:nif_error(not_loaded).
 
 -spec is_cancelled(reference()) -> boolean().
 is_cancelled(_Task) -> erlang:nif_error(not_loaded).
+
+-spec is_unstarted(reference()) -> boolean().
+is_unstarted(_Task) -> erlang:nif_error(not_loaded).
 
 -spec is_overdue(reference()) -> boolean().
 is_overdue(_Task) -> erlang:nif_error(not_loaded).
@@ -332,8 +342,8 @@ ack_batch(_Consumer, _Batch) -> erlang:nif_error(not_loaded).
 -spec ack_large_batch(reference(), reference()) -> ok | failed().
 ack_large_batch(_Consumer, _Batch) -> erlang:nif_error(not_loaded).
 
--spec nack(reference(), [#record_id{}] | reference(), non_neg_integer() | nil) -> ok | failed().
-nack(_Consumer, _Records, _DelayMs) -> erlang:nif_error(not_loaded).
+-spec nack(reference(), [#record_id{}] | reference(), non_neg_integer() | nil, binary()) -> ok | failed().
+nack(_Consumer, _Records, _DelayMs, _Reason) -> erlang:nif_error(not_loaded).
 
 -spec reject(reference(), [#record_id{}] | reference(), binary()) -> ok | failed().
 reject(_Consumer, _Records, _Reason) -> erlang:nif_error(not_loaded).

@@ -3,7 +3,11 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([parameters/1, is_keyword/1, to_map/1, required/2, of_process/3, warn_unknown/3, timeout/3]).
+-export([parameters/1, is_keyword/1, to_map/1, required/2, of_process/3, warn_unknown/3, timeout/3, close_ms/1]).
+
+-define(CLOSE_MS, 30000).
+%% About 24 days, which stands for `infinity'. Margins can be added to it within the limit of `receive'.
+-define(MAX_CLOSE_MS, 16#7FFFFFFF).
 
 %% Whether the term is a non-empty list of pairs whose keys are atoms or binaries.
 -spec is_keyword(term()) -> boolean().
@@ -27,11 +31,33 @@ required(Name, Options) ->
     end.
 
 %% Returns the options of a supervised process as a map, and warns about those that have no effect.
+%% The map always has `close_ms'.
 -spec of_process(module(), [atom()], term()) -> map().
 of_process(Module, Known, Given) ->
     Options = to_map(hstreamdb_secret:show(Given)),
     ok = warn_unknown(Module, Known ++ [options, when_refused, close_ms], Options),
-    maps:filter(fun(Name, Value) -> applies(Module, Name, Value) end, Options).
+    Applied = maps:filter(fun(Name, Value) -> applies(Module, Name, Value) end, Options),
+    Applied#{close_ms => close_ms(Applied)}.
+
+-spec close_ms(map()) -> non_neg_integer().
+close_ms(Options) ->
+    case milliseconds(maps:get(close_ms, Options, undefined)) of
+        error -> ?CLOSE_MS;
+        Ms -> Ms
+    end.
+
+milliseconds(infinity) ->
+    ?MAX_CLOSE_MS;
+milliseconds(Ms) when is_number(Ms), Ms >= 0 ->
+    min(ceil(Ms), ?MAX_CLOSE_MS);
+milliseconds(Text) when is_binary(Text); is_list(Text) ->
+    try
+        milliseconds(binary_to_integer(iolist_to_binary(Text)))
+    catch
+        error:badarg -> error
+    end;
+milliseconds(_Other) ->
+    error.
 
 applies(_Module, argument, _Value) ->
     true;
@@ -40,6 +66,11 @@ applies(_Module, _Name, Nothing) when Nothing =:= undefined; Nothing =:= nil; No
 applies(Module, when_refused, Value) when Value =/= wait, Value =/= stop ->
     ?LOG_WARNING("~s ignores the option when_refused, which takes wait or stop", [Module], #{domain => [hstreamdb]}),
     false;
+applies(Module, close_ms, Value) ->
+    IsValid = milliseconds(Value) =/= error,
+    _ = IsValid orelse
+        ?LOG_WARNING("~s ignores the option close_ms, which takes milliseconds or infinity", [Module], #{domain => [hstreamdb]}),
+    IsValid;
 applies(_Module, _Name, _Value) ->
     true.
 
@@ -73,6 +104,8 @@ timeout(Name, Options, Default) ->
 
 %% A keyword list has named parameters. A list of tagged values looks the same, and has positional ones.
 -spec parameters(term()) -> term().
+parameters(Nothing) when Nothing =:= undefined; Nothing =:= nil; Nothing =:= null ->
+    [];
 parameters(Given) ->
     case is_keyword(Given) andalso not lists:all(fun is_tagged/1, Given) of
         true -> to_map(Given);

@@ -4,7 +4,7 @@
 %% passes each call to an idle worker. The consumer's process owns the pool, and is linked to the workers.
 -module(hstreamdb_pool).
 
--export([concurrency/1, start/4, submit/3, notify/2, pass/2, handle_info/2, await_idle/1, decline_waiting/1, stop/1]).
+-export([concurrency/1, start/4, submit/3, notify/2, pass/2, handle_info/2, await_idle/1, decline_waiting/1, workers/1, stop/1]).
 -export_type([t/0]).
 
 %% The core's limit.
@@ -116,14 +116,22 @@ handle_info({'EXIT', Worker, Reason}, #pool{idle = Idle, workers = Workers} = Po
                 true ->
                     dispatch(Smaller);
                 false ->
-                    %% A worker that was killed from outside has not completed its task.
                     ok = hstreamdb_nif:stop_delivery(Consumer),
-                    ok = hstreamdb_nif:failed(Task, exiting, <<"its process is gone">>),
+                    ok = abandon(Task),
                     {stop, Reason, Smaller}
             end
     end;
 handle_info(_Message, _Pool) ->
     unknown.
+
+%% Completes the task of a worker that has exited. A call that was still in its mailbox does not count as an attempt.
+abandon(Task) ->
+    _ = hstreamdb_nif:is_unstarted(Task) andalso hstreamdb_nif:interrupt(Task),
+    hstreamdb_nif:failed(Task, exiting, <<"its process is gone">>).
+
+-spec workers(t() | undefined) -> #{pid() => term()}.
+workers(undefined) -> #{};
+workers(#pool{workers = Workers}) -> Workers.
 
 %% Waits for the busy workers of a consumer that has ended, because the exit of one may be the cause. The watchdog
 %% kills those whose handlers still run.

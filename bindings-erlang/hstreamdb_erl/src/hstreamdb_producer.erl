@@ -12,11 +12,13 @@
 %% process exits, it waits for the restart. Meanwhile a call waits for up to `delivery_timeout_ms', and then fails with
 %% `unavailable'. An invalid option ends the process.
 %%
-%% A producer with the option `name' stops at its first failure. The process opens it again after an append has returned
-%% an error, or exits with `when_refused => stop'. The caller must then repeat all records that were not acknowledged.
+%% A producer with the option `name' stops at its first failure. The process then opens it again, or exits with
+%% `when_refused => stop'. The caller must repeat all records that were not acknowledged. Until it has, a call with a
+%% higher number fails with `failed_precondition' and the key `missing_sequence', also after a restart of the process.
+%% A producer that a newer instance has fenced stays stopped. {@link reset/1} ends both states.
 -module(hstreamdb_producer).
 
--export([child_spec/1, start_link/1]).
+-export([child_spec/1, start_link/1, reset/1]).
 
 %% `close_ms' (default 30000) is the timeout for sending the remaining records. With
 %% `when_refused => stop' (default `wait'), the process exits with `{shutdown, Error}' after a non-retryable error, such
@@ -27,7 +29,7 @@
     stream := hstreamdb:text(),
     options => hstreamdb:options(),
     when_refused => wait | stop,
-    close_ms => non_neg_integer()
+    close_ms => timeout()
 }.
 
 -spec child_spec(options()) -> supervisor:child_spec().
@@ -39,10 +41,19 @@ child_spec(Given) ->
 start_link(Given) ->
     Options = hstreamdb_options:of_process(?MODULE, [name, client, stream], Given),
     [Name, Client, Stream] = [hstreamdb_options:required(Each, Options) || Each <- [name, client, stream]],
+    {Producing, CloseMs} = {maps:get(options, Options, #{}), maps:get(close_ms, Options)},
+    Key = fun() -> hstreamdb_succession:key(Name, Stream, Producing) end,
     hstreamdb_handle_owner:start_link(Name, #{
         needs => Client,
-        open => fun(Handle) -> hstreamdb:producer(Handle, Stream, maps:get(options, Options, #{})) end,
-        close => fun(Producer) -> hstreamdb:close_producer(Producer, maps:get(close_ms, Options, 30000)) end,
-        wait_ms => hstreamdb_options:timeout(delivery_timeout_ms, maps:get(options, Options, #{}), 120000),
+        open => fun(Handle) ->
+            hstreamdb_succession:open(Key(), Handle, fun() -> hstreamdb:producer(Handle, Stream, Producing) end, CloseMs)
+        end,
+        close => fun(Producer) -> hstreamdb_succession:close(Key(), Producer, CloseMs) end,
+        forget => fun() -> hstreamdb_succession:forget(Key()) end,
+        wait_ms => hstreamdb_options:timeout(delivery_timeout_ms, Producing, 120000),
         when_refused => maps:get(when_refused, Options, wait)
     }).
+
+%% @doc Opens a named producer again, and gives up the records that were not acknowledged. It fences any other instance.
+-spec reset(hstreamdb_names:name()) -> ok.
+reset(Name) -> hstreamdb_handle_owner:reset(Name).

@@ -3,23 +3,65 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([start/5, read/2, all/1, info/1, close/1, row/2]).
+-export([start/5, execute/3, read/2, all/1, info/1, close/1, row/2]).
 -export_type([t/0]).
+
+-define(OPTIONS, [native, on_warning, owner]).
 
 -record(rows, {handle :: reference(), on_warning :: fun((hstreamdb:query_warning()) -> term()), native :: term()}).
 -type t() :: #rows{}.
 
 -spec start(query | select, reference(), hstreamdb:text(), hstreamdb:parameters(), hstreamdb:options()) ->
     {ok, t()} | {error, hstreamdb:error()}.
-start(Call, Client, Sql, Parameters, Options) ->
-    case options([native, on_warning, owner], Options) of
+start(Call, Client, Sql, Given, Options) ->
+    Text = hstreamdb_term:text(Sql),
+    {Parameters, Misplaced} = split_parameters(Text, hstreamdb_options:parameters(Given)),
+    case options(?OPTIONS, maps:merge(Misplaced, hstreamdb_options:to_map(Options))) of
         {ok, [Native, OnWarning, Owner]} ->
-            Text = hstreamdb_term:text(Sql),
-            Started = hstreamdb_nif:query(Client, Text, hstreamdb_options:parameters(Parameters), is_native(Native), Call =:= select),
+            Started = hstreamdb_nif:query(Client, Text, Parameters, is_native(Native), Call =:= select),
             started(hstreamdb_reply:call(Started), OnWarning, Owner, Native);
         {error, _} = Error ->
             Error
     end.
+
+%% An option may stand among the named parameters, unless the statement has a placeholder with its name.
+split_parameters(Sql, Given) when is_map(Given), not is_map_key('__struct__', Given) ->
+    IsOption = fun(Name, Value) ->
+        is_valid(Name, Value) andalso re:run(Sql, ["[$:]", atom_to_list(Name), "\\b"], [caseless, {capture, none}]) =:= nomatch
+    end,
+    Options = maps:filter(IsOption, maps:with(?OPTIONS, Given)),
+    case maps:without(maps:keys(Options), Given) of
+        Rest when map_size(Rest) =:= 0, map_size(Options) > 0 -> {[], Options};
+        Rest -> {Rest, Options}
+    end;
+split_parameters(_Sql, Given) ->
+    {Given, #{}}.
+
+%% Runs a statement. In place of the options, it also takes a list of positional parameters.
+-spec execute(reference(), [{atom(), term()}], term()) -> {ok, [hstreamdb:row()]} | {error, hstreamdb:error()}.
+execute(Client, Placed, Given) ->
+    Options =
+        case hstreamdb_options:parameters(Given) of
+            [_ | _] = Positional -> #{params => Positional};
+            Named -> Named
+        end,
+    {[Params, Native], Others} = hstreamdb_core:split_options([params, native], Options),
+    Arguments = [{params, hstreamdb_options:parameters(Params)} || Params =/= undefined] ++ Placed,
+    case options([native], #{native => Native}) of
+        {ok, _} -> without_labels(hstreamdb_core:manage(Client, execute_query, Arguments, named, Others), Native);
+        {error, _} = Error -> Error
+    end.
+
+without_labels({ok, Rows}, Native) when Native =:= true; Native =:= elixir ->
+    Convert = fun(_Column, Stored) ->
+        case hstreamdb_hrecord:read_back(Stored) of
+            {ok, Value} -> hstreamdb_elixir:without_precision(Value);
+            error -> Stored
+        end
+    end,
+    converted({ok, [maps:map(Convert, Row) || Row <- Rows]}, Native);
+without_labels(Result, _Native) ->
+    Result.
 
 started({error, _} = Error, _OnWarning, _Owner, _Native) ->
     Error;

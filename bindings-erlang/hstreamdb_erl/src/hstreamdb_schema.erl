@@ -4,8 +4,9 @@
 -export([check/1, cast/4]).
 -export_type([language/0]).
 
-%% Decides how null and the values of `any' are decoded. Everything inside a struct is Elixir.
--type language() :: erlang | elixir.
+%% Decides how null and the values of `any' are decoded. Everything inside a struct is Elixir. `structs' is
+%% Elixir in which the types of native values, such as `decimal', give structs too.
+-type language() :: erlang | elixir | structs.
 
 -define(IS_NOTHING(Term), (Term =:= undefined orelse Term =:= nil orelse Term =:= null)).
 -define(LABELS, [
@@ -84,16 +85,25 @@ cast(encode, _Language, Path, any, Value) ->
     Value;
 cast(decode, erlang, _Path, any, Value) ->
     hstreamdb_elixir:without_precision(Value);
-cast(decode, elixir, _Path, any, Value) ->
+cast(decode, _Elixir, _Path, any, Value) ->
     hstreamdb_elixir:from_native(Value);
-cast(_Direction, erlang, _Path, {optional, _}, Nothing) when ?IS_NOTHING(Nothing) ->
-    undefined;
-cast(_Direction, elixir, _Path, {optional, _}, Nothing) when ?IS_NOTHING(Nothing) ->
-    nil;
+cast(decode, structs, Path, Tag, Value) when Tag =:= decimal; Tag =:= date; Tag =:= time; Tag =:= timestamp ->
+    case hstreamdb_elixir:from_native(cast(decode, elixir, Path, Tag, Value)) of
+        %% This keeps the stored precision.
+        #{'__struct__' := Module} -> cast(decode, elixir, Path, Module, Value);
+        Native -> Native
+    end;
+cast(Direction, Language, Path, {optional, Type}, Nothing) when ?IS_NOTHING(Nothing) ->
+    case Direction =:= encode andalso Nothing =/= nothing(Language) andalso has_atom(Type, Nothing) of
+        true -> cast(encode, Language, Path, Type, Nothing);
+        false -> nothing(Language)
+    end;
 cast(Direction, Language, Path, {optional, Type}, Value) ->
     cast(Direction, Language, Path, Type, Value);
-cast(_Direction, _Language, Path, _Type, Nothing) when ?IS_NOTHING(Nothing) ->
-    refuse(Path, "a value is required");
+%% `undefined' also stands for a missing field, so it is never the atom of an enum.
+cast(Direction, _Language, Path, Type, Nothing) when ?IS_NOTHING(Nothing) ->
+    Direction =:= encode andalso Nothing =/= undefined andalso has_atom(Type, Nothing) orelse refuse(Path, "a value is required"),
+    atom_to_binary(Nothing);
 cast(Direction, Language, Path, [Type], Items) when length(Items) >= 0 ->
     [cast(Direction, Language, [Index | Path], Type, Item) || {Index, Item} <- lists:enumerate(Items)];
 cast(Direction, Language, Path, {union, Members}, Value) ->
@@ -130,7 +140,13 @@ cast(Direction, _Language, Path, Type, Value) ->
 reason(Path, {Path, Reason}) -> ["; ", Reason];
 reason(_Path, {Where, Reason}) -> ["; ", describe(Where, Reason)].
 
-language(#{'__struct__' := _}, _Outer) -> elixir;
+nothing(erlang) -> undefined;
+nothing(_Elixir) -> nil.
+
+has_atom({enum, Atoms}, Atom) -> lists:member(Atom, Atoms);
+has_atom(_Type, _Atom) -> false.
+
+language(#{'__struct__' := _}, erlang) -> elixir;
 language(_Schema, Outer) -> Outer.
 
 decode_fields(Language, Path, [{'__struct__', _} = Struct | Types], Fields) ->
@@ -165,11 +181,19 @@ check_untyped(Path, #{} = Fields) ->
         (Name, Value) when is_binary(Name) -> check_untyped([Name | Path], Value);
         (Name, _Value) -> refuse_untyped(Path, io_lib:format("the key ~0tP would be read back as a binary", [Name, 5]))
     end,
-    maps:foreach(Field, Fields);
+    maps:foreach(Field, Fields),
+    check_label(Path, Fields);
 check_untyped(Path, Items) when length(Items) > 0 ->
     lists:foreach(fun({Index, Item}) -> check_untyped([Index | Path], Item) end, lists:enumerate(Items));
 check_untyped(_Path, _Value) ->
     ok.
+
+%% A label stands for its value. One with malformed content would lose its key.
+check_label(Path, Fields) ->
+    case map_size(Fields) =:= 1 andalso lists:member(hd(maps:keys(Fields)), ?LABELS) andalso hstreamdb_hrecord:read_back(Fields) of
+        {ok, Text} when is_binary(Text) -> refuse_untyped(Path, "a type label with this content would be read back as a binary");
+        _ -> ok
+    end.
 
 -spec refuse_untyped([term()], unicode:chardata()) -> no_return().
 refuse_untyped(Path, Reason) -> refuse(Path, [Reason, "; convert it, or declare a type instead of any"]).

@@ -26,6 +26,7 @@ stop_named(Id) ->
 -spec init(tree | named | shutdown) -> {ok, {supervisor:sup_flags(), [supervisor:child_spec()]}}.
 init(tree) ->
     ok = hstreamdb_names:create_table(),
+    ok = hstreamdb_succession:create_table(),
     [Named, Shutdown] = [
         #{id => Name, start => {supervisor, start_link, [{local, Name}, ?MODULE, Kind]}, type => supervisor}
      || {Name, Kind} <- [{?NAMED, named}, {?SHUTDOWN, shutdown}]

@@ -61,7 +61,7 @@ logger_metadata() ->
     end.
 
 with(true, Context, Function) ->
-    Token = hstreamdb_optional:call(otel_propagator_text_map, extract, [?PROPAGATOR, Context]),
+    Token = hstreamdb_optional:call(otel_propagator_text_map, extract, [?PROPAGATOR, lists:map(fun with_known_flags/1, Context)]),
     try
         Function()
     after
@@ -74,6 +74,12 @@ with(false, Context, Function) ->
     after
         erase(?CURRENT)
     end.
+
+%% opentelemetry_api 1.5.0 refuses any flag other than `sampled', such as the flag `random' that Python sets.
+with_known_flags({?PARENT, <<_Version:2/binary, Ids:51/binary, Flags:2/binary, _/binary>>}) ->
+    {?PARENT, <<"00", Ids/binary, $0, ($0 + binary_to_integer(Flags, 16) band 1)>>};
+with_known_flags(Other) ->
+    Other.
 
 %% Returns the attribute `traceparent' of a record, if it is valid.
 -spec traceparent(hstreamdb:record()) -> binary() | undefined.

@@ -40,9 +40,12 @@ encode(Members, Value, IsRecord, Cast) ->
             Results = [{Member, Cast(encode, Member, Value)} || Member <- Members, module(Member) =:= none],
             case [{Member, Stored} || {Member, {ok, Stored}} <- Results] of
                 [] -> no_member(Results);
-                Fitting -> read_back(Members, Fitting, Value, Cast)
+                Fitting -> read_back(Members, Fitting ++ labelled(Fitting), Value, Cast)
             end
     end.
+
+%% Without its label, a whole float is read as an integer.
+labelled(Forms) -> [{float, #{<<"$numberDouble">> => float_to_binary(Float, [short])}} || {float, Float} <- Forms].
 
 no_member(Results) -> {no_member, [Failure || {_Member, {error, Failure}} <- Results]}.
 
@@ -53,7 +56,8 @@ read_back(Members, Forms, Value, Cast) ->
         {Stored, decode(Members, Read, Cast), Cast(decode, Member, Read)}
      || {Member, Stored} <- Forms, {ok, Read} <- [hstreamdb_hrecord:read_back(Stored)]
     ],
-    Equal = [Stored || {Stored, AsUnion, _} <- Readings, AsUnion == {ok, Value}],
+    Same = [Stored || {Stored, AsUnion, _} <- Readings, AsUnion =:= {ok, Value}],
+    Equal = Same ++ [Stored || {Stored, AsUnion, _} <- Readings, AsUnion == {ok, Value}],
     IsConverted = not lists:any(fun({_, _, AsMember}) -> AsMember == {ok, Value} end, Readings),
     case Equal ++ [Stored || IsConverted, {Stored, {ok, _} = AsUnion, AsMember} <- Readings, AsUnion == AsMember] of
         [Stored | _] -> {ok, Stored};

@@ -15,12 +15,14 @@ broadway_test_() ->
             {"records do not time out in the pipeline", fun extended/1},
             {"draining keeps acknowledging, and returns the records that were not emitted", fun drained/1},
             {"the demand survives a restart of the client", fun restarted/1},
+            {"a record is alone in the pipeline on its last attempt", fun isolated/1},
+            {"a failure keeps its delay, and the default does not spin", fun delayed/1},
             {"an invalid option ends the producer", fun refused/1}
         ])}.
 
 %% The tests need no Hex package, so this defines the struct.
 load_message() ->
-    Empty = #{'__struct__' => ?MESSAGE, data => nil, metadata => #{}, acknowledger => nil, status => ok},
+    Empty = #{'__struct__' => ?MESSAGE, data => nil, metadata => #{}, acknowledger => nil, status => ok, batch_mode => bulk},
     Function = {function, 1, '__struct__', 0, [{clause, 1, [], [], [erl_parse:abstract(Empty)]}]},
     {ok, _, Code} = compile:forms([{attribute, 1, module, ?MESSAGE}, {attribute, 1, export, [{'__struct__', 0}]}, Function]),
     {module, _} = code:load_binary(?MESSAGE, "", Code).
@@ -130,3 +132,35 @@ refused(Url) ->
     Queue = new(Url, #{}),
     ?assertMatch({stop, {shutdown, #{kind := invalid_argument}}, _}, step(start(Queue, [{options, [{prefech_bytes, 1}]}], 1))),
     finish(Queue).
+
+isolated(Url) ->
+    Queue = new(Url, #{max_deliveries => 2}),
+    append(Queue, [<<Letter>> || Letter <- "abc"]),
+    {First, Running} = take(3, start(Queue, [], 100)),
+    ack([Message#{status := {failed, <<"batch">>}} || Message <- First]),
+    Alone = fun(_, State) ->
+        {[#{batch_mode := flush, data := Data} = Message], Next} = take(1, State),
+        {noreply, [], Waiting} = hstreamdb_broadway:handle_info({hstreamdb_broadway, tick}, Next),
+        ack([Message#{status := maps:get(Data, #{<<"b">> => {failed, <<"bad">>}}, ok)}]),
+        Waiting
+    end,
+    Last = lists:foldl(Alone, Running, First),
+    ?assertEqual([{<<"b">>, <<"bad">>}], dead_letters(Queue, 1)),
+    stop(Queue, Last).
+
+delayed(Url) ->
+    Queue = new(Url, #{max_deliveries => 0, dead_letter_stream => undefined}),
+    ?assertError({wrong_option, on_failure, _, _}, start(Queue, [{on_failure, {nack, 100000000}}], 1)),
+    append(Queue, [<<Letter>> || Letter <- "abc"]),
+    {[A, B, C], Running} = take(3, start(Queue, [{options, [{lease_ms, 0}]}], 100)),
+    Begun = erlang:monotonic_time(millisecond),
+    ack([failed(A, {failed, x}, {postpone, 60000}), failed(B, {failed, x}, reject)]),
+    Fail = fun(Count, {Message, State}) ->
+        ack([Message#{status := {failed, x}}]),
+        {[Again], Next} = take(1, State),
+        ?assertEqual([{<<"c">>, Count}], counts([Again])),
+        {Again, Next}
+    end,
+    {_, Last} = lists:foldl(Fail, {C, Running}, [2, 3, 4]),
+    ?assert(erlang:monotonic_time(millisecond) - Begun >= 600),
+    stop(Queue, Last).

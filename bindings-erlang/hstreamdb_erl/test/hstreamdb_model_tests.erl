@@ -31,7 +31,7 @@ generated_models_test_() ->
 
 round_trip(Schema, Null) ->
     Codec = maps:get(Null, #{undefined => Schema, nil => {elixir, Schema}}),
-    Value = hstreamdb_models:value(Schema, Null),
+    Value = hstreamdb_models:value(maps:get(Null, #{undefined => Schema, nil => with_structs(Schema)}), Null),
     ok = hstreamdb_codec:check(Codec, encode),
     case hstreamdb_codec:encode(Codec, Value) of
         {ok, {hrecord, Payload}} ->
@@ -42,6 +42,19 @@ round_trip(Schema, Null) ->
             assert_refused("another member of the union", Error),
             refused
     end.
+
+with_structs(#{} = Schema) -> maps:map(fun(_Name, Type) -> with_structs(Type) end, Schema);
+with_structs(Types) when is_list(Types) -> lists:map(fun with_structs/1, Types);
+with_structs({Tag, Inner}) when Tag =/= enum -> {Tag, with_structs(Inner)};
+with_structs(Type) ->
+    maps:get(Type, #{decimal => 'Elixir.Decimal', date => 'Elixir.Date', time => 'Elixir.Time', timestamp => 'Elixir.DateTime'}, Type).
+
+values_keep_their_type_test() ->
+    Numbers = [{{union, Members}, N} || Members <- [[float, integer], [integer, float]], N <- [2, 2.0, 2.5, 1.0e20, 1 bsl 70]],
+    [
+        ?assertEqual({ok, #{v => Value}}, read_as(#{v => Value}, #{v => Type}, #{v => Type}))
+     || {Type, Value} <- Numbers ++ [{{optional, {enum, [null, a]}}, Atom} || Atom <- [null, undefined, a]] ++ [{{enum, [nil]}, nil}]
+    ].
 
 event_types_test() ->
     Union = {union, [?CREATED, ?REFUNDED]},
@@ -77,6 +90,7 @@ lost_values_are_refused_test() ->
             {#{id => integer}, (?CREATED)#{id := 7}, "would be read back as a map"},
             {any, [paid], "an atom"},
             {any, #{name => 1}, "the key name"},
+            {any, #{<<"$date">> => <<"x">>}, "a type label"},
             {any, 1 bsl 64, "beyond 64 bits"},
             {{union, [string, uuid, {enum, [new]}]}, new, "another member"}
         ]
@@ -112,6 +126,8 @@ server_test_() ->
     hstreamdb_queue:suite([
         {"every form that a read returns is a valid field and parameter", fun returned_forms/1},
         {"a NaiveDateTime finds a stored one", fun naive/1},
+        {"a nested struct finds itself", fun nested_struct/1},
+        {"options and parameters work in each other's place", fun misplaced/1},
         {"a changed value is encoded, and a changed payload is kept", fun changed/1},
         {"options and named parameters can be keyword lists", fun keywords/1}
     ]).
@@ -187,3 +203,25 @@ keywords(Url) ->
     ?assertEqual({ok, [#{<<"a">> => Day}]}, hstreamdb:query_all(Client, "SELECT $1 AS a", [Day], [{native, true}])),
     ?assertEqual(#{a => [#{b => 1}], c => "text"}, hstreamdb_term:json([{a, [[{b, 1}]]}, {c, "text"}])),
     ok = hstreamdb:close(Client).
+
+nested_struct(Url) ->
+    #{client := Client, name := Name} = Queue = new(Url, #{}),
+    Events = [(?CREATED)#{id := 7}],
+    {ok, _} = hstreamdb:append_many(Client, Name, [{"", #{events => Events}}], #{codec => #{events => [?CREATED]}}),
+    ?assertMatch({ok, [_]}, hstreamdb:select_all(Client, ["SELECT 1 AS n FROM `", Name, "` WHERE events = $1"], [Events])),
+    finish(Queue).
+
+misplaced(Url) ->
+    #{client := Client, name := Name} = Queue = new(Url, #{}),
+    Select = fun(Sql, Given) -> hstreamdb:select_all(Client, ["SELECT ", Sql, " AS a"], Given) end,
+    ?assertEqual({ok, [#{<<"a">> => nil}]}, Select("NULL", [{native, elixir}])),
+    ?assertEqual({ok, [#{<<"a">> => ?AT}]}, Select("$at", #{at => ?AT, native => true})),
+    ?assertEqual({ok, [#{<<"a">> => true}]}, Select("$native", #{native => true})),
+    ?assertEqual({ok, [#{<<"a">> => 1}]}, Select("1", nil)),
+    {ok, _} = hstreamdb:execute_query(Client, ["INSERT INTO `", Name, "` (a) VALUES ($1)"], [5]),
+    ?assertEqual([{ok, #{<<"a">> => 5}}], lists:map(fun hstreamdb:value/1, read(Queue, Name, 1))),
+    Day = hstreamdb:execute_query(Client, "SELECT DATE '2026-01-31' AS a, 7 AS b", [{native, true}, {params, nil}]),
+    ?assertEqual({ok, [#{<<"SELECTVIEW">> => #{<<"a">> => {date, {2026, 1, 31}}, <<"b">> => 7}}]}, Day),
+    {ok, Producer} = hstreamdb:producer(Client, Name),
+    ?assertMatch({ok, [_]}, hstreamdb:append_many(Producer, [{"k", "x"}], [])),
+    finish(Queue).

@@ -11,7 +11,6 @@ recovery_test_() ->
         {"names work at once, and while their processes restart", fun at_once/1},
         {"a call fails after its timeout, with the reason", fun not_ready/1},
         {"a handler that waits for a name does not delay a stop", fun cancelled/1},
-        {"a named producer is opened again after it has reported a failure", fun reopened/1},
         {"invalid options and a closed client end the process", fun hopeless/1},
         {"ignored options get a warning", fun ignored/1},
         {"the upstream API keeps its timeouts while the producer opens", fun upstream/1},
@@ -107,26 +106,6 @@ cancelled(Url) ->
     await(call),
     [ok = gen_server:stop(Each) || Each <- [Process, Producer]],
     ?assertMatch({error, #{kind := unavailable}}, await(result)),
-    finish(Queue).
-
-reopened(Url) ->
-    process_flag(trap_exit, true),
-    #{client := Client, name := Name} = Queue = new(Url, #{}),
-    Options = #{name => job, client => Client, stream => Name, options => #{name => "job"}},
-    {ok, Process} = hstreamdb_producer:start_link(Options),
-    Append = fun(Sequence) -> hstreamdb:append_with_sequence(job, "k", <<Sequence>>, Sequence) end,
-    Fence = fun() -> {ok, _} = hstreamdb:producer(Client, Name, #{name => "job"}) end,
-    {ok, _} = Append(1),
-    Fence(),
-    ?assertMatch({error, #{kind := failed_precondition}}, Append(2)),
-    ?assertMatch([{ok, _}, {ok, _}], [Append(1), Append(2)]),
-    ?assertMatch([#{payload := <<1>>}, #{payload := <<2>>}], read(Queue, Name, 2)),
-    ok = gen_server:stop(Process),
-    {ok, Strict} = hstreamdb_producer:start_link(Options#{when_refused => stop}),
-    {ok, _} = Append(3),
-    Fence(),
-    {error, _} = Append(4),
-    ?assertMatch({shutdown, #{kind := failed_precondition}}, exit_reason(Strict)),
     finish(Queue).
 
 hopeless(Url) ->

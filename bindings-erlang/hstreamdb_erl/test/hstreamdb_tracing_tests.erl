@@ -105,6 +105,16 @@ opentelemetry(Url) ->
         end),
         ?assertEqual([?CONTEXT, Other, ?CONTEXT, #{}], [await(context) || _ <- lists:seq(1, 4)]),
         ?assertEqual([true, true, true, false], [await(logged) || _ <- lists:seq(1, 4)]),
+        <<Ids:53/binary, "01">> = ?PARENT,
+        [
+            ?assertEqual(
+                [{<<"traceparent">>, <<Ids/binary, Known/binary>>}],
+                hstreamdb_broadway:with_trace(#{metadata => #{attributes => #{<<"traceparent">> => <<Ids/binary, Flags/binary>>}}}, fun() ->
+                    get(otel)
+                end)
+            )
+         || {Flags, Known} <- [{<<"03">>, <<"01">>}, {<<"02">>, <<"00">>}]
+        ],
         finish(Queue)
     end).
 

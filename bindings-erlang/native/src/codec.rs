@@ -4,7 +4,8 @@ use crate::{
     binaries::{Names, binary_term},
     budget::Budget,
     errors::error_term,
-    row_values::{native_term, tags},
+    row_values::native_term,
+    tags,
     typed_encoder::{Refusal, encode_typed},
 };
 use hstreamdb::{

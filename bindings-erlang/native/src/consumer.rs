@@ -356,10 +356,12 @@ fn nack<'a>(
     consumer: ResourceArc<ConsumerResource>,
     records: Term<'a>,
     delay_ms: Option<u64>,
+    reason: &str,
 ) -> NifResult<Term<'a>> {
     let batch = batch_of(records)?;
     Ok(with_consumer(env, &consumer, |consumer| {
-        batch.acker(consumer).nack(&batch.ids, delay_ms.map(Duration::from_millis))
+        let delay = delay_ms.map(Duration::from_millis);
+        bindings::nack_with_reason(&batch.acker(consumer), &batch.ids, delay, reason)
     }))
 }
 

@@ -32,7 +32,9 @@ mod row_values;
 mod rows;
 mod run;
 mod scalars;
+mod tags;
 mod typed_encoder;
+mod unconfirmed;
 mod value;
 mod watchdog;
 

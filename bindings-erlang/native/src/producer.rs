@@ -10,6 +10,7 @@ use crate::{
     records::{batch_from, with_plain_records},
     reply::{Reply, ok, start},
     report::{batch, close, fields_term},
+    unconfirmed::Unconfirmed,
 };
 use hstreamdb::{
     AppendOutcome, Completion, Error, ErrorKind, Posted, Producer,
@@ -35,6 +36,7 @@ pub struct ProducerResource {
     results: Option<ListenerSender>,
     /// Number of large appends in progress, which hold the producer's lock for a long time.
     large: AtomicUsize,
+    unconfirmed: Unconfirmed,
 }
 
 #[rustler::resource_impl]
@@ -88,7 +90,12 @@ fn producer<'a>(
         set_all(builder, options, |builder, name, value| builder.set(name, value))?.build().await
     };
     start(env, build, |env, producer| {
-        let resource = ProducerResource { producer, results, large: AtomicUsize::new(0) };
+        let resource = ProducerResource {
+            producer,
+            results,
+            large: AtomicUsize::new(0),
+            unconfirmed: Unconfirmed::default(),
+        };
         (atoms::ok(), ResourceArc::new(resource)).encode(env)
     })
 }
@@ -147,12 +154,22 @@ fn append_converted<'a>(
     sequences: Vec<u64>,
     asks: bool,
 ) -> Term<'a> {
-    match batch_from(records).map(|batch| batch.with_sequences(sequences)) {
-        Ok(batch) => {
-            producer.post_large(|| post(env, asks, |done| post_batch(&producer.producer, batch, done)))
-        }
-        Err(error) => error_term(env, &error),
-    }
+    let batch = match batch_from(records) {
+        Ok(batch) => batch,
+        Err(error) => return error_term(env, &error),
+    };
+    // A stopped producer refuses the records. Tracking them would take unbounded memory.
+    let is_tracked = !sequences.is_empty() && bindings::check_running(&producer.producer).is_ok();
+    let tracked = is_tracked.then(|| sequences.clone());
+    producer.post_large(|| {
+        post(env, asks, |done| {
+            let done = match tracked {
+                Some(numbers) => producer.unconfirmed.track(numbers, done),
+                None => done,
+            };
+            post_batch(&producer.producer, batch.with_sequences(sequences), done)
+        })
+    })
 }
 
 fn post<'a>(env: Env<'a>, asks: bool, post: impl FnOnce(Completion) -> Posted) -> Term<'a> {
@@ -305,10 +322,16 @@ fn stop_if_named(env: Env<'_>, producer: ResourceArc<ProducerResource>, reason: 
     rustler::types::atom::ok().encode(env)
 }
 
-/// Returns whether a named producer has stopped after a failure.
+/// Returns `ok`, or the error of a named producer that has stopped after a failure.
 #[rustler::nif]
-fn has_stopped(producer: ResourceArc<ProducerResource>) -> bool {
-    bindings::has_stopped(&producer.producer)
+fn check_running(env: Env<'_>, producer: ResourceArc<ProducerResource>) -> Term<'_> {
+    bindings::check_running(&producer.producer).map_or_else(|error| error_term(env, &error), |()| ok(env, ()))
+}
+
+/// Returns the sequence numbers of the records that are pending or have failed.
+#[rustler::nif(schedule = "DirtyCpu")]
+fn unconfirmed(producer: ResourceArc<ProducerResource>) -> Vec<u64> {
+    producer.unconfirmed.numbers()
 }
 
 #[rustler::nif]

@@ -3,6 +3,7 @@
 use crate::{
     binaries::{Names, binary_term},
     maps::map,
+    tags,
     value::json_term,
 };
 use hstreamdb::{
@@ -10,11 +11,6 @@ use hstreamdb::{
     bindings::chrono::{Datelike as _, NaiveDate, NaiveTime, Timelike as _},
 };
 use rustler::{Encoder, Env, Term};
-
-/// The tags of the values that JSON lacks.
-pub mod tags {
-    rustler::atoms! { date, time, timestamp, interval, decimal, bytes }
-}
 
 pub fn plain_term<'a>(env: Env<'a>, names: &mut Names<'a>, row: Row) -> Term<'a> {
     map(env, row.into_iter().map(|(name, value)| (names.term(name), json_term(env, value))))

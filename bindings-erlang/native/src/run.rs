@@ -249,6 +249,12 @@ fn admit(env: Env<'_>, task: ResourceArc<Task>) -> bool {
     false
 }
 
+/// Returns whether no process has begun the call.
+#[rustler::nif]
+fn is_unstarted(task: ResourceArc<Task>) -> bool {
+    matches!(*task.progress.lock(), Progress::Sent)
+}
+
 /// Returns whether the handler should give up its work.
 #[rustler::nif]
 fn is_cancelled(task: ResourceArc<Task>) -> bool {

@@ -1,6 +1,6 @@
 //! Converts the terms of values that JSON lacks: tagged tuples, large integers, and Elixir's times and decimals.
 
-use crate::{digits::integer_digits, elixir::Scalar, row_values::tags};
+use crate::{digits::integer_digits, elixir::Scalar, tags};
 use hstreamdb::{
     Interval, SqlValue,
     bindings::{

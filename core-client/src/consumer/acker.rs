@@ -92,7 +92,16 @@ impl Acker {
     /// # Errors
     /// As for [`Consumer::nack`](super::Consumer::nack).
     pub fn nack(&self, ids: &[RecordId], delay: Option<Duration>) -> Result<()> {
-        self.call("nack", ids, |shared| shared.nack(ids, self.delivery, delay, ""))
+        self.nack_with_reason(ids, delay, "")
+    }
+
+    pub(crate) fn nack_with_reason(
+        &self,
+        ids: &[RecordId],
+        delay: Option<Duration>,
+        reason: &str,
+    ) -> Result<()> {
+        self.call("nack", ids, |shared| shared.nack(ids, self.delivery, delay, reason))
     }
 
     /// Moves records to the dead-letter stream, like [`Consumer::reject`](super::Consumer::reject).

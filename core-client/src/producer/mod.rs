@@ -287,9 +287,9 @@ impl Producer {
         self.shared().flow.wait_for_posts().await;
     }
 
-    /// Returns whether a named producer has stopped after a failure.
-    pub(crate) fn has_stopped(&self) -> bool {
-        self.shared().instance.as_ref().is_some_and(|instance| instance.check_running().is_err())
+    /// Returns the error for new records if a named producer has stopped after a failure.
+    pub(crate) fn check_instance(&self) -> Result<()> {
+        self.shared().instance.as_ref().map(|instance| instance.check_running()).transpose().map(drop)
     }
 
     /// Stops a named producer because valid records were refused.
