@@ -97,10 +97,6 @@ fn array_of<'a>(items: impl Iterator<Item = Term<'a>>, depth: usize) -> Converte
 fn object_of(map: Term<'_>, depth: usize) -> Converted {
     let mut fields = Vec::new();
     for (key, value) in MapIterator::new(map).into_iter().flatten() {
-        // A codec stores a struct without its name.
-        if key.atom_to_string().is_ok_and(|name| name == "__struct__") {
-            continue;
-        }
         let (name, value) = field_of(key, value, depth);
         let value = value.map_err(|(path, reason)| (path.in_field(&name), reason))?;
         fields.push((name, value));

@@ -8,7 +8,7 @@ use super::peer::untyped_client;
 use super::push_query::push_query;
 use super::select::select;
 use super::service::Api;
-use super::{audit, connector, connector_inspection, stream, statement, streaming_read};
+use super::{audit, connector, connector_inspection, statement, stream, streaming_read};
 use crate::cluster::ownership::Kind;
 use crate::node::access::Access;
 use futures::stream::BoxStream;

@@ -38,12 +38,21 @@ fn stands_for(parameter: &Value<'_>, stored: &Value<'_>) -> bool {
         (Value::Text(text), Value::Bytes(_)) => *text == stored.to_text(),
         (Value::Text(digits), Value::Json(_)) => stored.oversized_decimal() == Some(digits),
         (Value::Decimal(_), Value::Text(_)) => stands_for(stored, parameter),
-        (Value::Json(one), Value::Json(other)) if parameter.oversized_decimal().is_none() => {
-            // The elements of an object are its names and values.
-            let (mut given, mut found) = (json::elements(one), json::elements(other));
-            one.get(..1) == other.get(..1)
-                && given.all(|element| found.next().is_some_and(|other| inner(element, other)))
+        (Value::Json(one), Value::Json(other)) if one.starts_with('[') && other.starts_with('[') => {
+            let mut found = json::elements(other);
+            json::elements(one).all(|element| found.next().is_some_and(|other| inner(element, other)))
                 && found.next().is_none()
+        }
+        (Value::Json(one), Value::Json(other))
+            if one.starts_with('{') && other.starts_with('{') && parameter.oversized_decimal().is_none() =>
+        {
+            // An Elixir struct has this field as a parameter and in a plain record, but a codec does not store it.
+            let is_compared = |name: &str| name != "__struct__" || json::field(other, name).is_some();
+            let mut found = json::fields(other);
+            let mut given = json::fields(one).filter(|(name, _)| is_compared(name));
+            given.all(|(name, value)| {
+                found.next().is_some_and(|field| field.0 == name && inner(value, field.1))
+            }) && found.next().is_none()
         }
         _ => !parameter.is_null() && !stored.is_null() && parameter.is(stored) == Ok(true),
     }
