@@ -16,8 +16,8 @@ from typing import Iterator, NamedTuple
 PURE = set(
     """
     Err Ok Some ack_timeout advice as_deref as_ref as_str borrow definition display elapsed format from_millis get
-    id_to_binary is_empty is_err is_none is_ok is_some len map name ptr_eq repeat resource server stream to_string
-    unwrap_or unwrap_or_default url version
+    id_to_binary is_empty is_err is_none is_ok is_some len length map name ptr_eq repeat resource server stream
+    subscription to_string unwrap_or unwrap_or_default url version
     """.split()
 )
 
