@@ -10,8 +10,9 @@ use hstream_server::auth::Tokens;
 use hstream_server::node::NodeConfig;
 use hstreamdb_proto::api::*;
 use hstreamdb_proto::extension::{
-    APPEND_BATCHES, AppendBatchesRequest, OPEN_PRODUCER, OpenProducerRequest, PUSH_QUERY, PushQueryRequest,
-    READ_SHARDS, ReadShardsRequest, SELECT, SelectRequest, ShardBatch,
+    APPEND_BATCHES, AppendBatchesRequest, EXECUTE_WITH_PARAMETERS, ExecuteWithParametersRequest,
+    OPEN_PRODUCER, OpenProducerRequest, PUSH_QUERY, PushQueryRequest, READ_SHARDS, ReadShardsRequest, SELECT,
+    SelectRequest, ShardBatch,
 };
 use prost::Message as _;
 use prost_reflect::{
@@ -203,9 +204,10 @@ async fn rpcs_neither_reveal_nor_change_a_forbidden_stream() {
     let (guest, stranger) = (Caller::new(&node, GUEST).await, Caller::new(&node, "Basic wrong").await);
     let pool = DescriptorPool::decode(hstreamdb_proto::internal::PUBLIC_DESCRIPTORS).unwrap();
     let services = pool.services().flat_map(|service| service.methods().collect::<Vec<_>>());
-    // The streaming extensions need valid requests, which follow below.
+    // The streaming extensions and statements with parameters need valid requests, which follow below.
     let mut calls: Vec<(String, Bytes)> = services
         .filter(|method| method.parent_service().name() == "HStreamApi" || !method.is_server_streaming())
+        .filter(|method| method.name() != "ExecuteWithParameters")
         .map(|method| {
             let message = about(&method.input(), shard, 0);
             (
@@ -224,6 +226,13 @@ async fn rpcs_neither_reveal_nor_change_a_forbidden_stream() {
     calls.push((PUSH_QUERY.into(), push.encode_to_vec().into()));
     let select = SelectRequest { sql: push.select, ..Default::default() };
     calls.push((SELECT.into(), select.encode_to_vec().into()));
+    let (sql, parameters) = ("INSERT INTO \"private-stream\" (n) VALUES ($1)".into(), "[1]".into());
+    let insert: Bytes = ExecuteWithParametersRequest { sql, parameters }.encode_to_vec().into();
+    assert_eq!(
+        guest.call(EXECUTE_WITH_PARAMETERS, insert.clone()).await.unwrap_err().code(),
+        Code::PermissionDenied
+    );
+    calls.push((EXECUTE_WITH_PARAMETERS.into(), insert));
     let (stream_name, producer_name) = ("private-stream".into(), "job".into());
     let open: Bytes = OpenProducerRequest { stream_name, producer_name, instance: 1 }.encode_to_vec().into();
     assert_eq!(guest.call(OPEN_PRODUCER, open.clone()).await.unwrap_err().code(), Code::PermissionDenied);

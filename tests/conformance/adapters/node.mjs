@@ -82,11 +82,12 @@ const commands = {
   },
   last_sequence: async () => ({ sequence: String(producer.lastSequence ?? 'none') }),
   integer: async ({ stream, number }) => {
-    const id = await producer.append({ n: Number(number) })
+    const id = await producer.append({ n: BigInt(Number(number)) === BigInt(number) ? Number(number) : BigInt(number) })
     const reader = await client.singleShardReader(stream, { from: id })
     const [record] = (await reader.nextBatch()).records
     await reader.close()
-    return { number: String(BigInt(record.json().n)) }
+    const { n } = record.json()
+    return { number: n.$numberLong ?? String(BigInt(n)) }
   },
   close_producer: async ({ records, timeout_ms }) => {
     const appended = appendMany(records).then(

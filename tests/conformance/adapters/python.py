@@ -182,7 +182,8 @@ class Adapter:
         reader = await self.client.single_shard_reader(stream, **{"from": id})
         batch = await reader.next_batch()
         await reader.close()
-        return {"number": json.dumps(batch.values()[0]["n"])}
+        read = batch.values()[0]["n"]
+        return {"number": read["$numberLong"] if isinstance(read, dict) else json.dumps(read)}
 
     async def close_producer(self, records, timeout_ms):
         appended = asyncio.ensure_future(self.append_many(records))

@@ -10,7 +10,7 @@ pub const BROKEN: &[(Fault, &str)] = &[
     (Fault::Duplicate, "compressed batches come back"),
     (Fault::ForgetAppends, "empty, binary and non-ASCII contents come back"),
     (Fault::ForgetAppends, "integers of 64 bits come back with all their digits"),
-    (Fault::ForgetAppends, "an integer that a record would change is refused"),
+    (Fault::ForgetAppends, "an integer that a double would round comes back exactly"),
     (Fault::WrongErrors, "errors carry kind and code"),
     (Fault::DropAcks, "acknowledged records are not delivered again"),
     (

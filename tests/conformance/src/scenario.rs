@@ -112,9 +112,6 @@ pub enum Step {
     Integer {
         /// The integer as a decimal string.
         number: String,
-        /// Expected error instead of the record.
-        #[serde(default)]
-        error: Option<ExpectedError>,
     },
     /// Starts an append without waiting. [`Step::Await`] waits for it.
     StartAppend {

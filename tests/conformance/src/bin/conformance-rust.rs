@@ -7,7 +7,7 @@ use hstreamdb::{
     OptionValue, Parameters, PolledReader, PolledReaderBuilder, Producer, ProducerBuilder, Reader,
     ReaderBuilder, ReceivedBatch, ReceivedRecord, Record, RecordBatch, RecordId, Rows, RunOptions, Serde,
 };
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use std::{
     collections::HashMap,
     sync::atomic::{AtomicUsize, Ordering},
@@ -256,13 +256,14 @@ impl Adapter {
 
     async fn integer(&self, command: &Value) -> Result<Value, Error> {
         let producer = self.producer.clone().ok_or_else(|| missing("producer"))?;
-        let record = Record::hrecord_json(&format!(r#"{{"n":{}}}"#, text(command, "number")))?;
+        let number: i64 = text(command, "number").parse().map_err(|_| missing("number"))?;
+        let record = Record::hrecord(&hstreamdb::HRecord::from_serialize(&json!({ "n": number }))?);
         let id = producer.append(record).await?.await?;
         let reader = self.client()?.single_shard_reader(text(command, "stream")).from(Offset::Record(id));
         let reader = reader.open().await?;
         let batch = reader.next_batch().await?.ok_or_else(|| missing("batch"))?;
         reader.close();
-        let fields: Map<String, Value> =
+        let fields: HashMap<String, i64> =
             batch.decoded()?.first().ok_or_else(|| missing("record"))?.deserialize()?;
         Ok(json!({ "number": fields["n"].to_string() }))
     }

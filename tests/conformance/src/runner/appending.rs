@@ -54,17 +54,14 @@ impl Run {
         self.append(records, false, None).await
     }
 
-    pub(super) async fn integer(&mut self, number: &str, error: Option<&ExpectedError>) -> Result<()> {
+    pub(super) async fn integer(&mut self, number: &str) -> Result<()> {
         let command = json!({ "do": "integer", "stream": STREAM, "number": number });
         self.adapter.send(&command).await?;
         let answer = self.adapter.answer().await?;
-        let Some(expected) = error else {
-            let ok = answer.map_err(|failure| anyhow!("append failed: {}", failure.message))?;
-            let read = ok.get("number").and_then(Value::as_str).context("no number")?;
-            ensure!(read == number, "{number} came back as {read}");
-            return Ok(());
-        };
-        expect::failed(answer, expected)
+        let ok = answer.map_err(|failure| anyhow!("append failed: {}", failure.message))?;
+        let read = ok.get("number").and_then(Value::as_str).context("no number")?;
+        ensure!(read == number, "{number} came back as {read}");
+        Ok(())
     }
 
     pub(super) async fn start_append(&mut self, records: Vec<(String, Vec<u8>)>) -> Result<()> {

@@ -96,7 +96,7 @@ impl Run {
                 self.append(records, *unrelated, error.as_ref()).await?;
             }
             Step::AppendExactly { records } => self.append_exactly(records).await?,
-            Step::Integer { number, error } => self.integer(number, error.as_ref()).await?,
+            Step::Integer { number } => self.integer(number).await?,
             Step::StartAppend { records, keys } => {
                 let records = self.numbered(*records, *keys, 0);
                 self.start_append(records).await?;
