@@ -28,11 +28,13 @@ thread_local! {
 }
 
 /// Returns this thread's encoder, or a new one. [`finish`] gives it back.
+#[inline]
 pub fn take_encoder() -> Box<StructEncoder> {
     ENCODER.take().unwrap_or_default()
 }
 
 /// Passes the encoder's complete payload to `take`, and keeps the encoder for the next record.
+#[inline]
 pub fn finish<R>(encoder: Box<StructEncoder>, take: impl FnOnce(&[u8]) -> R) -> R {
     let payload = encoder.finish();
     let (size, taken) = (payload.len(), take(payload));

@@ -28,6 +28,7 @@ fn look_up() -> Option<AsUtf8AndSize> {
 }
 
 /// Returns the text of a string. Raises `UnicodeEncodeError` if it has half a surrogate pair.
+#[inline(always)]
 pub fn of<'a>(text: &'a Bound<'_, PyString>) -> PyResult<Cow<'a, str>> {
     let Some(as_utf8_and_size) = *AS_UTF8_AND_SIZE else {
         return text.to_cow();

@@ -23,6 +23,7 @@ fn generated(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
     // The stubs are hidden, because each new RPC would break implementations of the server trait.
     ours()
         .extern_path(".hstream.management", "crate::management")
+        .message_attribute("hstream.extension.ExecuteWithParametersRequest", "#[doc(hidden)]")
         .client_mod_attribute("hstream.extension", "#[doc(hidden)]")
         .server_mod_attribute("hstream.extension", "#[doc(hidden)]")
         .compile_fds(protox::compile([EXTENSIONS], ["."])?)?;

@@ -225,6 +225,7 @@ pub struct QueryWarning {
     #[prost(string, tag = "3")]
     pub message: ::prost::alloc::string::String,
 }
+#[doc(hidden)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExecuteWithParametersRequest {
     /// An INSERT … VALUES or an EXPLAIN.
