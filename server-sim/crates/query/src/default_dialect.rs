@@ -74,6 +74,7 @@ impl Engine for WithDefaultDialect {
         fn functions() -> Vec<FunctionInfo>;
         fn release() -> Release;
         fn newest_function(query: &Query, context: &Context) -> Option<(&'static str, Release)>;
+        fn second_plan_feature(query: &Query, context: &Context) -> Option<&'static str>;
         fn take_dialect(text: &str) -> Result<Option<(Dialect, String)>, SqlError>;
         fn is_same_read(select: &Query, contexts: [&Context; 2]) -> bool;
     }

@@ -8,6 +8,7 @@
 //! | `decoder` | decompresses and splits a stored batch |
 //! | `content` | classifies a payload as a JSON object, text or binary data |
 //! | `labels` | replaces the type labels in JSON text with plain values |
+//! | `schema` | the declared columns of a stream, a table or a view |
 //! | `dead_letter` | adds the attributes of dead-letter records |
 //! | `cursor`, `tailer` | read one shard, or all shards of a stream |
 //! | `received` | converts a stored batch to the form that clients receive |
@@ -23,10 +24,17 @@ mod durable_watermark;
 pub mod encoder;
 pub mod labels;
 pub mod received;
+mod schema;
 pub mod shard_batcher;
 pub mod tailer;
 
 pub use deprecated::*;
+
+/// Items for the server's other crates. They are not part of the API, and can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::schema::{Schema, SchemaColumn, SchemaKind};
+}
 
 /// Maximum size of a response. Upstream clients reject messages of 4 MiB, and framing needs some headroom.
 pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024 - 64 * 1024;

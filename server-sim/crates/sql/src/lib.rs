@@ -153,6 +153,10 @@ impl Engine for Sql {
         binding::newest_function(query, context)
     }
 
+    fn second_plan_feature(&self, query: &Query, context: &Context) -> Option<&'static str> {
+        planning::second_plan_feature(query, context)
+    }
+
     fn take_dialect(&self, text: &str) -> Result<Option<(Dialect, String)>, SqlError> {
         syntax::take_dialect(text)
     }

@@ -1,7 +1,10 @@
 //! The dialect, parameters and sources with which a statement is read.
 
 use super::statement::Query;
+use hstream_records::internal::Schema;
 use hstream_store::{Lsn, ShardId};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// A version of the query language and of its stored state. A query keeps the dialect in which it was created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +34,12 @@ pub struct Context {
     /// group keys then have the rules of release `bcdba41e`. Other queries of that dialect have those of `ecff041c`.
     #[doc(hidden)]
     pub chose_first_dialect: bool,
+    /// Internal. The known columns of the streams, tables and views that the statement names, by their name in its text.
+    #[doc(hidden)]
+    pub schemas: BTreeMap<String, Arc<Schema>>,
+    /// Internal. Whether a continuous query must have the operators and the state that release `ecff041c` gives it.
+    #[doc(hidden)]
+    pub needs_first_plan: bool,
 }
 
 /// A stream or a view that a query reads.
@@ -72,6 +81,8 @@ impl Context {
             sources: Vec::new(),
             generation: 0,
             chose_first_dialect: false,
+            schemas: BTreeMap::new(),
+            needs_first_plan: false,
         }
     }
 

@@ -170,6 +170,12 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
         None
     }
 
+    /// Internal. Names a part of a continuous query that differs from its [first plan](Context::needs_first_plan), or that has none.
+    #[doc(hidden)]
+    fn second_plan_feature(&self, _query: &Query, _context: &Context) -> Option<&'static str> {
+        None
+    }
+
     /// Internal. Returns the dialect of statements that do not choose one.
     #[doc(hidden)]
     fn default_dialect(&self) -> Dialect {

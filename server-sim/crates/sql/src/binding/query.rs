@@ -23,7 +23,8 @@ impl Binder<'_> {
     ) -> Result<(Blocks, Options), SqlError> {
         let (root, options) = self.block(select, purpose, true)?;
         let (subqueries, change_column) = (std::mem::take(&mut self.subqueries), self.change_column.take());
-        Ok((Blocks { subqueries, root, change_column, newest_function: self.newest_function.get() }, options))
+        let (newest_function, plan_version) = (self.newest_function.get(), self.plan_version.clone());
+        Ok((Blocks { subqueries, root, change_column, newest_function, plan_version }, options))
     }
 
     fn block(

@@ -5,6 +5,7 @@ use super::parameter_values::ParameterValues;
 use super::visible::{Named, Scope};
 use crate::expressions::typing::{self, Types};
 use crate::expressions::{Expression, MAX_LEVELS, Operation};
+use crate::logical::plan_version::PlanVersion;
 use crate::logical::query::Block;
 use crate::logical::select::Aggregate;
 use crate::syntax::suggest::nearest;
@@ -12,10 +13,11 @@ use crate::syntax::{Source, position};
 use crate::values::record::Column;
 use crate::values::{Type, Value};
 use hstream_query::engine::{Context, Dialect, SqlError};
-use hstream_query::internal::Release;
+use hstream_query::internal::{Release, Schema};
 use sqlparser::ast::Ident;
 use std::cell::Cell;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 /// Maximum number of operations in a statement, after aliases are replaced with their expressions.
 const MAX_OPERATIONS: usize = 200_000;
@@ -76,6 +78,9 @@ pub(super) struct Binder<'a> {
     pub(super) parameters: ParameterValues,
     /// See [`Blocks::newest_function`](crate::logical::query::Blocks::newest_function).
     pub(super) newest_function: Cell<Option<(&'static str, Release)>>,
+    pub(super) plan_version: PlanVersion,
+    /// See [`Context::schemas`].
+    pub(super) schemas: BTreeMap<String, Arc<Schema>>,
     operations: usize,
     computed_bytes: Cell<usize>,
     patterns: Cell<usize>,
@@ -108,6 +113,8 @@ impl<'a> Binder<'a> {
             aggregates: Vec::new(),
             parameters,
             newest_function: Cell::new(None),
+            plan_version: PlanVersion::new(context),
+            schemas: context.schemas.clone(),
             operations: 0,
             computed_bytes: Cell::new(0),
             patterns: Cell::new(0),

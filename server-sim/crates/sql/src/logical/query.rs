@@ -3,6 +3,7 @@
 use crate::expressions::Expression;
 use crate::expressions::sort_key::SortKey;
 use crate::logical::operator_plans::{JoinKind, OverFunction, TimeOptions};
+use crate::logical::plan_version::PlanVersion;
 use crate::logical::select::{Grouping, Item, Select};
 use crate::values::record::Column;
 use bytes::Bytes;
@@ -29,6 +30,7 @@ pub(crate) struct Blocks {
     pub(crate) change_column: Option<String>,
     /// Of the functions that the query calls, the one with the latest release.
     pub(crate) newest_function: Option<(&'static str, Release)>,
+    pub(crate) plan_version: PlanVersion,
 }
 
 impl Blocks {

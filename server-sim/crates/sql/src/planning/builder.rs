@@ -6,6 +6,7 @@ use super::edge::{Edge, WindowField, selected_windows};
 use crate::binding::MAX_SOURCES;
 use crate::expressions::Expression;
 use crate::logical::operator_plans::{ProjectionPlan, TimeOptions};
+use crate::logical::plan_version::PlanVersion;
 use crate::logical::query::Block;
 use crate::logical::select::Item;
 use crate::operators::node::{Mode, Node};
@@ -42,12 +43,15 @@ pub(super) struct Graph {
     pub(super) filters: Vec<SourceFilter>,
     /// The sources of the operators that rely on append time to bound their state.
     pub(super) ordered: Vec<usize>,
+    /// See [`PlanVersion::feature`]. It covers the copied views too.
+    pub(super) second_plan_feature: Option<&'static str>,
 }
 
 /// Plans one query, or one copied view, into a graph.
 pub(super) struct Builder<'a> {
     pub(super) graph: &'a mut Graph,
     pub(super) context: &'a Context,
+    pub(super) plan_version: PlanVersion,
     pub(super) names: Vec<String>,
     /// The options of the outermost `SELECT`.
     pub(super) options: TimeOptions,

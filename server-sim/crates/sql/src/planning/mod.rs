@@ -37,8 +37,15 @@ pub(crate) struct Finite {
 fn build(blocks: Blocks, context: &Context, mode: Mode) -> Result<Graph, SqlError> {
     let role = if blocks.root.select.query.is_view { Role::View } else { Role::Results };
     let (stages, filters, ordered) = (Vec::new(), Vec::new(), Vec::new());
-    let mut graph =
-        Graph { mode, now: chrono::Utc::now(), stages, schedule: Schedule::default(), filters, ordered };
+    let mut graph = Graph {
+        mode,
+        now: chrono::Utc::now(),
+        stages,
+        schedule: Schedule::default(),
+        filters,
+        ordered,
+        second_plan_feature: None,
+    };
     tables::plan(&mut graph, blocks, context, role, Vec::new())?;
     for sources in [&mut graph.ordered, &mut graph.schedule.leading, &mut graph.schedule.probing] {
         sources.sort_unstable();
@@ -50,6 +57,15 @@ fn build(blocks: Blocks, context: &Context, mode: Mode) -> Result<Graph, SqlErro
 /// Plans a continuous query, apart from its `LIMIT`.
 pub(crate) fn continuous(blocks: Blocks, context: &Context) -> Result<(Pipeline, Schedule), SqlError> {
     build(blocks, context, Mode::Continuous).map(|graph| (Pipeline::new(graph.stages), graph.schedule))
+}
+
+/// Names the first part of a continuous query that needs the [second plan](crate::logical::plan_version).
+pub(crate) fn second_plan_feature(query: &Query, context: &Context) -> Option<&'static str> {
+    let blocks = binding::blocks(query, context, Purpose::Stream).ok()?;
+    match is_pipeline(&blocks, context) {
+        true => build(blocks, context, Mode::Continuous).ok()?.second_plan_feature,
+        false => blocks.plan_version.feature(),
+    }
 }
 
 /// Plans a `SELECT` that runs once. `NOW()` is a constant in it.

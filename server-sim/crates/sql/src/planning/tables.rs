@@ -31,7 +31,7 @@ pub(super) fn plan(
     prefix: Vec<u8>,
 ) -> Result<Edge, SqlError> {
     let has_slots = role != Role::ViewCopy || is_pipeline(&blocks, context);
-    let Blocks { subqueries, root, change_column, .. } = blocks;
+    let Blocks { subqueries, root, change_column, plan_version, .. } = blocks;
     let has_keys = subqueries
         .iter()
         .chain([&root])
@@ -40,6 +40,7 @@ pub(super) fn plan(
         has_keys,
         graph,
         context,
+        plan_version,
         names: root.select.query.sources.clone(),
         options: root.options,
         subqueries: subqueries.into_iter().map(Some).collect(),
@@ -49,6 +50,7 @@ pub(super) fn plan(
         next_slot: has_slots.then_some(Builder::FIRST_SLOT),
     };
     let edge = builder.block(root, role, &[])?;
+    builder.graph.second_plan_feature = builder.graph.second_plan_feature.or(builder.plan_version.feature());
     builder.graph.schedule.has_changing_results = edge.is_updating || role == Role::View;
     match change_column {
         Some(column) => {
