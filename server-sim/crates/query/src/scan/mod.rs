@@ -9,6 +9,7 @@
 //! | `key_placement` | Remembers which batches hold only keys of their own shard |
 //! | `merge` | Reads shards in order of append time |
 //! | `read_ahead` | Runs the first two stages |
+//! | `threads` | Limits the CPUs of all scans |
 
 mod key_placement;
 mod merge;
@@ -16,6 +17,7 @@ mod read_ahead;
 mod span;
 #[cfg(test)]
 mod tests;
+pub(crate) mod threads;
 
 pub use key_placement::KeyPlacement;
 pub use read_ahead::{ReadAhead, ScanInput};
@@ -23,38 +25,15 @@ pub use span::{ShardSpan, StreamShard};
 
 use crate::compute::step_cancelled;
 use crate::engine::{FiniteQuery, Rows, SqlError};
-use crate::failure::{Failure, engine_failure};
+use crate::failure::Failure;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::LazyLock;
 use std::time::{Duration, Instant};
-use tokio::sync::Semaphore;
+use threads::run_step;
 
 /// A step returns its permit after about this time, so that scans take turns and a cancelled one stops soon.
 const MAX_STEP_TIME: Duration = Duration::from_millis(20);
-
-/// Limits the concurrent steps of all scans. Continuous queries have permits of their own, so they never queue behind a scan.
-static STEP_PERMITS: LazyLock<Semaphore> = LazyLock::new(permits);
-
-/// Returns permits for half of the CPUs.
-fn permits() -> Semaphore {
-    Semaphore::new(std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2)))
-}
-
-/// Runs `work` on the blocking thread pool. The work keeps its permit even if the caller is cancelled.
-async fn run_with<T: Send + 'static>(
-    permits: &'static Semaphore,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Failure> {
-    // The semaphore is never closed.
-    let permit = permits.acquire().await.ok();
-    let done = tokio::task::spawn_blocking(move || {
-        let _permit = permit;
-        work()
-    });
-    done.await.map_err(|error| engine_failure(format!("the engine has failed: {error}")))
-}
 
 /// A running [`FiniteQuery`].
 pub struct Scan {
@@ -110,7 +89,7 @@ impl Scan {
             let (rows, needs_input) = step(&mut *query, &input, max_bytes)?;
             Ok::<_, SqlError>((query, rows, needs_input))
         };
-        let (query, rows, needs_input) = run_with(&STEP_PERMITS, step).await??;
+        let (query, rows, needs_input) = run_step(step).await??;
         (self.query, self.needs_input) = (Some(query), needs_input);
         Ok(rows)
     }

@@ -3,7 +3,7 @@
 use super::key_placement::{KeyPlacement, has_only};
 use super::merge::{Merge, Merged};
 use super::span::ShardSpan;
-use super::{permits, run_with};
+use super::threads::run_in_pool;
 use crate::engine::Rows;
 use crate::failure::{Failure, engine_failure};
 use bytes::Bytes;
@@ -12,9 +12,9 @@ use hstream_store::{GapKind, LogStore, Lsn, ShardId, StoredBatch, background};
 use hstreamdb_proto::api::{HStreamRecord, HStreamRecordHeader};
 use prost::Message as _;
 use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 /// Target size of the input of one step, before and after decompression. It may be exceeded by one batch.
@@ -23,9 +23,6 @@ const INPUT_BYTES: usize = 1 << 20;
 const FIRST_INPUT_BYTES: usize = 16 * 1024;
 /// Maximum shards that are merged if the query does not need an order. Each buffers at least one batch.
 const MAX_MERGED_SHARDS: usize = 64;
-
-/// Limits concurrent decompression across all scans.
-static UNPACK_PERMITS: LazyLock<Semaphore> = LazyLock::new(permits);
 
 /// The input of one step of a [`Scan`](super::Scan). The default is no input.
 #[derive(Debug, Default)]
@@ -269,7 +266,7 @@ impl Unpacker {
             self.items = chunk?;
             while !self.items.is_empty() {
                 let input;
-                (input, self) = run_with(&UNPACK_PERMITS, move || (self.take(), self)).await?;
+                (input, self) = run_in_pool(move || (self.take(), self)).await?;
                 let _ = inputs.send(Ok(input)).await;
             }
         }

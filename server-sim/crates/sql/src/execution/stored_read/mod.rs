@@ -12,6 +12,7 @@ pub(crate) use constant::evaluate;
 
 use crate::binding;
 use crate::execution::view_read::memory_error;
+use crate::operators::batches::take_front;
 use crate::operators::failures::Failures;
 use crate::operators::flow::END;
 use crate::operators::pipeline::Pipeline;
@@ -28,6 +29,8 @@ use std::collections::{HashSet, VecDeque};
 
 /// Maximum records of a step. The operators make several passes over them, so they should fit into the CPU's cache.
 const MAX_STEP_ROWS: usize = if cfg!(test) { 64 } else { 2048 };
+/// The same for operators that divide a step into chunks for several threads.
+const MAX_PARALLEL_STEP_ROWS: usize = 64 << 10;
 /// Once the results have this size, further records wait until the caller has taken them.
 const MAX_QUEUED_BYTES: usize = 4 << 20;
 
@@ -160,29 +163,14 @@ impl StoredQuery {
     }
 
     fn max_step_rows(&self) -> usize {
-        self.pipeline.max_step_rows().clamp(1, MAX_STEP_ROWS)
+        let limit = if self.pipeline.is_parallel() { MAX_PARALLEL_STEP_ROWS } else { MAX_STEP_ROWS };
+        self.pipeline.max_step_rows().clamp(1, limit)
     }
 
     /// Whether [`FiniteQuery::push`] may run a step, instead of copying its records to the backlog.
     fn can_step_now(&self) -> bool {
         self.backlog.is_empty() && !self.pipeline.is_busy() && self.results.held_bytes() < MAX_QUEUED_BYTES
     }
-}
-
-/// Removes up to `max_rows` records from the front of `batches`.
-fn take_front<'r>(batches: &mut VecDeque<Rows<'r>>, mut max_rows: usize) -> Vec<Rows<'r>> {
-    let mut front = Vec::new();
-    while max_rows > 0
-        && let Some(batch) = batches.pop_front()
-    {
-        let (records, later) = batch.records.split_at(max_rows.min(batch.records.len()));
-        if !later.is_empty() {
-            batches.push_front(Rows { first: batch.first + records.len() as u32, records: later, ..batch });
-        }
-        max_rows -= records.len();
-        front.push(Rows { records, ..batch });
-    }
-    front
 }
 
 impl FiniteQuery for StoredQuery {

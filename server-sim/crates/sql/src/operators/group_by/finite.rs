@@ -2,7 +2,7 @@
 
 use super::FINAL_RESULTS_PER_CHECK;
 use super::flow_sink::{FlowKind, FlowSink, only, step_time};
-use super::input::{self, Target};
+use super::input;
 use super::options::{describe_groups, describe_having};
 use super::output::{Output, Sink as _};
 use super::table::Table;
@@ -72,8 +72,8 @@ impl Node for FiniteGroups {
         let input = only(inputs)?;
         self.time_ms = step_time(input, self.time_ms).max(self.time_ms);
         if !input.batches.is_empty() {
-            let target = Target { table: &mut self.table, windows: &mut self.windows, watermark: None };
-            self.input.add(input.batches, target, &mut outcome.errors, |_| Ok(()))?;
+            let target = (&mut self.table, &mut self.windows);
+            self.input.add_in_parallel(input.batches, target, &mut outcome.errors)?;
         }
         let sink = &mut FlowSink::new(self.kind, self.time_ms, outcome);
         if self.is_distinct {
@@ -105,6 +105,10 @@ impl Node for FiniteGroups {
 
     fn is_busy(&self) -> bool {
         self.pending.as_ref().is_some_and(|pending| pending.len() > 0)
+    }
+
+    fn is_parallel(&self) -> bool {
+        true
     }
 
     fn max_step_rows(&self) -> usize {

@@ -2,15 +2,24 @@
 
 use super::rows::Rows;
 use super::table::Table;
+use super::turns::Turns;
 use super::window::{Late, Windows};
+use crate::expressions::evaluator::Evaluated;
 use crate::logical::select::{Grouping, Select};
+use crate::operators::batches::take_front;
 use crate::operators::event_time::{time_in_first_release, time_of};
 use crate::operators::results::{NO_ROW, Results};
 use crate::operators::scan::Scan;
 use crate::state::watermark::Watermark;
-use crate::values::record::Records;
+use crate::values::record::{RecordPosition, Records};
 use hashbrown::{DefaultHashBuilder, HashSet};
 use hstream_query::engine::{self, SqlError};
+use hstream_query::internal::in_parallel;
+
+/// Only one thread at a time changes the table, so further threads would mostly wait.
+const MAX_THREADS: usize = 4;
+/// With fewer chunks, waking a thread costs more than it saves.
+const MIN_CHUNKS_PER_THREAD: usize = 3;
 
 /// The reason under which values are counted that an aggregate rejects.
 pub(super) const LEFT_OUT: &str = "left out of an aggregate";
@@ -18,15 +27,21 @@ pub(super) const LEFT_OUT: &str = "left out of an aggregate";
 /// The input stage of a grouped query.
 #[derive(Debug)]
 pub(super) struct Input {
+    reader: Reader,
+    /// Evaluates only the event time. Set if `WHERE` can drop rows.
+    unfiltered: Option<Scan>,
+    rows: Rows,
+}
+
+/// The part of an [`Input`] that threads share.
+#[derive(Debug)]
+struct Reader {
     scan: Scan,
     /// Number of `GROUP BY` expressions.
     by: usize,
     /// The index and the text of the event-time expression.
     time: Option<(usize, String)>,
     follows_first_release: bool,
-    /// Evaluates only the event time. Set if `WHERE` can drop rows.
-    unfiltered: Option<Scan>,
-    rows: Rows,
     /// The text of each aggregate.
     aggregates: Vec<String>,
 }
@@ -51,15 +66,18 @@ impl Input {
     pub(super) fn new(select: &Select, grouping: &Grouping) -> Input {
         let inputs: usize = grouping.aggregates.iter().map(|aggregate| aggregate.inputs.len()).sum();
         let unfiltered = grouping.time.as_ref().filter(|_| select.filter.is_some());
-        Input {
+        let reader = Reader {
             scan: scan(select, grouping),
             by: grouping.by.len(),
             time: grouping.time.as_ref().map(|time| (grouping.by.len() + inputs, time.text.clone())),
+            follows_first_release: grouping.follows_first_release,
+            aggregates: grouping.aggregates.iter().map(|aggregate| aggregate.text.clone()).collect(),
+        };
+        Input {
+            reader,
             unfiltered: unfiltered
                 .map(|time| Scan::new(&select.columns, None, vec![time.expression.clone()])),
-            follows_first_release: grouping.follows_first_release,
             rows: Rows::new(select.dialect).with_labelled_decimals(grouping.follows_first_release),
-            aggregates: grouping.aggregates.iter().map(|aggregate| aggregate.text.clone()).collect(),
         }
     }
 
@@ -78,51 +96,135 @@ impl Input {
         results: &mut Results,
         check: impl Fn(&Table) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
-        let Input { scan, by, time, follows_first_release, unfiltered, rows, aggregates } = self;
-        scan.refresh_now();
-        let records =
-            Records::read(batches, Some(scan.named()), |row, why| results.leave_out(NO_ROW, row, why));
-        let (mut groups, mut is_reported) = (Vec::new(), Vec::new());
-        scan.read(&records, results, |evaluated, results| {
-            let position = |index: usize| records.place(evaluated.rows[index]);
-            let appended = |index: usize| i64::try_from(records.time_ms(evaluated.rows[index])).unwrap_or(0);
-            let time = |index| {
-                let Some((expression, text)) = time else { return Ok(appended(index)) };
-                let value = evaluated.result(*expression, index);
-                let time =
-                    if *follows_first_release { time_in_first_release(&value) } else { time_of(&value) };
-                let time = time.map_err(|why| ("no time", format!("{text}: {why}")))?;
-                if let Some(watermark) = &mut watermark {
-                    watermark.note(position(index).0, appended(index), time);
-                }
-                Ok(time)
-            };
-            rows.read(evaluated, *by, time, |index, (reason, why)| {
-                results.leave_out(reason, position(index), why)
-            });
-            is_reported.clear();
-            is_reported.resize(evaluated.rows.len(), false);
-            for back in 0..windows.per_row() {
-                windows.assign(table, rows, back, &mut groups, |index, late| {
-                    // A row that is late for several windows counts once.
-                    if !std::mem::replace(&mut is_reported[index], true) {
-                        results.leave_out("late", position(index), late_message(late).to_owned());
-                    }
-                });
-                table.add(evaluated, *by, &groups, |index, aggregate, why| {
-                    // Report the error once: the row's other windows reject the same value.
-                    if let (0, Some(aggregate)) = (back, aggregates.get(aggregate)) {
-                        results.leave_out(LEFT_OUT, position(index), format!("{aggregate}: {why}"));
-                    }
-                });
-                check(table)?;
-            }
-            Ok(())
+        self.reader.scan.refresh_now();
+        let Input { reader, unfiltered, rows } = self;
+        let records = reader.records(batches, results);
+        reader.scan.read(&records, results, |evaluated, results| {
+            let chunk = Chunk { records: &records, evaluated };
+            reader.read_keys(chunk, rows, watermark.as_deref_mut(), results);
+            reader.aggregate(chunk, rows, (table, windows), results, &check)
         })?;
         match (unfiltered, watermark) {
             (Some(scan), Some(watermark)) => note_filtered(scan, batches, watermark),
             _ => Ok(()),
         }
+    }
+
+    /// Like [`Input::add`] without a watermark, on several threads if there are many rows.
+    ///
+    /// Each thread decodes and evaluates a chunk of its own. The chunks then enter the table in the order of their rows, so every
+    /// aggregate has the same result as with one thread.
+    ///
+    /// # Errors
+    /// The values of the rows take too much memory.
+    pub(super) fn add_in_parallel(
+        &mut self,
+        batches: &[engine::Rows<'_>],
+        (table, windows): (&mut Table, &mut Windows),
+        results: &mut Results,
+    ) -> Result<(), SqlError> {
+        self.reader.scan.refresh_now();
+        let (reader, mut rest) = (&self.reader, batches.iter().copied().collect());
+        let chunks = std::iter::repeat_with(|| take_front(&mut rest, reader.scan.chunk_rows()));
+        let chunks: Vec<_> = chunks.take_while(|chunk| !chunk.is_empty()).collect();
+        let turns = Turns::new((table, windows, results, Ok(())));
+        in_parallel(MAX_THREADS.min(chunks.len() / MIN_CHUNKS_PER_THREAD), || {
+            let (mut rows, mut errors) = (self.rows.clone(), Results::default());
+            loop {
+                let mut task = turns.start();
+                let Some(batches) = chunks.get(task.number) else { return };
+                let records = reader.records(batches, &mut errors);
+                let added = reader.scan.read(&records, &mut errors, |evaluated, errors| {
+                    let chunk = Chunk { records: &records, evaluated };
+                    reader.read_keys(chunk, &mut rows, None, errors);
+                    let (table, windows, ..) = task.state();
+                    reader.aggregate(chunk, &rows, (table, windows), errors, &|_| Ok(()))
+                });
+                let (_, _, results, outcome) = task.state();
+                results.take_errors(&mut errors);
+                *outcome = std::mem::replace(outcome, Ok(())).and(added);
+                if outcome.is_err() {
+                    return;
+                }
+            }
+        });
+        turns.into_state().3
+    }
+}
+
+/// Rows that satisfy `WHERE`, with the values of their expressions.
+#[derive(Clone, Copy)]
+struct Chunk<'a> {
+    records: &'a Records<'a>,
+    evaluated: &'a Evaluated<'a>,
+}
+
+impl Chunk<'_> {
+    fn position(self, index: usize) -> RecordPosition {
+        self.records.place(self.evaluated.rows[index])
+    }
+
+    fn append_time(self, index: usize) -> i64 {
+        i64::try_from(self.records.time_ms(self.evaluated.rows[index])).unwrap_or(0)
+    }
+}
+
+impl Reader {
+    fn records<'a>(&self, batches: &'a [engine::Rows<'a>], results: &mut Results) -> Records<'a> {
+        Records::read(batches, Some(self.scan.named()), |row, why| results.leave_out(NO_ROW, row, why))
+    }
+
+    /// Fills `rows` with the group key and the time of each row.
+    fn read_keys(
+        &self,
+        chunk: Chunk<'_>,
+        rows: &mut Rows,
+        mut watermark: Option<&mut Watermark>,
+        results: &mut Results,
+    ) {
+        let time = |index| {
+            let Some((expression, text)) = &self.time else { return Ok(chunk.append_time(index)) };
+            let value = chunk.evaluated.result(*expression, index);
+            let time =
+                if self.follows_first_release { time_in_first_release(&value) } else { time_of(&value) };
+            let time = time.map_err(|why| ("no time", format!("{text}: {why}")))?;
+            if let Some(watermark) = &mut watermark {
+                watermark.note(chunk.position(index).0, chunk.append_time(index), time);
+            }
+            Ok(time)
+        };
+        rows.read(chunk.evaluated, self.by, time, |index, (reason, why)| {
+            results.leave_out(reason, chunk.position(index), why)
+        });
+    }
+
+    /// Adds each row to its group in each of its windows.
+    fn aggregate(
+        &self,
+        chunk: Chunk<'_>,
+        rows: &Rows,
+        (table, windows): (&mut Table, &mut Windows),
+        results: &mut Results,
+        check: &dyn Fn(&Table) -> Result<(), SqlError>,
+    ) -> Result<(), SqlError> {
+        let count = chunk.evaluated.rows.len();
+        let (mut groups, mut is_reported) = (Vec::with_capacity(count), vec![false; count]);
+        for back in 0..windows.per_row() {
+            windows.assign(table, rows, back, &mut groups, |index, late| {
+                // A row that is late for several windows counts once.
+                if !std::mem::replace(&mut is_reported[index], true) {
+                    results.leave_out("late", chunk.position(index), late_message(late).to_owned());
+                }
+            });
+            table.add(chunk.evaluated, self.by, &groups, |index, aggregate, why| {
+                // Report the error once: the row's other windows reject the same value.
+                if let (0, Some(aggregate)) = (back, self.aggregates.get(aggregate)) {
+                    results.leave_out(LEFT_OUT, chunk.position(index), format!("{aggregate}: {why}"));
+                }
+            });
+            check(table)?;
+        }
+        Ok(())
     }
 }
 

@@ -14,6 +14,7 @@ pub(crate) mod pipeline_node;
 mod rows;
 mod state_schema;
 mod table;
+mod turns;
 mod updating;
 pub(crate) mod value_groups;
 mod view;

@@ -12,7 +12,7 @@ use std::hash::BuildHasher as _;
 const MAX_KEY_BYTES: usize = 64 << 10;
 
 /// The group keys and times of a chunk of rows.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Rows {
     dialect: Dialect,
     labels_decimals: bool,

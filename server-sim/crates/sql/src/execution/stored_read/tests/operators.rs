@@ -151,3 +151,21 @@ fn repeated_items_keep_their_positions_in_a_union_and_under_a_column_list() {
     assert_eq!(values("SELECT q, r FROM (SELECT a, a, b FROM s) AS t(p, q, r)", &[("s", &s)]), ["1 2"]);
     assert_eq!(values("SELECT * FROM (SELECT a, a, b FROM s)", &[("s", &s)]), ["1 2"]);
 }
+
+/// Single batches are too small for a second thread.
+#[test]
+fn groups_are_the_same_on_one_thread_and_on_several() {
+    let row = |n: u32| match n % 97 {
+        0 => "no object".to_owned(),
+        1 => format!(r#"{{"k":{},"v":"text"}}"#, n % 13),
+        _ => format!(r#"{{"k":{},"v":{}}}"#, n * n % 211, f64::from(n) * 0.1),
+    };
+    let rows = stream((0..5000).map(|n| if n % 2 == 0 { row(n / 2) } else { format!(r#"{{"k":{n}}}"#) }));
+    let text = "SELECT k, SUM(v), FIRST(v), LAST(v), ARRAY_AGG(v), COUNT(DISTINCT v) FROM s WHERE k < 300 GROUP BY k";
+    let [single, parallel] =
+        [1, usize::MAX].map(|per_push| Run::new(text).read(&[("s", &rows)], per_push).unwrap());
+    assert_eq!(parallel.values(), single.values());
+    assert_eq!(parallel.query.failures(), single.query.failures());
+    let counts: Vec<u64> = single.query.failures().iter().map(|(_, rows, _)| *rows).collect();
+    assert_eq!(counts, [26, 26]);
+}
