@@ -67,7 +67,9 @@ runs() {
     local pid since
     { read -r pid && read -r since; } 2>/dev/null <"$dir/$1.pid" || return 1
     # A reused pid and a zombie both count as not running. Release c9aebe4 stored the wall-clock start time.
-    { [ "$(mark "$pid")" = "$since" ] || [ "$(began "$pid")" = "$since" ]; } && ! ps -o stat= -p "$pid" | grep -q Z
+    { [ "$(mark "$pid")" = "$since" ] || [ "$(began "$pid")" = "$since" ]; } &&
+        # A zombie can be reaped between the two tests, and then has no state.
+        ps -o stat= -p "$pid" | grep -q '^ *[^Z ]'
 }
 
 # launch WHAT COMMAND...: starts a detached process with a log file and a pid file.
