@@ -20,7 +20,9 @@ use server::Server;
 
 #[test]
 fn simulated_histories_hold() {
-    seeds::simulate(seeds::selected().unwrap_or_else(|| sample::every(45, 0..2700).collect()));
+    seeds::simulate(
+        seeds::selected().unwrap_or_else(|| (0..2700).step_by(sample::some_or_all(45, 1)).collect()),
+    );
 }
 
 #[tokio::test]

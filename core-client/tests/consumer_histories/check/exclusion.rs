@@ -2,7 +2,7 @@
 //!
 //! A consumer has learned of a seek when it reconnects or reports `SubscriptionReplaced` after losing its session to
 //! the seek, and at the latest when its lease has lapsed. A pulled record may return after a seek while the
-//! application still holds it.
+//! application still holds it, also if the seek moved other shards only: it ends every delivery of the subscription.
 
 use super::{
     LEASE, Rule, Violation,
@@ -17,7 +17,7 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
         let running = before.iter().find(|other| {
             (other.worker, other.record) == (run.worker, run.record)
                 && other.end > run.start
-                && !(is_pulled && timeline.sought_in(run.record, Period(other.session, run.start)))
+                && !(is_pulled && timeline.has_seek_in(Period(other.session, run.start)))
         });
         if let Some(running) = running {
             let reason = format!("while its call {} still runs it", running.call);

@@ -204,6 +204,11 @@ impl<'a> Timeline<'a> {
             .any(|(exit, outage)| *exit != Exit::Orderly && period.overlaps(Period(outage.0, outage.0)))
     }
 
+    /// Returns whether a seek moved any shard in this period.
+    pub fn has_seek_in(&self, period: Period) -> bool {
+        self.seeks.iter().any(|seek| seek.period.overlaps(period))
+    }
+
     /// Returns whether a seek moved the record's shard in this period.
     pub fn sought_in(&self, record: usize, period: Period) -> bool {
         self.seeks
