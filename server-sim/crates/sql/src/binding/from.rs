@@ -1,55 +1,14 @@
-//! Binds `FROM`: its tables, the conditions of joins, and the subqueries that become joins.
+//! Binds the tables of `FROM`, and starts the scope of a `SELECT`.
 
-use super::bound::Bound;
 use super::purpose::Purpose;
 use super::scope::Binder;
 use super::visible::{Resolved, Scope, Visible};
-use crate::expressions::{Comparison, Expression, Operation};
 use crate::logical::operator_plans::JoinKind;
-use crate::logical::query::{Join, Rows, Table};
-use crate::syntax::ast::{self, Located};
-use crate::syntax::subquery::{self, Test};
-use crate::values::record::Column;
+use crate::logical::query::{Rows, Table};
+use crate::syntax::ast;
+pub(super) use crate::syntax::subquery::conjuncts;
+use crate::values::{Type, Types};
 use hstream_query::engine::SqlError;
-use sqlparser::ast::{BinaryOperator, Expr, Ident};
-
-/// Splits a condition at `AND`.
-pub(super) fn conjuncts(condition: &Expr) -> Vec<&Expr> {
-    let (mut found, mut rest) = (Vec::new(), vec![condition]);
-    while let Some(expr) = rest.pop() {
-        match expr {
-            Expr::BinaryOp { left, op: BinaryOperator::And, right } => rest.extend([&**right, &**left]),
-            Expr::Nested(inner) => rest.push(inner),
-            other => found.push(other),
-        }
-    }
-    found
-}
-
-/// Returns the table of a subquery in a test, if its conditions can be those of a join and so may refer to outer tables.
-fn correlatable<'s>(select: &'s ast::Select, test: &Test<'_>) -> Option<&'s ast::Table> {
-    let ast::From { tables, window: None } = select.from.as_ref()? else { return None };
-    let is_plain = |item: &ast::Item| match item {
-        ast::Item::All { .. } => test.value.is_none(),
-        ast::Item::Named { value, .. } => {
-            matches!(value.expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_) | Expr::Value(_))
-        }
-        ast::Item::Key(_) => false,
-    };
-    let only_filters = select.with.is_empty()
-        && select.subqueries.is_empty()
-        && select.group_by.is_empty()
-        && select.options.is_empty()
-        && select.distinct_on.is_empty()
-        && (select.having.is_none() && select.qualify.is_none() && select.emit.is_none())
-        && (select.limit.is_none() && select.offset.is_none())
-        && select.items.iter().all(is_plain)
-        && (test.value.is_none() || select.items.len() == 1);
-    match &tables[..] {
-        [table] if only_filters && !matches!(table.rows, ast::Rows::Unnest { .. }) => Some(table),
-        _ => None,
-    }
-}
 
 fn qualifiers_of(table: &ast::Table) -> impl Iterator<Item = &String> {
     let name = if let ast::Rows::Named(name) = &table.rows { Some(name) } else { None };
@@ -57,71 +16,105 @@ fn qualifiers_of(table: &ast::Table) -> impl Iterator<Item = &String> {
 }
 
 impl Binder<'_> {
-    /// Binds the tables of a `SELECT`, and starts its scope.
+    /// Binds the tables of a `SELECT` and the subqueries in its expressions.
     pub(super) fn from(&mut self, select: &ast::Select, purpose: Purpose) -> Result<(), SqlError> {
         let written = select.from.as_ref().map_or(&[][..], |from| &from.tables);
-        let conditions = select.filter.iter().flat_map(|filter| conjuncts(&filter.expr));
-        let tests: Vec<Test<'_>> = conditions.filter_map(subquery::test).collect();
-        let test_at = |at: usize| tests.iter().find(|test| test.at == at);
-
-        // Each subquery has a scope of its own, so all of them are bound first.
+        // A subquery without LATERAL cannot read the other tables, so it is bound before their scope starts.
         let (mut tables, preceding) = (Vec::new(), self.preceding_qualifiers.len());
         for table in written {
-            tables.push(self.resolve(table, purpose)?);
+            tables.push((!table.is_lateral).then(|| self.resolve(table, purpose)).transpose()?);
             self.preceding_qualifiers.extend(qualifiers_of(table).cloned());
         }
         self.preceding_qualifiers.truncate(preceding);
-        let outer = self.outer_qualifiers.len();
-        self.outer_qualifiers.extend(written.iter().flat_map(qualifiers_of).cloned());
-        let subqueries = select.subqueries.iter().map(|(at, inner)| {
-            match test_at(*at).and_then(|test| correlatable(inner, test)) {
-                Some(table) => self.resolve(table, purpose),
-                None => self.subquery_table(std::slice::from_ref(inner), &[], purpose),
-            }
-        });
-        let subqueries = subqueries.collect::<Result<Vec<_>, _>>()?;
-        self.outer_qualifiers.truncate(outer);
 
-        let has_unnest = written.iter().any(|table| matches!(table.rows, ast::Rows::Unnest { .. }));
-        self.scope = Scope {
-            is_joined: written.len() > 1 || !subqueries.is_empty() || has_unnest,
-            has_group_by: !select.group_by.is_empty(),
-            named_windows: select.named_windows.clone(),
-            ..Scope::default()
-        };
+        self.scope = self.new_scope(select, written);
         (self.qualifiers, self.no_columns) = (Some(Vec::new()), None);
         self.no_aggregates = Some("aggregates are not allowed in FROM");
-        for (table, resolved) in written.iter().zip(tables) {
+        // The tables whose joins wait for the end of their parentheses, and the table after the last comma.
+        let (mut waiting, mut after_comma) = (Vec::new(), 0);
+        for (index, (table, resolved)) in written.iter().zip(tables).enumerate() {
+            let resolved = match resolved {
+                Some(resolved) => resolved,
+                None => self.inside(|binder| binder.resolve(table, purpose))?,
+            };
+            if let ast::Rows::Unnest { array, .. } = &table.rows {
+                self.subqueries_within(&array.tokens, select, purpose)?;
+            }
+            let lateral =
+                if table.is_lateral { self.lateral_condition(table.at, &resolved.0)? } else { Vec::new() };
             self.add_table(table, resolved, written)?;
-        }
-        for ((at, inner), resolved) in select.subqueries.iter().zip(subqueries) {
-            match test_at(*at) {
-                Some(test) => self.add_test(test, inner, resolved)?,
-                None => self.add_scalar(*at, resolved)?,
+            if index > 0 && self.source.token(table.at - 1) == "," {
+                after_comma = index;
+            }
+            waiting.extend(table.join.as_ref().map(|join| (index, join, lateral)));
+            while let Some((right, join, lateral)) =
+                waiting.pop_if(|(right, join, _)| *right + join.nested <= index)
+            {
+                let at = written[right].at;
+                if !lateral.is_empty() && matches!(join.kind, JoinKind::Right | JoinKind::Full) {
+                    return Err(self.bind_error(at, "LATERAL needs an inner or a left join"));
+                }
+                self.scope.first_visible = waiting.last().map_or(0, |(first, ..)| *first);
+                join.on.iter().try_for_each(|on| self.subqueries_within(&on.tokens, select, purpose))?;
+                let first = match self.is_postgres || join.is_natural {
+                    true => self.scope.first_visible.max(after_comma).min(right),
+                    false => self.scope.first_visible,
+                };
+                let mut join = self.join(at, join, (first, right))?;
+                join.conditions.extend(lateral);
+                self.scope.tables[right].table.join = Some(join);
+                self.scope.first_visible = 0;
             }
         }
+        self.expression_subqueries(select, purpose)?;
         self.no_aggregates = None;
-        self.no_columns =
-            written.is_empty().then_some("a column needs a FROM clause; put strings in single quotes");
         Ok(())
     }
 
-    fn push_table(
+    fn new_scope(&self, select: &ast::Select, written: &[ast::Table]) -> Scope {
+        let has_unnest = written.iter().any(|table| matches!(table.rows, ast::Rows::Unnest { .. }));
+        let is_plain = |table: &ast::Table| {
+            let is_renamed = matches!(table.rows, ast::Rows::Named(_)) && !table.columns.is_empty();
+            !is_renamed && table.join.as_ref().is_none_or(|join| join.nested == 0)
+        };
+        let aliases = select.items.iter().filter_map(|item| match item {
+            ast::Item::Named { alias, .. } => alias.clone(),
+            ast::Item::All { .. } | ast::Item::Key(_) => None,
+        });
+        Scope {
+            is_joined: written.len() > 1 || !select.subqueries.is_empty() || has_unnest,
+            lacks_from: written.is_empty(),
+            written_names: written.iter().flat_map(qualifiers_of).cloned().collect(),
+            merges_equated: !self.is_postgres && written.iter().all(is_plain),
+            lists_shared_first: self.is_postgres,
+            aliases: aliases.collect(),
+            has_group_by: !select.group_by.is_empty(),
+            group_by: select.group_by.first().map(|key| key.tokens.start),
+            may_have_window: !select.group_by.is_empty()
+                || select.from.as_ref().is_some_and(|from| from.window.is_some()),
+            named_windows: select.named_windows.clone(),
+            ..Scope::default()
+        }
+    }
+
+    pub(super) fn push_table(
         &mut self,
         name: &str,
         qualifiers: Vec<String>,
-        (rows, columns): Resolved,
+        resolved: Resolved,
         is_listed: bool,
-    ) -> usize {
+    ) -> Result<usize, SqlError> {
         // A dot would make the prefixes of two tables ambiguous.
         let mut alias = name.replace('.', "_");
         while self.scope.tables.iter().any(|known| known.table.alias == alias) {
             alias.push('_');
         }
         self.qualifiers.get_or_insert_default().extend(qualifiers.iter().cloned());
+        let (known, (rows, columns)) = (self.known_columns(self.at, &resolved)?, resolved);
+        let is_declared = !known.is_empty() && known.iter().all(|column| column.is_declared);
         let table = Table { alias, rows, columns, join: None };
-        self.scope.tables.push(Visible { table, qualifiers, is_listed });
-        self.scope.tables.len() - 1
+        self.scope.tables.push(Visible { table, known, is_declared, qualifiers, is_listed });
+        Ok(self.scope.tables.len() - 1)
     }
 
     fn add_table(
@@ -131,263 +124,64 @@ impl Binder<'_> {
         all: &[ast::Table],
     ) -> Result<(), SqlError> {
         let name = qualifiers_of(table).next().map_or("subquery", String::as_str);
-        if qualifiers_of(table).next().is_some()
-            && self
-                .scope
-                .tables
-                .iter()
-                .any(|known| known.qualifiers.first().is_some_and(|known| known == name))
-        {
+        let has_name = |known: &Visible| known.qualifiers.first().is_some_and(|known| known == name);
+        if qualifiers_of(table).next().is_some() && self.scope.tables.iter().any(has_name) {
             return Err(
                 self.bind_error(table.at, &format!("FROM names {name} twice: give one of them an alias"))
             );
         }
         let mut qualifiers: Vec<String> = qualifiers_of(table).take(1).cloned().collect();
-        // The name of a stream with an alias still qualifies its columns, unless another table has that name.
+        // The name of an undeclared stream with an alias still qualifies its columns, unless another table has that name.
         if let Some(own) = qualifiers_of(table).nth(1).filter(|own| *own != name) {
-            if self.outer_qualifiers.contains(own) || self.preceding_qualifiers.contains(own) {
+            let is_declared = self.is_postgres
+                || (self.has_declarations
+                    && self.schemas.get(own).is_some_and(|schema| schema.is_declared()));
+            if is_declared || self.outer_qualifiers.contains(own) || self.preceding_qualifiers.contains(own) {
                 self.scope.hidden_names.insert(own.clone(), name.to_owned());
             } else if all.iter().flat_map(qualifiers_of).filter(|other| *other == own).count() == 1 {
                 qualifiers.push(own.clone());
             }
         }
-        let mut is_listed = true;
-        if let ast::Rows::Unnest { array, is_item, .. } = &table.rows {
-            let is_allowed = |join: &ast::Join| {
-                matches!(join.kind, JoinKind::Inner | JoinKind::Left)
-                    && join.using.is_empty()
-                    && join.within.is_none()
-            };
-            if !table.join.as_ref().is_none_or(is_allowed) {
-                return Err(self.error(table.at, "UNNEST takes only CROSS JOIN or LEFT JOIN … ON TRUE"));
-            }
-            resolved.0 =
-                Rows::Unnest(self.located(array)?.expression, self.source.text(&array.tokens).to_owned());
-            is_listed = !is_item;
-            // Without a column list, the alias is the element, so `item.sku` is one of its fields.
-            qualifiers.retain(|_| !table.columns.is_empty());
+        let ast::Rows::Unnest { array, is_item, is_series, .. } = &table.rows else {
+            let index = self.push_table(name, qualifiers, resolved, true)?;
+            return self.rename_columns(table, index);
+        };
+        let is_allowed = |join: &ast::Join| {
+            matches!(join.kind, JoinKind::Inner | JoinKind::Left)
+                && join.using.is_empty()
+                && !join.is_natural
+                && join.within.is_none()
+        };
+        if !table.join.as_ref().is_none_or(is_allowed) {
+            return Err(self.error(table.at, "UNNEST takes only CROSS JOIN or LEFT JOIN … ON TRUE"));
         }
-        let index = self.push_table(name, qualifiers, resolved, is_listed);
-        if let Some(join) = &table.join {
-            self.scope.tables[index].table.join = Some(self.join(table.at, join, index)?);
-        }
+        let bound = if *is_series { self.series(array)? } else { self.located(array)? };
+        let (types, is_declared) = self.element_types(&bound, *is_series);
+        resolved.0 = Rows::Unnest(bound.expression, self.source.text(&array.tokens).to_owned());
+        // Without a column list, the alias is the element, so `item.sku` is one of its fields.
+        qualifiers.retain(|_| !table.columns.is_empty() || *is_series);
+        let index = self.push_table(name, qualifiers, resolved, !is_item)?;
+        let columns = self.scope.tables[index].known.iter_mut().zip([types, Types::of(Type::Integer)]);
+        columns
+            .filter(|_| is_declared)
+            .for_each(|(column, types)| (column.types, column.is_declared) = (types, true));
         Ok(())
     }
 
-    fn join(&mut self, at: usize, join: &ast::Join, table: usize) -> Result<Join, SqlError> {
-        let mut conditions = Vec::new();
-        for name in &join.using {
-            let (column, right) = (Column::Field(name.clone()), self.scope.tables.split_off(table));
-            let left = self.unqualified(at, column.clone());
-            self.scope.tables.extend(right);
-            let operands = vec![left?, self.column_of(at, table, column)?];
-            self.merge(at, name, join.kind, operands[0].clone(), operands[1].clone())?;
-            self.scope.shared.push(name.clone());
-            conditions.push(self.call(at, Operation::Compare(Comparison::Equal), operands)?.expression);
-        }
-        if let Some(on) = &join.on {
-            conditions = self.condition(on.tokens.start, &on.expr)?.expression.conjuncts();
-            conditions
-                .iter()
-                .try_for_each(|condition| self.check_sides_differ(on.tokens.start, condition))?;
-            conditions
-                .iter()
-                .try_for_each(|condition| self.merge_equated(at, condition, join.kind, table))?;
-        }
-        let text = match &join.on {
-            Some(on) => self.source.text(&on.tokens).to_owned(),
-            None => join.using.join(", "),
-        };
-        let within = |within: &Located| self.milliseconds("WITHIN", within.tokens.start, &within.expr, 0);
-        Ok(Join {
-            kind: join.kind,
-            conditions,
-            text,
-            within_ms: join.within.as_ref().map(within).transpose()?,
-        })
-    }
-
-    /// Refuses `k = k`. A plain name is the column of the view that has it, so every pair of rows would match.
-    fn check_sides_differ(&self, at: usize, condition: &Expression) -> Result<(), SqlError> {
-        let Expression::Call { operation: Operation::Compare(Comparison::Equal), arguments, .. } = condition
-        else {
+    /// Applies the column list of a named table, as in `t AS x(a, b)`.
+    pub(super) fn rename_columns(&mut self, written: &ast::Table, table: usize) -> Result<(), SqlError> {
+        let (ast::Rows::Named(name), false) = (&written.rows, written.columns.is_empty()) else {
             return Ok(());
         };
-        match &arguments[..] {
-            [Expression::Column(left), Expression::Column(right)] if left == right => {
-                let name = self.columns[*left].name();
-                Err(self.bind_error(at, &format!("ON compares {name} with itself: name both tables")))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Lets the unqualified `k` stand for both sides of `a.k = b.k`, as after `USING`.
-    fn merge_equated(
-        &mut self,
-        at: usize,
-        condition: &Expression,
-        kind: JoinKind,
-        table: usize,
-    ) -> Result<(), SqlError> {
-        let Expression::Call { operation: Operation::Compare(Comparison::Equal), arguments, .. } = condition
-        else {
-            return Ok(());
+        self.needs_second_plan(written.at, "a column list after the name of a table")?;
+        let Some(columns) = &self.scope.tables[table].table.columns else {
+            let message = format!(
+                "the columns of {name} have no positions: declare them, or rename them in a subquery"
+            );
+            return Err(self.bind_error(written.at, &message));
         };
-        let owner = |operand: &Expression| match operand {
-            Expression::Column(column) => self.scope.owners.get(column).cloned(),
-            _ => None,
-        };
-        let mut owners: Vec<_> = arguments.iter().filter_map(owner).collect();
-        owners.sort_by_key(|(table, _)| *table);
-        match &owners[..] {
-            [(earlier, left @ Column::Field(name)), (later, right)]
-                if left == right && *earlier < table && *later == table =>
-            {
-                let first = match self.scope.merged.get(name) {
-                    Some(merged) => merged.clone(),
-                    None => self.column_of(at, *earlier, left.clone())?,
-                };
-                let second = self.column_of(at, table, right.clone())?;
-                self.merge(at, name, kind, first, second)
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn merge(
-        &mut self,
-        at: usize,
-        name: &str,
-        kind: JoinKind,
-        left: Bound,
-        right: Bound,
-    ) -> Result<(), SqlError> {
-        let both = match kind {
-            JoinKind::Right => right,
-            JoinKind::Full => self.either(at, left, right)?,
-            _ => left,
-        };
-        self.scope.merged.insert(name.to_owned(), both);
+        let names = self.renamed(written.at, columns, &written.columns)?;
+        self.scope.tables[table].known.iter_mut().zip(names).for_each(|(column, name)| column.name = name);
         Ok(())
-    }
-
-    /// Adds `[NOT] EXISTS` or `IN` as a semi-join or an anti-join.
-    fn add_test(&mut self, test: &Test<'_>, inner: &ast::Select, resolved: Resolved) -> Result<(), SqlError> {
-        let at = test.at;
-        if test.is_negated && test.value.is_some() {
-            return Err(self.error(at, "NOT IN with a subquery is not supported: use NOT EXISTS"));
-        }
-        let value = test.value.map(|value| self.bind(value)).transpose()?;
-        let written = correlatable(inner, test);
-        let qualifiers: Vec<String> = written.into_iter().flat_map(qualifiers_of).take(1).cloned().collect();
-        let (name, outer) = (qualifiers.first().cloned(), self.qualifiers.clone());
-        let table = self.push_table(name.as_deref().unwrap_or("subquery"), qualifiers, resolved, false);
-        self.scope.preferred = Some(table);
-        let mut conditions = Vec::new();
-        if let Some(value) = value {
-            let other = match (written, &inner.items[..]) {
-                (Some(_), [ast::Item::Named { value, .. }]) => self.located(value)?,
-                _ => self.only_column(at, table)?,
-            };
-            conditions
-                .push(self.call(at, Operation::Compare(Comparison::Equal), vec![value, other])?.expression);
-        }
-        if let (Some(_), Some(filter)) = (written, &inner.filter) {
-            conditions.extend(self.condition(filter.tokens.start, &filter.expr)?.expression.conjuncts());
-            self.check_correlation(filter, &conditions, table)?;
-        }
-        (self.scope.preferred, self.qualifiers) = (None, outer);
-        let kind = if test.is_negated { JoinKind::Anti } else { JoinKind::Semi };
-        let filter = inner.filter.as_ref().filter(|_| written.is_some() && test.value.is_none());
-        let text = self.source.text(filter.map_or(&inner.tokens, |filter| &filter.tokens)).to_owned();
-        let visible = &mut self.scope.tables[table];
-        visible.qualifiers.clear();
-        visible.table.join = Some(Join { kind, conditions, text, within_ms: None });
-        Ok(())
-    }
-
-    /// Refuses `EXISTS (… WHERE u.id = customer)` over a stream. The plain name would be a field of that stream, although the
-    /// subquery then has no link to the outer row.
-    fn check_correlation(
-        &self,
-        filter: &Located,
-        conditions: &[Expression],
-        table: usize,
-    ) -> Result<(), SqlError> {
-        let is_inner =
-            |column: usize| self.scope.owners.get(&column).is_some_and(|(owner, _)| *owner == table);
-        let is_stream = self.scope.tables[table].table.columns.is_none();
-        if !is_stream || !conditions.iter().flat_map(Expression::columns).all(is_inner) {
-            return Ok(());
-        }
-        let plain = conjuncts(&filter.expr).into_iter().find_map(|condition| match condition {
-            Expr::BinaryOp { left, op: BinaryOperator::Eq, right } => match (&**left, &**right) {
-                (Expr::Identifier(_) | Expr::CompoundIdentifier(_), Expr::Identifier(name))
-                | (Expr::Identifier(name), Expr::CompoundIdentifier(_)) => Some(name),
-                _ => None,
-            },
-            _ => None,
-        });
-        plain.map_or(Ok(()), |name| {
-            let message =
-                format!("streams have no schema, so this subquery must name the table of {}", name.value);
-            Err(self.bind_error(self.position_of(name), &message))
-        })
-    }
-
-    /// Adds a subquery that gives a value as a left join with its one row.
-    fn add_scalar(&mut self, at: usize, resolved: Resolved) -> Result<(), SqlError> {
-        if ["EXISTS", "IN"].iter().any(|word| self.source.token(at - 1).eq_ignore_ascii_case(word)) {
-            let message = "EXISTS and IN with a subquery are supported only in WHERE, combined with AND";
-            return Err(self.error(at, message));
-        }
-        if ["ANY", "SOME", "ALL"].iter().any(|word| self.source.token(at - 1).eq_ignore_ascii_case(word)) {
-            return Err(self.error(at, "ANY and ALL with a subquery are not supported: use IN or EXISTS"));
-        }
-        let has_one_row = |block: &usize| {
-            let block = &self.subqueries[*block];
-            let is_total =
-                block.select.grouping.as_ref().is_some_and(|all| all.by.is_empty() && all.window.is_none());
-            is_total || block.tables.is_empty() || block.select.limit.is_some_and(|limit| limit <= 1)
-        };
-        if !matches!(&resolved.0, Rows::Blocks(blocks) if blocks.iter().all(has_one_row)) {
-            let message = "a subquery that gives a value must have one row: use an aggregate without GROUP BY, or LIMIT 1";
-            return Err(self.error(at, message));
-        }
-        let table = self.push_table("subquery", Vec::new(), resolved, false);
-        let join =
-            Join { kind: JoinKind::Left, conditions: Vec::new(), text: String::new(), within_ms: None };
-        self.scope.tables[table].table.join = Some(join);
-        self.scope.scalars.insert(at, table);
-        Ok(())
-    }
-
-    /// Binds the value of a subquery.
-    pub(super) fn scalar_subquery(&mut self, at: usize) -> Result<Bound, SqlError> {
-        let Some(table) = self.scope.scalars.get(&at).copied() else {
-            return Err(self.error(at, crate::syntax::SUBQUERIES));
-        };
-        let value = self.only_column(at, table)?;
-        match self.scope.has_group_by && self.no_aggregates.is_none() {
-            true => self.last_of_group(at, value),
-            false => Ok(value),
-        }
-    }
-
-    fn only_column(&mut self, at: usize, table: usize) -> Result<Bound, SqlError> {
-        match self.scope.tables[table].table.columns.as_deref() {
-            Some([name]) => self.column_of(at, table, Column::Field(name.clone())),
-            _ => Err(self.bind_error(at, "this subquery must select exactly one column")),
-        }
-    }
-
-    /// Binds `qualifier.name`.
-    pub(super) fn qualified(&mut self, qualifier: &str, name: &Ident) -> Result<Bound, SqlError> {
-        let (at, column) = (self.position_of(name), self.column_named(name)?);
-        match self.table_named(qualifier) {
-            Some(table) => self.column_of(at, table, column),
-            None => Ok(self.numbered(column)),
-        }
     }
 }

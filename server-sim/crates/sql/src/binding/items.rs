@@ -3,15 +3,15 @@
 use super::bound::Bound;
 use super::grouping::Selected;
 use super::scope::Binder;
+use super::visible::{Known, Using};
 use crate::expressions::Expression;
 use crate::expressions::typing::Types;
-use crate::logical::query::names;
 use crate::logical::select::{Item, Select};
 use crate::syntax::Source;
 use crate::syntax::ast::{self, Located};
 use crate::values::record::Column;
 use hstream_query::engine::SqlError;
-use sqlparser::ast::{AccessExpr, Expr};
+use sqlparser::ast::{AccessExpr, Expr, Ident};
 use std::collections::{HashMap, HashSet};
 
 impl Binder<'_> {
@@ -33,6 +33,7 @@ impl Binder<'_> {
                     let name = column_name(value, alias.as_deref(), self.source);
                     let mut selected = self.selected(value, |expression| Item::Field(name, expression))?;
                     if alias.is_none() {
+                        self.respell(&mut selected.item);
                         self.qualify_repeat(&items, &mut selected.item);
                     }
                     selected
@@ -44,10 +45,32 @@ impl Binder<'_> {
             let key = self.selected(value, Item::Key)?;
             self.add_item(&mut items, key)?;
         }
+        if self.is_postgres {
+            number_repeats(items.iter_mut().map(|selected| &mut selected.item));
+        }
+        self.result.clear();
+        for Selected { item, types, .. } in &items {
+            let Item::Field(name, expression) = item else { continue };
+            self.result.push(Known::new(name, *types, self.is_declared(expression)));
+            if self.is_postgres {
+                self.scope
+                    .selected
+                    .insert(name.clone(), Bound { expression: expression.clone(), types: *types });
+            }
+        }
         Ok(items)
     }
 
-    /// Binds `*` or `table.*`. If the columns of all its tables are known, it stands for those. Otherwise it stays one item.
+    /// Gives an item that copies a declared column the declared spelling.
+    fn respell(&self, item: &mut Item) {
+        let Item::Field(name, expression) = item else { return };
+        let spelling = expression.columns().first().and_then(|column| self.scope.declared.get(column));
+        if let Some(spelling) = spelling.filter(|spelling| spelling.eq_ignore_ascii_case(name)) {
+            name.clone_from(spelling);
+        }
+    }
+
+    /// Binds `*` or `table.*`. It stands for the known columns, and stays one item for the tables with unknown ones.
     fn star(
         &mut self,
         at: usize,
@@ -56,17 +79,20 @@ impl Binder<'_> {
         earlier: &[Selected],
     ) -> Result<Vec<Selected>, SqlError> {
         qualifier.iter().try_for_each(|name| self.is_qualifier(name, at, false).map(drop))?;
-        let tables: Vec<usize> = match qualifier {
-            Some(qualifier) => self.table_named(qualifier).into_iter().collect(),
+        let mut tables: Vec<usize> = match qualifier {
+            Some(qualifier) => self.scope.table_named(qualifier).into_iter().collect(),
             None => {
                 (0..self.scope.tables.len()).filter(|table| self.scope.tables[*table].is_listed).collect()
             }
         };
-        let columns = tables.iter().map(|table| self.scope.tables[*table].table.columns.clone());
-        let Some(columns) = columns.collect::<Option<Vec<_>>>() else {
-            self.scope.starred.extend(tables);
-            return Ok(vec![Selected { item: Item::All, types: Types::ANY, tokens: at..at + 1 }]);
-        };
+        // Beside a stream, only declared columns are listed, because they need their conversion.
+        let mut first_open = None;
+        if tables.iter().any(|table| self.scope.tables[*table].table.columns.is_none()) {
+            let open: Vec<usize> =
+                tables.extract_if(.., |table| !self.scope.tables[*table].is_declared).collect();
+            first_open = open.first().copied();
+            self.scope.starred.extend(open);
+        }
         // An item with an alias replaces the column of that name.
         let is_replaced = |name: &str| {
             select
@@ -74,24 +100,58 @@ impl Binder<'_> {
                 .iter()
                 .any(|item| matches!(item, ast::Item::Named { alias: Some(alias), .. } if alias == name))
         };
-        let mut items: Vec<Selected> = Vec::new();
-        for (table, name) in tables
-            .into_iter()
-            .zip(columns)
-            .flat_map(|(table, names)| names.into_iter().map(move |name| (table, name)))
+        let (mut items, mut before_open) = (Vec::<Selected>::new(), 0);
+        for (table, name, Bound { expression, types }) in
+            self.starred_columns(at, &tables, qualifier.is_none())?
         {
-            let Bound { expression, types } = match self.scope.merged.get(&name) {
-                Some(both) if qualifier.is_none() && self.scope.shared.contains(&name) => both.clone(),
-                _ => self.column_of(at, table, Column::Field(name.clone()))?,
-            };
             if !is_replaced(&name) {
                 let mut item = Item::Field(name, expression);
                 self.qualify_repeat(earlier, &mut item);
                 self.qualify_repeat(&items, &mut item);
                 items.push(Selected { item, types, tokens: at..at + 1 });
+                before_open += usize::from(Some(table) < first_open);
             }
         }
+        if first_open.is_some() {
+            items.insert(before_open, Selected { item: Item::All, types: Types::ANY, tokens: at..at + 1 });
+        }
         Ok(items)
+    }
+
+    /// The table, name and value of each column of some tables. With `merges`, the two columns of a `USING` have one value.
+    fn starred_columns(
+        &mut self,
+        at: usize,
+        tables: &[usize],
+        merges: bool,
+    ) -> Result<Vec<(usize, String, Bound)>, SqlError> {
+        let mut columns = Vec::new();
+        for &table in tables {
+            for Known { name, .. } in self.scope.tables[table].known.clone() {
+                let bound = match self.scope.merged.get(&name) {
+                    Some(both)
+                        if merges && !self.scope.lists_shared_first && self.scope.shared.contains(&name) =>
+                    {
+                        both.clone()
+                    }
+                    _ => self.column_of(at, table, Column::Field(name.clone()))?,
+                };
+                columns.push((table, name, bound));
+            }
+        }
+        for Using { tables, columns: shared } in
+            self.scope.using.iter().filter(|_| merges && self.scope.lists_shared_first)
+        {
+            let is_shared =
+                |name: &str| shared.iter().any(|(shared, _)| self.is_spelling(&Ident::new(name), shared));
+            columns.retain(|(table, name, _)| !(tables.contains(table) && is_shared(name)));
+            let first = columns.partition_point(|(table, ..)| *table < tables.start);
+            columns.splice(
+                first..first,
+                shared.iter().map(|(name, both)| (tables.start, name.clone(), both.clone())),
+            );
+        }
+        Ok(columns)
     }
 
     /// Names a column of a join `table.name` if an earlier, different item has its name.
@@ -117,6 +177,7 @@ impl Binder<'_> {
     fn add_item(&self, items: &mut Vec<Selected>, selected: Selected) -> Result<(), SqlError> {
         let clash = items.iter().find_map(|earlier| match (&earlier.item, &selected.item) {
             (earlier, item) if !has_same_target(earlier, item) || earlier == item => None,
+            (Item::Field(..), _) if self.is_postgres => None,
             (Item::Field(name, _), _) => Some(format!("two columns are called {name}: rename one with AS")),
             _ => Some("a query can set @key only once".to_owned()),
         });
@@ -147,12 +208,16 @@ pub(super) fn without_repeats(items: Vec<Item>) -> Vec<Item> {
 }
 
 /// Gives each repeated column a name of its own, so that it keeps its position.
-pub(super) fn number_repeats(items: &mut [Item]) {
-    let (mut taken, mut seen): (HashSet<String>, _) = (names(items).into_iter().collect(), HashSet::new());
-    for (position, item) in (1..).zip(items) {
-        if let Item::Field(name, _) = item
-            && !seen.insert(name.clone())
-        {
+pub(super) fn number_repeats<'i>(items: impl Iterator<Item = &'i mut Item>) {
+    let names = (1..).zip(items).filter_map(|(position, item)| match item {
+        Item::Field(name, _) => Some((position, name)),
+        Item::All | Item::Key(_) => None,
+    });
+    let names: Vec<(usize, &mut String)> = names.collect();
+    let mut taken: HashSet<String> = names.iter().map(|(_, name)| (**name).clone()).collect();
+    let mut seen = HashSet::new();
+    for (position, name) in names {
+        if !seen.insert(name.clone()) {
             *name = format!("{name}_{position}");
             while !taken.insert(name.clone()) {
                 name.push('_');

@@ -5,13 +5,23 @@
 
 mod bound;
 mod call;
+mod coercion;
+mod corrections;
+mod declaration;
+mod derived;
 mod expression;
 mod from;
 mod grouping;
+mod grouping_sets;
 mod identity;
+mod insert;
+mod insert_select;
 mod items;
+mod joins;
 mod lists;
 mod literal;
+mod names;
+mod operation;
 mod options;
 mod order;
 mod over;
@@ -19,9 +29,15 @@ mod parameter_values;
 mod parameters;
 mod purpose;
 mod query;
+mod result_types;
+mod schemas;
 mod scope;
 mod select;
+mod series;
+mod sets;
 mod statement;
+mod subqueries;
+pub(crate) mod table;
 mod tables;
 mod visible;
 mod window;
@@ -29,8 +45,9 @@ mod window;
 use crate::logical::query::Blocks;
 use crate::logical::select::Select;
 use crate::syntax::{ast::Setting, with_cursor};
+pub(crate) use declaration::check_record;
 use hstream_query::engine::{Command, Context, Dialect, Query, Source, SqlError};
-use hstream_query::internal::Release;
+use hstream_query::internal::{Release, Schema};
 pub(crate) use purpose::Purpose;
 pub(crate) use query::MAX_SOURCES;
 use scope::Binder;
@@ -39,6 +56,11 @@ use scope::Binder;
 pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlError> {
     let bind = |text: &str, context: &Context| {
         with_cursor(text, context.dialect, |cursor, source| {
+            if let Some(statement) = cursor.table_statement(|name| context.tables.contains_key(name))?
+                && let Some(command) = table::statement(statement, source, context)?
+            {
+                return Ok(command);
+            }
             let statement = cursor.statement()?;
             let mut binder = Binder::new(source, context)?;
             let command = binder.statement(statement)?;
@@ -72,6 +94,30 @@ pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlErr
 
 /// Binds the text of a query that [`statement()`] returned earlier.
 pub(crate) fn blocks(query: &Query, context: &Context, purpose: Purpose) -> Result<Blocks, SqlError> {
+    if table::is_table(query) {
+        return table::blocks(query, context);
+    }
+    bind_query(query, context, purpose, |_, blocks| blocks)
+}
+
+/// Returns the columns of a query's result, or `None` if they depend on the records.
+pub(crate) fn result_schema(query: &Query, context: &Context) -> Result<Option<Schema>, SqlError> {
+    if table::is_table(query) {
+        return Ok(Some(Schema::clone(&table::plan(&query.text)?.schema)));
+    }
+    bind_query(query, context, Purpose::Read, |binder, blocks| {
+        let mut names = blocks.root.columns()?;
+        names.extend(blocks.change_column);
+        Some(binder.result_schema(&names))
+    })
+}
+
+fn bind_query<T>(
+    query: &Query,
+    context: &Context,
+    purpose: Purpose,
+    result: impl FnOnce(&Binder<'_>, Blocks) -> T,
+) -> Result<T, SqlError> {
     let source_columns = context.sources.iter().map(|source| match source {
         Source::View { query, context } => {
             blocks(query, context, Purpose::View).map(|view| view.root.columns())
@@ -91,7 +137,7 @@ pub(crate) fn blocks(query: &Query, context: &Context, purpose: Purpose) -> Resu
         if let Some(grouping) = &mut blocks.root.select.grouping {
             grouping.follows_first_release = context.chose_first_dialect;
         }
-        Ok(blocks)
+        Ok(result(&binder, blocks))
     })
 }
 
@@ -102,6 +148,14 @@ pub(crate) fn select(query: &Query, context: &Context, purpose: Purpose) -> Resu
 
 /// Returns the name and the text of each result column.
 pub(crate) fn columns(query: &Query, context: &Context) -> Result<Vec<(String, String)>, SqlError> {
+    if table::is_table(query) {
+        let schema = table::plan(&query.text)?.schema;
+        return Ok(schema
+            .columns
+            .iter()
+            .map(|column| (column.name.clone(), column.data_type.clone()))
+            .collect());
+    }
     let Blocks { root, change_column, .. } = blocks(query, context, Purpose::Read)?;
     let mut columns = with_cursor(&query.text, context.dialect, |cursor, source| {
         Ok(items::described(&*cursor.select()?, source, &root.select))
@@ -128,6 +182,9 @@ pub(crate) fn emits(query: &Query, context: &Context) -> bool {
 
 /// Returns the parts of a query's text that its state depends on: all tokens but the options that can change with the state kept.
 pub(crate) fn canonical_text(query: &Query, context: &Context) -> Result<String, SqlError> {
+    if table::is_table(query) {
+        return Ok(query.text.clone());
+    }
     with_cursor(&query.text, context.dialect, |cursor, source| {
         let select = cursor.select()?;
         let is_trailing = |setting: &&Setting| {

@@ -52,8 +52,8 @@ impl Binder<'_> {
         }
         let mut keys = Vec::new();
         for (at, key) in written {
-            let named = |name: &str| {
-                items.iter().find(|one| matches!(&one.item, Item::Field(known, _) if known == name))
+            let named = |is_name: &dyn Fn(&str) -> bool| {
+                items.iter().find(|one| matches!(&one.item, Item::Field(known, _) if is_name(known)))
             };
             let item = match (ordinal(&key.expr), &key.expr) {
                 // Only the executor knows the columns that `*` stands for.
@@ -62,7 +62,8 @@ impl Binder<'_> {
                     continue;
                 }
                 (Some(number), _) => Some(self.item_at(*at, "ORDER BY", number, items)?),
-                (None, Expr::Identifier(name)) => named(&name.value),
+                (None, Expr::Identifier(name)) => named(&|known| known == name.value)
+                    .or_else(|| named(&|known| self.is_spelling(name, known))),
                 (None, _) => None,
             };
             self.at = *at;

@@ -1,19 +1,28 @@
 //! Binds a whole query: the queries of `WITH`, subqueries and `UNION`, each to a block.
 
+use super::bound::Bound;
+use super::coercion::common_types;
 use super::items::{number_repeats, without_repeats};
 use super::purpose::Purpose;
 use super::scope::Binder;
-use super::visible::{Named, Resolved};
-use crate::logical::query::{Block, Blocks, Rows};
+use super::visible::{Known, Named, Resolved};
+use crate::expressions::Expression;
+use crate::logical::query::{Block, Blocks, Rows, names};
 use crate::logical::select::Item;
 use crate::syntax::ast::{self, Emit, Located};
-use crate::values::record;
+use crate::values::{Value, record};
 use hstream_query::engine::{Options, SqlError};
+use std::collections::HashSet;
 
-/// Maximum number of streams and views that a query names.
+/// Maximum number of streams and views that a continuous query names. It is part of the stored format.
 pub(crate) const MAX_SOURCES: usize = 16;
-/// Maximum number of subqueries in a statement.
+/// Maximum number of subqueries in a continuous query.
 const MAX_SUBQUERIES: usize = 64;
+
+/// The limit for this kind of query. One that runs once stores no state, and may be four times as large.
+fn limit_for(purpose: Purpose, continuous: usize) -> usize {
+    if purpose == Purpose::Read { 4 * continuous } else { continuous }
+}
 
 impl Binder<'_> {
     pub(super) fn query(
@@ -21,10 +30,12 @@ impl Binder<'_> {
         select: &ast::Select,
         purpose: Purpose,
     ) -> Result<(Blocks, Options), SqlError> {
+        self.choose_rules(select);
         let (root, options) = self.block(select, purpose, true)?;
-        let (subqueries, change_column) = (std::mem::take(&mut self.subqueries), self.change_column.take());
+        let ((subqueries, root), change_column) =
+            (self.without_placeholders(root)?, self.change_column.take());
         let (newest_function, plan_version) = (self.newest_function.get(), self.plan_version.clone());
-        Ok((Blocks { subqueries, root, change_column, newest_function, plan_version }, options))
+        Ok((Blocks { subqueries, root, change_column, newest_function, plan_version, table: None }, options))
     }
 
     fn block(
@@ -45,7 +56,9 @@ impl Binder<'_> {
         }
         self.from(select, purpose)?;
         self.named.truncate(outer);
-        self.select(select, purpose, is_root)
+        let (block, options) = self.select(select, purpose, is_root)?;
+        self.check_aggregates(select.tokens.start, &block)?;
+        Ok((self.expand_sets(select, block, purpose)?, options))
     }
 
     fn count_uses(&mut self, rows: &Rows, uses: isize) {
@@ -60,14 +73,12 @@ impl Binder<'_> {
     /// Binds what a table reads. The array of an `UNNEST` is left to the scope of its `SELECT`.
     pub(super) fn resolve(&mut self, table: &ast::Table, purpose: Purpose) -> Result<Resolved, SqlError> {
         match &table.rows {
-            ast::Rows::Named(_) if !table.columns.is_empty() => {
-                Err(self.error(table.at, "a column list is supported only for a subquery, VALUES or UNNEST"))
-            }
-            ast::Rows::Named(name) => self.named_table(table.at, name),
+            ast::Rows::Named(name) => self.named_table(table.at, name, purpose),
             ast::Rows::Selects(selects) => self.subquery_table(selects, &table.columns, purpose),
             ast::Rows::Values(rows) => self.values(table, rows),
-            ast::Rows::Unnest { has_ordinal, .. } => {
-                let defaults = [table.alias.as_deref().unwrap_or("unnest"), "ordinality"].map(str::to_owned);
+            ast::Rows::Unnest { has_ordinal, is_series, .. } => {
+                let function = if *is_series { "generate_series" } else { "unnest" };
+                let defaults = [table.alias.as_deref().unwrap_or(function), "ordinality"].map(str::to_owned);
                 let columns =
                     self.renamed(table.at, &defaults[..1 + usize::from(*has_ordinal)], &table.columns)?;
                 Ok((Rows::Values(Vec::new()), Some(columns)))
@@ -75,21 +86,24 @@ impl Binder<'_> {
         }
     }
 
-    fn named_table(&mut self, at: usize, name: &str) -> Result<Resolved, SqlError> {
+    fn named_table(&mut self, at: usize, name: &str, purpose: Purpose) -> Result<Resolved, SqlError> {
+        let in_any_case =
+            || self.named.iter().rfind(|known| self.is_postgres && known.name.eq_ignore_ascii_case(name));
         if let Some(Named { resolved: (rows, columns), .. }) =
-            self.named.iter().rfind(|known| known.name == name)
+            self.named.iter().rfind(|known| known.name == name).or_else(in_any_case)
         {
             let (rows, columns) = (rows.clone(), columns.clone());
             self.count_uses(&rows, 1);
             return Ok((rows, columns));
         }
         let index = self.sources.iter().position(|known| known == name).unwrap_or(self.sources.len());
-        if index == MAX_SOURCES {
-            return Err(self.error(at, &format!("a query reads at most {MAX_SOURCES} streams and views")));
+        let max = limit_for(purpose, MAX_SOURCES);
+        if index == max {
+            return Err(self.error(at, &format!("a query reads at most {max} streams and views")));
         } else if index == self.sources.len() {
             self.sources.push(name.to_owned());
         }
-        Ok((Rows::Source(index), self.source_columns.get(index).cloned().flatten()))
+        Ok((Rows::Source(index), self.source_names(index)))
     }
 
     /// Binds a subquery, or the members of a `UNION`, whose columns correspond by position.
@@ -104,7 +118,13 @@ impl Binder<'_> {
         for block in &blocks {
             let items = &mut self.subqueries[*block].select.items;
             if (blocks.len() > 1 || !names.is_empty()) && !items.contains(&Item::All) {
-                number_repeats(items);
+                number_repeats(items.iter_mut());
+            }
+            if let Some(result) = self.results.get_mut(block) {
+                let (names, mut seen) = (crate::logical::query::names(items), HashSet::new());
+                let columns = std::mem::take(result).into_iter().zip(names);
+                result
+                    .extend(columns.filter(|(_, name)| seen.insert(name.clone())).map(|(column, _)| column));
             }
             *items = without_repeats(std::mem::take(items));
         }
@@ -121,7 +141,11 @@ impl Binder<'_> {
             };
         };
         if let Some((select, other)) = selects.iter().zip(all).find(|(_, other)| other.len() != first.len()) {
-            let message = format!("the members of a UNION have {} and {} columns", first.len(), other.len());
+            let message = format!(
+                "the members of a UNION, INTERSECT or EXCEPT have {} and {} columns",
+                first.len(),
+                other.len()
+            );
             return Err(self.bind_error(select.tokens.start, &message));
         }
         let columns = self.renamed(at, first, names)?;
@@ -132,18 +156,46 @@ impl Binder<'_> {
             });
             names.zip(&columns).for_each(|(name, new)| name.clone_from(new));
         }
+        if blocks.len() > 1 {
+            (0..columns.len()).try_for_each(|column| self.unify_column(at, &blocks, column))?;
+        }
         Ok((Rows::Blocks(blocks), Some(columns)))
+    }
+
+    /// Gives a column of a `UNION` one type in all members if it is declared in all of them, and otherwise no known type.
+    fn unify_column(&mut self, at: usize, members: &[usize], column: usize) -> Result<(), SqlError> {
+        let value = |member: &usize| {
+            let known = self.results.get(member)?.get(column).filter(|known| known.is_declared)?;
+            let mut values = self.subqueries[*member].select.items.iter().filter_map(|item| match item {
+                Item::Field(_, expression) => Some(expression),
+                Item::All | Item::Key(_) => None,
+            });
+            Some(Bound { expression: values.nth(column)?.clone(), types: known.types })
+        };
+        let mut common = None;
+        if let Some(values) = members.iter().map(value).collect::<Option<Vec<_>>>() {
+            let values = self.unified(at, values)?;
+            let typed = values.iter().filter(|value| value.expression != Expression::Constant(Value::Null));
+            common = Some(common_types(typed.map(|value| value.types)));
+            for (member, value) in members.iter().zip(values) {
+                let items = self.subqueries[*member].select.items.iter_mut();
+                if let Some(Item::Field(_, expression)) =
+                    items.filter(|item| matches!(item, Item::Field(..))).nth(column)
+                {
+                    *expression = value.expression;
+                }
+            }
+        }
+        if let Some(known) = members.first().and_then(|first| self.results.get_mut(first)?.get_mut(column)) {
+            (known.types, known.is_declared) = (common.unwrap_or(known.types), common.is_some());
+        }
+        Ok(())
     }
 
     fn subquery(&mut self, select: &ast::Select, purpose: Purpose) -> Result<usize, SqlError> {
         let purpose = if purpose == Purpose::Read { purpose } else { Purpose::Stream };
         if let Some((at, Emit::Changes)) = select.emit {
             return Err(self.error(at, "EMIT CHANGES belongs at the end of the statement"));
-        }
-        if let (Some(limit), Purpose::Stream) = (&select.limit, purpose) {
-            let message =
-                "LIMIT is not supported in a continuous subquery: filter by ROW_NUMBER() OVER (ORDER BY …)";
-            return Err(self.error(limit.tokens.start, message));
         }
         let (block, options) = self.block(select, purpose, false)?;
         if options != Options::default() || self.change_column.is_some() {
@@ -152,18 +204,26 @@ impl Binder<'_> {
                 self.error(at, "a subquery takes only options about time: move the others to the end")
             );
         }
-        if self.subqueries.len() == MAX_SUBQUERIES {
-            return Err(self.error(
-                select.tokens.start,
-                &format!("a statement has at most {MAX_SUBQUERIES} subqueries"),
-            ));
+        let max = limit_for(purpose, MAX_SUBQUERIES);
+        if self.subqueries.len() >= max {
+            return Err(self.error(select.tokens.start, &format!("a statement has at most {max} subqueries")));
         }
+        // A windowed query may have added the bounds of its windows.
+        let added = names(&block.select.items).into_iter().skip(self.result.len());
+        let added: Vec<Known> =
+            added.map(|name| Known::new(&name, self.result_types(&name), self.is_postgres)).collect();
+        self.results.insert(self.subqueries.len(), [std::mem::take(&mut self.result), added].concat());
         self.subqueries.push(block);
         Ok(self.subqueries.len() - 1)
     }
 
     /// Replaces the leading column names with those of an alias.
-    fn renamed(&self, at: usize, columns: &[String], names: &[String]) -> Result<Vec<String>, SqlError> {
+    pub(super) fn renamed(
+        &self,
+        at: usize,
+        columns: &[String],
+        names: &[String],
+    ) -> Result<Vec<String>, SqlError> {
         let Some(rest) = columns.get(names.len()..) else {
             let message = format!("there are {} column names for {} columns", names.len(), columns.len());
             return Err(self.bind_error(at, &message));

@@ -2,17 +2,17 @@
 
 use super::bound::Bound;
 use super::parameter_values::ParameterValues;
-use super::visible::{Named, Scope};
+use super::subqueries::placeholder::Placeholders;
+use super::visible::{Frame, Known, Named, Scope};
 use crate::expressions::typing::{self, Types};
 use crate::expressions::{Expression, MAX_LEVELS, Operation};
 use crate::logical::plan_version::PlanVersion;
 use crate::logical::query::Block;
 use crate::logical::select::Aggregate;
-use crate::syntax::suggest::nearest;
 use crate::syntax::{Source, position};
 use crate::values::record::Column;
 use crate::values::{Type, Value};
-use hstream_query::engine::{Context, Dialect, SqlError};
+use hstream_query::engine::{self, Context, Dialect, SqlError};
 use hstream_query::internal::{Release, Schema};
 use sqlparser::ast::Ident;
 use std::cell::Cell;
@@ -27,9 +27,6 @@ const MAX_COMPUTED_BYTES: usize = 64 << 20;
 const MAX_PATTERNS: usize = 64;
 /// A longer `LIKE` pattern counts as a regular expression.
 const MAX_SMALL_LIKE_BYTES: usize = 100;
-const MAX_NAME_CHARS: usize = 255;
-/// A qualifier of this length that differs from the stream's name by one character is taken as a typing error.
-const MIN_MISSPELT_CHARS: usize = 4;
 
 /// The meaning of a result column's name in the current clause.
 #[derive(Debug, Default)]
@@ -59,11 +56,20 @@ pub(super) struct Binder<'a> {
     /// The qualifiers of the tables that precede the enclosing subqueries in `FROM`.
     pub(super) preceding_qualifiers: Vec<String>,
     pub(super) scope: Scope,
+    /// The queries around the current subquery whose columns it can read, from the outermost.
+    pub(super) outer: Vec<Frame>,
+    pub(super) placeholders: Placeholders,
     /// The streams and views that the statement names.
     pub(super) sources: Vec<String>,
     /// The columns of each source, if it is known to be a view.
     pub(super) source_columns: Vec<Option<Vec<String>>>,
+    /// For each source, whether a continuous query reads it as a stream. Empty until the query is planned.
+    pub(super) is_stream: Vec<bool>,
     pub(super) subqueries: Vec<Block>,
+    /// The result columns of the `SELECT` that was bound last.
+    pub(super) result: Vec<Known>,
+    /// The result columns of each subquery.
+    pub(super) results: HashMap<usize, Vec<Known>>,
     /// The visible queries of `WITH`.
     pub(super) named: Vec<Named>,
     pub(super) change_column: Option<String>,
@@ -81,6 +87,14 @@ pub(super) struct Binder<'a> {
     pub(super) plan_version: PlanVersion,
     /// See [`Context::schemas`].
     pub(super) schemas: BTreeMap<String, Arc<Schema>>,
+    /// See [`Binder::follows_postgres`].
+    pub(super) is_postgres: bool,
+    /// Whether any source has declared columns.
+    pub(super) has_declarations: bool,
+    /// Whether every source is a table or a view with declared columns.
+    pub(super) reads_only_tables: bool,
+    /// Whether the schemas of undeclared views give the names of their columns.
+    pub(super) uses_view_names: bool,
     operations: usize,
     computed_bytes: Cell<usize>,
     patterns: Cell<usize>,
@@ -100,9 +114,18 @@ impl<'a> Binder<'a> {
             outer_qualifiers: Vec::new(),
             preceding_qualifiers: Vec::new(),
             scope: Scope::default(),
+            outer: Vec::new(),
+            placeholders: Placeholders::default(),
             sources: Vec::new(),
             source_columns: Vec::new(),
+            is_stream: context
+                .sources
+                .iter()
+                .map(|source| matches!(source, engine::Source::Stream { .. }))
+                .collect(),
             subqueries: Vec::new(),
+            result: Vec::new(),
+            results: HashMap::new(),
             named: Vec::new(),
             change_column: None,
             no_columns: None,
@@ -115,6 +138,10 @@ impl<'a> Binder<'a> {
             newest_function: Cell::new(None),
             plan_version: PlanVersion::new(context),
             schemas: context.schemas.clone(),
+            is_postgres: false,
+            has_declarations: false,
+            reads_only_tables: false,
+            uses_view_names: false,
             operations: 0,
             computed_bytes: Cell::new(0),
             patterns: Cell::new(0),
@@ -147,7 +174,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Builds a call, checks it, and folds it if its arguments are constants.
-    pub(super) fn call(
+    pub(super) fn plain_call(
         &self,
         at: usize,
         operation: Operation,
@@ -209,62 +236,24 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// Binds an unqualified name.
-    pub(super) fn name(&mut self, name: &Ident) -> Result<Bound, SqlError> {
-        let at = self.position_of(name);
-        let alias = match &self.aliases {
-            Aliases::Fallback(aliases) => aliases.get(&name.value).map(|alias| (alias.clone(), true)),
-            Aliases::Visible(aliases) => aliases.get(&name.value).map(|alias| (alias.clone(), false)),
-            Aliases::Hidden => None,
-        };
-        match alias {
-            None => self.column(name),
-            Some((alias, false)) => self.copy(at, &alias),
-            Some((alias, true)) => {
-                let (field, alias) = (self.column(name)?, self.copy(at, &alias)?);
-                match self.check_known(&field.expression) {
-                    Ok(()) => self.field_or_alias(name, field, alias),
-                    Err(_) => Ok(alias),
-                }
-            }
-        }
-    }
-
-    /// Binds a field of the record, or metadata such as `@key`.
-    pub(super) fn column(&mut self, name: &Ident) -> Result<Bound, SqlError> {
-        let column = self.column_named(name)?;
-        self.unqualified(self.position_of(name), column)
-    }
-
-    pub(super) fn column_named(&self, name: &Ident) -> Result<Column, SqlError> {
-        let at = self.position_of(name);
-        if let Some(reason) = self.no_columns {
-            return Err(self.error(at, reason));
-        }
-        if name.value.is_empty() || name.value.chars().count() > MAX_NAME_CHARS {
-            return Err(self.error(at, &format!("a name must have 1 to {MAX_NAME_CHARS} characters")));
-        }
-        if name.quote_style.is_some() || !name.value.starts_with('@') {
-            return Ok(Column::Field(name.value.clone()));
-        }
-        let known = [Column::Key, Column::Id, Column::Time, Column::Attributes];
-        match known.iter().find(|column| column.name().eq_ignore_ascii_case(&name.value)) {
-            Some(column) => Ok(column.clone()),
-            None => {
-                let near = nearest(&name.value, known.iter().map(Column::name));
-                Err(self.error(at, &format!("there is no column {}{near}", name.value)))
-            }
-        }
-    }
-
     pub(super) fn types_of(column: &Column) -> Types {
         match column {
             Column::Field(_) | Column::Hidden(_) => Types::ANY,
+            Column::Declared(column) => column.types(),
             Column::Key | Column::Id => Types::of(Type::Text),
             Column::Presence(_) => Types::of(Type::Boolean),
             Column::Time => Types::of(Type::Timestamp),
             Column::Attributes => Types::of(Type::Json),
         }
+    }
+
+    /// Exchanges the current `SELECT` with one of [`Binder::outer`].
+    pub(super) fn swap_frame(&mut self, level: usize) {
+        let frame = &mut self.outer[level];
+        std::mem::swap(&mut self.scope, &mut frame.scope);
+        std::mem::swap(&mut self.qualifiers, &mut frame.qualifiers);
+        std::mem::swap(&mut self.columns, &mut frame.columns);
+        std::mem::swap(&mut self.column_indexes, &mut frame.column_indexes);
     }
 
     /// Takes the columns of the current `SELECT`.
@@ -280,41 +269,6 @@ impl<'a> Binder<'a> {
             self.columns.len() - 1
         });
         Bound { expression: Expression::Column(index), types }
-    }
-
-    /// Returns whether a name before a dot is the source. Otherwise it is a column that holds an object.
-    pub(super) fn is_qualifier(&self, name: &str, at: usize, can_be_column: bool) -> Result<bool, SqlError> {
-        let Some(known) = self.qualifiers.as_ref().filter(|known| !known.iter().any(|known| known == name))
-        else {
-            return Ok(true);
-        };
-        let alias = self.scope.hidden_names.get(name);
-        if alias.is_some() || self.outer_qualifiers.iter().any(|outer| outer == name) {
-            let own = alias.map(|alias| format!(", or write {alias} for the table of this subquery"));
-            let message = format!(
-                "only a subquery of the form EXISTS (SELECT 1 FROM … WHERE …), directly in the outer WHERE, \
-                 can refer to {name}: use a join{}",
-                own.unwrap_or_default()
-            );
-            return Err(self.bind_error(at, &message));
-        }
-        let is_column = self.scope.tables.iter().any(|table| table.has(name));
-        if is_column && can_be_column {
-            return Ok(false);
-        }
-        let is_misspelt = |known: &&String| {
-            known.eq_ignore_ascii_case(name)
-                || (name.chars().count() >= MIN_MISSPELT_CHARS
-                    && strsim::damerau_levenshtein(known, name) == 1)
-        };
-        let advice = match known.iter().find(is_misspelt) {
-            Some(known) if can_be_column => {
-                format!("; did you mean {known}? For a field of the column, write {known}.{name}.…")
-            }
-            None if can_be_column && self.is_standard() => return Ok(false),
-            _ => nearest(name, known.iter().map(String::as_str)),
-        };
-        Err(self.bind_error(at, &format!("FROM names no stream {name}{advice}")))
     }
 
     /// Fails if there are more positional parameters than the statement uses.

@@ -2,75 +2,80 @@
 
 use super::bound::Bound;
 use super::scope::Binder;
-use super::visible::{Scope, Visible};
+use super::subqueries::blocks::qualified;
+use super::visible::{Scope, Visible, is_window_bound};
 use crate::expressions::{Expression, Operation};
-use crate::logical::query::{Rows, Table};
 use crate::syntax::suggest::nearest;
-use crate::values::Value;
 use crate::values::record::Column;
+use crate::values::{Type, Types, Value};
 use hstream_query::engine::SqlError;
 use sqlparser::ast::Ident;
 
-impl Binder<'_> {
-    /// Returns the table that a qualifier names. The latest wins, so a table in `EXISTS` hides an outer one.
-    pub(super) fn table_named(&self, qualifier: &str) -> Option<usize> {
-        self.scope.tables.iter().rposition(|table| table.qualifiers.iter().any(|known| known == qualifier))
-    }
+/// An error lists at most this many columns.
+const MAX_LISTED_COLUMNS: usize = 40;
 
-    /// Binds a column of one table.
+impl Binder<'_> {
+    /// Binds a column of one table. Its name must have the exact spelling.
     pub(super) fn column_of(&mut self, at: usize, table: usize, column: Column) -> Result<Bound, SqlError> {
-        let Table { alias, columns, .. } = &self.scope.tables[table].table;
-        if let (Column::Field(name), Some(known)) = (&column, columns)
-            && !known.contains(name)
-        {
-            if self.scope.is_joined {
-                return Err(self.no_column(at, name, &self.scope.tables[table..=table]));
-            }
-            return Ok(self.unknown(at, column));
-        }
-        if !self.scope.is_joined {
-            return Ok(self.numbered(column));
-        }
-        let (name, types) = (format!("{alias}.{}", column.name()), Self::types_of(&column));
-        let Bound { expression, .. } = match column {
-            Column::Field(_) => self.numbered(Column::Field(name)),
-            _ => self.numbered(Column::Hidden(name)),
+        let visible = &self.scope.tables[table];
+        let (column, types, spelling) = match (&column, &visible.table.columns) {
+            (Column::Field(name), Some(_)) => match visible.known.iter().find(|known| known.name == *name) {
+                Some(known) => (known.column.clone(), known.types, known.is_declared.then(|| name.clone())),
+                None if self.scope.is_joined => {
+                    return Err(self.no_column(at, name, &self.scope.tables[table..=table]));
+                }
+                None => return self.unknown(at, column),
+            },
+            _ => (column.clone(), Self::types_of(&column), None),
         };
+        let named =
+            if self.scope.is_joined { qualified(&visible.table.alias, &column) } else { column.clone() };
+        let Bound { expression, .. } = self.numbered(named);
         if let Expression::Column(index) = expression {
-            self.scope.owners.insert(index, (table, column));
+            self.scope.owners.extend(self.scope.is_joined.then_some((index, (table, column))));
+            self.scope.declared.extend(spelling.map(|spelling| (index, spelling)));
         }
         Ok(Bound { expression, types })
     }
 
-    /// Binds a column without a qualifier.
-    pub(super) fn unqualified(&mut self, at: usize, column: Column) -> Result<Bound, SqlError> {
-        let Scope { tables, is_joined, preferred, merged, .. } = &self.scope;
-        let name = match (&column, tables.len()) {
-            (_, 1) if !is_joined => return self.column_of(at, 0, column),
-            (Column::Field(name), 1..) => name,
+    /// Binds a column of this `SELECT` that was written as `name`, without a qualifier.
+    pub(super) fn unqualified(&mut self, at: usize, name: &Ident, column: Column) -> Result<Bound, SqlError> {
+        let Scope { tables, is_joined, preferred, merged, shared, first_visible, .. } = &self.scope;
+        match (&column, tables.len()) {
+            (_, 1) if !is_joined => return self.column_of(at, 0, tables[0].respelled(name, column)),
+            (Column::Field(_), 1..) => {}
             _ => return Ok(self.numbered(column)),
-        };
-        if let Some(table) =
-            preferred.filter(|table| tables[*table].table.columns.is_none() || tables[*table].has(name))
-        {
-            return self.column_of(at, table, column);
         }
-        if let Some(bound) = merged.get(name) {
+        if let Some(table) = preferred.filter(|table| tables[*table].may_have(name)) {
+            return self.column_of(at, table, tables[table].respelled(name, column));
+        }
+        let those = |test: &dyn Fn(&Visible) -> bool| -> Vec<usize> {
+            (*first_visible..tables.len())
+                .filter(|table| tables[*table].is_searched() && test(&tables[*table]))
+                .collect()
+        };
+        let (owners, streams) =
+            (those(&|table| table.find(name).is_some()), those(&|table| table.table.columns.is_none()));
+        let spellings = owners.iter().filter_map(|table| tables[*table].find(name)).map(|known| &known.name);
+        // Each `USING` makes one column of two. Under PostgreSQL's rules a further one is ambiguous.
+        let joins = shared.iter().filter(|shared| shared.eq_ignore_ascii_case(&name.value)).count();
+        let is_merged = !self.is_postgres || (2..=joins + 1).contains(&owners.len());
+        if let Some(bound) =
+            spellings.chain([&name.value]).find_map(|name| merged.get(name)).filter(|_| is_merged)
+        {
             return Ok(bound.clone());
         }
-        let is_unnest = |table: &Visible| matches!(table.table.rows, Rows::Unnest(..));
-        let those = |test: &dyn Fn(&Visible) -> bool| -> Vec<usize> {
-            let is_wanted = |table: &Visible| (table.is_listed || is_unnest(table)) && test(table);
-            (0..tables.len()).filter(|index| is_wanted(&tables[*index])).collect()
-        };
-        match (&those(&|table| table.has(name))[..], &those(&|table| table.table.columns.is_none())[..]) {
-            ([table], _) | ([], [table]) => self.column_of(at, *table, column),
+        match (&owners[..], &streams[..]) {
+            ([table], _) | ([], [table]) => {
+                self.column_of(at, *table, tables[*table].respelled(name, column))
+            }
             ([first, second, ..], _) => {
-                let (first, second) = (&tables[*first].table.alias, &tables[*second].table.alias);
+                let (name, first, second) =
+                    (&name.value, &tables[*first].table.alias, &tables[*second].table.alias);
                 Err(self
                     .bind_error(at, &format!("{name} is ambiguous: write {first}.{name} or {second}.{name}")))
             }
-            ([], []) => Ok(self.unknown(at, column)),
+            ([], []) => self.unknown(at, column),
             ([], _) => Ok(self.numbered(column)),
         }
     }
@@ -85,10 +90,9 @@ impl Binder<'_> {
         alias: Bound,
     ) -> Result<Bound, SqlError> {
         let (at, Scope { tables, merged, is_joined, .. }) = (self.position_of(name), &self.scope);
-        let is_visible = |table: &&Visible| table.is_listed || matches!(table.table.rows, Rows::Unnest(..));
         let is_column = !matches!(self.column_named(name)?, Column::Field(_))
             || merged.contains_key(&name.value)
-            || tables.iter().filter(is_visible).any(|table| table.has(&name.value));
+            || self.scope.visible().any(|table| table.find(name).is_some());
         let presence = Column::Presence(name.value.clone());
         let has_field = match (is_column, *is_joined) {
             (true, _) => Bound::constant(Value::Boolean(true)),
@@ -109,12 +113,16 @@ impl Binder<'_> {
         self.call(at, Operation::Case, vec![has_field, field, alias])
     }
 
-    fn unknown(&mut self, at: usize, column: Column) -> Bound {
-        let bound = self.numbered(column);
-        if let Expression::Column(index) = bound.expression {
+    /// Binds a name that no table has. It may still turn out to be a window bound, or in an undeclared statement an alias.
+    fn unknown(&mut self, at: usize, column: Column) -> Result<Bound, SqlError> {
+        if self.is_postgres && !(self.scope.may_have_window && is_window_bound(column.name())) {
+            return Err(self.no_column(at, column.name(), &self.scope.tables));
+        }
+        let Bound { expression, types } = self.numbered(column);
+        if let Expression::Column(index) = expression {
             self.scope.unknown.entry(index).or_insert(at);
         }
-        bound
+        Ok(Bound { expression, types: if self.is_postgres { Types::of(Type::Timestamp) } else { types } })
     }
 
     /// Fails if an expression over rows reads a column that no table has.
@@ -126,18 +134,23 @@ impl Binder<'_> {
     }
 
     fn no_column(&self, at: usize, name: &str, tables: &[Visible]) -> SqlError {
-        let known: Vec<&str> = tables
-            .iter()
-            .flat_map(|table| table.table.columns.iter().flatten())
-            .map(String::as_str)
-            .collect();
-        let owner = if let [only] = tables { &only.table.alias } else { "FROM" };
-        let near = nearest(name, known.iter().copied());
-        self.bind_error(at, &format!("{owner} has no column {name}: it has {}{near}", known.join(", ")))
-    }
-
-    /// The first of two values that is not NULL.
-    pub(super) fn either(&self, at: usize, first: Bound, second: Bound) -> Result<Bound, SqlError> {
-        self.call(at, Operation::Coalesce, vec![first, second])
+        // The tables of finished subqueries are no candidates.
+        let is_candidate =
+            |table: &&Visible| tables.len() == 1 || table.is_searched() || !table.qualifiers.is_empty();
+        let tables: Vec<&Visible> = tables.iter().filter(is_candidate).collect();
+        let known: Vec<&str> =
+            tables.iter().flat_map(|table| &table.known).map(|known| known.name.as_str()).collect();
+        let owner = if let [only] = tables[..] { &only.table.alias } else { "FROM" };
+        let outer = self.outer.iter().flat_map(|frame| frame.scope.visible()).flat_map(|table| &table.known);
+        let near = match name.to_ascii_uppercase().as_str() {
+            "ROWTIME" => "; did you mean @time?".to_owned(),
+            "ROWKEY" => "; did you mean @key?".to_owned(),
+            _ => nearest(name, outer.map(|known| known.name.as_str()).chain(known.iter().copied())),
+        };
+        let listed = match known.len() {
+            ..=MAX_LISTED_COLUMNS => format!(": it has {}", known.join(", ")),
+            _ => String::new(),
+        };
+        self.bind_error(at, &format!("{owner} has no column {name}{listed}{near}"))
     }
 }

@@ -5,6 +5,7 @@ use crate::expressions::sort_key::SortKey;
 use crate::logical::operator_plans::{JoinKind, OverFunction, TimeOptions};
 use crate::logical::plan_version::PlanVersion;
 use crate::logical::select::{Grouping, Item, Select};
+use crate::logical::table::TablePlan;
 use crate::values::record::Column;
 use bytes::Bytes;
 use hstream_query::internal::Release;
@@ -31,13 +32,19 @@ pub(crate) struct Blocks {
     /// Of the functions that the query calls, the one with the latest release.
     pub(crate) newest_function: Option<(&'static str, Release)>,
     pub(crate) plan_version: PlanVersion,
+    /// Set if the query is the definition of a table. The root then only lists its columns.
+    pub(crate) table: Option<TablePlan>,
 }
 
 impl Blocks {
     /// Whether the query is one `SELECT` over one name, which a single operator can run if the name is a stream.
     pub(crate) fn is_simple(&self) -> bool {
         let is_plain = matches!(self.root.tables[..], [] | [Table { rows: Rows::Source(_), .. }]);
-        is_plain && self.subqueries.is_empty() && self.root.calls.is_empty() && self.change_column.is_none()
+        is_plain
+            && self.table.is_none()
+            && self.subqueries.is_empty()
+            && self.root.calls.is_empty()
+            && self.change_column.is_none()
     }
 }
 
@@ -123,7 +130,7 @@ pub(crate) fn names(items: &[Item]) -> Vec<String> {
     names.collect()
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Table {
     /// It is unique within the block. In a join, the table's fields are named `alias.field`.
     pub(crate) alias: String,
@@ -146,12 +153,14 @@ pub(crate) enum Rows {
     Unnest(Expression, String),
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Join {
     pub(crate) kind: JoinKind,
     pub(crate) conditions: Vec<Expression>,
     pub(crate) text: String,
     pub(crate) within_ms: Option<i64>,
+    /// The number of following tables that stand in parentheses with this one, and are joined with it first.
+    pub(crate) nested: usize,
 }
 
 /// A call with `OVER`.

@@ -1,7 +1,7 @@
 //! Placeholders for subqueries within expressions. [`Select::subqueries`](super::ast::Select::subqueries) has the queries.
 
 use super::source::position;
-use sqlparser::ast::{Expr, InTarget, UnaryOperator, Value, ValueWithSpan};
+use sqlparser::ast::{BinaryOperator, Expr, InTarget, UnaryOperator, Value, ValueWithSpan};
 
 pub(super) const VALUE: &str = "(SELECT)";
 pub(super) const EXISTS: &str = "EXISTS (SELECT)";
@@ -42,4 +42,17 @@ pub(crate) fn test(expr: &Expr) -> Option<Test<'_>> {
         }
         _ => Some(Test { at: placeholder(expr, EXISTS)?, value: None, is_negated: false }),
     }
+}
+
+/// Splits a condition at `AND`.
+pub(crate) fn conjuncts(condition: &Expr) -> Vec<&Expr> {
+    let (mut found, mut rest) = (Vec::new(), vec![condition]);
+    while let Some(expr) = rest.pop() {
+        match expr {
+            Expr::BinaryOp { left, op: BinaryOperator::And, right } => rest.extend([&**right, &**left]),
+            Expr::Nested(inner) => rest.push(inner),
+            other => found.push(other),
+        }
+    }
+    found
 }

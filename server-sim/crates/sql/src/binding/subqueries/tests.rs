@@ -1,0 +1,1 @@
+//! Tests of subqueries, through SQL text.
