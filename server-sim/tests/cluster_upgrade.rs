@@ -13,6 +13,8 @@ mod management;
 mod moving;
 #[path = "upgrade/named_producers.rs"]
 mod named_producers;
+#[path = "upgrade/plans.rs"]
+mod plans;
 #[path = "upgrade/release.rs"]
 mod release;
 #[path = "upgrade/retention.rs"]

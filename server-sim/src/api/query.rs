@@ -81,16 +81,21 @@ async fn replaced_elsewhere(node: &Access, new: &NewQuery) -> Result<Option<Peer
     if new.sql.trim().is_empty() {
         return Err(ServerError::new(Class::InvalidQuerySql, "the statement is empty"));
     }
-    let Some(replaced) = queries.replaced_by(new.text()) else {
+    queries.refresh_names().await;
+    let Some(replaced) = queries.replaced_by(node.caller(), new.text()) else {
         let outcome = placement::here(node, Kind::Query, &new.id).await;
         // The service forwards a call that is refused with this error.
         if outcome.as_ref().is_err_and(|error| error.class() == Some(Class::WrongServer)) {
-            queries.check_forwarding(placement::owner(node, Kind::Query, &new.id).await?, new.text())?;
+            queries.check_forwarding(
+                node.caller(),
+                placement::owner(node, Kind::Query, &new.id).await?,
+                new.text(),
+            )?;
         }
         return outcome.map(|()| None);
     };
     let owner = owner_elsewhere(node, &replaced).await?;
-    owner.iter().try_for_each(|owner| queries.check_forwarding(owner.id, new.text()))?;
+    owner.iter().try_for_each(|owner| queries.check_forwarding(node.caller(), owner.id, new.text()))?;
     Ok(owner)
 }
 
@@ -108,7 +113,7 @@ pub(super) async fn create_here(node: &Access, new: NewQuery) -> Result<wire::Qu
 async fn create_or_replace(node: &Access, new: NewQuery) -> Result<QueryDetails> {
     let created = run_detached(node, async move |node| {
         let queries = queries(&node)?;
-        let replaced = queries.replaced_by(new.text());
+        let replaced = queries.replaced_by(node.caller(), new.text());
         queries.create(node.caller(), NewQuery { id: replaced.unwrap_or(new.id), ..new }).await
     });
     created.await
@@ -185,7 +190,7 @@ pub(super) async fn delete(node: &Access, request: wire::DeleteQueryRequest) -> 
 
 /// Returns the view that a SELECT reads, so that clients can look up its node.
 pub(super) async fn parse(node: &Access, request: wire::ParseSqlRequest) -> Result<wire::ParseSqlResponse> {
-    match queries(node)?.parse(&request.sql, "")?.0 {
+    match queries(node)?.parse(node.caller(), &request.sql, "").await?.0 {
         Command::Statement(Statement::Select { query, emits: false, .. }) if !query.sources.is_empty() => {
             let view = query.sources.into_iter().next().unwrap_or_default();
             let sql = wire::parse_sql_response::Sql::EvqSql(wire::ExecuteViewQuerySql { view });
@@ -237,7 +242,8 @@ pub(super) fn to_json(shown: &QueryDetails) -> Value {
         "rowsWritten": report.written,
         "rowsBehind": shown.behind.records,
         "rowsDropped": dropped.collect::<Vec<_>>(),
-        "trouble": report.trouble(),
+        "trouble": report.trouble_or_wait(shown.definition.intent),
+        "warnings": report.warning_messages(),
         "lagMs": u64::try_from(shown.behind.age(now_ms()).as_millis()).unwrap_or(u64::MAX),
         "lagIsEstimate": shown.is_estimate,
         "heldBytes": report.held_bytes,

@@ -50,6 +50,7 @@ pub(super) async fn delete(
         }
         found => found.map_err(status)?.id.clone(),
     };
+    queries(node).and_then(|queries| queries.check_not_table(node.caller(), &view_id)).map_err(status)?;
     match owner(node, &id).await.map_err(status)? {
         Some(to) => {
             forward_as_client(
@@ -99,8 +100,9 @@ pub(super) async fn execute_encoded(
 ) -> Result<Response<EncodedRows>, Status> {
     let (call, default_dialect) = (ReadOrigin::of(&request), default_dialect(node, request.metadata()));
     let wire::ExecuteViewQueryWithNamespaceRequest { sql, namespace } = request.into_inner();
-    let text = SqlText::new(&sql, default_dialect);
-    let (command, context) = queries(node).and_then(|queries| queries.parse_text(text)).map_err(status)?;
+    let text = SqlText { namespace: &namespace, ..SqlText::new(&sql, default_dialect) };
+    let (command, context) =
+        queries(node).map_err(status)?.parse_text(node.caller(), text).await.map_err(status)?;
     let Command::Statement(Statement::Select { query, emits: false, .. }) = command else {
         let text = "a view is read by SELECT … FROM view, without EMIT CHANGES";
         return Err(status(ServerError::new(Class::InvalidSqlStatement, text)));

@@ -278,7 +278,8 @@ impl StreamReaders for QueryReaders {
     fn advice(&self, stream: StreamId) -> Option<String> {
         self.0.read().reader_of(stream).map(|definition| match definition.is_push() {
             true => "close it first, or delete the stream with force".to_owned(),
-            false => format!("run TERMINATE QUERY {} first", definition.id),
+            false if definition.is_table => format!("run DROP TABLE {} first", definition.result.name),
+            false => format!("run TERMINATE QUERY {} first, or use DROP STREAM … CASCADE", definition.id),
         })
     }
 }

@@ -148,6 +148,7 @@ impl Queries {
             }
             if definition.is_view {
                 self.check_unread(&definition).await?;
+                self.check_unsubscribed(&definition).await?;
             }
             // Once this is written, the query is deleted even if this node fails.
             let change = query.change(&claim, |definition| {

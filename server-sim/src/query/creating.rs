@@ -6,12 +6,12 @@
 //! explains the race with deleting a source on another node.
 
 use super::context::QueryContext;
-use super::definition::{Definition, PUSH_RESULTS, Target};
+use super::definition::{Definition, Target};
 use super::handle::QueryHandle;
 use super::manager::{Queries, QueryDetails};
 use super::resolving::Resolved;
 use super::seeding::{seed_of, write_seed};
-use super::statement::{NewQuery, NewStatement, QueryTarget, refused};
+use super::statement::{NewQuery, NewStatement, QueryTarget, made_as, name_taken, refused};
 use super::view_copies::check_view_cycle;
 use crate::auth::{Principal, Right};
 use crate::cluster::ownership::Claim;
@@ -22,11 +22,8 @@ use crate::stream::Streams;
 use crate::stream::{NewStream, StreamId, check_name, check_shard_count};
 use crate::task::Status;
 use hstream_query::engine::Options;
+use hstream_query::internal::Schema;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Default retention of a stream that is created for a query.
-const DEFAULT_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
 impl Queries {
     /// Creates a query or, with `OR REPLACE`, replaces the statement of the query with this name. The query
@@ -37,21 +34,22 @@ impl Queries {
     /// [`Class::StreamNotFound`], [`Class::StreamExists`], [`Class::PermissionDenied`]; store errors.
     pub async fn create(&self, caller: &Principal, new: NewQuery) -> Result<QueryDetails> {
         self.context.engine()?;
+        self.refresh_names().await;
         let query = self.manager.entry(&new.id);
         let created = {
             let _turn = query.turn.lock().await;
             let claim = self.manager.claim(&new.id).await?;
             match self.manager.find(&new.id).await {
                 Ok(existing) => {
-                    let read = self.validate(&new);
+                    let read = self.validate(caller, &new);
                     if !read.as_ref().is_ok_and(|read| read.replaces(&existing)) {
                         return Err(ServerError::new(Class::QueryExists, new.id));
                     }
                     self.replace(caller, read?, &query, claim).await
                 }
                 Err(error) if error.class() == Some(Class::QueryNotFound) => {
-                    let read = self.validate(&new)?;
-                    let made = self.make(caller, &new, read, &query, claim.clone()).await;
+                    let read = self.validate(caller, &new)?;
+                    let made = self.make_with_stream(caller, &new, read, &query, claim.clone()).await;
                     if made.is_err()
                         && let Err(error) = self.context.ownership.forget(&claim).await
                     {
@@ -67,6 +65,29 @@ impl Queries {
             return Err(error);
         }
         self.get(&new.id).await
+    }
+
+    /// Like [`Queries::make`]. A table first gets its own stream.
+    async fn make_with_stream(
+        &self,
+        caller: &Principal,
+        new: &NewQuery,
+        read: NewStatement,
+        query: &Arc<QueryHandle>,
+        claim: Claim,
+    ) -> Result<()> {
+        let Some(table) = self.table_of(&read) else {
+            return self.make(caller, new, read, query, claim).await;
+        };
+        let (name, is_new) = (read.result.clone(), self.prepare_table(caller, &read, table).await?);
+        let made = self.make(caller, new, read, query, claim).await;
+        if made.is_err()
+            && is_new
+            && let Err(error) = self.drop_unfinished_table(caller, &name).await
+        {
+            tracing::warn!(table = name, %error, "cannot delete the stream of a table that was not created");
+        }
+        made
     }
 
     async fn make(
@@ -87,7 +108,7 @@ impl Queries {
         match read.into {
             // One shard keeps the rows in order.
             _ if definition.is_push() => {
-                definition.result.name = format!("{PUSH_RESULTS}{}", definition.task);
+                definition.result.name = definition.push_results_name();
                 definition.result.made = Some(made_as(&Options { shards: None, ..read.options.clone() }));
             }
             QueryTarget::View => {
@@ -97,6 +118,9 @@ impl Queries {
             QueryTarget::NewStream => {
                 check_name(Class::InvalidStreamName, &read.result)?;
                 check_shard_count(read.options.shards.unwrap_or(1))?;
+                if self.view_as_source(&read.result).is_some_and(|view| view.is_table) {
+                    return Err(ServerError::new(Class::StreamExists, format!("{} is a table", read.result)));
+                }
             }
             QueryTarget::Stream => {
                 let Some(stream) = streams.find(&read.result).await? else {
@@ -110,7 +134,10 @@ impl Queries {
         self.start_streams(&mut resolved, read.options.from_earliest, &[]).await?;
         resolved.store_in(&mut definition);
         let made = match read.into {
-            QueryTarget::NewStream => Some(make_stream(&self.context, &mut definition.result).await?),
+            QueryTarget::NewStream => {
+                let columns = self.result_declaration(&definition);
+                Some(make_stream(&self.context, &mut definition.result, columns).await?)
+            }
             QueryTarget::Stream | QueryTarget::View => None,
         };
         let written = async {
@@ -138,10 +165,15 @@ impl Queries {
         read: &NewStatement,
     ) -> Result<(Definition, Resolved)> {
         self.check_nodes(read.context.dialect)?;
-        let resolved = self.resolve(caller, &read.query, read.context.dialect).await?;
+        let table = self.table_of(read);
+        let resolved = match &table {
+            Some(table) => self.resolve_changes(caller, read, table).await?,
+            None => self.resolve(caller, &read.query, read.context.dialect).await?,
+        };
         let mut definition = Definition::new(new.id.clone(), read.sql.clone(), &read.context, now_ms());
+        definition.is_table = table.is_some();
         resolved.store_in(&mut definition);
-        self.check_plan(&mut definition)?;
+        definition.notice = self.choose_plan(&mut definition, resolved.schemas(&read.namespace))?;
         definition.dead_letters = self.dead_letters(caller, read).await?;
         Ok((definition, resolved))
     }
@@ -169,7 +201,7 @@ impl Queries {
     pub async fn has_leftover(&self, caller: &Principal, new: &NewQuery) -> Result<bool> {
         let is_namesake = |old: &Arc<Definition>| old.result.name == new.id && old.result.made.is_some();
         let Some(old) = self.manager.definition(&new.id).filter(is_namesake) else { return Ok(false) };
-        let read = self.validate(new)?;
+        let read = self.validate(caller, new)?;
         if read.into != QueryTarget::NewStream
             || read.replaces(&old)
             || old.check_change(caller).is_err()
@@ -214,10 +246,9 @@ impl Queries {
 
     /// Rejects a second view with the same name.
     fn check_view(&self, query: &Definition) -> Result<()> {
-        match self.context.catalog.read().views(&query.result.name).any(|one| one.id != query.id) {
-            true => Err(ServerError::new(Class::ViewExists, query.result.name.as_str())),
-            false => Ok(()),
-        }
+        let catalog = self.context.catalog.read();
+        let other = catalog.views(&query.result.name).find(|one| one.id != query.id);
+        other.map_or(Ok(()), |other| Err(name_taken(other)))
     }
 
     /// Repeats the checks once the definition is visible to other nodes: the sources must still exist, and no
@@ -275,7 +306,8 @@ impl Queries {
         match streams.find(&definition.result.name).await? {
             Some(stream) => definition.result.stream = stream.id,
             None if definition.result.made.is_some() => {
-                make_stream(&self.context, &mut definition.result).await?;
+                let columns = self.result_declaration(definition);
+                make_stream(&self.context, &mut definition.result, columns).await?;
             }
             None => return Err(ServerError::new(Class::StreamNotFound, definition.result.name.clone())),
         }
@@ -283,16 +315,13 @@ impl Queries {
     }
 }
 
-/// Returns the replication factor, retention in seconds and shard count of a new result stream.
-fn made_as(options: &Options) -> (Option<u32>, u32, u32) {
-    let kept = options.duration.unwrap_or(DEFAULT_RETENTION).as_secs();
-    let kept = u32::try_from(kept.max(1)).unwrap_or(u32::MAX);
-    (options.replicate, kept, options.shards.unwrap_or(1))
-}
-
-async fn make_stream(context: &QueryContext, target: &mut Target) -> Result<StreamId> {
+async fn make_stream(
+    context: &QueryContext,
+    target: &mut Target,
+    columns: Option<Arc<Schema>>,
+) -> Result<StreamId> {
     let (replication_factor, backlog_secs, shard_count) = target.made.unwrap_or((None, 0, 1));
     let new = NewStream { name: target.name.clone(), replication_factor, backlog_secs, shard_count };
-    target.stream = context.streams.create(new).await?.id;
+    target.stream = context.streams.create_declared(new, 0, columns).await?.id;
     Ok(target.stream)
 }

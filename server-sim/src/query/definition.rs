@@ -1,6 +1,8 @@
 //! The stored definition of a query: its statement, sources, outputs and desired state.
 
-use super::inputs::{Input, StreamInput, ViewCopy, context_sources, parse_stored};
+use super::inputs::{
+    Input, SecondPlan, StreamInput, ViewCopy, context_sources, parse_stored, protected_names,
+};
 use super::release::StoredRelease;
 use crate::store::{FIRST_LSN, Lsn, ShardId, StoreError};
 use crate::stream::StreamId;
@@ -8,9 +10,11 @@ use crate::task::{DesiredState, Intent, TaskDefinition, decode_definition, new_t
 use bytes::Bytes;
 use hstream_query::Engine;
 use hstream_query::engine::{Context, Dialect, Options, Query, SqlError};
+use hstream_query::internal::Schema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
 /// Key prefix of all definitions.
 pub(super) const DEFINITIONS: &str = "query/def/";
@@ -22,19 +26,27 @@ const FORMAT: u32 = 1;
 const PUSH_FORMAT: u32 = 2;
 /// The format of queries in a later dialect than [`Dialect::FIRST`]. Earlier releases would misread their statements and state.
 const DIALECT_FORMAT: u32 = 3;
+/// The format of queries with the [second plan](SecondPlan). Release `ecff041c` would give their state to other operators.
+pub(super) const SECOND_PLAN_FORMAT: u32 = 4;
 /// The highest format that this release reads.
-pub(super) const NEWEST_FORMAT: u32 = DIALECT_FORMAT;
+pub(super) const NEWEST_FORMAT: u32 = SECOND_PLAN_FORMAT;
 /// Name prefix of the journals of queries in [`FORMAT`]. Clients cannot use such names.
 const JOURNALS: &str = ".journal-";
-/// Name prefix of the journals of all other queries. Release `bcdba41e` skips their definitions, so it would delete a stream
+/// Name prefix of the journals of queries in the next two formats. Release `bcdba41e` skips their definitions, so it would delete a stream
 /// with the prefix [`JOURNALS`] as an orphan.
 const PROTECTED_JOURNALS: &str = ".state-";
+/// Name prefix of the journals of queries in [`SECOND_PLAN_FORMAT`]. Release `ecff041c` would delete those with the other prefixes.
+const SECOND_PLAN_JOURNALS: &str = ".state4-";
 /// All name prefixes of journals.
-pub(super) const JOURNAL_PREFIXES: [&str; 2] = [JOURNALS, PROTECTED_JOURNALS];
+pub(super) const JOURNAL_PREFIXES: [&str; 3] = [JOURNALS, PROTECTED_JOURNALS, SECOND_PLAN_JOURNALS];
 /// Prefix of the names of push queries. Clients cannot use such names.
 pub(super) const PUSH_QUERIES: &str = ".push-";
 /// Prefix of the hidden streams that hold the rows of push queries.
-pub(super) const PUSH_RESULTS: &str = ".results-";
+const PUSH_RESULTS: &str = ".results-";
+/// The same in [`SECOND_PLAN_FORMAT`].
+const SECOND_PLAN_RESULTS: &str = ".results4-";
+/// All name prefixes of such streams.
+pub(super) const PUSH_RESULT_PREFIXES: [&str; 2] = [PUSH_RESULTS, SECOND_PLAN_RESULTS];
 /// Name prefix that clients use for temporary queries and their streams.
 const TEMPORARY: &str = "cli_generated_";
 
@@ -58,7 +70,10 @@ pub struct Definition {
     /// The first release that has all functions of the statement and of its views. `None` is release 0.6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) release: Option<StoredRelease>,
-    /// An effect of the last `CREATE OR REPLACE` that its user may not expect, as a sentence.
+    /// `None` if the query has the first plan.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    second_plan: Option<SecondPlan>,
+    /// An effect of the last `CREATE` that its user may not expect, as a sentence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
     /// The distinct source streams in statement order, including those behind views.
@@ -74,12 +89,15 @@ pub struct Definition {
     /// Whether the query maintains a view.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_view: bool,
+    /// Whether that view is a table. Its statement is then a `CREATE TABLE`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_table: bool,
     /// The dead-letter stream for records that fail, if configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_letters: Option<Target>,
     /// The journal stream.
     pub journal: StreamId,
-    /// The name of that stream, if it has the prefix [`PROTECTED_JOURNALS`].
+    /// The name of that stream, unless it has the prefix [`JOURNALS`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     protected_journal: Option<String>,
     /// Unique id of the query's state. A query recreated with the same name gets a new one.
@@ -98,6 +116,24 @@ pub struct Definition {
     /// Fields added by later releases, preserved when this release rewrites the definition.
     #[serde(flatten)]
     others: Map<String, Value>,
+    #[serde(skip)]
+    pub(super) result_schema: CachedSchema,
+}
+
+/// The columns of a query's result, once they are computed. A clone is empty, because definitions are cloned to be changed.
+#[derive(Debug, Default)]
+pub(super) struct CachedSchema(pub OnceLock<Option<Arc<Schema>>>);
+
+impl Clone for CachedSchema {
+    fn clone(&self) -> CachedSchema {
+        CachedSchema::default()
+    }
+}
+
+impl PartialEq for CachedSchema {
+    fn eq(&self, _: &CachedSchema) -> bool {
+        true
+    }
 }
 
 /// A source stream.
@@ -152,12 +188,14 @@ impl Definition {
             parameters: String::new(),
             chose_first_dialect: false,
             release: None,
+            second_plan: None,
             notice: None,
             sources: Vec::new(),
             inputs: Vec::new(),
             generation: 0,
             result: Target { name: String::new(), stream: StreamId(0), made: None },
             is_view: false,
+            is_table: false,
             dead_letters: None,
             journal: StreamId(0),
             protected_journal: None,
@@ -167,6 +205,7 @@ impl Definition {
             terminated: false,
             maker: None,
             others: Map::new(),
+            result_schema: CachedSchema::default(),
         };
         definition.set_statement(sql, context);
         definition
@@ -178,8 +217,29 @@ impl Definition {
         self.chose_first_dialect |= context.chose_first_dialect;
         if context.dialect > Dialect::FIRST {
             self.chose_first_dialect = false;
-            (self.format, self.dialect) = (DIALECT_FORMAT, Some(context.dialect.0));
+            (self.format, self.dialect) = (self.format.max(DIALECT_FORMAT), Some(context.dialect.0));
         }
+    }
+
+    /// Chooses the plan of a query whose dialect is later than [`Dialect::FIRST`]. `None` is the first plan.
+    pub(super) fn set_plan(&mut self, plan: Option<SecondPlan>) {
+        self.format = if plan.is_some() { SECOND_PLAN_FORMAT } else { DIALECT_FORMAT };
+        self.second_plan = plan;
+    }
+
+    /// Whether the query has the operators and the state that release `ecff041c` gives it.
+    pub(super) fn has_first_plan(&self) -> bool {
+        self.second_plan.is_none()
+    }
+
+    /// Whether the query maintains a table.
+    pub fn is_table(&self) -> bool {
+        self.is_table
+    }
+
+    /// Returns the stream of changes that a table has under its own name, unless it follows another stream.
+    pub fn own_stream(&self) -> Option<&Source> {
+        self.sources.first().filter(|source| self.is_table && source.name == self.result.name)
     }
 
     /// Returns the dialect of the query.
@@ -192,7 +252,7 @@ impl Definition {
         let mut context = Context::new(self.dialect()).with_parameters(&self.parameters);
         // A node of release 0.6 leaves the field as it is when it moves the query to a later dialect.
         context.chose_first_dialect = self.chose_first_dialect && context.dialect == Dialect::FIRST;
-        context
+        SecondPlan::applied_to(self.second_plan.as_ref(), context)
     }
 
     /// Parses the statement in its own context, and returns its `SELECT` and options. Names lack the query's namespace.
@@ -222,6 +282,15 @@ impl Definition {
         if self.inputs.is_empty() { self.sources.iter().map(stream).collect() } else { self.inputs.clone() }
     }
 
+    /// Lists the streams and tables whose rights give access to the rows of this query.
+    pub(super) fn protected_names(&self) -> Vec<&str> {
+        match (self.is_table, self.inputs.is_empty()) {
+            (true, _) => vec![&self.result.name],
+            (false, true) => self.sources.iter().map(|source| source.name.as_str()).collect(),
+            (false, false) => protected_names(&self.inputs),
+        }
+    }
+
     /// Returns the views that the statement names.
     pub(super) fn copies(&self) -> impl Iterator<Item = &ViewCopy> {
         self.inputs.iter().filter_map(Input::as_view)
@@ -236,6 +305,8 @@ impl Definition {
             dialect: self.dialect().0,
             parameters: self.parameters.clone(),
             chose_first_dialect: self.context().chose_first_dialect,
+            second_plan: self.second_plan.clone(),
+            is_table: self.is_table,
             generation: self.generation,
             inputs: self.inputs(),
         }
@@ -253,13 +324,26 @@ impl Definition {
 
     /// Whether a node of an earlier release would delete the current journal.
     pub(super) fn needs_protected_journal(&self) -> bool {
-        self.format > FORMAT && self.protected_journal.is_none()
+        !self.journal_name().starts_with(self.journal_prefix())
+    }
+
+    fn journal_prefix(&self) -> &'static str {
+        match self.format {
+            ..=FORMAT => JOURNALS,
+            PUSH_FORMAT | DIALECT_FORMAT => PROTECTED_JOURNALS,
+            SECOND_PLAN_FORMAT.. => SECOND_PLAN_JOURNALS,
+        }
+    }
+
+    /// Returns the name of the hidden stream for the rows of a push query.
+    pub(super) fn push_results_name(&self) -> String {
+        format!("{}{}", if self.has_first_plan() { PUSH_RESULTS } else { SECOND_PLAN_RESULTS }, self.task)
     }
 
     /// Chooses the name of a new journal stream.
     pub(super) fn name_new_journal(&mut self) {
         self.protected_journal =
-            (self.format > FORMAT).then(|| format!("{PROTECTED_JOURNALS}{}", new_task()));
+            (self.format > FORMAT).then(|| format!("{}{}", self.journal_prefix(), new_task()));
     }
 
     /// Returns the key of a query's definition.
@@ -361,7 +445,31 @@ mod tests {
         assert!(!query.needs_protected_journal() && query.journal_name().starts_with(".state-"));
         let stored = query.encode().unwrap();
         assert!(decode_definition::<Value>("k", &stored, FORMAT, "query").is_err());
-        assert_eq!(Definition::decode("k", &stored).unwrap().context(), context);
+        let mut first_plan = context;
+        first_plan.needs_first_plan = true;
+        assert_eq!(Definition::decode("k", &stored).unwrap().context(), first_plan);
+    }
+
+    #[test]
+    fn earlier_releases_neither_read_a_second_plan_nor_delete_its_streams() {
+        let mut query = definition();
+        query.set_statement("CREATE …;".into(), &Context::new(Dialect::STANDARD));
+        query.name_new_journal();
+        let schema = json!({"kind": "stream", "columns": [{"name": "id", "type": "BIGINT"}]});
+        let schemas = BTreeMap::from([("rides".to_owned(), serde_json::from_value(schema).unwrap())]);
+        query.set_plan(Some(SecondPlan { schemas: schemas.clone() }));
+        assert!(query.needs_protected_journal());
+        query.name_new_journal();
+        for name in [query.journal_name(), query.push_results_name()] {
+            assert!(
+                [".journal-", ".state-", ".results-"].iter().all(|known| !name.starts_with(known)),
+                "{name}"
+            );
+        }
+        let stored = query.encode().unwrap();
+        assert!(decode_definition::<Value>("k", &stored, DIALECT_FORMAT, "query").is_err());
+        let context = Definition::decode("k", &stored).unwrap().context();
+        assert_eq!((context.schemas, context.needs_first_plan), (schemas, false));
     }
 
     #[test]

@@ -9,7 +9,9 @@
 
 use super::definition::Definition;
 use super::manager::Queries;
+use super::schemas::KnownNames;
 use super::statement::{NewQuery, NewStatement, invalid_sql};
+use crate::auth::Principal;
 use crate::cluster::NodeId;
 use crate::error::{Class, Result, ServerError};
 use hstream_query::engine::{Command, Context, Dialect, Query, SqlError, Statement};
@@ -84,20 +86,65 @@ impl Queries {
     ///
     /// # Errors
     /// [`Class::InvalidQuerySql`]; `UNIMPLEMENTED` if the node has no engine.
-    pub fn parse(&self, text: &str, parameters: &str) -> Result<(Command, Context)> {
-        self.parse_text(SqlText { parameters, ..SqlText::new(text, self.default_dialect()) })
+    pub async fn parse(
+        &self,
+        caller: &Principal,
+        text: &str,
+        parameters: &str,
+    ) -> Result<(Command, Context)> {
+        self.parse_text(caller, SqlText { parameters, ..SqlText::new(text, self.default_dialect()) }).await
     }
 
     /// Like [`Queries::parse`], for a statement that another node may have forwarded.
     ///
     /// # Errors
     /// As [`Queries::parse`].
-    pub fn parse_text(&self, sql: SqlText<'_>) -> Result<(Command, Context)> {
-        self.parse_chosen(sql).map(|(command, choice)| (command, choice.context))
+    pub async fn parse_text(&self, caller: &Principal, sql: SqlText<'_>) -> Result<(Command, Context)> {
+        let words = self.context.engine()?.words(sql.text);
+        let known = self.known_names(caller, &words, sql.namespace);
+        let mut parsed = self.parse_with(sql, &known);
+        if parsed
+            .as_ref()
+            .map_or(true, |(command, choice)| self.needs_current_schemas(command, &choice.context, sql))
+        {
+            self.refresh_names().await;
+            let current = self.known_names(caller, &words, sql.namespace);
+            if current != known {
+                parsed = self.parse_with(sql, &current);
+            }
+        }
+        parsed.map(|(command, choice)| (command, choice.context))
+    }
+
+    /// Like [`Queries::parse_text`], without a call to the store. It may miss a change that another node has just made.
+    ///
+    /// # Errors
+    /// As [`Queries::parse`].
+    pub fn parse_cached(&self, caller: &Principal, sql: SqlText<'_>) -> Result<(Command, Context)> {
+        self.parse_chosen(caller, sql).map(|(command, choice)| (command, choice.context))
+    }
+
+    /// Whether a change of columns on another node can alter the meaning of a statement. A view read is exempt: the view's owner
+    /// parses it, and has made every change to the view itself.
+    fn needs_current_schemas(&self, command: &Command, context: &Context, sql: SqlText<'_>) -> bool {
+        let is_view =
+            |name: &str| self.context.catalog.read().view(&format!("{}{name}", sql.namespace)).is_some();
+        match command {
+            _ if context.dialect == Dialect::FIRST => false,
+            Command::Statement(Statement::Select { query, emits: false, .. }) => match &query.sources[..] {
+                [] => false,
+                [name] if is_view(name) => {
+                    !self.context.engine().is_ok_and(|engine| engine.is_view_read(query, context))
+                }
+                _ => true,
+            },
+            Command::Catalog(_) => true,
+            command => computes_rows(command),
+        }
     }
 
     /// Applies the option `DIALECT` of a statement, or else its default.
-    pub(super) fn choose<'a>(&self, sql: SqlText<'a>) -> Result<Choice<'a>> {
+    pub(super) fn choose<'a>(&self, sql: SqlText<'a>, known: &KnownNames) -> Result<Choice<'a>> {
         let option = self.context.engine()?.take_dialect(sql.text).map_err(|error| invalid_sql(&error))?;
         let (latest, has_option) = (self.dialect(), option.is_some());
         let (wanted, text) = match option {
@@ -108,19 +155,28 @@ impl Queries {
             Some((dialect, text)) => (Some(dialect), text.into()),
             None => (sql.default_dialect, sql.text.into()),
         };
-        let mut context = Context::new(wanted.map_or(latest, |wanted| wanted.min(latest)));
+        let mut context = new_context(wanted.map_or(latest, |wanted| wanted.min(latest)), sql, known);
         context.chose_first_dialect = wanted == Some(Dialect::FIRST);
-        Ok(Choice { text, context: context.with_parameters(sql.parameters), has_option })
+        Ok(Choice { text, context, has_option })
     }
 
-    pub(super) fn parse_chosen<'a>(&self, sql: SqlText<'a>) -> Result<(Command, Choice<'a>)> {
+    pub(super) fn parse_chosen<'a>(
+        &self,
+        caller: &Principal,
+        sql: SqlText<'a>,
+    ) -> Result<(Command, Choice<'a>)> {
+        let words = self.context.engine()?.words(sql.text);
+        self.parse_with(sql, &self.known_names(caller, &words, sql.namespace))
+    }
+
+    fn parse_with<'a>(&self, sql: SqlText<'a>, known: &KnownNames) -> Result<(Command, Choice<'a>)> {
         let engine = self.context.engine()?;
         if sql.text.trim().is_empty() {
             return Err(ServerError::new(Class::InvalidQuerySql, "the statement is empty"));
         }
-        let choice = self.choose(sql)?;
+        let choice = self.choose(sql, known)?;
         let (text, chosen) = (&*choice.text, choice.context.dialect);
-        let context = |dialect| Context::new(dialect).with_parameters(sql.parameters);
+        let context = |dialect| new_context(dialect, sql, known);
         // This test spares all other statements a second parse.
         if !choice.has_option && text.as_bytes().windows(7).any(|word| word.eq_ignore_ascii_case(b"replace"))
         {
@@ -150,15 +206,23 @@ impl Queries {
         Err(self.sql_error(&error))
     }
 
-    /// Refuses to forward a statement to a node that would give it another meaning, because its release cannot choose a dialect.
+    /// Refuses to forward a statement to a node that would give it another meaning, because its release cannot choose a dialect
+    /// or knows no declared columns.
     ///
     /// # Errors
     /// [`Class::InvalidQuerySql`].
-    pub fn check_forwarding(&self, to: NodeId, sql: SqlText<'_>) -> Result<()> {
+    pub fn check_forwarding(&self, caller: &Principal, to: NodeId, sql: SqlText<'_>) -> Result<()> {
         if !self.nodes_before(CHOICE_RELEASE).contains(&to) {
             return Ok(());
         }
-        let (command, ours) = self.parse_chosen(sql)?;
+        let (command, ours) = self.parse_chosen(caller, sql)?;
+        let is_declared =
+            |name: &String| ours.context.schemas.get(name).is_some_and(|schema| schema.is_declared());
+        if NewStatement::of(command.clone(), "", &ours.context, "")
+            .is_some_and(|new| new.query.sources.iter().any(is_declared))
+        {
+            self.check_schema_nodes("declared columns")?;
+        }
         let is_same = |(their_command, theirs): (Command, Context)| match &command {
             _ if ours.context.dialect == theirs.dialect => true,
             Command::Statement(Statement::Select { query, .. }) => {
@@ -166,7 +230,9 @@ impl Queries {
             }
             command => !computes_rows(command) && *command == their_command,
         };
-        if !ours.has_option && self.parse_text(SqlText { default_dialect: None, ..sql }).is_ok_and(is_same) {
+        if !ours.has_option
+            && self.parse_cached(caller, SqlText { default_dialect: None, ..sql }).is_ok_and(is_same)
+        {
             return Ok(());
         }
         let text = format!(
@@ -202,6 +268,15 @@ impl Queries {
     }
 }
 
+/// Returns the context of a new statement. [`Dialect::FIRST`] knows no columns.
+fn new_context(dialect: Dialect, sql: SqlText<'_>, known: &KnownNames) -> Context {
+    let mut context = Context::new(dialect).with_parameters(sql.parameters);
+    if dialect > Dialect::FIRST {
+        (context.schemas, context.tables) = (known.schemas.clone(), known.tables.clone());
+    }
+    context
+}
+
 /// Whether a statement has a query, or values to insert.
 fn computes_rows(command: &Command) -> bool {
     match command {
@@ -216,6 +291,7 @@ fn computes_rows(command: &Command) -> bool {
         ),
         Command::Describe(..)
         | Command::ShowFunctions
+        | Command::Catalog(_)
         | Command::AlterStream { .. }
         | Command::CreateLimitedStream { .. } => false,
         _ => true,

@@ -7,6 +7,7 @@ use super::run_loop::RunLoop;
 use crate::cluster::ownership::Claim;
 use crate::error::{Class, Result, ServerError};
 use crate::task::{Progress, Runner, Status, TaskHandle};
+use hstream_query::internal::InputHold;
 use hstream_query::{QueryStats, SnapshotRead};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -20,6 +21,8 @@ pub(super) struct QueryHandle {
     context: Arc<QueryContext>,
     /// Held while the query is created, started, stopped or deleted.
     pub turn: tokio::sync::Mutex<()>,
+    /// Applies to all its runs.
+    pub hold: InputHold,
     runs: Mutex<Option<Running>>,
 }
 
@@ -58,6 +61,7 @@ impl QueryHandle {
             id: id.to_owned(),
             context,
             turn: tokio::sync::Mutex::default(),
+            hold: InputHold::default(),
             runs: Mutex::default(),
         }
     }
@@ -79,7 +83,17 @@ impl QueryHandle {
         let runs = |stop_signal| {
             let (id, context) = (self.id.clone(), self.context.clone());
             let (claim, progress, stats) = (claim.clone(), progress.clone(), stats.clone());
-            RunLoop { id, context, claim, progress, stats, stop_signal, view_reads: asked }.run_all(pause)
+            RunLoop {
+                id,
+                context,
+                claim,
+                progress,
+                stats,
+                stop_signal,
+                view_reads: asked,
+                hold: self.hold.clone(),
+            }
+            .run_all(pause)
         };
         let runner = Runner::start(claim.clone(), progress.clone(), runs);
         let running = Running { runner: Arc::new(runner), stats, view_reads };

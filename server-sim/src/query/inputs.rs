@@ -2,8 +2,31 @@
 
 use crate::store::{Lsn, ShardId};
 use hstream_query::engine::{Command, Context, Dialect, Options, Query, Source, SqlError, Statement};
+use hstream_query::internal::Schema;
 use hstream_query::{Engine, Positions};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The columns of streams, tables and views, by name.
+pub(super) type Schemas = BTreeMap<String, Arc<Schema>>;
+
+/// Marks a query that may use the operators and the meanings which release `ecff041c` lacks.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct SecondPlan {
+    /// The columns that its sources had when it was created, as in [`Context::schemas`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub schemas: Schemas,
+}
+
+impl SecondPlan {
+    /// Gives a context this plan, or else the first.
+    pub fn applied_to(plan: Option<&SecondPlan>, mut context: Context) -> Context {
+        context.needs_first_plan = plan.is_none();
+        context.schemas = plan.map(|plan| plan.schemas.clone()).unwrap_or_default();
+        context
+    }
+}
 
 /// A stream or a view that a statement names.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -33,6 +56,10 @@ pub(super) struct ViewCopy {
     pub parameters: String,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub chose_first_dialect: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second_plan: Option<SecondPlan>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_table: bool,
     pub generation: u16,
     /// The streams start at the positions that belong to the copied state.
     pub inputs: Vec<Input>,
@@ -94,6 +121,7 @@ impl ViewCopy {
         };
         (&self.task, self.generation, self.dialect, &self.parameters)
             == (&other.task, other.generation, other.dialect, &other.parameters)
+            && self.second_plan.is_some() == other.second_plan.is_some()
             && (self.sql == other.sql || has_same_select())
             && self.inputs.len() == other.inputs.len()
             && self.inputs.iter().zip(&other.inputs).all(|(one, other)| one.is_same(other, engine))
@@ -102,7 +130,7 @@ impl ViewCopy {
     fn context(&self) -> Context {
         let mut context = Context::new(Dialect(self.dialect)).with_parameters(&self.parameters);
         context.chose_first_dialect = self.chose_first_dialect;
-        context
+        SecondPlan::applied_to(self.second_plan.as_ref(), context)
     }
 
     fn to_source(&self, engine: &dyn Engine, streams: &[&str]) -> Result<Source, SqlError> {
@@ -132,6 +160,16 @@ pub(super) fn stream_names(inputs: &[Input]) -> Vec<&str> {
         }
     }
     names
+}
+
+/// Lists the streams and tables whose rights give access to the rows of these inputs. A table hides the stream that it follows.
+pub(super) fn protected_names(inputs: &[Input]) -> Vec<&str> {
+    let names = inputs.iter().flat_map(|input| match input {
+        Input::Stream(stream) => vec![stream.name.as_str()],
+        Input::View(table) if table.is_table => vec![table.name.as_str()],
+        Input::View(view) => protected_names(&view.inputs),
+    });
+    names.collect()
 }
 
 /// Returns the earliest record that any use needs from each shard.

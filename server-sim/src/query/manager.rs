@@ -103,6 +103,7 @@ impl QueryDetails {
     pub fn for_caller(mut self, caller: &Principal) -> QueryDetails {
         if self.definition.check_read(caller).is_err() {
             self.report.dropped.values_mut().for_each(|dropped| dropped.why = HIDDEN_REASON.to_owned());
+            self.report.warnings.clear();
         }
         self
     }
@@ -248,6 +249,7 @@ impl Queries {
         if definition.is_push() {
             self.drop_stream(&definition.result.name).await?;
         }
+        self.drop_own_stream(definition).await?;
         checkpoint::forget(&**meta, &definition.saved()).await?;
         self.manager.delete_versions(versions).await?;
         self.release(definition.sources.iter()).await

@@ -28,15 +28,20 @@ impl Queries {
     }
 
     fn node_without(&self, has: fn(SqlCapability) -> bool) -> Option<NodeId> {
+        self.nodes_lacking(has).first().copied()
+    }
+
+    /// Lists the present nodes whose published capabilities fail a test.
+    pub(super) fn nodes_lacking(&self, has: impl Fn(SqlCapability) -> bool) -> Vec<NodeId> {
         let ownership = &self.context.ownership;
         if ownership.session().is_exclusive() {
-            return None;
+            return Vec::new();
         }
         let present = ownership.present();
         let catalog = self.context.catalog.read();
         let earlier =
-            present.into_iter().find(|node| catalog.capability(*node).is_some_and(|known| !has(known)));
-        earlier.map(|node| node.node)
+            present.into_iter().filter(|node| catalog.capability(*node).is_some_and(|known| !has(known)));
+        earlier.map(|node| node.node).collect()
     }
 
     /// Like [`Queries::earlier_node`], but includes nodes that have published no capabilities: they are starting, or
@@ -80,15 +85,8 @@ impl Queries {
 
     /// Lists the present nodes with SQL that run an earlier release than this one.
     pub(super) fn nodes_before(&self, release: Release) -> Vec<NodeId> {
-        let (ownership, needed) = (&self.context.ownership, StoredRelease::of(release));
-        if ownership.session().is_exclusive() {
-            return Vec::new();
-        }
-        let present = ownership.present();
-        let catalog = self.context.catalog.read();
-        let is_earlier =
-            |node: &_| catalog.capability(*node).is_some_and(|known| known.sql && known.release < needed);
-        present.into_iter().filter(is_earlier).map(|node| node.node).collect()
+        let needed = StoredRelease::of(release);
+        self.nodes_lacking(|known| !known.sql || known.release >= needed)
     }
 
     /// Enters in a definition the release that its functions need, so that placement avoids earlier nodes that join later.

@@ -9,7 +9,7 @@ use super::context::QueryContext;
 use super::definition::{Definition, PUSH_QUERIES};
 use super::manager::Queries;
 use super::statement::NewQuery;
-use super::warnings::dropped_rows;
+use super::warnings::about_query;
 use crate::auth::Principal;
 use crate::error::{Class, Result, ServerError};
 use crate::reader::ShardRange;
@@ -210,10 +210,9 @@ impl PushResults {
         Ok(columns.into_iter().map(|(name, _)| name).filter(|_| is_known).collect())
     }
 
-    /// Returns a warning for each reason why the query has dropped rows.
+    /// Returns the warnings about dropped rows and missing fields.
     pub fn warnings(&self) -> Vec<QueryWarning> {
-        let dropped = self.queries.report_of(&self.definition.id).dropped;
-        dropped.iter().map(|(reason, lost)| dropped_rows("the query", reason, lost.rows, &lost.why)).collect()
+        about_query(&self.queries.report_of(&self.definition.id))
     }
 
     /// Waits until the warnings differ from `known`, and returns them.

@@ -1,15 +1,16 @@
 //! Resolves the names after `FROM` and `JOIN` to streams and views.
 //!
-//! A stream hides a view of the same name, because continuous queries of earlier releases read only streams.
+//! A stream hides a view of the same name, because continuous queries of earlier releases read only streams. A table hides
+//! its own stream.
 
 use super::definition::{Definition, Source};
-use super::inputs::{Input, StreamInput, context_sources, earliest_starts, flatten, stream_names};
+use super::inputs::{Input, Schemas, StreamInput, context_sources, earliest_starts, flatten, stream_names};
 use super::manager::Queries;
 use super::statement::refused;
 use crate::auth::{Principal, Right};
 use crate::error::{Class, Result, ServerError};
 use crate::store::FIRST_LSN;
-use crate::stream::StreamId;
+use crate::stream::{Stream, StreamId};
 use hstream_query::engine::{Context, Dialect, Query, SqlError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,9 +28,23 @@ pub(super) struct Resolved {
     /// The definitions of the views, by their index in `inputs`.
     pub views: BTreeMap<u8, Arc<Definition>>,
     stream_ids: BTreeMap<String, StreamId>,
+    schemas: Schemas,
 }
 
 impl Resolved {
+    /// Returns the known columns of the sources, by their names without the namespace.
+    pub fn schemas(&self, namespace: &str) -> Schemas {
+        let in_text = |name: &str| name.strip_prefix(namespace).unwrap_or(name).to_owned();
+        self.schemas.iter().map(|(name, schema)| (in_text(name), schema.clone())).collect()
+    }
+
+    /// Adds a stream as the next source.
+    pub fn push_stream(&mut self, stream: &Stream) {
+        let start = stream.shards.iter().map(|shard| (shard.id, FIRST_LSN, 0)).collect();
+        self.inputs.push(Input::Stream(StreamInput { name: stream.name.clone(), start }));
+        self.stream_ids.insert(stream.name.clone(), stream.id);
+    }
+
     /// Returns the distinct streams, each with the earliest start that any use needs.
     pub fn sources(&self) -> Vec<Source> {
         let (all, starts) = (flatten(&self.inputs), earliest_starts(&self.inputs));
@@ -73,41 +88,47 @@ impl Queries {
         dialect: Dialect,
     ) -> Result<Resolved> {
         let mut resolved = Resolved::default();
+        futures::future::try_join(self.context.streams.catch_up(), async {
+            Ok(self.context.catalog.catch_up().await?)
+        })
+        .await?;
         for (slot, name) in (0..=u8::MAX).zip(&query.sources) {
-            if let Some(stream) = self.context.streams.find(name).await? {
-                caller.check(Right::Read, name)?;
-                let start = stream.shards.iter().map(|shard| (shard.id, FIRST_LSN, 0)).collect();
-                resolved.inputs.push(Input::Stream(StreamInput { name: name.clone(), start }));
-                resolved.stream_ids.insert(name.clone(), stream.id);
-            } else if let Some(view) = self.current_view(name).await? {
+            let schema = if let Some(view) = self.view_as_source(name) {
                 view.check_read(caller)?;
-                self.check_view_source(&view, dialect).await?;
+                self.check_view_source(&view, dialect)?;
                 resolved.inputs.push(Input::View(view.to_copy()));
                 resolved.stream_ids.extend(view.sources.iter().map(|one| (one.name.clone(), one.stream)));
-                resolved.views.insert(slot, view);
+                resolved.views.insert(slot, view.clone());
+                self.schema_of(&view)?
             } else {
                 caller.check(Right::Read, name)?;
-                return Err(ServerError::new(Class::StreamNotFound, name.as_str()));
-            }
+                let stream = self.context.streams.find(name).await?;
+                let stream = stream.ok_or_else(|| ServerError::new(Class::StreamNotFound, name.as_str()))?;
+                resolved.push_stream(&stream);
+                self.declaration_of(&stream)
+            };
+            resolved
+                .schemas
+                .extend(schema.filter(|_| dialect > Dialect::FIRST).map(|schema| (name.clone(), schema)));
             resolved.check_limits()?;
         }
         Ok(resolved)
     }
 
-    /// Looks up a view, including changes that another node has just made.
-    async fn current_view(&self, name: &str) -> Result<Option<Arc<Definition>>> {
-        self.context.catalog.catch_up().await?;
-        Ok(self.context.catalog.read().view(name).cloned())
+    /// Returns the view or the table that a name means in a continuous query, according to this node's catalogs.
+    pub fn view_as_source(&self, name: &str) -> Option<Arc<Definition>> {
+        let view = self.context.catalog.read().view(name).cloned();
+        view.filter(|view| view.is_table || self.context.streams.by_name(name).is_none())
     }
 
-    async fn check_view_source(&self, view: &Definition, dialect: Dialect) -> Result<()> {
+    fn check_view_source(&self, view: &Definition, dialect: Dialect) -> Result<()> {
         let name = &view.result.name;
         if dialect < Dialect::STANDARD {
+            let kind = if view.is_table { "table" } else { "view" };
             let text =
-                format!("{name} is a view, and a continuous query of SQL dialect 1 reads only streams");
+                format!("{name} is a {kind}, and a continuous query of SQL dialect 1 reads only streams");
             return Err(self.sql_error(&SqlError { class: SqlError::DIALECT, at: None, text }));
         }
-        self.context.streams.catch_up().await?;
         let Some(source) = self.context.deleted_source(&view.sources) else { return Ok(()) };
         let text = format!(
             "stream {}, a source of view {name}, was deleted; give the view a new source with CREATE OR REPLACE VIEW",
@@ -142,26 +163,57 @@ impl Queries {
         Ok(())
     }
 
-    /// Describes the plan of a query. Its streams need not exist.
+    /// Describes the plan of a query, and returns it with the warnings that `CREATE` would give. Its streams need not exist.
     ///
     /// # Errors
     /// [`Class::InvalidQuerySql`]; [`Class::PermissionDenied`] if the caller may not see one of its views; store errors.
-    pub async fn explain(&self, caller: &Principal, query: &Query, context: &Context) -> Result<String> {
+    pub async fn explain(
+        &self,
+        caller: &Principal,
+        text: &str,
+        query: &Query,
+        context: &Context,
+    ) -> Result<(String, Vec<String>)> {
         let engine = &**self.context.engine()?;
+        let words = engine.words(text);
+        let is_continuous = ["EMIT", "CREATE", "INSERT"].iter().any(|word| words.has(word));
         let mut resolved = Resolved::default();
         for name in &query.sources {
-            let is_stream =
-                context.dialect < Dialect::STANDARD || self.context.streams.find(name).await?.is_some();
-            let view = if is_stream { None } else { self.current_view(name).await? };
-            resolved.inputs.push(match view {
-                Some(view) => view.check_see(caller).map(|()| Input::View(view.to_copy()))?,
-                None => Input::Stream(StreamInput { name: name.clone(), start: Vec::new() }),
-            });
-            resolved.check_limits()?;
+            match self.view_as_source(name).filter(|_| context.dialect > Dialect::FIRST) {
+                Some(view) => {
+                    resolved.inputs.push(view.check_see(caller).map(|()| Input::View(view.to_copy()))?)
+                }
+                None => {
+                    resolved.inputs.push(Input::Stream(StreamInput { name: name.clone(), start: Vec::new() }))
+                }
+            }
+            if is_continuous {
+                resolved.check_limits()?;
+            }
         }
         let mut context = context.clone();
         context.sources =
             context_sources(engine, &resolved.inputs).map_err(|error| self.sql_error(&error))?;
-        engine.describe_plan(query, &context).map_err(|error| self.sql_error(&error))
+        let mut plan = engine.describe_plan(query, &context).map_err(|error| self.sql_error(&error))?;
+        if is_continuous {
+            plan.extend(
+                engine
+                    .copied_columns(query, &context)
+                    .into_iter()
+                    .map(|(view, columns)| self.describe_copy(&view, columns)),
+            );
+        }
+        let mut warnings = if is_continuous { engine.warnings(query, &context) } else { Vec::new() };
+        if query.is_view && context.dialect > Dialect::FIRST && !words.has("EARLIEST") {
+            let mut streams = Resolved::default();
+            let names = resolved.inputs.iter().filter_map(Input::as_stream).map(|stream| &stream.name);
+            let visible = names.filter(|name| caller.check(Right::Describe, name).is_ok());
+            visible
+                .filter_map(|name| self.context.streams.by_name(name))
+                .for_each(|stream| streams.push_stream(&stream));
+            self.start_streams(&mut streams, false, &[]).await?;
+            warnings.extend(self.skipped_records(&streams.inputs));
+        }
+        Ok((plan, warnings))
     }
 }

@@ -34,13 +34,17 @@ impl Definition {
     }
 
     fn check_sources(&self, caller: &Principal, right: Right) -> Result<()> {
-        self.sources.iter().try_for_each(|source| caller.check(right, &source.name))
+        self.protected_names().into_iter().try_for_each(|name| caller.check(right, name))
     }
 
     /// Checks that a caller may do what the running query does. A view needs no right for its name to keep running: earlier releases
     /// created views without one.
     fn check_run(&self, caller: &Principal) -> Result<()> {
-        self.check_read(caller)?;
+        if !self.is_table {
+            self.check_read(caller)?;
+        } else if self.own_stream().is_none() {
+            self.sources.iter().try_for_each(|changes| caller.check(Right::Read, &changes.name))?;
+        }
         if let Some(stream) = &self.dead_letters {
             caller.check(Right::Write, &stream.name)?;
         }
@@ -53,7 +57,9 @@ impl Definition {
 
     /// Sets the token whose rights the query runs with.
     pub fn belongs_to(&mut self, caller: &Principal) {
-        self.maker = caller.as_maker();
+        // Such a table moves no rows between names, so it does not stop when its creator's token is revoked.
+        let needs_no_rights = self.own_stream().is_some() && self.dead_letters.is_none();
+        self.maker = caller.as_maker().filter(|_| !needs_no_rights);
     }
 
     /// Checks that the query's token still has the rights to run it.

@@ -8,8 +8,8 @@ use crate::cluster::ownership::Claim;
 use crate::store::{StoreError, now_ms};
 use crate::task::{Activity, Progress, StopSignal, backoff_delay};
 use hstream_query::engine::SqlError;
-use hstream_query::internal::{flush_journal, is_shortage};
-use hstream_query::{DeadLetters, Failure, QueryStats, RunStart, Shards, SnapshotRead, serve_snapshots};
+use hstream_query::internal::{InputHold, flush_journal, is_shortage, serve_with_hold};
+use hstream_query::{DeadLetters, Failure, QueryStats, RunStart, Shards, SnapshotRead};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -35,6 +35,7 @@ pub(super) struct RunLoop {
     pub stop_signal: StopSignal,
     /// Queued reads of the query's view.
     pub view_reads: mpsc::Receiver<SnapshotRead>,
+    pub hold: InputHold,
 }
 
 /// The reason why a run ended without being stopped.
@@ -160,7 +161,8 @@ impl RunLoop {
         }
         let stop = Box::pin(self.stop_signal.stop.cancelled());
         let deleted_source = Box::pin(self.context.clone().source_deletion(definition.sources.clone()));
-        let served = serve_snapshots(start, operator, view_reads, stop, deleted_source).await;
+        let served =
+            serve_with_hold(start, operator, view_reads, stop, deleted_source, self.hold.clone()).await;
         served.map_err(|failure| self.describe_failure(definition, failure))
     }
 

@@ -13,7 +13,7 @@ use crate::stream::Stream;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_query::Failure;
-use hstream_query::engine::{Context, Dialect, Query, ScanRange, Source, SqlError};
+use hstream_query::engine::{Context, Dialect, FiniteQuery, Query, ScanRange, Source, SqlError};
 use hstream_query::scan::{KeyPlacement, ReadAhead, Scan, ScanInput, ShardSpan, StreamShard};
 use hstream_streams::status::status;
 use hstreamdb_proto::extension::{QueryWarning, ScanProgress, SelectResponse};
@@ -51,21 +51,21 @@ pub type ViewPages = BoxStream<'static, Result<SelectResponse, Status>>;
 /// A source that the caller may read.
 pub enum ScanSource {
     Stream(Arc<Stream>),
-    View(Arc<Definition>, ViewPages),
+    View(Arc<Definition>),
 }
 
 impl Queries {
-    /// Starts a scan of the records that are stored now. `sources` has one entry for each source of `select`.
+    /// Plans a scan, and returns the plan with its context. `sources` has one entry for each source of `select`.
     ///
     /// # Errors
-    /// [`Class::InvalidQuerySql`], [`Class::StreamNotFound`]; store errors.
-    pub async fn scan(
-        self: &Arc<Self>,
+    /// [`Class::InvalidQuerySql`].
+    pub fn plan_scan(
+        &self,
         scans: &Scans,
         select: &Query,
         context: &Context,
-        sources: Vec<ScanSource>,
-    ) -> Result<RunningScan> {
+        sources: &[ScanSource],
+    ) -> Result<(Box<dyn FiniteQuery>, Context)> {
         if context.dialect < Dialect::STANDARD {
             let text = "a SELECT over stored records needs a later SQL dialect; end the statement with EMIT CHANGES to read new records";
             return Err(self.sql_error(&SqlError {
@@ -74,24 +74,43 @@ impl Queries {
                 text: text.to_owned(),
             }));
         }
-        let (mut context, mut streams, mut views) = (context.clone(), Vec::new(), VecDeque::new());
-        for (index, source) in sources.into_iter().enumerate() {
+        let mut context = context.clone();
+        for (index, source) in sources.iter().enumerate() {
             context.sources.push(match source {
-                ScanSource::Stream(stream) => {
-                    streams.push((index, stream));
-                    Source::Stream { index, start: Vec::new() }
-                }
-                ScanSource::View(view, pages) => {
-                    views.push_back((index, pages));
-                    let columns = self.columns_of(&view)?.into_iter().map(|(name, _)| name).collect();
+                ScanSource::Stream(_) => Source::Stream { index, start: Vec::new() },
+                ScanSource::View(view) => {
+                    let columns = match self.schema_of(view)? {
+                        Some(schema) => schema.columns.iter().map(|column| column.name.clone()).collect(),
+                        None => self.columns_of(view)?.into_iter().map(|(name, _)| name).collect(),
+                    };
                     Source::ViewRows { index, columns }
                 }
             });
         }
-        let (log, max_bytes) = (&self.context.records, scans.memory.max_query_bytes());
-        let query = self.context.engine()?.plan_finite(select, &context, max_bytes);
-        let query = query.map_err(|error| self.sql_error(&error))?;
+        let query = self.context.engine()?.plan_finite(select, &context, scans.memory.max_query_bytes());
+        Ok((query.map_err(|error| self.sql_error(&error))?, context))
+    }
 
+    /// Starts a scan of the records that are stored now. `pages` has one entry for each view, and `warning` is about them.
+    ///
+    /// # Errors
+    /// [`Class::StreamNotFound`]; store errors.
+    pub async fn scan(
+        self: &Arc<Self>,
+        scans: &Scans,
+        query: Box<dyn FiniteQuery>,
+        sources: &[ScanSource],
+        pages: Vec<ViewPages>,
+        warning: Option<QueryWarning>,
+    ) -> Result<RunningScan> {
+        let (mut streams, mut views, mut pages) = (Vec::new(), VecDeque::new(), pages.into_iter());
+        for (index, source) in sources.iter().enumerate() {
+            match source {
+                ScanSource::Stream(stream) => streams.push((index, stream.clone())),
+                ScanSource::View(_) => views.extend(pages.next().map(|pages| (index, pages))),
+            }
+        }
+        let (log, max_bytes) = (&self.context.records, scans.memory.max_query_bytes());
         let shards: Vec<ShardId> =
             streams.iter().flat_map(|(_, one)| &one.shards).map(|shard| shard.id).collect();
         log.catch_up(&shards).await?;
@@ -119,6 +138,7 @@ impl Queries {
             streams,
             views,
             view_warnings: Vec::new(),
+            snapshot_warning: warning,
             memory: scans.memory.reservation(),
             columns: columns.len(),
             progress,
@@ -193,6 +213,7 @@ struct ScanTask {
     views: VecDeque<(usize, ViewPages)>,
     /// The warnings of each view, by source.
     view_warnings: Vec<Vec<QueryWarning>>,
+    snapshot_warning: Option<QueryWarning>,
     memory: Reservation,
     /// The number of columns that the client knows.
     columns: usize,
@@ -258,10 +279,21 @@ impl ScanTask {
         let failed = query.failures().into_iter();
         let failed =
             failed.map(|(reason, rows, why)| warnings::dropped_rows("this SELECT", reason, rows, &why));
+        let advice =
+            query.warnings().into_iter().map(|one| warnings::about_statement(one.reason, one.message));
         Ok(SelectResponse {
             rows,
             columns: if has_grown { query.columns().to_vec() } else { Vec::new() },
-            warnings: self.view_warnings.iter().flatten().cloned().chain(skipped).chain(failed).collect(),
+            warnings: self
+                .view_warnings
+                .iter()
+                .flatten()
+                .chain(&self.snapshot_warning)
+                .cloned()
+                .chain(skipped)
+                .chain(failed)
+                .chain(advice)
+                .collect(),
             end: query.is_finished(),
             progress: Some(self.progress),
             is_push_query: false,

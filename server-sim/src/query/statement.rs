@@ -5,6 +5,10 @@ use super::inputs::is_same_select;
 use crate::error::{Class, ServerError};
 use hstream_query::Engine;
 use hstream_query::engine::{Command, Context, Dialect, Options, Query, SqlError, Statement};
+use std::time::Duration;
+
+/// Default retention of a stream that is created for a query.
+const DEFAULT_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// A request to create a query.
 #[derive(Debug, Clone)]
@@ -31,6 +35,8 @@ pub(super) struct NewStatement {
     pub result: String,
     pub into: QueryTarget,
     pub options: Options,
+    /// The prefix that the names have here, and lack in the text.
+    pub namespace: String,
     or_replace: bool,
 }
 
@@ -55,6 +61,25 @@ pub(super) fn refused(text: String) -> ServerError {
     invalid_sql(&SqlError { class: "Codegen", at: None, text })
 }
 
+/// Refuses a view or a table with the name of this one.
+pub(super) fn name_taken(view: &Definition) -> ServerError {
+    let name = &view.result.name;
+    match view.is_table {
+        true => ServerError::new(
+            Class::ViewExists,
+            format!("{name} is a table; change it with ALTER TABLE, or drop it first"),
+        ),
+        false => ServerError::new(Class::ViewExists, name.as_str()),
+    }
+}
+
+/// Returns the replication factor, retention in seconds and shard count of a new result stream.
+pub(super) fn made_as(options: &Options) -> (Option<u32>, u32, u32) {
+    let kept = options.duration.unwrap_or(DEFAULT_RETENTION).as_secs();
+    let kept = u32::try_from(kept.max(1)).unwrap_or(u32::MAX);
+    (options.replicate, kept, options.shards.unwrap_or(1))
+}
+
 impl NewStatement {
     /// Returns `None` for a statement that creates no query. The caller handles `IF NOT EXISTS`.
     pub fn of(command: Command, sql: &str, context: &Context, namespace: &str) -> Option<NewStatement> {
@@ -74,14 +99,23 @@ impl NewStatement {
         for name in query.sources.iter_mut().chain([&mut result]).chain(&mut options.dead_letters) {
             name.insert_str(0, namespace);
         }
-        let (sql, context) = (sql.to_owned(), context.clone());
-        Some(NewStatement { sql, context, query, result, into, options, or_replace })
+        let (sql, context, namespace) = (sql.to_owned(), context.clone(), namespace.to_owned());
+        Some(NewStatement { sql, context, query, result, into, options, namespace, or_replace })
     }
 
     /// The statement of a push query. Its result stream gets a hidden name later.
     pub fn of_push(query: Query, options: Options, sql: &str, context: Context) -> NewStatement {
         let (sql, result, into) = (sql.to_owned(), String::new(), QueryTarget::NewStream);
-        NewStatement { sql, context, query, result, into, options, or_replace: false }
+        NewStatement {
+            sql,
+            context,
+            query,
+            result,
+            into,
+            options,
+            namespace: String::new(),
+            or_replace: false,
+        }
     }
 
     /// Returns whether this statement replaces that of `existing`.
@@ -89,7 +123,7 @@ impl NewStatement {
         let is_same = match self.into {
             QueryTarget::Stream => false,
             QueryTarget::NewStream => existing.result.made.is_some(),
-            QueryTarget::View => existing.is_view,
+            QueryTarget::View => existing.is_view && !existing.is_table,
         };
         self.or_replace && is_same && existing.result.name == self.result
     }

@@ -1,7 +1,7 @@
 //! Starts the queries that this node owns, and removes orphaned query data.
 
 use super::context::QueryContext;
-use super::definition::{Definition, JOURNAL_PREFIXES, PUSH_RESULTS};
+use super::definition::{Definition, JOURNAL_PREFIXES, PUSH_RESULT_PREFIXES};
 use super::manager::Queries;
 use super::{quiesce, temporary};
 use crate::cluster::ownership::{Kind, Ownership};
@@ -56,8 +56,10 @@ impl Queries {
     async fn clean(&self) -> Result<()> {
         let QueryContext { streams, catalog, .. } = &*self.context;
         let old = now_ms().saturating_sub(u64::try_from(ORPHAN_AGE.as_millis()).unwrap_or(u64::MAX));
-        let hidden =
-            JOURNAL_PREFIXES.into_iter().chain([PUSH_RESULTS]).flat_map(|prefix| streams.with_prefix(prefix));
+        let hidden = JOURNAL_PREFIXES
+            .into_iter()
+            .chain(PUSH_RESULT_PREFIXES)
+            .flat_map(|prefix| streams.with_prefix(prefix));
         let hidden: Vec<String> =
             hidden.filter(|one| one.created_ms < old).map(|one| one.name.clone()).collect();
         catalog.catch_up().await?;

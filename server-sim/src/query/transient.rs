@@ -1,7 +1,7 @@
 //! Starts queries that serve one HTTP request and store nothing.
 
 use super::definition::start_positions;
-use super::inputs::{Input, ViewCopy, context_sources, earliest_starts};
+use super::inputs::{Input, ViewCopy, context_sources, earliest_starts, protected_names};
 use super::manager::Queries;
 use super::statement::invalid_sql;
 use crate::auth::Principal;
@@ -20,7 +20,7 @@ const VIEW_POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Transient {
     /// The query.
     pub query: TransientQuery,
-    /// The streams that it reads, including those behind views. The caller must keep the right to read them.
+    /// The streams and tables that it reads, including those behind views. The caller must keep the right to read them.
     pub streams: Vec<String>,
     /// Resolves with an error once one of its views is dropped or replaced.
     pub view_change: BoxFuture<'static, ServerError>,
@@ -39,12 +39,14 @@ impl Queries {
         options: &Options,
     ) -> Result<Transient> {
         let engine = &**self.context.engine()?;
+        let mut resolved = self.resolve(caller, query, context.dialect).await?;
+        let schemas = resolved.schemas("");
         let plan = |inputs: &[Input]| {
             let mut context = context.clone();
+            context.schemas.clone_from(&schemas);
             context.sources = context_sources(engine, inputs)?;
             engine.plan(query, &context)
         };
-        let mut resolved = self.resolve(caller, query, context.dialect).await?;
         // An invalid statement fails before its views are copied.
         plan(&resolved.inputs).map_err(|error| self.sql_error(&error))?;
         let mut seed = Seed::default();
@@ -71,7 +73,7 @@ impl Queries {
             pending().await
         };
         Ok(Transient {
-            streams: sources.iter().map(|source| source.name.clone()).collect(),
+            streams: protected_names(&resolved.inputs).into_iter().map(str::to_owned).collect(),
             query: opened.until(Box::pin(self.context.clone().source_deletion(sources))),
             view_change: Box::pin(view_change),
         })

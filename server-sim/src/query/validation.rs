@@ -4,8 +4,10 @@ use super::definition::{Definition, is_push};
 use super::dialects::{Choice, SqlText};
 use super::manager::Queries;
 use super::statement::{NewQuery, NewStatement};
+use crate::auth::Principal;
 use crate::error::{Class, Result, ServerError};
 use hstream_query::engine::{Command, Dialect, SqlError, Statement};
+use hstream_query::internal::Words;
 
 /// Makes a continuous query of any `SELECT`, with or without `EMIT`. The name of the stream is not used.
 const PUSH_PREFIX: &str = "CREATE STREAM results AS ";
@@ -15,8 +17,12 @@ impl Queries {
     ///
     /// # Errors
     /// Fails if the statement is invalid or creates no query.
-    pub(super) fn validate(&self, new: &NewQuery) -> Result<NewStatement> {
-        if is_push(&new.id) { self.parse_push(new.text()) } else { self.parse_new(new.text()) }
+    pub(super) fn validate(&self, caller: &Principal, new: &NewQuery) -> Result<NewStatement> {
+        if is_push(&new.id) {
+            self.parse_push(caller, new.text())
+        } else {
+            self.parse_new(caller, new.text())
+        }
     }
 
     /// Plans a new definition, whose sources are resolved, and checks that all nodes have its functions.
@@ -27,15 +33,16 @@ impl Queries {
         self.require_functions(definition)
     }
 
-    fn parse_new(&self, sql: SqlText<'_>) -> Result<NewStatement> {
-        let (command, Choice { text, context, .. }) = self.parse_chosen(sql)?;
+    fn parse_new(&self, caller: &Principal, sql: SqlText<'_>) -> Result<NewStatement> {
+        let (command, Choice { text, context, .. }) = self.parse_chosen(caller, sql)?;
         NewStatement::of(command, &text, &context, sql.namespace).ok_or_else(no_query)
     }
 
     /// From [`Dialect::STANDARD`] on, a push query is stored as it is, because `CREATE STREAM` refuses `LIMIT`.
-    fn parse_push(&self, select: SqlText<'_>) -> Result<NewStatement> {
+    fn parse_push(&self, caller: &Principal, select: SqlText<'_>) -> Result<NewStatement> {
         let engine = self.context.engine()?;
-        let Choice { text, context, .. } = self.choose(select)?;
+        let words = Words { is_read: false, ..engine.words(select.text) };
+        let Choice { text, context, .. } = self.choose(select, &self.known_names(caller, &words, ""))?;
         let is_standard = context.dialect >= Dialect::STANDARD;
         let plain_error = match engine.parse(&text, &context) {
             Ok(Command::Statement(Statement::Select { query, emits: true, options })) if is_standard => {
@@ -51,14 +58,14 @@ impl Queries {
     }
 
     /// Returns the sources of a `SELECT` that is valid as a push query.
-    pub fn push_sources(&self, select: &str, parameters: &str) -> Option<Vec<String>> {
+    pub fn push_sources(&self, caller: &Principal, select: &str, parameters: &str) -> Option<Vec<String>> {
         let select = SqlText { parameters, ..SqlText::new(select, self.default_dialect()) };
-        Some(self.parse_push(select).ok()?.query.sources)
+        Some(self.parse_push(caller, select).ok()?.query.sources)
     }
 
     /// Returns the query that an `OR REPLACE` statement replaces: the one that writes its stream or view.
-    pub fn replaced_by(&self, sql: SqlText<'_>) -> Option<String> {
-        Some(self.replaced(&self.parse_new(sql).ok()?)?.id.clone())
+    pub fn replaced_by(&self, caller: &Principal, sql: SqlText<'_>) -> Option<String> {
+        Some(self.replaced(&self.parse_new(caller, sql).ok()?)?.id.clone())
     }
 }
 

@@ -63,13 +63,28 @@ impl Queries {
         }
     }
 
+    /// Returns the line of `EXPLAIN` for the copy of a view with these columns, or with all.
+    pub(super) fn describe_copy(&self, name: &str, columns: Option<Vec<String>>) -> String {
+        let view = self.context.catalog.read().view(name).cloned();
+        let kind = if view.as_ref().is_some_and(|view| view.is_table) { "table" } else { "view" };
+        let columns = match columns {
+            None => "all columns".to_owned(),
+            Some(columns) if columns.is_empty() => "only its key".to_owned(),
+            Some(columns) => format!("the columns {}", columns.join(", ")),
+        };
+        let size = view.map(|view| self.report_of(&view.id).held_bytes.div_ceil(1 << 10));
+        let size = size.map(|size| format!(" The {kind} holds {size} KiB now.")).unwrap_or_default();
+        format!("\nCopies the {kind} {name} with {columns}.{size}")
+    }
+
     /// Refuses to drop a view that a stored query reads. A terminated query has released its views.
     pub(super) async fn check_unread(&self, view: &Definition) -> Result<()> {
         self.context.catalog.catch_up().await?;
         let name = &view.result.name;
         let Some(readers) = self.readers_of(name, |reader, _| !reader.terminated) else { return Ok(()) };
+        let (noun, kind) = if view.is_table { ("table", "TABLE") } else { ("view", "VIEW") };
         let text = format!(
-            "view {name} is read by {readers}; run TERMINATE QUERY or DROP VIEW for each reader first"
+            "{noun} {name} is read by {readers}; run TERMINATE QUERY or DROP VIEW for each reader first, or use DROP {kind} {name} CASCADE"
         );
         Err(ServerError::plain(Code::FailedPrecondition, text))
     }

@@ -1,6 +1,7 @@
 //! Reads of views. A view is the current state of a grouping query.
 
 use super::definition::{Definition, Source};
+use super::holds::Tails;
 use super::manager::Queries;
 use super::report::{Dropped, dropped_rows};
 use crate::cluster::ownership::Kind;
@@ -44,6 +45,7 @@ struct Read<'a> {
     select: &'a Query,
     context: &'a Context,
     max_bytes: usize,
+    held_at: Option<&'a Tails>,
 }
 
 impl Queries {
@@ -61,7 +63,7 @@ impl Queries {
     }
 
     /// Reads a view that this node serves. The rows of a running view reflect all earlier appends. A stopped view returns its
-    /// last rows. The snapshot takes at most `max_bytes`.
+    /// last rows. The snapshot takes at most `max_bytes`. `held_at` has the batches at which the caller holds the view.
     ///
     /// # Errors
     /// [`Class::ViewNotFound`], [`Class::InvalidQuerySql`]; [`Class::StreamNotFound`] if the source was deleted;
@@ -72,8 +74,9 @@ impl Queries {
         select: &Query,
         context: &Context,
         max_bytes: usize,
+        held_at: Option<&Tails>,
     ) -> Result<ViewRows> {
-        let (first, read) = (self.view(view).await?, Read { select, context, max_bytes });
+        let (first, read) = (self.view(view).await?, Read { select, context, max_bytes, held_at });
         let mut definition = first.clone();
         let attempts = async {
             loop {
@@ -94,8 +97,8 @@ impl Queries {
                 sleep(POLL_INTERVAL).await;
                 definition = self.view(view).await?;
                 // The caller's rights were checked for the sources of the first definition.
-                if !definition.sources.iter().all(|now| first.sources.iter().any(|one| one.name == now.name))
-                {
+                let checked = first.protected_names();
+                if !definition.protected_names().iter().all(|name| checked.contains(name)) {
                     let text = format!("view {view} was replaced during the read; try again");
                     return Err(ServerError::new(Class::ServerNotAvailable, text));
                 }
@@ -142,8 +145,11 @@ impl Queries {
         };
         let (answer, answered) = oneshot::channel();
         let (select, context, max_bytes) = (read.select.clone(), read.context.clone(), read.max_bytes);
-        let request =
-            SnapshotRead { select, context, max_bytes, read: self.appended(definition).await?, answer };
+        let awaited = match read.held_at {
+            Some(tails) => tails.iter().map(|(shard, tail)| (*shard, *tail)).collect(),
+            None => self.appended(definition).await?,
+        };
+        let request = SnapshotRead { select, context, max_bytes, read: awaited, answer };
         // A request that cannot be sent is dropped, which closes `answered`.
         let _ = queue.send(request).await;
         let Ok(rows) = answered.await else { return Ok(None) };

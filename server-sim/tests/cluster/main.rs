@@ -18,4 +18,5 @@ mod serving;
 mod store;
 mod subscriptions;
 mod support;
+mod tables;
 mod work_queues;

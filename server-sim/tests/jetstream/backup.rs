@@ -183,6 +183,8 @@ async fn a_join_with_a_view_that_was_backed_up_under_load_continues_exactly() {
         "CREATE VIEW counts AS SELECT n, COUNT(*) AS c FROM changes GROUP BY n;",
         "INSERT INTO changes (n) VALUES (-1);",
         "CREATE STREAM joined AS SELECT o.n, v.c FROM orders o JOIN counts v ON o.n = v.n;",
+        "CREATE TABLE ids (n BIGINT PRIMARY KEY) FROM orders;",
+        "CREATE VIEW halves AS SELECT COUNT(*) / 2 AS half FROM ids;",
     ] {
         client.execute_query(sql).await.unwrap();
     }
@@ -209,6 +211,8 @@ async fn a_join_with_a_view_that_was_backed_up_under_load_continues_exactly() {
     });
     let expected: Vec<Value> = (0..orders as i64).chain([-1]).map(|n| json!({"n": n, "c": 1})).collect();
     assert_eq!(rows.await, expected);
+    let halves = client.execute_view_query("SELECT HALF AS half FROM halves;").await.unwrap().remove(0);
+    assert_eq!(plain_row(halves)["half"], expected.len() / 2);
     cluster.shutdown().await;
 }
 

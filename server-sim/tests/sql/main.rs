@@ -1,8 +1,12 @@
 //! Tests of SQL against real server processes, some of which are killed.
 
 mod audit_log;
+mod cascade;
+mod common_snapshot;
 mod dead_letter_streams;
+mod declarations;
 mod dialects;
+mod field_warnings;
 mod join_recovery;
 mod large_views;
 mod lifecycle;
@@ -10,10 +14,14 @@ mod lifecycle;
 mod memory_limit;
 mod push_queries;
 mod refused_statements;
+mod replacement;
 mod results;
 mod revocation;
 mod scans;
+mod schemas;
 mod statement_rights;
+mod table_lifecycle;
+mod tables;
 mod views_as_sources;
 mod with_tokens;
 

@@ -238,7 +238,7 @@ const NEW_SYNTAX: &str =
 const OF_A_VIEW: &str = "CREATE VIEW copied AS SELECT SUM(n) AS n FROM ends;";
 
 /// Runs a statement through one node, and returns the rows of a view as the sum of their column `n`.
-async fn execute_at(seat: &NodeSlot, sql: &str) -> Result<u64, String> {
+pub(crate) async fn execute_at(seat: &NodeSlot, sql: &str) -> Result<u64, String> {
     let statement = CommandQuery { stmt_text: sql.to_owned() };
     let answer = connect(seat.options.port).await.execute_query(statement).await;
     let rows = answer.map_err(|status| status.message().to_owned())?.into_inner().result_set;

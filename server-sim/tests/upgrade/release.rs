@@ -2,7 +2,7 @@
 
 use crate::support::connect;
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
-use hstreamdb_proto::api::ListQueriesRequest;
+use hstreamdb_proto::api::{CommandQuery, ListQueriesRequest};
 use hstreamdb_proto::metadata;
 use std::path::{Path, PathBuf};
 
@@ -18,10 +18,12 @@ pub(crate) enum Feature {
     RetentionChanges,
     /// Restoring the backup of a data directory to NATS.
     Imports,
+    /// Declared columns, tables and the second plan.
+    Tables,
 }
 
 impl Feature {
-    const ALL: [Feature; 7] = [
+    const ALL: [Feature; 8] = [
         Feature::Sql,
         Feature::StandardSql,
         Feature::PushQueries,
@@ -29,6 +31,7 @@ impl Feature {
         Feature::WorkQueues,
         Feature::RetentionChanges,
         Feature::Imports,
+        Feature::Tables,
     ];
 
     /// Starts a server and asks it whether it has this feature.
@@ -43,6 +46,10 @@ impl Feature {
         let mut client = connect(server.port()).await;
         let capability = match self {
             Feature::Sql => return client.list_queries(ListQueriesRequest {}).await.is_ok(),
+            Feature::Tables => {
+                let stmt_text = "CREATE TABLE t (id BIGINT PRIMARY KEY);".to_owned();
+                return client.execute_query(CommandQuery { stmt_text }).await.is_ok();
+            }
             Feature::PushQueries => metadata::CAPABILITY_PUSH_QUERY,
             Feature::NamedProducers => metadata::CAPABILITY_NAMED_PRODUCERS,
             Feature::WorkQueues => metadata::CAPABILITY_WORK_QUEUES,

@@ -1,10 +1,15 @@
 //! An engine decorator that sets the dialect of statements that do not choose one.
 
+use crate::engine::conformer::Conformer;
 use crate::engine::release::Release;
+use crate::engine::replacement::Replacement;
+use crate::engine::table::{TableInfo, ViewFetch};
+use crate::engine::words::Words;
 use crate::engine::{
     Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, Source, SqlError,
     Statement,
 };
+use hstream_records::internal::Schema;
 use std::sync::Arc;
 
 /// An engine with another default dialect. It carries `--sql-dialect`, because a node's configuration cannot gain a field.
@@ -75,6 +80,15 @@ impl Engine for WithDefaultDialect {
         fn release() -> Release;
         fn newest_function(query: &Query, context: &Context) -> Option<(&'static str, Release)>;
         fn second_plan_feature(query: &Query, context: &Context) -> Option<&'static str>;
+        fn words(text: &str) -> Words;
+        fn result_schema(query: &Query, context: &Context) -> Result<Option<Schema>, SqlError>;
+        fn warnings(query: &Query, context: &Context) -> Vec<String>;
+        fn replacement(old: (&Query, &Context), new: (&Query, &Context)) -> Replacement;
+        fn check_record(schema: &Schema, record: &bytes::Bytes) -> Result<(), String>;
+        fn conformer(schema: &Schema) -> Result<Conformer, SqlError>;
+        fn table(query: &Query, context: &Context) -> Option<TableInfo>;
+        fn view_fetches(select: &Query, context: &Context) -> Vec<ViewFetch>;
+        fn copied_columns(query: &Query, context: &Context) -> Vec<(String, Option<Vec<String>>)>;
         fn take_dialect(text: &str) -> Result<Option<(Dialect, String)>, SqlError>;
         fn is_same_read(select: &Query, contexts: [&Context; 2]) -> bool;
     }

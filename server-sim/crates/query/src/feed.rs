@@ -1,6 +1,7 @@
 //! Reads the source shards of a query in the order that its operator needs.
 
 use crate::engine::Operator;
+use crate::hold::{Deferred, InputHold};
 use crate::time_order::{Fill, TimeMerge};
 use hstream_records::tailer::{BULK_READ_LIMITS, TailEvent, Tailer};
 use hstream_store::{LogStore, Lsn, Result, ShardId};
@@ -10,9 +11,29 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) enum Feed {
     /// Reads the shards alternately, so that a backlog starves none of them.
-    RoundRobin(Tailer),
+    RoundRobin(Held<Tailer>),
     /// See [`Operator::needs_time_order`].
-    TimeOrder(TimeMerge),
+    TimeOrder(Held<TimeMerge>),
+}
+
+/// A reader, and those of its events that a hold keeps back.
+#[derive(Debug)]
+pub(crate) struct Held<R> {
+    reader: R,
+    deferred: Deferred,
+}
+
+impl<R> Held<R> {
+    fn new(reader: R) -> Held<R> {
+        Held { reader, deferred: Deferred::default() }
+    }
+}
+
+impl Held<TimeMerge> {
+    /// Returns the append time of each shard's next batch, if it is known.
+    pub fn next_times(&self) -> impl Iterator<Item = (ShardId, u64)> {
+        self.reader.next_times().filter(|_| self.deferred.is_empty())
+    }
 }
 
 impl Feed {
@@ -24,35 +45,53 @@ impl Feed {
     ) -> Result<Feed> {
         if starts.len() == 0 || !operator.needs_time_order() {
             let starts = starts.map(|(shard, batch, _)| (shard, Some((batch, 0))));
-            return Tailer::open(log, starts, BULK_READ_LIMITS).map(Feed::RoundRobin);
+            return Tailer::open(log, starts, BULK_READ_LIMITS).map(Held::new).map(Feed::RoundRobin);
         }
         let leading = operator.leading_sources();
         let starts = starts.map(|(shard, batch, source)| (shard, batch, leading.contains(&source)));
-        TimeMerge::open(log, starts.collect()).map(Feed::TimeOrder)
+        TimeMerge::open(log, starts.collect()).map(Held::new).map(Feed::TimeOrder)
+    }
+
+    /// Makes a new feed subject to a hold.
+    pub fn obey(&mut self, hold: InputHold) {
+        *self.deferred() = Deferred::new(hold);
+    }
+
+    fn deferred(&mut self) -> &mut Deferred {
+        match self {
+            Feed::RoundRobin(Held { deferred, .. }) | Feed::TimeOrder(Held { deferred, .. }) => deferred,
+        }
     }
 
     /// Returns the next event that belongs to the step, or `None` if the step is complete.
     pub async fn try_next(&mut self, fill: Fill) -> Result<Option<TailEvent>> {
-        match self {
-            Feed::RoundRobin(_) if fill == Fill::Full => Ok(None),
-            Feed::RoundRobin(tailer) => tailer.try_next().await,
-            Feed::TimeOrder(merge) => merge.try_next(fill).await,
+        loop {
+            if let Some(event) = self.deferred().pop() {
+                return Ok(Some(event));
+            }
+            let event = match self {
+                Feed::RoundRobin(_) if fill == Fill::Full => None,
+                Feed::RoundRobin(tailer) => tailer.reader.try_next().await?,
+                Feed::TimeOrder(merge) => merge.reader.try_next(fill).await?,
+            };
+            let Some(event) = event else { return Ok(None) };
+            self.deferred().push(event);
         }
     }
 
     /// Returns whether an event is already buffered.
     pub fn has_found(&self) -> bool {
         match self {
-            Feed::RoundRobin(tailer) => tailer.has_found(),
-            Feed::TimeOrder(merge) => merge.has_found(),
+            Feed::RoundRobin(Held { reader, deferred }) => reader.has_found() || deferred.has_allowed(),
+            Feed::TimeOrder(Held { reader, deferred }) => reader.has_found() || deferred.has_allowed(),
         }
     }
 
     /// Waits until an event is available. Cancel-safe.
     pub async fn ready(&mut self) -> Result<()> {
         match self {
-            Feed::RoundRobin(tailer) => tailer.ready().await,
-            Feed::TimeOrder(merge) => merge.ready().await,
+            Feed::RoundRobin(Held { reader, deferred }) => deferred.allowed_or(reader.ready()).await,
+            Feed::TimeOrder(Held { reader, deferred }) => deferred.allowed_or(reader.ready()).await,
         }
     }
 }

@@ -10,6 +10,7 @@
 //! | `run` | One run: recovery, steps and journal compaction |
 //! | `input`, `step_size` | Source positions; divides fetched batches into steps |
 //! | `feed`, `time_order` | Read the source shards alternately, or merge them by append time |
+//! | `hold` | Stops the input at given batches, for a read of several views |
 //! | `compute` | Runs steps on the blocking thread pool |
 //! | `dead_letters` | Builds dead-letter records |
 //! | `scan` | Finite queries over stored records |
@@ -35,6 +36,7 @@ mod deprecated;
 pub mod engine;
 mod failure;
 mod feed;
+mod hold;
 mod input;
 #[doc(hidden)]
 pub mod internal;
@@ -61,6 +63,7 @@ mod time_order;
 mod transient;
 mod view_reads;
 mod view_state;
+mod watched_fields;
 mod watermark;
 
 pub use engine::Engine;

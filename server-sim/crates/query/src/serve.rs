@@ -2,6 +2,7 @@
 
 use crate::engine::Operator;
 use crate::failure::Failure;
+use crate::hold::InputHold;
 use crate::input::unreadable;
 use crate::run::{Run, RunStart};
 use crate::view_reads::{Read, SnapshotRead, ViewRead, ViewReads};
@@ -24,7 +25,8 @@ pub async fn serve(
     view_reads: &mut mpsc::Receiver<ViewRead>,
     stop: BoxFuture<'_, ()>,
 ) -> Result<(), Failure> {
-    main_loop(start, operator, ViewReads::new(view_reads), stop, Box::pin(pending())).await
+    main_loop(start, operator, ViewReads::new(view_reads), stop, Box::pin(pending()), InputHold::default())
+        .await
 }
 
 /// Like [`serve`], for snapshot reads and for sources that can be deleted.
@@ -40,7 +42,22 @@ pub async fn serve_snapshots(
     stop: BoxFuture<'_, ()>,
     deleted_source: BoxFuture<'_, Vec<ShardId>>,
 ) -> Result<(), Failure> {
-    main_loop(start, operator, ViewReads::new(view_reads), stop, deleted_source).await
+    serve_with_hold(start, operator, view_reads, stop, deleted_source, InputHold::default()).await
+}
+
+/// Like [`serve_snapshots`], for a query whose input can be held.
+///
+/// # Errors
+/// As [`serve_snapshots`].
+pub async fn serve_with_hold(
+    start: RunStart,
+    operator: Box<dyn Operator>,
+    view_reads: &mut mpsc::Receiver<SnapshotRead>,
+    stop: BoxFuture<'_, ()>,
+    deleted_source: BoxFuture<'_, Vec<ShardId>>,
+    hold: InputHold,
+) -> Result<(), Failure> {
+    main_loop(start, operator, ViewReads::new(view_reads), stop, deleted_source, hold).await
 }
 
 async fn main_loop<R: Read>(
@@ -49,6 +66,7 @@ async fn main_loop<R: Read>(
     mut view_reads: ViewReads<'_, R>,
     mut stop: BoxFuture<'_, ()>,
     mut deleted_source: BoxFuture<'_, Vec<ShardId>>,
+    hold: InputHold,
 ) -> Result<(), Failure> {
     let (quiesce, stats) = (start.standstill.clone(), start.figures.clone());
     // With a stale tail, a shard with a backlog would count as idle.
@@ -57,6 +75,7 @@ async fn main_loop<R: Read>(
     let mut permit = quiesce.step().await;
     let mut run = Run::begin(start, operator).await?;
     let mut feed = run.feed()?;
+    feed.obey(hold);
     // The run is healthy once it has passed the row at which the previous run stopped, or has no work left.
     let mut unproven_until = Some(read_before.max(stats.status().read));
     let mut deleted: Option<Vec<ShardId>> = None;

@@ -37,7 +37,7 @@ use expressions::functions;
 use hstream_query::engine::{
     Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError,
 };
-use hstream_query::internal::Release;
+use hstream_query::internal::{Conformer, Release, Replacement, Schema, TableInfo, ViewFetch, Words};
 use logical::query::VIEW_NEEDS_GROUPS;
 use logical::select::Select;
 use operators::group_by::{self, GroupBy};
@@ -68,7 +68,7 @@ impl Engine for Sql {
 
     fn plan(&self, query: &Query, context: &Context) -> Result<Box<dyn Operator>, SqlError> {
         let blocks = binding::blocks(query, context, Purpose::Stream)?;
-        let limit = blocks.root.select.limit;
+        let limit = blocks.root.select.limit.filter(|_| !query.is_view);
         let operator: Box<dyn Operator> = if planning::is_pipeline(&blocks, context) {
             let (pipeline, schedule) = planning::continuous(blocks, context)?;
             Box::new(Continuous::new(pipeline, schedule, view_read::read))
@@ -79,10 +79,11 @@ impl Engine for Sql {
         } else {
             Box::new(Projection::of_select(blocks.root.select))
         };
-        Ok(match limit {
+        let operator: Box<dyn Operator> = match limit {
             Some(limit) => Box::new(Limit::new(operator, limit)),
             None => operator,
-        })
+        };
+        Ok(execution::field_watch::watched(operator, query, context))
     }
 
     fn is_pipeline(&self, query: &Query, context: &Context) -> bool {
@@ -107,7 +108,7 @@ impl Engine for Sql {
     }
 
     fn key_columns(&self, view: &Query, context: &Context) -> Result<Option<Vec<String>>, SqlError> {
-        binding::blocks(view, context, Purpose::View).map(|blocks| planning::key_columns(&blocks))
+        binding::blocks(view, context, Purpose::View).map(|blocks| planning::key_columns(&blocks, context))
     }
 
     fn keeps_groups(&self, old: (&Query, &Context), new: (&Query, &Context)) -> bool {
@@ -117,6 +118,7 @@ impl Engine for Sql {
                     binding::canonical_text(query, context).ok()?,
                     context.dialect,
                     context.parameters.clone(),
+                    context.needs_first_plan,
                 ))
             };
             return form(old).is_some() && form(old) == form(new);
@@ -145,6 +147,19 @@ impl Engine for Sql {
         stored_read::query(select, context, max_bytes)
     }
 
+    fn table(&self, query: &Query, _: &Context) -> Option<TableInfo> {
+        let table = binding::table::is_table(query).then(|| binding::table::plan(&query.text))?.ok()?;
+        Some(TableInfo { schema: Schema::clone(&table.schema), follows: table.follows })
+    }
+
+    fn view_fetches(&self, select: &Query, context: &Context) -> Vec<ViewFetch> {
+        execution::view_fetch::fetches(select, context).unwrap_or_default()
+    }
+
+    fn copied_columns(&self, query: &Query, context: &Context) -> Vec<(String, Option<Vec<String>>)> {
+        planning::copied_columns(query, context).unwrap_or_default()
+    }
+
     fn functions(&self) -> Vec<FunctionInfo> {
         functions::infos()
     }
@@ -155,6 +170,30 @@ impl Engine for Sql {
 
     fn second_plan_feature(&self, query: &Query, context: &Context) -> Option<&'static str> {
         planning::second_plan_feature(query, context)
+    }
+
+    fn words(&self, text: &str) -> Words {
+        execution::words::words(text)
+    }
+
+    fn result_schema(&self, query: &Query, context: &Context) -> Result<Option<Schema>, SqlError> {
+        binding::result_schema(query, context)
+    }
+
+    fn warnings(&self, query: &Query, context: &Context) -> Vec<String> {
+        planning::warnings(query, context)
+    }
+
+    fn replacement(&self, old: (&Query, &Context), new: (&Query, &Context)) -> Replacement {
+        execution::replacement::compare(old, new)
+    }
+
+    fn check_record(&self, schema: &Schema, record: &bytes::Bytes) -> Result<(), String> {
+        binding::check_record(schema, record)
+    }
+
+    fn conformer(&self, schema: &Schema) -> Result<Conformer, SqlError> {
+        execution::conformer::conformer(schema)
     }
 
     fn take_dialect(&self, text: &str) -> Result<Option<(Dialect, String)>, SqlError> {

@@ -70,10 +70,12 @@ async fn classify(
 ) -> Result<Option<Selection>> {
     let SelectRequest { sql, parameters, detect_push_query, .. } = request;
     let queries = queries(node)?;
-    if detect_push_query && let Some(sources) = queries.push_sources(&sql, &parameters) {
+    if detect_push_query && let Some(sources) = queries.push_sources(node.caller(), &sql, &parameters) {
         // A stream hides a view of the same name here, because earlier releases of the client read only streams.
         for name in &sources {
-            let is_stream = node.as_server().streams.by_name(name).is_some() && node.can_see(name);
+            let is_stream = node.as_server().streams.by_name(name).is_some()
+                && node.can_see(name)
+                && queries.view_as_source(name).is_none();
             if is_stream
                 || queries.view(name).await.is_err_and(|error| error.class() == Some(Class::ViewNotFound))
             {
@@ -82,7 +84,7 @@ async fn classify(
         }
     }
     let statement = SqlText { parameters: &parameters, ..SqlText::new(&sql, default_dialect) };
-    let text = match queries.parse_text(statement)? {
+    let text = match queries.parse_text(node.caller(), statement).await? {
         (Command::Statement(Statement::Select { query, emits: false, .. }), context) => {
             return Ok(Some(Selection { sql, query, context, namespace: String::new() }));
         }

@@ -6,6 +6,7 @@
 //! | `selection` | finds the view's owner, and waits for a failover |
 //! | `pages` | the rest of an open result, on this node or on the owner |
 //! | `snapshot`, `remote` | the pages of a view read |
+//! | `views` | the rows of views for a scan, from a common snapshot |
 //! | `call` | the `Select` RPC |
 //! | `unary` | whole results for the RPCs of the upstream protocol |
 
@@ -16,6 +17,7 @@ mod selection;
 mod snapshot;
 mod statement;
 mod unary;
+mod views;
 
 pub(super) use call::select;
 pub(crate) use pages::Pages;

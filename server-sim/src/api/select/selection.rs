@@ -132,14 +132,15 @@ impl Selection {
         if owner == node.me() {
             let on_wait =
                 || *reason = Some("other large results are using this node's memory for views".to_owned());
-            let snapshot = Snapshot::of_view(node, view, &self.query, &self.context, on_wait).await;
+            let snapshot = Snapshot::of_view(node, view, &self.query, &self.context, None, on_wait).await;
             return Pages::open(node, check, Source::Local(snapshot.map_err(status)?)).await;
         }
         if call.is_forwarded {
             return Err(status(placement::wrong_node(Kind::View)));
         }
         let queries = queries(node).map_err(status)?;
-        queries.check_forwarding(owner, SqlText::parsed_as(&self.sql, &self.context)).map_err(status)?;
+        let text = SqlText { namespace: &self.namespace, ..SqlText::parsed_as(&self.sql, &self.context) };
+        queries.check_forwarding(node.caller(), owner, text).map_err(status)?;
         let owner = Peer::find(node, owner, "serves the view").ok_or_else(|| {
             let text = format!("its node {owner} is down, and no other node has taken it over yet");
             status(ServerError::new(Class::ServerNotAvailable, text))

@@ -3,7 +3,7 @@
 use crate::error::Result;
 use crate::limits::Charge;
 use crate::node::access::Access;
-use crate::query::{Definition, warnings};
+use crate::query::{Definition, Tails, warnings};
 use bytes::Bytes;
 use hstream_query::engine::{Context, Query, RowSet};
 use hstreamdb_proto::extension::{QueryWarning, SelectResponse};
@@ -42,14 +42,16 @@ impl Snapshot {
         view: &Definition,
         select: &Query,
         context: &Context,
+        held_at: Option<&Tails>,
         mut on_wait: impl FnMut(),
     ) -> Result<Snapshot> {
         let queries = node.view_rows(&view.id).await?;
         let budget = node.config.limits.response_memory;
         let mut reserved: Option<Charge> = None;
         loop {
-            let read =
-                queries.read_view(&view.result.name, select, context, budget.max(MIN_SNAPSHOT_LIMIT)).await?;
+            let read = queries
+                .read_view(&view.result.name, select, context, budget.max(MIN_SNAPSHOT_LIMIT), held_at)
+                .await?;
             let bytes = read.rows.held_bytes().min(budget);
             let mut charge = reserved.take().filter(|charge| charge.bytes() >= bytes);
             // A small result does not queue behind large ones. Its page is charged when it is sent.
@@ -59,7 +61,7 @@ impl Snapshot {
             }
             if is_small || charge.is_some() {
                 charge.iter_mut().for_each(|charge| charge.shrink(bytes));
-                let warnings = warnings::about_view(view, &read);
+                let warnings = queries.view_warnings(view, &read);
                 return Ok(Snapshot::new(read.rows, warnings, charge));
             }
             // The size is known only now. Do not hold the rows while waiting; allow for growth and read again.

@@ -2,16 +2,13 @@
 
 use super::pages::{Pages, Source};
 use super::selection::{Opened, ReadOrigin, Selection};
+use super::views::{ViewRead, read_together};
 use crate::api::query::queries;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
-use crate::query::{Definition, ScanSource, ViewPages};
-use crate::stream::Stream;
-use futures::{StreamExt as _, stream};
-use hstream_query::engine::{Command, Statement};
+use crate::query::{RunningScan, ScanSource};
 use hstream_streams::status::status;
-use std::sync::Arc;
 use tokio::time::timeout_at;
 use tonic::Status;
 
@@ -26,18 +23,10 @@ pub(crate) enum Streams {
     Ignore,
 }
 
-/// A source that the caller may read.
-enum Named {
-    Stream(Arc<Stream>),
-    View(Arc<Definition>),
-}
-
-impl Named {
-    fn check(&self, node: &Access) -> Result<()> {
-        match self {
-            Named::Stream(stream) => node.stream(Right::Read, &stream.name).map(drop),
-            Named::View(view) => view.check_read(node.caller()),
-        }
+fn check_source(node: &Access, source: &ScanSource) -> Result<()> {
+    match source {
+        ScanSource::Stream(stream) => node.stream(Right::Read, &stream.name).map(drop),
+        ScanSource::View(view) => view.check_read(node.caller()),
     }
 }
 
@@ -63,22 +52,35 @@ impl Selection {
         let named =
             timeout_at(call.deadline, self.resolve(node, streams)).await.map_err(late)?.map_err(status)?;
         let engine = queries.context().engine().map_err(status)?;
-        if matches!(named[..], [Named::View(_)]) && engine.is_view_read(&self.query, &self.context) {
+        if matches!(named[..], [ScanSource::View(_)]) && engine.is_view_read(&self.query, &self.context) {
             return self.read_view(node, call).await;
         }
-        let sources = named.iter().map(|source| match source {
-            Named::Stream(stream) => Ok(ScanSource::Stream(stream.clone())),
-            Named::View(view) => Ok(ScanSource::View(view.clone(), all_rows(node, call, view)?)),
-        });
-        let sources = sources.collect::<Result<_>>().map_err(status)?;
-        let scan = timeout_at(call.deadline, queries.scan(&node.scans, &self.query, &self.context, sources));
-        let scan = scan.await.map_err(late)?.map_err(status)?;
-        let check = move |node: &Access| named.iter().try_for_each(|source| source.check(node));
+        let scan =
+            timeout_at(call.deadline, self.scan(node, call, &named)).await.map_err(late)?.map_err(status)?;
+        let check = move |node: &Access| named.iter().try_for_each(|source| check_source(node, source));
         Pages::open(node, check, Source::Scan(Box::new(scan))).await
     }
 
+    async fn scan(&self, node: &Access, call: &ReadOrigin, sources: &[ScanSource]) -> Result<RunningScan> {
+        let queries = queries(node)?;
+        let (query, context) = queries.plan_scan(&node.scans, &self.query, &self.context, sources)?;
+        let mut fetches = queries.context().engine()?.view_fetches(&self.query, &context).into_iter();
+        let mut reads = Vec::new();
+        for source in sources {
+            let fetch = fetches.next().unwrap_or_default();
+            if let ScanSource::View(view) = source {
+                reads.push(ViewRead::new(node, view.clone(), fetch)?);
+            }
+        }
+        let (snapshots, warning) = read_together(node, &reads).await?;
+        let mut snapshots = snapshots.into_iter();
+        let pages =
+            reads.into_iter().map(|read| read.into_pages(node, call, snapshots.next().flatten())).collect();
+        queries.scan(&node.scans, query, sources, pages, warning).await
+    }
+
     /// Looks up the sources and checks the caller's rights. A view hides a stream of the same name.
-    async fn resolve(&self, node: &Access, streams: Streams) -> Result<Vec<Named>> {
+    async fn resolve(&self, node: &Access, streams: Streams) -> Result<Vec<ScanSource>> {
         let mut sources = Vec::with_capacity(self.query.sources.len());
         for name in &self.query.sources {
             let name = format!("{}{name}", self.namespace);
@@ -91,12 +93,12 @@ impl Selection {
                     let stream = node.stream(right, &name)?.streams.find(&name).await?;
                     // Earlier releases return this class for any unknown source.
                     let text = format!("there is no stream or view named {name}");
-                    Named::Stream(stream.ok_or_else(|| ServerError::new(Class::ViewNotFound, text))?)
+                    ScanSource::Stream(stream.ok_or_else(|| ServerError::new(Class::ViewNotFound, text))?)
                 }
-                view => Named::View(view?),
+                view => ScanSource::View(view?),
             };
-            source.check(node)?;
-            if streams == Streams::Advise && matches!(source, Named::Stream(_)) {
+            check_source(node, &source)?;
+            if streams == Streams::Advise && matches!(source, ScanSource::Stream(_)) {
                 let text = format!(
                     "{name} is a stream: read its stored records with client.select, or end the statement with EMIT CHANGES to read new records"
                 );
@@ -106,28 +108,4 @@ impl Selection {
         }
         Ok(sources)
     }
-}
-
-/// Reads all rows of a view for a scan, in the same way as a client would.
-fn all_rows(node: &Access, call: &ReadOrigin, view: &Definition) -> Result<ViewPages> {
-    let sql = format!("SELECT * FROM \"{}\";", view.result.name.replace('"', "\"\""));
-    let (Command::Statement(Statement::Select { query, .. }), context) = queries(node)?.parse(&sql, "")?
-    else {
-        return Err(ServerError::new(Class::ViewNotFound, view.result.name.as_str()));
-    };
-    let (selection, node, call) =
-        (Selection { sql, query, context, namespace: String::new() }, node.clone(), call.clone());
-    let opened = stream::once(async move { selection.read_view(&node, &call.renewed()).await });
-    let pages = opened.flat_map(|opened| match opened {
-        Ok((first, rest)) => stream::iter([Ok(first)]).chain(stream::try_unfold(rest, next_page)).boxed(),
-        Err(error) => stream::iter([Err(error)]).boxed(),
-    });
-    Ok(pages.boxed())
-}
-
-async fn next_page(pages: Option<Pages>) -> Result<Option<Opened>, Status> {
-    let Some(mut pages) = pages else { return Ok(None) };
-    let page = pages.next().await?;
-    let rest = (!page.end).then_some(pages);
-    Ok(Some((page, rest)))
 }

@@ -37,6 +37,9 @@ pub struct Context {
     /// Internal. The known columns of the streams, tables and views that the statement names, by their name in its text.
     #[doc(hidden)]
     pub schemas: BTreeMap<String, Arc<Schema>>,
+    /// Internal. The `CREATE TABLE` statement of each table that the statement names. Only parsing uses it.
+    #[doc(hidden)]
+    pub tables: BTreeMap<String, String>,
     /// Internal. Whether a continuous query must have the operators and the state that release `ecff041c` gives it.
     #[doc(hidden)]
     pub needs_first_plan: bool,
@@ -82,6 +85,7 @@ impl Context {
             generation: 0,
             chose_first_dialect: false,
             schemas: BTreeMap::new(),
+            tables: BTreeMap::new(),
             needs_first_plan: false,
         }
     }

@@ -1,14 +1,19 @@
 //! The interface of a query engine, which parses statements and turns rows into results.
 
+pub(crate) mod conformer;
 mod context;
 mod error;
 mod fallback;
 mod finite;
 mod operator;
 pub(crate) mod release;
+pub(crate) mod replacement;
 mod row_set;
-mod statement;
+pub(crate) mod statement;
 mod step;
+pub(crate) mod table;
+pub(crate) mod watcher;
+pub(crate) mod words;
 
 pub use context::{Context, Dialect, Source};
 pub use error::SqlError;
@@ -19,8 +24,12 @@ pub use statement::{Command, Kind, Options, Query, Statement};
 pub use step::{Output, RowError, Rows, ShardProgress, Step};
 
 use fallback::without_recursion;
+use hstream_records::internal::Schema;
 use release::Release;
+use replacement::Replacement;
 use std::fmt;
+use table::{TableInfo, ViewFetch};
+use words::Words;
 
 /// A query language implementation.
 ///
@@ -174,6 +183,70 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     #[doc(hidden)]
     fn second_plan_feature(&self, _query: &Query, _context: &Context) -> Option<&'static str> {
         None
+    }
+
+    /// Internal. Lists the words of a statement, so that the caller can fill [`Context::schemas`]. An invalid text may have none.
+    #[doc(hidden)]
+    fn words(&self, _text: &str) -> Words {
+        Words::default()
+    }
+
+    /// Internal. Returns the columns of a query's result, or `None` if they depend on the records.
+    ///
+    /// # Errors
+    /// As [`Engine::plan`].
+    #[doc(hidden)]
+    fn result_schema(&self, _query: &Query, _context: &Context) -> Result<Option<Schema>, SqlError> {
+        Ok(None)
+    }
+
+    /// Internal. Describes the ways in which a continuous query can differ from its `SELECT` over stored records.
+    #[doc(hidden)]
+    fn warnings(&self, _query: &Query, _context: &Context) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Internal. Checks that a stored record fits the declared columns.
+    ///
+    /// # Errors
+    /// The reason why it does not.
+    #[doc(hidden)]
+    fn check_record(&self, _schema: &Schema, _record: &bytes::Bytes) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Internal. Returns the conversion of records to the columns of a declared stream.
+    ///
+    /// # Errors
+    /// A column has an unknown type.
+    #[doc(hidden)]
+    fn conformer(&self, _schema: &Schema) -> Result<conformer::Conformer, SqlError> {
+        Err(SqlError { class: "Codegen", at: None, text: "this engine has no declared columns".to_owned() })
+    }
+
+    /// Internal. Returns the definition of the table that a query maintains, if it maintains one.
+    #[doc(hidden)]
+    fn table(&self, _query: &Query, _context: &Context) -> Option<TableInfo> {
+        None
+    }
+
+    /// Internal. Returns the part of each source that [`Engine::plan_finite`] needs if the source is a view. A source without an
+    /// entry is needed whole.
+    #[doc(hidden)]
+    fn view_fetches(&self, _select: &Query, _context: &Context) -> Vec<ViewFetch> {
+        Vec::new()
+    }
+
+    /// Internal. Lists the views that a continuous query copies, each with the columns that it keeps. `None` is all columns.
+    #[doc(hidden)]
+    fn copied_columns(&self, _query: &Query, _context: &Context) -> Vec<(String, Option<Vec<String>>)> {
+        Vec::new()
+    }
+
+    /// Internal. Compares a query with the one that replaces it.
+    #[doc(hidden)]
+    fn replacement(&self, _old: (&Query, &Context), _new: (&Query, &Context)) -> Replacement {
+        Replacement::default()
     }
 
     /// Internal. Returns the dialect of statements that do not choose one.

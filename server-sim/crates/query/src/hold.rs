@@ -1,0 +1,122 @@
+//! Stops the input of a running query at given batches, so that several views can be read at the same positions.
+
+use hstream_records::tailer::TailEvent;
+use hstream_store::memory::scaled;
+use hstream_store::{Lsn, Result, ShardId};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use tokio::sync::{Mutex, OwnedMutexGuard, watch};
+
+/// Maximum size of the batches that a query keeps back. It ends the hold if there are more.
+const MAX_DEFERRED_BYTES: usize = 8 << 20;
+
+/// The last batch of each shard that a query may process. A shard without an entry is stopped. `None` is no limit.
+type Limits = Option<BTreeMap<ShardId, Lsn>>;
+
+/// The means to hold the input of one query.
+#[derive(Debug, Clone, Default)]
+pub struct InputHold {
+    limits: watch::Sender<Limits>,
+    turn: Arc<Mutex<()>>,
+}
+
+impl InputHold {
+    /// Waits for earlier holds to end. The query then takes no further batch until the guard allows it or is dropped.
+    pub async fn begin(&self) -> HoldGuard {
+        let turn = self.turn.clone().lock_owned().await;
+        self.limits.send_replace(Some(BTreeMap::new()));
+        HoldGuard { limits: self.limits.clone(), _turn: turn }
+    }
+}
+
+/// An active hold.
+#[derive(Debug)]
+pub struct HoldGuard {
+    limits: watch::Sender<Limits>,
+    _turn: OwnedMutexGuard<()>,
+}
+
+impl HoldGuard {
+    /// Lets the query process the batches up to these.
+    pub fn allow(&self, tails: &BTreeMap<ShardId, Lsn>) {
+        self.limits.send_modify(|limits| limits.iter_mut().for_each(|limits| limits.clone_from(tails)));
+    }
+
+    /// Whether the query has obeyed the hold so far.
+    pub fn is_intact(&self) -> bool {
+        self.limits.borrow().is_some()
+    }
+}
+
+impl Drop for HoldGuard {
+    fn drop(&mut self) {
+        self.limits.send_replace(None);
+    }
+}
+
+/// The events of a feed that wait for a hold to end. They keep their order within each shard.
+#[derive(Debug, Default)]
+pub(crate) struct Deferred {
+    hold: InputHold,
+    events: VecDeque<TailEvent>,
+    bytes: usize,
+}
+
+impl Deferred {
+    pub fn new(hold: InputHold) -> Deferred {
+        Deferred { hold, ..Deferred::default() }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.events.is_empty()
+    }
+
+    pub fn push(&mut self, event: TailEvent) {
+        let is_full = self.bytes > scaled(MAX_DEFERRED_BYTES);
+        self.bytes += size_of_event(&event);
+        self.events.push_back(event);
+        if is_full {
+            self.hold.limits.send_replace(None);
+        }
+    }
+
+    /// Takes the first event that the query may process.
+    pub fn pop(&mut self) -> Option<TailEvent> {
+        let index = self.first_allowed(&self.hold.limits.borrow())?;
+        let event = self.events.remove(index)?;
+        self.bytes -= size_of_event(&event);
+        Some(event)
+    }
+
+    pub fn has_allowed(&self) -> bool {
+        !self.is_empty() && self.first_allowed(&self.hold.limits.borrow()).is_some()
+    }
+
+    /// Waits until [`Deferred::pop`] has an event, or until the reader is `ready`.
+    pub async fn allowed_or(&self, ready: impl Future<Output = Result<()>>) -> Result<()> {
+        if self.is_empty() {
+            return ready.await;
+        }
+        let mut limits = self.hold.limits.subscribe();
+        // Cannot fail: this holds a sender.
+        let allowed = async { limits.wait_for(|limits| self.first_allowed(limits).is_some()).await.is_ok() };
+        tokio::select! {
+            _ = allowed => Ok(()),
+            ready = ready => ready,
+        }
+    }
+
+    fn first_allowed(&self, limits: &Limits) -> Option<usize> {
+        self.events.iter().position(|event| {
+            let (shard, last) = match event {
+                TailEvent::Batch { shard, batch, .. } => (shard, batch.lsn),
+                TailEvent::Missing { shard, gap } => (shard, gap.to),
+            };
+            limits.as_ref().is_none_or(|limits| limits.get(shard).is_some_and(|limit| last <= *limit))
+        })
+    }
+}
+
+fn size_of_event(event: &TailEvent) -> usize {
+    size_of::<TailEvent>() + if let TailEvent::Batch { batch, .. } = event { batch.bytes.len() } else { 0 }
+}

@@ -1,0 +1,52 @@
+//! Tests of declared columns and tables across the nodes of a cluster.
+
+use crate::support::{DEADLINE, Wire, cluster, wires};
+use hstream_testkit::eventually;
+use hstreamdb::plain_row;
+use hstreamdb_proto::api::CommandQuery;
+use hstreamdb_proto::structure::Object;
+use serde_json::{Value, json};
+
+/// Runs a statement, and returns the rows of a `SELECT`.
+async fn rows(node: &Wire, sql: &str) -> Result<Value, String> {
+    let answer = node.clone().execute_query(CommandQuery { stmt_text: sql.to_owned() }).await;
+    let rows = answer.map_err(|status| format!("{sql}: {}", status.message()))?.into_inner().result_set;
+    let selected = rows.iter().filter_map(|row| json!(Object(row)).get("SELECTVIEW")?.as_object().cloned());
+    Ok(selected.map(|row| Value::Object(plain_row(row))).collect())
+}
+
+#[tokio::test]
+async fn each_node_sees_a_change_of_columns_at_once_and_tables_survive_their_node() {
+    let cluster = cluster(3).await;
+    let nodes = wires(&cluster).await;
+    let create = async || rows(&nodes[0], "CREATE TABLE IF NOT EXISTS t (id BIGINT PRIMARY KEY);").await.ok();
+    eventually("all nodes have published their release", DEADLINE, create).await;
+    let statements = [
+        "INSERT INTO t (ID) VALUES (1);",
+        "ALTER TABLE t ADD COLUMN n BIGINT;",
+        "INSERT INTO t (id, N) VALUES (2, 7);",
+        "CREATE STREAM s (a BIGINT);",
+        "ALTER STREAM s ADD COLUMN b BIGINT;",
+        "CREATE VIEW v AS SELECT MAX(N) / 2 AS half, COUNT(*) AS c FROM t;",
+        "INSERT INTO s (A, B) VALUES (1, 2);",
+        "SELECT B, HALF FROM s, v;",
+    ];
+    for (sql, node) in statements.into_iter().zip(nodes.iter().cycle().skip(1)) {
+        rows(node, sql).await.unwrap();
+    }
+    for node in &nodes {
+        assert_eq!(rows(node, "SELECT HALF AS half, c FROM v").await, Ok(json!([{"half": 3, "c": 2}])));
+    }
+    cluster.kill(1).await.unwrap();
+    let insert = async || rows(&nodes[1], "INSERT INTO t (id, n) VALUES (3, 9);").await.ok();
+    eventually("a row is inserted", DEADLINE, insert).await;
+    let read = async || rows(&nodes[2], "SELECT half, c, n FROM v, t WHERE id = 2").await.ok();
+    assert_eq!(
+        eventually("the views have moved", DEADLINE, read).await,
+        json!([{"half": 4, "c": 3, "n": 7}])
+    );
+    rows(&nodes[1], "DROP VIEW v;").await.unwrap();
+    rows(&nodes[2], "DROP TABLE t;").await.unwrap();
+    rows(&nodes[1], "CREATE STREAM t;").await.unwrap();
+    cluster.shutdown().await;
+}

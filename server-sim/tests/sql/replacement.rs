@@ -1,0 +1,87 @@
+//! Tests of the warnings of `CREATE`, and of replacements that would mix counts of different records.
+
+use crate::lifecycle::{read, run, trim};
+use crate::schemas::{select, warnings};
+use crate::with_tokens::{ADMIN, Server};
+use serde_json::json;
+
+const SUMS: [&str; 3] = [
+    "CREATE STREAM t;",
+    "CREATE VIEW sums AS SELECT k, SUM(v) AS s FROM t GROUP BY k;",
+    "INSERT INTO t (k, v) VALUES (1, 1), (1, 3), (2, 10), (2, 30);",
+];
+const WITH_MEAN: &str =
+    "CREATE OR REPLACE VIEW sums AS SELECT k, SUM(v) AS s, SUM(v) / COUNT(*) AS mean FROM t GROUP BY k;";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_column_that_combines_an_old_and_a_new_aggregate_rebuilds_the_view_from_its_start() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    run(&client, &[SUMS[0], "INSERT INTO t (k, v) VALUES (1, 1000);", SUMS[1], SUMS[2]]).await;
+    read(&client, "sums").await.unwrap();
+    run(&client, &[WITH_MEAN, "INSERT INTO t (k, v) VALUES (1, 2);"]).await;
+    let means = select(&client, "SELECT k, mean::BIGINT AS mean FROM sums ORDER BY k").await;
+    assert_eq!(means, json!([{"k": 1, "mean": 2}, {"k": 2, "mean": 20}]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replacement_that_keeps_its_groups_names_the_columns_that_start_empty() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    run(&client, &SUMS).await;
+    read(&client, "sums").await.unwrap();
+    let added = "CREATE OR REPLACE VIEW sums AS SELECT k, SUM(v) AS s, MAX(v) AS top FROM t GROUP BY k;";
+    let warned = warnings(&client, added).await.concat();
+    assert!(warned.contains("affects top;") && warned.contains("START = EARLIEST"), "{warned}");
+    trim(&server, "t").await;
+    let warned = warnings(&client, WITH_MEAN).await.concat();
+    assert!(warned.contains("false values in mean;"), "{warned}");
+    assert_eq!(select(&client, "SELECT s FROM sums ORDER BY k").await, json!([{"s": 4}, {"s": 40}]));
+    let warned = warnings(&client, &WITH_MEAN.replace("GROUP", "WHERE v > 1 GROUP")).await.concat();
+    assert!(warned.contains("the new WHERE applies only to new records"), "{warned}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_view_that_starts_after_stored_records_says_so() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    run(&client, &["CREATE STREAM t;"]).await;
+    let create =
+        |name: &str, option: &str| format!("CREATE VIEW {name} AS SELECT COUNT(*) AS n FROM t {option};");
+    assert_eq!(warnings(&client, &create("empty", "")).await, [""; 0]);
+    run(&client, &[SUMS[2]]).await;
+    for prefix in ["EXPLAIN ", ""] {
+        let warned = warnings(&client, &format!("{prefix}{}", create("late", ""))).await;
+        assert!(matches!(&warned[..], [one] if one.contains("already in t;")), "{warned:?}");
+        assert_eq!(
+            warnings(&client, &format!("{prefix}{}", create("whole", "WITH (START = EARLIEST)"))).await,
+            [""; 0]
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replacement_takes_new_declarations_and_keeps_the_state_that_they_do_not_affect() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    let create = "CREATE OR REPLACE VIEW halves AS SELECT k, SUM(v / 2) AS s FROM t GROUP BY k;";
+    let total = async || {
+        select(&client, "SELECT SUM(s)::DOUBLE PRECISION = 21 AS is_whole, COUNT(*) AS n FROM halves").await
+    };
+    run(&client, &["CREATE STREAM t;", create, SUMS[2]]).await;
+    assert_eq!(total().await, json!([{"is_whole": false, "n": 2}]));
+
+    run(&client, &["ALTER STREAM t ADD COLUMN k BIGINT, ADD COLUMN v BIGINT;"]).await;
+    assert_eq!(warnings(&client, create).await, [""; 0]);
+    assert_eq!(total().await, json!([{"is_whole": true, "n": 2}]));
+
+    trim(&server, "t").await;
+    run(&client, &["ALTER STREAM t ADD COLUMN note TEXT;"]).await;
+    assert_eq!(warnings(&client, create).await, [""; 0]);
+    assert_eq!(total().await, json!([{"is_whole": true, "n": 2}]));
+
+    run(&client, &["ALTER STREAM t DROP COLUMN v;", "ALTER STREAM t ADD COLUMN v DOUBLE PRECISION;"]).await;
+    let warned = warnings(&client, create).await.concat();
+    assert!(warned.contains("declared columns of a source have changed"), "{warned}");
+    assert_eq!(read(&client, "halves").await.unwrap(), json!([]));
+}

@@ -1,0 +1,123 @@
+//! Tests of how tables are created, read by other queries, altered and dropped.
+
+use crate::lifecycle::{read, refusal, run, trim};
+use crate::schemas::{select, warnings};
+use crate::with_tokens::{ADMIN, Server};
+use crate::{TIMEOUT, start};
+use hstream_testkit::Port;
+use hstreamdb::{Client, DeleteStreamOptions, ErrorKind, SubscriptionOptions};
+use serde_json::json;
+use tempfile::TempDir;
+use tokio::time::timeout;
+
+const TABLE: [&str; 2] = [
+    "CREATE TABLE t (id BIGINT PRIMARY KEY, n BIGINT);",
+    "INSERT INTO t (id, n) VALUES (1, 10), (2, 20), (1, 11);",
+];
+
+async fn expect_refusal(client: &Client, sql: &str, text: &str) {
+    let refused = refusal(client, sql).await;
+    assert!(refused.contains(text), "{sql}: {refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn views_over_a_table_have_its_rows_after_its_records_are_gone() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    run(&client, &TABLE).await;
+    let rows = json!([{"id": 1, "n": 11}, {"id": 2, "n": 20}]);
+    assert_eq!(read(&client, "t").await.unwrap(), rows);
+    trim(&server, "t").await;
+    assert_eq!(warnings(&client, "CREATE VIEW v AS SELECT COUNT(*) AS c FROM t;").await, [""; 0]);
+    assert_eq!(read(&client, "v").await.unwrap(), json!([{"c": 2}]));
+    assert_eq!(
+        warnings(&client, "CREATE OR REPLACE VIEW v AS SELECT COUNT(*) AS c, MAX(n) AS top FROM t;").await,
+        [""; 0]
+    );
+    assert_eq!(read(&client, "v").await.unwrap(), json!([{"c": 2, "top": 20}]));
+    let mut changes = client.query("SELECT n FROM t WHERE id = 1 EMIT CHANGES").await.unwrap();
+    assert_eq!(timeout(TIMEOUT, changes.next()).await.unwrap().unwrap().unwrap()["n"], 11);
+    run(&client, &["DELETE FROM t WHERE id = 2;"]).await;
+    assert_eq!(read(&client, "v").await.unwrap(), json!([{"c": 1, "top": 11}]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_is_dropped_only_as_a_whole_and_its_name_starts_empty_again() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    run(&client, &TABLE).await;
+    run(&client, &["CREATE STREAM s;", "CREATE VIEW v AS SELECT COUNT(*) AS c FROM t;"]).await;
+    run(&client, &["CREATE TABLE IF NOT EXISTS t (id BIGINT PRIMARY KEY);"]).await;
+    for (sql, text) in [
+        (TABLE[0], "t is a table"),
+        ("CREATE OR REPLACE VIEW t AS SELECT COUNT(*) FROM s;", "t is a table"),
+        ("CREATE STREAM t AS SELECT * FROM s;", "t is a table"),
+        ("CREATE TABLE IF NOT EXISTS s (id BIGINT PRIMARY KEY);", "s is a stream"),
+        ("CREATE TABLE u (id BIGINT PRIMARY KEY) FROM t;", "a table follows a stream"),
+        ("CREATE TABLE u (id BIGINT PRIMARY KEY) WITH (DEAD_LETTER_STREAM = missing);", "missing"),
+        ("DROP VIEW t;", "run DROP TABLE t"),
+        ("DROP STREAM t;", "run DROP TABLE t"),
+        ("DROP TABLE t;", "table t is read by query v"),
+    ] {
+        expect_refusal(&client, sql, text).await;
+    }
+    let forced = client.delete_stream("t", DeleteStreamOptions::new().force(true)).await.unwrap_err();
+    assert!(forced.to_string().contains("run DROP TABLE t"), "{forced}");
+    client.create_subscription("changes", "t", SubscriptionOptions::new()).await.unwrap();
+    run(&client, &["DROP VIEW v;"]).await;
+    expect_refusal(&client, "DROP TABLE t;", "a subscription reads").await;
+    client.delete_subscription("changes", false).await.unwrap();
+    run(&client, &["DROP TABLE t;", "DROP TABLE IF EXISTS t;"]).await;
+    let streams = client.list_streams().await.unwrap();
+    assert_eq!(Vec::from_iter(streams.iter().map(|stream| stream.name.as_str())), ["s"]);
+    run(&client, &["CREATE TABLE t (code TEXT PRIMARY KEY);", "INSERT INTO t (code) VALUES ('a');"]).await;
+    assert_eq!(read(&client, "t").await.unwrap(), json!([{"code": "a"}]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_altered_table_keeps_its_rows_across_a_kill() {
+    let (folder, port) = (TempDir::new().unwrap(), Port::keep());
+    let server = start(folder.path(), port.number());
+    let client = Client::connect(&server.url()).await.unwrap();
+    run(&client, &TABLE).await;
+    run(&client, &["CREATE VIEW v AS SELECT COUNT(*) AS c FROM t;", "ALTER TABLE t ADD COLUMN note TEXT;"])
+        .await;
+    run(&client, &["INSERT INTO t (id, n, note) VALUES (3, 30, 'x');"]).await;
+    assert_eq!(read(&client, "v").await.unwrap(), json!([{"c": 3}]));
+    expect_refusal(&client, "ALTER TABLE t DROP COLUMN n;", "while query v reads table t").await;
+    run(&client, &["DROP VIEW v;", "PAUSE QUERY t;"]).await;
+    expect_refusal(&client, "ALTER TABLE t DROP COLUMN n;", "RESUME QUERY t").await;
+    run(&client, &["RESUME QUERY t;", "ALTER TABLE t DROP COLUMN n;", "ALTER TABLE t ADD COLUMN n TEXT;"])
+        .await;
+    server.kill().unwrap();
+    let _server = start(folder.path(), port.number());
+    let counts =
+        select(&client, "SELECT COUNT(*) AS ids, COUNT(note) AS notes, COUNT(n) AS old FROM t").await;
+    assert_eq!(counts, json!([{"ids": 3, "notes": 1, "old": 0}]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_rights_to_a_table_are_those_to_its_name() {
+    let server = Server::start("board read:t manage:v\nfeed read:changes\nowner manage:own\napp write:own\n");
+    let (admin, board) = (server.client(ADMIN).await, server.client("board").await);
+    run(&admin, &["CREATE STREAM changes;", "INSERT INTO changes (id, n) VALUES (1, 10), (1, 11);"]).await;
+    run(&admin, &["CREATE TABLE t (id BIGINT PRIMARY KEY, n BIGINT) FROM changes;"]).await;
+    assert_eq!(read(&board, "t").await.unwrap(), json!([{"id": 1, "n": 11}]));
+    run(&board, &["CREATE VIEW v AS SELECT MAX(n) AS top FROM t;"]).await;
+    assert_eq!(read(&board, "v").await.unwrap(), json!([{"top": 11}]));
+    let feed = server.client("feed").await;
+    for name in ["t", "v"] {
+        assert_eq!(read(&feed, name).await.unwrap_err().kind(), ErrorKind::PermissionDenied);
+    }
+    for sql in ["DROP TABLE t;", "ALTER TABLE t ADD COLUMN m BIGINT;", "SELECT * FROM changes;"] {
+        assert_eq!(board.execute_query(sql).await.unwrap_err().kind(), ErrorKind::PermissionDenied, "{sql}");
+    }
+    expect_refusal(&admin, "DROP STREAM changes;", "run DROP TABLE t first").await;
+
+    let owner = server.client("owner").await;
+    expect_refusal(&owner, "CREATE TABLE own (id BIGINT PRIMARY KEY) FROM changes;", "may not read changes")
+        .await;
+    run(&owner, &["CREATE TABLE own (id BIGINT PRIMARY KEY);"]).await;
+    run(&server.client("app").await, &["INSERT INTO own (id) VALUES (1);"]).await;
+    assert_eq!(read(&admin, "own").await.unwrap(), json!([{"id": 1}]));
+}
