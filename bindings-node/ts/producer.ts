@@ -152,7 +152,13 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   }
 
   #append(record: Ready, options: AppendOptions | undefined): Promise<RecordId> {
-    if (record.stopsIfRefused && settle(record) !== undefined) this.#stopIfNamed(refuse(record.refusal!))
+    if (record.stopsIfRefused && settle(record) !== undefined) {
+      // Through the core, this error could arrive after that of a later record, which only says that the producer has stopped.
+      const error = refuse(record.refusal!)
+      this.#invalid += 1
+      this.#drop(error)
+      return Promise.reject(error)
+    }
     if (options?.signal !== undefined || options?.timeoutMs !== undefined) return this.#appendRevocable(record, options)
     this.#push(record)
     return this.#pendingAppends.one()
