@@ -14,7 +14,10 @@ use crate::{
     position::StreamPosition,
     resources,
 };
-use hstreamdb::{Reader as CoreReader, ReaderBuilder, bindings::CancelSafe};
+use hstreamdb::{
+    Client, Reader as CoreReader, ReaderBuilder,
+    bindings::{CancelSafe, client_of},
+};
 use pyo3::{
     IntoPyObjectExt,
     exceptions::{PyStopAsyncIteration, PyStopIteration},
@@ -27,6 +30,8 @@ use std::sync::Arc;
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Reader")]
 pub struct ReaderBase {
     slot: ForkGuard<Arc<LazyHandle<ReaderBuilder, CancelSafe<CoreReader>>>>,
+    /// Looks up the declared columns for a table.
+    client: ForkGuard<Client>,
     returned: ForkGuard<Arc<PendingBatches>>,
     pub(crate) caller: Caller,
     stream: String,
@@ -61,6 +66,7 @@ impl ReaderBase {
         let base = ReaderBase {
             is_bounded: builder.is_bounded(),
             table: TableExport::default(),
+            client: ForkGuard::new(client_of(&builder)),
             slot: ForkGuard::new(Arc::new(LazyHandle::new("reader", "open", caller, builder))),
             returned: ForkGuard::new(Arc::default()),
             caller: caller.clone(),
@@ -72,7 +78,8 @@ impl ReaderBase {
 
     /// The source of this reader's table.
     pub(crate) fn origin(&self) -> Origin {
-        Origin::Reader { slot: self.slot.clone(), stream: self.stream.clone(), is_bounded: self.is_bounded }
+        let (slot, client) = (self.slot.clone(), self.client.clone());
+        Origin::Reader { slot, client, stream: self.stream.clone(), is_bounded: self.is_bounded }
     }
 
     fn delivery_source(&self, py: Python<'_>) -> PyResult<CancelSafe<CoreReader>> {

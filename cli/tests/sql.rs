@@ -176,3 +176,22 @@ print(shown.decode(), os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
     assert!(shown.contains("\rRead ") && shown.contains(" of 3000 records ("), "{shown} {stderr}");
     assert!(shown.ends_with(" 130\n"), "{shown} {stderr}");
 }
+
+#[test]
+fn tables_declarations_and_missing_fields_are_printed() {
+    let cluster = with_rides();
+    let sql = |sql: &str| cluster.printed(&["sql", "-e", sql]);
+    let (code, _, stderr) = cluster.run(&["sql", "-e", "SELECT LINE, dealy FROM rides"]);
+    let warnings = "hstream: warning: no record of rides had the field LINE; did you mean line?\n\
+                    hstream: warning: no record of rides had the field dealy; did you mean delay?\n";
+    assert_eq!((code, stderr.as_str()), (Some(0), warnings));
+    assert!(sql("DESCRIBE rides").contains("To declare these fields as columns:\nALTER STREAM rides"));
+
+    assert_eq!(sql("CREATE TABLE lines (line TEXT PRIMARY KEY, cars INT)"), "Table lines created.\n");
+    sql("INSERT INTO lines VALUES ('U1', 6), ('U2', 4)");
+    assert_eq!(sql("UPDATE lines SET cars = 8 WHERE line = 'U2'"), "Update stored for 1 key.\n");
+    assert_eq!(cells(&sql("DESCRIBE lines"), "line"), ["line", "TEXT", "yes"]);
+    assert_eq!(cells(&sql("SHOW TABLES"), "lines")[1], "yes");
+    assert!(sql("SHOW CREATE TABLE lines").starts_with("CREATE TABLE lines ("));
+    assert_eq!(sql("DROP STREAM rides CASCADE"), "Dropped view worst, stream rides.\n");
+}

@@ -29,6 +29,12 @@ pub use crate::{
 pub use hstreamdb_proto::label::{self, chrono, plain_row};
 pub use hstreamdb_proto::parse::number::key as number_key;
 
+/// Internal: the declared columns of streams and query results.
+#[doc(hidden)]
+pub mod declared {
+    pub use crate::declared::{Coerced, ColumnType, DeclaredColumn, Stored, stream_columns};
+}
+
 use crate::{
     client::Client,
     consumer::{Acker, Consumer, HandlerContext, RunOptions},
@@ -56,6 +62,12 @@ pub fn post_views(producer: &Producer, records: &[RecordView<'_>], done: Complet
 /// Like [`Producer::post`], but failures stay unseen until [`mark_seen`].
 pub fn post_batch(producer: &Producer, batch: RecordBatch, done: Completion) -> Posted {
     producer.post_unseen(batch, done)
+}
+
+/// Internal. Returns the client of a reader that is not open yet.
+#[doc(hidden)]
+pub fn client_of(builder: &crate::ReaderBuilder) -> Client {
+    builder.client.clone()
 }
 
 /// Records that the application has received the errors of an outcome, so that the producer does not report them again.

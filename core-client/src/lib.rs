@@ -12,6 +12,7 @@ mod client;
 mod cluster;
 pub mod compat;
 mod consumer;
+mod declared;
 mod deprecated;
 mod error;
 mod field_path;

@@ -10,6 +10,7 @@ mod connectors {
     mod bad_sources;
     mod cluster;
     mod column_types;
+    mod declared_sinks;
     mod destinations;
     mod inspection;
     mod io_node;

@@ -12,7 +12,10 @@ use arrow_array::{
     make_array,
 };
 use arrow_schema::{ArrowError, DataType, Field, Fields, Schema, SchemaRef, TimeUnit, ffi::FFI_ArrowSchema};
-use hstreamdb::{ReceivedBatch, bindings::BatchContent};
+use hstreamdb::{
+    ReceivedBatch,
+    bindings::{BatchContent, declared::DeclaredColumn},
+};
 use std::{fmt::Write as _, sync::Arc};
 
 const MAX_ROWS: usize = 65_536;
@@ -37,6 +40,8 @@ pub struct Layout {
     /// The columns that come from the payload. The metadata columns follow them.
     fields: Fields,
     options: LayoutOptions,
+    /// The columns of a declared stream.
+    declared: Vec<DeclaredColumn>,
 }
 
 impl Layout {
@@ -53,7 +58,12 @@ impl Layout {
         let schema = Schema::new(all).with_metadata(schema.metadata().clone());
         // The C interface does not allow every name.
         FFI_ArrowSchema::try_from(&schema).map_err(|error| Mismatch::new(error.to_string()))?;
-        Ok(Layout { schema: Arc::new(schema), fields, options })
+        Ok(Layout { schema: Arc::new(schema), fields, options, declared: Vec::new() })
+    }
+
+    /// Reads the columns with the rules of their declaration.
+    pub fn of_declaration(self, declared: Vec<DeclaredColumn>) -> Self {
+        Layout { declared, ..self }
     }
 }
 
@@ -78,7 +88,7 @@ impl Chunk {
         let LayoutOptions { has_metadata, rules } = layout.options;
         // A table with metadata columns may have been appended. The columns describe the new records.
         let hidden: &[&str] = if has_metadata { &METADATA_NAMES } else { &[] };
-        let columns = Columns::new(&layout.fields, rules)?.skipping(hidden);
+        let columns = Columns::new(&layout.fields, rules)?.skipping(hidden).following(&layout.declared);
         Ok(Chunk {
             schema: layout.schema.clone(),
             max_rows: (MAX_CELLS / columns.cells_per_row().max(1)).clamp(1, MAX_ROWS),

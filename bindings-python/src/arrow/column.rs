@@ -2,7 +2,7 @@
 
 use super::{
     cells::is_map_key,
-    extensions,
+    declared, extensions,
     field_index::FieldIndex,
     fixed_width::{self, MALFORMED, Refusal},
     mismatch::Mismatch,
@@ -14,6 +14,7 @@ use arrow_buffer::{ArrowNativeType, BooleanBufferBuilder, Buffer, NullBufferBuil
 use arrow_data::ArrayData;
 use arrow_schema::{ArrowError, DataType, FieldRef, Fields};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use hstreamdb::bindings::declared::{ColumnType, DeclaredColumn};
 use std::collections::HashMap;
 
 /// The settings for values that a schema does not describe exactly.
@@ -34,6 +35,8 @@ pub struct Columns {
     ignores_extra: bool,
     /// The fields that are skipped in any case.
     skipped: &'static [&'static str],
+    /// The columns that also take a field in another letter case.
+    caseless: Vec<usize>,
 }
 
 impl Columns {
@@ -48,12 +51,29 @@ impl Columns {
             columns.push(column.map_err(|mismatch| mismatch.in_field(field.name()))?);
             index.add(field.name());
         }
-        Ok(Columns { index, columns, rows: 0, ignores_extra: rules.ignores_extra, skipped: &[] })
+        Ok(Columns {
+            index,
+            columns,
+            rows: 0,
+            ignores_extra: rules.ignores_extra,
+            skipped: &[],
+            caseless: Vec::new(),
+        })
     }
 
     /// Skips the fields with these names, which have no column.
     pub fn skipping(self, skipped: &'static [&'static str]) -> Self {
         Columns { skipped, ..self }
+    }
+
+    /// Lets the columns of a declared stream take the names and the values that SQL accepts for them.
+    pub fn following(mut self, declared: &[DeclaredColumn]) -> Self {
+        for DeclaredColumn { name, column_type, is_quoted, .. } in declared {
+            let Some(position) = self.index.find(name, None) else { continue };
+            self.columns[position].follow(column_type);
+            self.caseless.extend((!is_quoted).then_some(position));
+        }
+        self
     }
 
     pub fn rows(&self) -> usize {
@@ -67,7 +87,7 @@ impl Columns {
 
     /// Adds a row from the next `count` fields. After an error, the columns are unusable.
     pub fn push(&mut self, count: usize, cursor: &mut Cursor<'_>) -> Result<(), Mismatch> {
-        let (mut previous, mut filled) = (None, 0);
+        let (mut previous, mut filled, mut respelled) = (None, 0, Vec::new());
         for _ in 0..count {
             let name = cursor.name();
             let Some(position) = self.index.find(name, previous) else {
@@ -75,6 +95,10 @@ impl Columns {
                     let reason = "the schema has no such field, and ignore_extra is not set";
                     return Err(Mismatch::new(reason).in_field(name));
                 }
+                let is_named =
+                    |position: &&usize| self.columns[**position].field.name().eq_ignore_ascii_case(name);
+                respelled
+                    .extend(self.caseless.iter().find(is_named).map(|position| (name, *position, *cursor)));
                 cursor.skip();
                 continue;
             };
@@ -82,10 +106,19 @@ impl Columns {
             if column.nulls.len() > self.rows {
                 return Err(repeated(name));
             }
-            column.push(cursor.value(), cursor).map_err(|mismatch| mismatch.in_field(name))?;
+            column.push_next(cursor).map_err(|mismatch| mismatch.in_field(name))?;
             (previous, filled) = (Some(position), filled + 1);
         }
         if filled < self.columns.len() {
+            // As in SQL, the exact spelling wins, and then the greatest.
+            respelled.sort_unstable_by_key(|(name, ..)| std::cmp::Reverse(*name));
+            for (name, position, mut cursor) in respelled {
+                if self.columns[position].nulls.len() == self.rows {
+                    self.columns[position]
+                        .push_next(&mut cursor)
+                        .map_err(|mismatch| mismatch.in_field(name))?;
+                }
+            }
             for column in self.columns.iter_mut().filter(|column| column.nulls.len() == self.rows) {
                 column
                     .push(Value::Null, cursor)
@@ -105,6 +138,8 @@ struct Column {
     field: FieldRef,
     nulls: NullBufferBuilder,
     content: Content,
+    /// Set if the column belongs to a declared stream.
+    declared: Option<ColumnType>,
 }
 
 enum Content {
@@ -267,7 +302,27 @@ impl Column {
                 Content::Fixed(FixedValues::new(width), Notation::of(field, rules))
             }
         };
-        Ok(Column { field: field.clone(), nulls: NullBufferBuilder::new(0), content })
+        Ok(Column { field: field.clone(), nulls: NullBufferBuilder::new(0), content, declared: None })
+    }
+
+    fn follow(&mut self, column_type: &ColumnType) {
+        match (&mut self.content, column_type) {
+            (Content::List { items, .. }, ColumnType::Array(element)) => items.follow(element),
+            _ => self.declared = Some(column_type.clone()),
+        }
+    }
+
+    /// Adds the next value of the cursor. A column that refuses a scalar is unchanged, and can try its converted form.
+    #[inline]
+    fn push_next(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Mismatch> {
+        let value = cursor.value();
+        self.push(value, cursor).or_else(|mismatch| {
+            let coerced = self.declared.as_ref().and_then(|column_type| declared::coerce(column_type, value));
+            match coerced.map(|coerced| self.push(declared::value_of(&coerced), cursor)) {
+                Some(Ok(())) => Ok(()),
+                _ => Err(mismatch),
+            }
+        })
     }
 
     fn cells_per_row(&self) -> usize {
@@ -352,8 +407,7 @@ impl Column {
     }
 
     fn push_items(&mut self, count: usize, cursor: &mut Cursor<'_>) -> Result<(), Mismatch> {
-        (0..count)
-            .try_for_each(|index| self.push(cursor.value(), cursor).map_err(|error| error.in_item(index)))
+        (0..count).try_for_each(|index| self.push_next(cursor).map_err(|error| error.in_item(index)))
     }
 
     fn push_null(&mut self) {

@@ -139,7 +139,7 @@ impl TableExport {
         if let Some(schema) = requested.or(schema) {
             return Ok((layout(&schema, options.of_layout(true))?, String::new()));
         }
-        let Inferred { schema, records } = if let Some(inferred) = inferred {
+        let Inferred { schema, records, declared } = if let Some(inferred) = inferred {
             inferred
         } else {
             // The lock is not held while waiting. The sample stays in the source, also after a failure.
@@ -148,6 +148,14 @@ impl TableExport {
             *lock(&self.source) = Some(source);
             lock(&self.settings).inferred.insert(inferred?).clone()
         };
+        if !declared.is_empty() {
+            let options = TableOptions { ignore_extra: true, ..options };
+            let advice = "; the stream declares this column; client.select skips such records with a warning";
+            return Ok((
+                layout(&schema, options.of_layout(true))?.of_declaration(declared),
+                advice.to_owned(),
+            ));
+        }
         let advice = format!(
             "; the schema was inferred from the first {records} records; call as_table with a schema or a larger infer_records"
         );

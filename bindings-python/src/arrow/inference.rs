@@ -1,13 +1,17 @@
 //! Infers an Arrow schema from records.
 
 use super::{
+    declared,
     field_index::FieldIndex,
     fixed_width::invalid_label_text,
     mismatch::Mismatch,
     value::{Cursor, Value, fraction_digits, significant_fraction_digits},
 };
 use arrow_schema::{DECIMAL128_MAX_PRECISION, DataType, Field, Fields, IntervalUnit, TimeUnit};
-use hstreamdb::{Interval, bindings::Token};
+use hstreamdb::{
+    Interval,
+    bindings::{Token, declared::DeclaredColumn},
+};
 
 /// Maximum number of inferred fields at all levels. Objects whose names are data would each add columns.
 const MAX_FIELDS: usize = 2000;
@@ -17,6 +21,8 @@ const MAX_FIELDS: usize = 2000;
 pub struct Inference {
     record: ObjectShape,
     field_count: usize,
+    /// The columns of a query whose types the server knows.
+    declared: Vec<DeclaredColumn>,
 }
 
 #[derive(Debug, Default)]
@@ -36,6 +42,10 @@ enum Shape {
 }
 
 impl Inference {
+    pub fn new(declared: Vec<DeclaredColumn>) -> Self {
+        Inference { declared, ..Inference::default() }
+    }
+
     pub fn add(&mut self, tokens: &[Token<'_>]) -> Result<(), Mismatch> {
         let (mut cursor, count) = Cursor::of_record(tokens);
         self.record.add(count, &mut cursor, &mut self.field_count)
@@ -51,7 +61,14 @@ impl Inference {
                 None => fields.push(Field::new(name, DataType::Null, true)),
             }
         }
-        fields.into_iter().chain(others).collect()
+        let with_declared_type =
+            |field: Field| match self.declared.iter().find(|column| column.name == *field.name()) {
+                Some(column) if !declared::is_open(&column.column_type) || field.data_type().is_null() => {
+                    declared::field(column).with_nullable(true)
+                }
+                _ => field,
+            };
+        fields.into_iter().chain(others).map(with_declared_type).collect()
     }
 }
 

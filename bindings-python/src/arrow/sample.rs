@@ -7,14 +7,18 @@
 
 use super::{
     chunk::{Chunk, Layout, LayoutOptions},
+    declared,
     inference::Inference,
-    source::{ConvertedPrefix, Source},
+    source::{ConvertedPrefix, Origin, Source},
     tokens::RecordDecoder,
     waiting::Failure,
 };
 use arrow_array::RecordBatch;
 use arrow_schema::{DataType, Field, Schema};
-use hstreamdb::{ReceivedBatch, bindings::BatchContent};
+use hstreamdb::{
+    ReceivedBatch,
+    bindings::{BatchContent, declared::DeclaredColumn},
+};
 use pyo3::prelude::*;
 use std::time::{Duration, Instant};
 
@@ -50,16 +54,23 @@ impl FromPyObject<'_, '_> for SampleSize {
 pub struct Inferred {
     pub schema: Schema,
     pub records: usize,
+    /// The columns of a declared stream. They give the schema, and no records were examined.
+    pub declared: Vec<DeclaredColumn>,
 }
 
 /// Infers the schema. The records stay in the source.
 pub fn infer(source: &mut Source, size: SampleSize, options: LayoutOptions) -> Result<Inferred, Failure> {
+    let declared = source.declared_columns()?;
+    if matches!(source.origin, Origin::Reader { .. }) && !declared.is_empty() {
+        let schema = Schema::new(declared.iter().map(declared::field).collect::<Vec<_>>());
+        return Ok(Inferred { schema, records: 0, declared });
+    }
     let (max_records, max_bytes) = match size {
         SampleSize::Adaptive => (DEFAULT_SAMPLE_RECORDS, MAX_SAMPLE_BYTES),
         SampleSize::Records(records) => (records, MAX_SAMPLE_BYTES),
         SampleSize::All => (usize::MAX, usize::MAX),
     };
-    let (mut inference, mut decoder) = (Inference::default(), RecordDecoder::default());
+    let (mut inference, mut decoder) = (Inference::new(declared), RecordDecoder::default());
     let (mut batches, mut records, mut bytes) = (0, 0, 0);
     while records < max_records
         && bytes < max_bytes
@@ -96,7 +107,7 @@ pub fn infer(source: &mut Source, size: SampleSize, options: LayoutOptions) -> R
         let ahead = LookAhead { inference, columns, options, schema, layout, chunk, kept, kept_bytes: 0 };
         return ahead.run(source, records);
     }
-    Ok(Inferred { schema, records })
+    Ok(Inferred { schema, records, declared: Vec::new() })
 }
 
 /// Converts records before the schema is final. It ends at any error, which the stream reports at its row.
@@ -137,7 +148,7 @@ impl LookAhead {
         }
         let layout = self.layout;
         source.converted = self.kept.map(|chunks| ConvertedPrefix { layout, chunks, batches });
-        Ok(Inferred { schema: self.schema, records: records.max(sampled) })
+        Ok(Inferred { schema: self.schema, records: records.max(sampled), declared: Vec::new() })
     }
 
     /// Converts the records of a batch, and returns their size.

@@ -8,8 +8,11 @@ use super::{
 use crate::{gate, lazy_handle::LazyHandle, query_start::QueryStart, reports};
 use arrow_array::RecordBatch;
 use hstreamdb::{
-    Error, ErrorKind, Reader, ReaderBuilder, ReceivedBatch, RecordId, Result,
-    bindings::{CancelSafe, PendingDelivery, QueryDelivery},
+    Client, Error, ErrorKind, Reader, ReaderBuilder, ReceivedBatch, RecordId, Result,
+    bindings::{
+        CancelSafe, PendingDelivery, QueryDelivery,
+        declared::{DeclaredColumn, stream_columns},
+    },
 };
 use pyo3::prelude::*;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
@@ -21,7 +24,12 @@ const MAX_PULLED_BATCHES: u32 = 64;
 /// A reader or a query that may not be open yet.
 #[derive(Clone)]
 pub enum Origin {
-    Reader { slot: Arc<LazyHandle<ReaderBuilder, CancelSafe<Reader>>>, stream: String, is_bounded: bool },
+    Reader {
+        slot: Arc<LazyHandle<ReaderBuilder, CancelSafe<Reader>>>,
+        client: Client,
+        stream: String,
+        is_bounded: bool,
+    },
     Query(Arc<QueryStart>),
 }
 
@@ -128,6 +136,18 @@ impl Source {
             Handle::Reader(_) => Vec::new(),
             Handle::Query(query) => query.query().columns(),
         }
+    }
+
+    /// Asks the server for the declared columns of the stream or of the result.
+    pub fn declared_columns(&mut self) -> Result<Vec<DeclaredColumn>, Failure> {
+        let (origin, handle) = (self.origin.clone(), self.handle.clone());
+        self.waiter.run(async move {
+            match (origin, handle) {
+                (Origin::Reader { client, stream, .. }, _) => stream_columns(&client, &stream).await,
+                (_, Handle::Query(query)) => query.declared_columns().await,
+                (Origin::Query(_), Handle::Reader(_)) => Ok(Vec::new()),
+            }
+        })
     }
 
     /// Removes the batches that are already converted with this layout, and returns their chunks.

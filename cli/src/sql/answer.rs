@@ -12,13 +12,19 @@ const WARNING: &str = "warning";
 
 /// Returns the warnings in a response.
 pub(super) fn warnings(answer: &[Row]) -> impl Iterator<Item = &str> {
-    answer.iter().filter_map(|row| row.get(WARNING)?.as_str())
+    answer
+        .iter()
+        .filter_map(|row| row.get(WARNING).or_else(|| row.get("description")?.get(WARNING))?.as_str())
 }
 
 /// Formats a response, without its warnings.
 pub(super) fn text(answer: &[Row], statement: &Statement) -> String {
-    if answer.len() > 1 && answer.iter().all(|row| row.contains_key("record_id")) {
-        return format!("{} records stored.", answer.len());
+    let records = answer.iter().filter(|row| row.contains_key("record_id")).count();
+    if let Some(verb) = statement.row_change() {
+        return format!("{verb} stored for {records} {}.", if records == 1 { "key" } else { "keys" });
+    }
+    if records > 1 {
+        return format!("{records} records stored.");
     }
     let parts = answer.iter().flatten().filter(|(label, _)| *label != WARNING).map(|(label, value)| {
         let table = match value {
@@ -35,7 +41,7 @@ pub(super) fn text(answer: &[Row], statement: &Statement) -> String {
 fn message(label: &str, value: &Json, statement: &Statement) -> String {
     let target = || statement.target();
     match (label, value) {
-        ("explain", Json::String(text)) => text.trim_end().to_owned(),
+        ("explain" | "create_statement", Json::String(text)) => text.trim_end().to_owned(),
         ("record_id", Json::String(id)) => format!("Record {id} stored."),
         ("created_stream", Json::Object(stream)) => match stream.get("streamName").and_then(Json::as_str) {
             Some(name) => format!("Stream {name} created."),
@@ -49,7 +55,15 @@ fn message(label: &str, value: &Json, statement: &Statement) -> String {
             Some(stream) => format!("Query {id} writes into stream {stream}."),
             None => format!("Query {id} runs."),
         },
+        ("dropped", Json::Array(resources)) if resources.is_empty() => "Done.".to_owned(),
+        ("dropped", Json::Array(resources)) => {
+            let name =
+                |one: &Json| Some(format!("{} {}", one.get("kind")?.as_str()?, one.get("name")?.as_str()?));
+            format!("Dropped {}.", resources.iter().filter_map(name).collect::<Vec<_>>().join(", "))
+        }
+        ("altered_table", Json::String(name)) => format!("Table {name} changed."),
         ("view_query_id", Json::String(id)) => match target() {
+            Some(table) if statement.creates_table() => format!("Table {table} created."),
             Some(view) => format!("Query {id} fills view {view}."),
             None => format!("Query {id} runs."),
         },
@@ -97,6 +111,24 @@ mod tests {
             ("INSERT INTO s", json!([{"record_id": "1-2-3"}, {"record_id": "1-2-4"}]), "2 records stored."),
             ("CREATE TABLE v", json!([{"view_query_id": "q"}, {"warning": "w"}]), "Query q fills view v."),
             ("EXPLAIN SELECT a", json!([{"explain": "read s\n  filter\n"}]), "read s\n  filter"),
+            (
+                "SHOW CREATE v",
+                json!([{"create_statement": "CREATE a;"}, {"create_statement": "b;"}]),
+                "CREATE a;\nb;",
+            ),
+            (
+                "DROP STREAM s CASCADE",
+                json!([{"dropped": [{"kind": "view", "name": "v"}, {"kind": "stream", "name": "s"}]}]),
+                "Dropped view v, stream s.",
+            ),
+            ("CREATE TABLE t (k INT PRIMARY KEY)", json!([{"view_query_id": "t"}]), "Table t created."),
+            ("ALTER TABLE t ADD a INT", json!([{"altered_table": "t"}]), "Table t changed."),
+            ("update t SET a = 1 WHERE k = 1", json!([{"record_id": "1-2-3"}]), "Update stored for 1 key."),
+            (
+                "DELETE FROM t",
+                json!([{"record_id": "1-2-3"}, {"record_id": "1-2-4"}]),
+                "Deletion stored for 2 keys.",
+            ),
             ("SHOW NEWS", json!([{"news": [1]}, {"more": "x"}]), "news: [1]\nmore: x"),
         ] {
             let statement = Statement { text: sql.to_owned(), line: 1, column: 1, input: None };

@@ -83,7 +83,7 @@ fn names_after(before: &[&Token<'_>]) -> Option<&'static [Names]> {
         "FROM" | "JOIN" => Some(&[Streams, Views]),
         "INTO" | "STREAM" => Some(&[Streams]),
         "(" if before.last().filter(is_window).is_some() => Some(&[Streams]),
-        "VIEW" | "TABLE" => Some(&[Views]),
+        "VIEW" | "TABLE" | "UPDATE" => Some(&[Views]),
         "DESCRIBE" => Some(&[Streams, Views, Queries, Connectors]),
         "QUERY" => Some(&[Queries]),
         "CONNECTOR" => Some(&[Connectors]),
@@ -151,7 +151,12 @@ mod tests {
     fn keyword_completions_match_the_typed_case() {
         assert_eq!(proposals("sel"), ["select "]);
         assert_eq!(proposals("SHOW STREAMS; SE"), ["SELECT "]);
-        assert_eq!(proposals("SHOW "), ["CONNECTORS", "FUNCTIONS", "QUERIES", "STREAMS", "VIEWS"]);
+        assert_eq!(
+            proposals("SHOW "),
+            ["CONNECTORS", "CREATE", "FUNCTIONS", "QUERIES", "STREAMS", "TABLES", "VIEWS"]
+        );
+        assert_eq!(proposals("UPDATE w"), ["worst "]);
+        assert_eq!(proposals("DROP STREAM s casc"), ["cascade "]);
         assert_eq!(proposals("SELECT a FROM s wher"), ["where "]);
         assert_eq!(proposals("SELECT COU"), ["COUNT "]);
         assert_eq!(proposals("select a or date_"), ["date_trunc "]);

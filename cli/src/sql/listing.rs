@@ -25,17 +25,19 @@ enum Form {
     Dropped,
     /// A query's lag in milliseconds.
     Lag,
+    /// A boolean that is shown only if it is set.
+    Flag,
 }
 
 /// The fields that describe the progress of a query.
-const PROGRESS: [&str; 7] =
-    ["rowsRead", "rowsDropped", "rowsBehind", "lagMs", "lagIsEstimate", "trouble", "notice"];
+const PROGRESS: [&str; 8] =
+    ["rowsRead", "rowsDropped", "rowsBehind", "lagMs", "lagIsEstimate", "trouble", "notice", "warnings"];
 
 /// A column's title, field name and format.
 type Column = (&'static str, &'static str, Form);
 
 /// Streams and connectors have the columns of `hstream stream list` and `hstream connector list`.
-const LISTS: [(&str, &[Column]); 7] = [
+const LISTS: [(&str, &[Column]); 8] = [
     (
         "streams",
         &[
@@ -65,6 +67,7 @@ const LISTS: [(&str, &[Column]); 7] = [
         "views",
         &[
             ("View", "viewId", Form::Plain),
+            ("Table", "isTable", Form::Flag),
             ("State", "status", Form::State),
             ("Read", "rowsRead", Form::Rows),
             ("Dropped", "rowsDropped", Form::Dropped),
@@ -103,6 +106,14 @@ const LISTS: [(&str, &[Column]); 7] = [
         ],
     ),
     ("columns", &[("Column", "name", Form::Plain), ("Expression", "expression", Form::Plain)]),
+    (
+        "declaredColumns",
+        &[
+            ("Column", "name", Form::Plain),
+            ("Type", "type", Form::Plain),
+            ("Not Null", "notNull", Form::Flag),
+        ],
+    ),
 ];
 
 /// Draws the table for a response label. Returns `None` for an unknown label.
@@ -110,6 +121,7 @@ pub(super) fn table_of(label: &str, things: &[Json]) -> Option<String> {
     let (_, columns) = LISTS.iter().find(|(of, _)| *of == label)?;
     let is_shown = |(_, field, form): &&Column| match form {
         Form::Rows | Form::Dropped | Form::Lag => things.iter().any(|thing| thing.get(field).is_some()),
+        Form::Flag => things.iter().any(|thing| thing.get(field) == Some(&Json::Bool(true))),
         // The column would be noise where every query has the standard dialect.
         _ if *field == "dialect" => {
             things.iter().any(|thing| thing.get(field).and_then(Json::as_f64) == Some(1.0))
@@ -142,7 +154,7 @@ pub(super) fn add_progress(views: &mut [Json], queries: &[Json]) {
     }
 }
 
-/// The lines to print below the table for a query or view: why it waits, and why it has dropped rows.
+/// The lines to print below the table for a query or view: why it waits, why it has dropped rows, and its warnings.
 fn notes(thing: &Json) -> Vec<String> {
     let text = |of: &Json, field: &str| {
         of.get(field).and_then(Json::as_str).filter(|text| !text.is_empty()).map(plain)
@@ -157,7 +169,10 @@ fn notes(thing: &Json) -> Vec<String> {
         let why = text(dropped, "why").map(|why| format!(": {why}")).unwrap_or_default();
         format!("{rows} dropped ({}){last}{why}", text(dropped, "reason").unwrap_or_default())
     });
-    let notes = text(thing, "trouble").into_iter().chain(dropped).chain(text(thing, "notice"));
+    let warnings = thing.get("warnings").and_then(Json::as_array).into_iter().flatten();
+    let warnings = warnings.filter_map(Json::as_str).map(plain);
+    let notes =
+        text(thing, "trouble").into_iter().chain(dropped).chain(text(thing, "notice")).chain(warnings);
     notes.map(|note| format!("{name}: {note}")).collect()
 }
 
@@ -171,6 +186,7 @@ fn cell(json: &Json, form: Form) -> String {
     let number = json.as_i64().or_else(|| json.as_str()?.parse().ok());
     match form {
         Form::Plain | Form::Rows => plain(),
+        Form::Flag => if json.as_bool() == Some(true) { "yes" } else { "" }.to_owned(),
         Form::List => json.as_array().map_or_else(plain, |words| {
             words.iter().map(|word| cell(word, Form::Plain)).collect::<Vec<_>>().join(", ")
         }),

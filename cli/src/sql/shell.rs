@@ -14,15 +14,18 @@ use std::process::ExitCode;
 
 const HELP: &str = "\
 Statements end with a semicolon and may have several lines:
-  SHOW STREAMS;                                            also QUERIES, VIEWS, CONNECTORS, FUNCTIONS
-  CREATE STREAM rides;
+  SHOW STREAMS;                                            also QUERIES, VIEWS, TABLES, CONNECTORS, FUNCTIONS
+  CREATE STREAM rides (line TEXT, delay INTEGER);          the columns are optional
   INSERT INTO rides (line, delay) VALUES ('U2', 410);
   SELECT * FROM rides LIMIT 10;                            stored rows
   SELECT * FROM rides EMIT CHANGES;                        live rows, until Ctrl-C
   CREATE STREAM late AS SELECT line FROM rides WHERE delay > 300;
   CREATE VIEW worst AS SELECT line, MAX(delay) AS top FROM rides GROUP BY line;
   SELECT * FROM worst ORDER BY top DESC LIMIT 3;
-  DESCRIBE name;   TERMINATE QUERY name;   DROP STREAM name;   EXPLAIN SELECT ...;
+  CREATE TABLE lines (line TEXT PRIMARY KEY, cars INTEGER);
+  UPDATE lines SET cars = 8 WHERE line = 'U2';             also INSERT, DELETE
+  DESCRIBE name;   SHOW CREATE VIEW name;   EXPLAIN SELECT ...;
+  TERMINATE QUERY name;   DROP STREAM name [CASCADE];
 Tab completes words and names. Ctrl-C discards the input or stops the running statement.
 exit, \\q and Ctrl-D end the shell.";
 

@@ -36,6 +36,21 @@ impl Statement {
         StatementKind::of(&self.text).is_query()
     }
 
+    /// Whether this `CREATE` statement defines a table. `CREATE TABLE … AS` defines a view.
+    pub fn creates_table(&self) -> bool {
+        let mut head = code(&self.text).take_while(|token| !token.is("AS"));
+        head.any(|token| token.is("TABLE")) && head.any(|token| token.is("("))
+    }
+
+    /// The noun for an `UPDATE` or a `DELETE`.
+    pub fn row_change(&self) -> Option<&'static str> {
+        let first = code(&self.text).next()?;
+        [("UPDATE", "Update"), ("DELETE", "Deletion")]
+            .iter()
+            .find(|(word, _)| first.is(word))
+            .map(|(_, noun)| *noun)
+    }
+
     /// The stream or view that it creates or writes into.
     pub fn target(&self) -> Option<String> {
         let behind = code(&self.text)

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 /// Minimum time between two reports for the same reason while a query runs.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The most recently printed warning of each reason, and its time.
+/// The most recently printed warning of each kind, and its time.
 #[derive(Debug, Default)]
 pub(super) struct WarningLog(HashMap<String, (QueryWarning, Instant)>);
 
@@ -18,7 +18,7 @@ impl WarningLog {
     /// Prints the warnings that are new. A changed total is printed only occasionally, and always at the end.
     pub fn report(&mut self, warnings: Vec<QueryWarning>, is_end: bool, show: Show) {
         for warning in warnings {
-            let is_due = self.0.get(&warning.reason).is_none_or(|(printed, at)| {
+            let is_due = self.0.get(warning.identity()).is_none_or(|(printed, at)| {
                 *printed != warning && (is_end || at.elapsed() >= REPEAT_INTERVAL)
             });
             if !is_due {
@@ -29,7 +29,7 @@ impl WarningLog {
             } else {
                 warn(&warning.message);
             }
-            self.0.insert(warning.reason.clone(), (warning, Instant::now()));
+            self.0.insert(warning.identity().to_owned(), (warning, Instant::now()));
         }
     }
 }

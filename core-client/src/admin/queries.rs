@@ -12,7 +12,7 @@ use crate::{
     value::{described, words},
 };
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
-use hstreamdb_proto::parse::sql::{StatementKind, is_read};
+use hstreamdb_proto::parse::sql::{code, is_read};
 
 /// The state of a query, or of the query that maintains a view.
 #[non_exhaustive]
@@ -286,7 +286,10 @@ impl Client {
     pub async fn execute_query(&self, sql: &str) -> Result<Vec<Row>> {
         let request = api::CommandQuery { stmt_text: sql.to_owned() };
         let operation = if is_read(sql) { Operation::sql_read } else { Operation::once };
-        if StatementKind::of(sql) == StatementKind::Insert {
+        if code(sql)
+            .next()
+            .is_some_and(|first| ["INSERT", "UPDATE", "DELETE"].iter().any(|word| first.is(word)))
+        {
             self.cluster.write_barriers().pass().await;
         }
         // Statements may contain secrets, so they are left out of errors and spans.

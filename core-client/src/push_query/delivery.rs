@@ -4,13 +4,14 @@ use super::{Parameters, PushQuery, handle::Streams};
 use crate::{
     cancel_safe::{CancelSafe, PendingDelivery},
     client::Client,
+    declared::{DeclaredColumn, result_columns},
     error::{Error, ErrorKind, Result},
     lock::Mutex,
     reader::QueryWarning,
     record::{PayloadKind, ReceivedBatch},
 };
 use hstreamdb_proto::{label::PlainRow, parse::sql::code};
-use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
+use std::{collections::HashSet, fmt, pin::pin, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
 /// Interval at which a waiting read checks for warnings. A query that drops every row delivers nothing else.
@@ -18,12 +19,20 @@ const WARNING_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Delivers the rows of a query cancel-safely, and each reason for a warning once. Cheap to clone. Dropping the last
 /// clone ends the query.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct QueryDelivery {
     rows: CancelSafe<PushQuery>,
     has_limit: bool,
-    /// The reasons of the warnings that were taken.
+    statement: Arc<(String, Parameters)>,
+    /// The identities of the warnings that were taken.
     reported: Arc<Mutex<HashSet<String>>>,
+}
+
+/// Omits the statement, which may hold secrets.
+impl fmt::Debug for QueryDelivery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("QueryDelivery").field("rows", &self.rows).finish_non_exhaustive()
+    }
 }
 
 impl QueryDelivery {
@@ -34,7 +43,18 @@ impl QueryDelivery {
     pub async fn open(client: &Client, sql: &str, parameters: &Parameters, stored: bool) -> Result<Self> {
         let streams = if stored { Streams::Scan } else { Streams::Follow };
         let rows = CancelSafe::new(PushQuery::open(client, sql, parameters, streams).await?);
-        Ok(QueryDelivery { rows, has_limit: has_limit(sql), reported: Arc::default() })
+        let statement = Arc::new((sql.to_owned(), parameters.clone()));
+        Ok(QueryDelivery { rows, has_limit: has_limit(sql), statement, reported: Arc::default() })
+    }
+
+    /// Internal. Asks the server for the result columns whose types follow from declarations.
+    ///
+    /// # Errors
+    /// `Unavailable`, `Timeout`, `Closed`.
+    #[doc(hidden)]
+    pub async fn declared_columns(&self) -> Result<Vec<DeclaredColumn>> {
+        let (sql, parameters) = &*self.statement;
+        result_columns(self.query().client(), sql, parameters).await
     }
 
     /// Returns the query, for its columns and current warnings.
@@ -57,13 +77,13 @@ impl QueryDelivery {
 
     fn has_new_warnings(&self) -> bool {
         let reported = self.reported.lock();
-        self.query().warnings().iter().any(|warning| !reported.contains(&warning.reason))
+        self.query().warnings().iter().any(|warning| !reported.contains(warning.identity()))
     }
 
     /// Returns the warnings whose reason no earlier call has returned.
     pub fn take_warnings(&self) -> Vec<QueryWarning> {
         let (mut reported, mut warnings) = (self.reported.lock(), self.query().warnings());
-        warnings.retain(|warning| reported.insert(warning.reason.clone()));
+        warnings.retain(|warning| reported.insert(warning.identity().to_owned()));
         warnings
     }
 

@@ -18,8 +18,8 @@ use tonic::{Request, Status, client::Grpc};
 use tonic_prost::ProstCodec;
 
 impl Client {
-    /// Like [`execute_query`](Self::execute_query), with values for the placeholders of an `INSERT … VALUES` or an
-    /// `EXPLAIN`. For a `SELECT`, use [`select`](Self::select) or [`query_with`](Self::query_with).
+    /// Like [`execute_query`](Self::execute_query), with values for the placeholders of an `INSERT … VALUES`,
+    /// `UPDATE`, `DELETE` or `EXPLAIN`. For a `SELECT`, use [`select`](Self::select) or [`query_with`](Self::query_with).
     ///
     /// ```no_run
     /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {

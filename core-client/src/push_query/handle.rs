@@ -131,6 +131,10 @@ impl PushQuery {
         Ok(batches)
     }
 
+    pub(super) fn client(&self) -> &Client {
+        &self.0.client
+    }
+
     /// See [`Rows::columns`](crate::Rows::columns).
     pub fn columns(&self) -> Vec<String> {
         self.0.info.columns()

@@ -70,7 +70,7 @@ enum Source {
 #[derive(Debug, Clone)]
 #[must_use = "a reader does nothing before it is opened"]
 pub struct ReaderBuilder {
-    client: Client,
+    pub(crate) client: Client,
     stream: String,
     target: Source,
     from: ReadFrom,

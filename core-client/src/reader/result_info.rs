@@ -17,6 +17,19 @@ pub struct QueryWarning {
     pub message: String,
 }
 
+impl QueryWarning {
+    /// Internal. Tells a new warning from an earlier one whose number of rows has grown.
+    #[doc(hidden)]
+    pub fn identity(&self) -> &str {
+        // A statement has one such warning for each field.
+        if matches!(self.reason.as_str(), "missing field" | "times as text") {
+            &self.message
+        } else {
+            &self.reason
+        }
+    }
+}
+
 impl fmt::Display for QueryWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)

@@ -124,12 +124,14 @@ const READS: [&str; 6] = [
     "// DROP\n(SELECT 1)",
     "LIST STREAMS",
 ];
-const WRITES: [&str; 5] = [
+const WRITES: [&str; 7] = [
     "INSERT INTO s WITH t AS (SELECT * FROM u) SELECT * FROM t",
     "WITH t AS (SELECT * FROM u) INSERT INTO s SELECT * FROM t",
     "CREATE STREAM s AS (SELECT * FROM u)",
     "-- SELECT\n/* WITH */ DROP STREAM s",
     "(DROP STREAM s)",
+    "UPDATE t SET n = n + 1 WHERE k = 1",
+    "DELETE FROM t WHERE k = 1",
 ];
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use crate::node::access::Access;
 use crate::node::context::NodeContext;
 use crate::stream::check_name;
 use hstream_connectors::view_feed::ViewFeeds;
+use hstream_query::internal::{Conformer, Schema, SchemaColumn};
 use std::sync::Weak;
 use tonic::Code;
 
@@ -35,6 +36,22 @@ impl ViewFeeds for ClusterFeeds {
             return Err(ServerError::new(Class::QueryExists, feed));
         }
         queries.create(caller, queries.new_feed(caller, feed, view).await?).await.map(drop)
+    }
+
+    async fn columns(&self, view: &str) -> Result<Vec<SchemaColumn>> {
+        let node = self.access(Principal::anonymous())?;
+        let queries = &node.as_server().queries;
+        let schema = queries.schema_of(&*queries.view(view).await?)?;
+        Ok(schema
+            .filter(|schema| schema.is_declared())
+            .map(|schema| schema.columns.clone())
+            .unwrap_or_default())
+    }
+
+    fn conformer(&self, schema: &Schema) -> Result<Conformer> {
+        let node = self.access(Principal::anonymous())?;
+        let queries = &node.as_server().queries;
+        queries.context().engine()?.conformer(schema).map_err(|error| queries.sql_error(&error))
     }
 
     async fn warning(&self, feed: &str, view: &str) -> Option<String> {

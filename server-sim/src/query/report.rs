@@ -1,6 +1,6 @@
 //! The status report of a query, which its owner stores for other nodes to read.
 
-use crate::store::{Lsn, ShardId, StoreError};
+use crate::store::{Lsn, ShardId, StoreError, now_ms};
 use crate::task::{Activity, DesiredState, Intent, Status};
 use bytes::Bytes;
 use hstream_query as engine;
@@ -24,6 +24,49 @@ pub struct Report {
     pub positions: Vec<(ShardId, Lsn)>,
     /// Size of the query's state in bytes.
     pub held_bytes: u64,
+    /// The warnings about the statement, such as a field that no record has had.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
+    /// The reason why results wait although the query has read all records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub holdup: Option<Holdup>,
+}
+
+/// A warning that is not about particular rows.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Warning {
+    /// A short, stable category.
+    pub reason: String,
+    /// A sentence for the user.
+    pub message: String,
+}
+
+/// A wait for the event-time watermark.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Holdup {
+    /// The cause, as a clause.
+    pub cause: String,
+    /// When the wait ends without further rows, in milliseconds since the Unix epoch.
+    pub until_ms: Option<u64>,
+}
+
+impl Holdup {
+    /// Returns `None` if the wait has ended.
+    fn describe(&self, now_ms: u64) -> Option<String> {
+        let time = match self.until_ms {
+            Some(until) => format!(" for up to {} s more", until.checked_sub(now_ms)?.div_ceil(1000)),
+            None => String::new(),
+        };
+        Some(format!("waits{time}: {}; WITH (IDLE_TIMEOUT = INTERVAL …) shortens the wait", self.cause))
+    }
+}
+
+/// Converts the warnings of a run to their stored form.
+pub fn warnings(stats: &engine::QueryStats) -> Vec<Warning> {
+    let warnings = stats.warnings().into_iter();
+    warnings.map(|warning| Warning { reason: warning.reason.to_owned(), message: warning.message }).collect()
 }
 
 /// Rows that were dropped for one reason.
@@ -61,12 +104,16 @@ impl Report {
             dropped,
             positions: now.positions.into_iter().collect(),
             held_bytes: now.held_bytes as u64,
+            warnings: warnings(stats),
+            holdup: stats.holdup().map(|holdup| Holdup { cause: holdup.cause, until_ms: holdup.until_ms }),
         }
     }
 
-    /// Whether two reports differ in more than their numbers: in the status, or in the reasons for dropped rows.
+    /// Whether two reports differ in more than their numbers: in the status, the warnings, or the reasons for dropped rows.
     pub fn differs_in_state(&self, other: &Report) -> bool {
-        self.task != other.task || !self.dropped.keys().eq(other.dropped.keys())
+        self.task != other.task
+            || self.warnings != other.warnings
+            || !self.dropped.keys().eq(other.dropped.keys())
     }
 
     pub fn encode(&self) -> Result<Bytes, StoreError> {
@@ -93,6 +140,17 @@ impl Report {
             (DesiredState::Running, Activity::Failed | Activity::Stranded) => TaskStatusPb::TaskResuming,
             (DesiredState::Running, _) => TaskStatusPb::TaskRunning,
         }
+    }
+
+    /// Like [`Report::trouble`], and also explains why a healthy query emits no results yet.
+    pub fn trouble_or_wait(&self, intent: Intent) -> Option<String> {
+        let is_running = self.state(intent, false) == TaskStatusPb::TaskRunning;
+        self.trouble().or_else(|| self.holdup.as_ref().filter(|_| is_running)?.describe(now_ms()))
+    }
+
+    /// Returns the messages of the warnings.
+    pub fn warning_messages(&self) -> Vec<String> {
+        self.warnings.iter().map(|warning| warning.message.clone()).collect()
     }
 
     /// Returns the reason why the query is stalled or has failed, as a clause, or `None` if it is healthy.

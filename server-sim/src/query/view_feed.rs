@@ -31,7 +31,7 @@ impl Queries {
         self.context.catalog.catch_up().await?;
         let definition = self.view(view).await?;
         definition.check_read(caller)?;
-        if self.context.streams.find(view).await?.is_some() {
+        if !definition.is_table && self.context.streams.find(view).await?.is_some() {
             return Err(refused(format!(
                 "a stream is also named {view}, so no query can read the view; rename the view"
             )));

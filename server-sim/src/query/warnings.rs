@@ -1,8 +1,10 @@
-//! Warnings that accompany a result: dropped rows, failed expressions and a view that is not running.
+//! Warnings that accompany a result: dropped rows, failed expressions, missing fields and a view that is not running.
 
 use super::definition::Definition;
 use super::manager::Queries;
+use super::report::{self, Report};
 use super::views::ViewRows;
+use hstream_query::QueryStats;
 use hstream_query::engine::RowSet;
 use hstreamdb_proto::api::TaskStatusPb;
 use hstreamdb_proto::extension::QueryWarning;
@@ -18,8 +20,30 @@ pub(crate) fn dropped_rows(subject: &str, reason: &str, rows: u64, last_error: &
 /// Builds the warnings for the expressions of a finite `SELECT` that have failed.
 pub(crate) fn failed_expressions(result: &dyn RowSet) -> impl Iterator<Item = QueryWarning> {
     let failures = result.failures().into_iter();
-    failures
-        .map(|(reason, rows, why)| about_rows("an expression of this SELECT failed for", reason, rows, &why))
+    failures.map(|(reason, rows, why)| match rows {
+        0 => about_statement(reason, why),
+        _ => about_rows("an expression of this SELECT failed for", reason, rows, &why),
+    })
+}
+
+/// Builds a warning that is not about particular rows.
+pub(super) fn about_statement(reason: &str, message: String) -> QueryWarning {
+    QueryWarning { reason: reason.to_owned(), rows: 0, message }
+}
+
+/// Builds the warnings of a push query.
+pub(super) fn about_query(report: &Report) -> Vec<QueryWarning> {
+    let dropped =
+        report.dropped.iter().map(|(reason, lost)| dropped_rows("the query", reason, lost.rows, &lost.why));
+    dropped
+        .chain(report.warnings.iter().map(|one| about_statement(&one.reason, one.message.clone())))
+        .collect()
+}
+
+/// Builds the warnings of a query that serves one request.
+pub(crate) fn about_transient(stats: &QueryStats) -> Vec<QueryWarning> {
+    let (dropped, warnings) = (report::dropped_rows(&stats.now()), report::warnings(stats));
+    about_query(&Report { dropped, warnings, ..Report::default() })
 }
 
 /// Builds the warning for the records that a scan could not read. Their number is 0 if it is unknown.
@@ -68,6 +92,14 @@ pub(crate) fn about_view(view: &Definition, read: &ViewRows) -> Vec<QueryWarning
 }
 
 impl Queries {
+    /// Builds the warnings for a read of a view that this node serves.
+    pub(crate) fn view_warnings(&self, view: &Definition, read: &ViewRows) -> Vec<QueryWarning> {
+        let own = self.report_of(&view.id).warnings.into_iter();
+        let own = own
+            .map(|one| about_statement(&one.reason, format!("view {}: {}", view.result.name, one.message)));
+        about_view(view, read).into_iter().chain(own).collect()
+    }
+
     /// Returns the reason why a query is stalled or has failed, without a call to the store.
     pub fn trouble_of(&self, id: &str) -> Option<String> {
         self.report_of(id).trouble()

@@ -144,6 +144,10 @@ pub const BROKEN: &[(Fault, &str)] = &[
     ),
     (Fault::WrongErrors, "a query reads a view in order, with a limit, column names and plain values"),
     (Fault::WrongErrors, "select reads the stored records of a stream and ends, and query does not"),
+    (
+        Fault::WrongErrors,
+        "a table takes inserts, updates and deletes, and declared columns refuse wrong names and values",
+    ),
     (Fault::WrongErrors, "a query without FROM returns one row, and parameters stay data"),
     (Fault::WrongErrors, "a push query binds parameters and ends at its limit"),
     (Fault::WrongErrors, "a record of a result stream can be read as plain values"),

@@ -55,7 +55,7 @@ pub(super) struct ConnectorContext {
     /// Cancelled once the orphans of an earlier server process are killed. Runs wait for it.
     pub is_swept: CancellationToken,
     /// Set once the node can run queries.
-    pub view_feeds: OnceLock<Box<dyn ViewFeeds>>,
+    pub view_feeds: OnceLock<Arc<dyn ViewFeeds>>,
 }
 
 impl Deref for ConnectorContext {

@@ -6,6 +6,7 @@ use super::secrets::{SecretPaths, Secrets};
 use super::settings::{Config, Members, Settings};
 use super::view_feed::feed_name;
 use bytes::Bytes;
+use hstream_records::internal::SchemaColumn;
 use hstream_store::StoreError;
 use hstream_task::{Intent, TaskDefinition, decode_definition, new_task, producer};
 use serde::{Deserialize, Serialize};
@@ -48,6 +49,9 @@ pub struct Definition {
     /// Sinks of a view: the view's key columns when the connector was created, if it has a key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) view_key: Option<Vec<String>>,
+    /// Sinks of a table or a view: its declared columns when the connector was created.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) view_columns: Vec<SchemaColumn>,
     /// The token whose rights the connector runs with. `None` if that token had all rights.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) maker: Option<String>,
@@ -94,6 +98,7 @@ impl Definition {
             secrets: SecretPaths::default(),
             sync_modes: Vec::new(),
             view_key: None,
+            view_columns: Vec::new(),
             maker: None,
             others: Members::new(),
         }

@@ -132,7 +132,7 @@ impl Connectors {
 
     /// Enables sinks of views. Call it once, before [`Connectors::start`].
     pub fn enable_views(&self, feeds: impl ViewFeeds + 'static) {
-        self.context.view_feeds.get_or_init(|| Box::new(feeds));
+        self.context.view_feeds.get_or_init(|| Arc::new(feeds));
     }
 
     /// Returns all connectors in name order.

@@ -199,7 +199,8 @@ impl RunLoop {
             progress: self.progress.clone(),
             controls,
         };
-        let (kind, sources) = (definition.kind, SourceSchemas::new(self.context()));
+        let (kind, sources) =
+            (definition.kind, SourceSchemas::new(self.context(), definition.view_columns.clone()));
         let run = async move {
             match kind {
                 ConnectorKind::Source => source::run(run).await,

@@ -1,9 +1,11 @@
-//! Finds the schema that a source declares for a stream, so that a sink can keep its types.
+//! Finds the schema that SQL or a source declares for a stream, so that a sink can keep its types.
 
 use super::catalog::Catalog;
 use super::context::ConnectorContext;
 use super::registry::ConnectorKind;
 use super::source::declared_properties;
+use super::view_feed::ViewFeeds;
+use hstream_records::internal::SchemaColumn;
 use hstream_store::{MetaMirror, MetaStore, StoreError};
 use serde_json::{Map, Value};
 use std::sync::Arc;
@@ -13,11 +15,16 @@ use std::sync::Arc;
 pub(crate) struct SourceSchemas {
     meta: Arc<dyn MetaStore>,
     catalog: Arc<MetaMirror<Catalog>>,
+    /// The declared columns of the sink's table or view.
+    pub view_columns: Vec<SchemaColumn>,
+    /// Converts the records of declared streams.
+    pub sql: Option<Arc<dyn ViewFeeds>>,
 }
 
 impl SourceSchemas {
-    pub fn new(context: &ConnectorContext) -> SourceSchemas {
-        SourceSchemas { meta: context.meta.clone(), catalog: context.catalog.clone() }
+    pub fn new(context: &ConnectorContext, view_columns: Vec<SchemaColumn>) -> SourceSchemas {
+        let sql = context.view_feeds.get().cloned();
+        SourceSchemas { meta: context.meta.clone(), catalog: context.catalog.clone(), view_columns, sql }
     }
 
     /// Returns the `properties` of the stream's JSON Schema. Empty if no source writes the stream.

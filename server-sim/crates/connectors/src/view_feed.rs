@@ -1,12 +1,18 @@
 //! The interface to the queries that write the changes of a view to a stream, from which a sink exports them.
 
 use async_trait::async_trait;
+use bytes::Bytes;
+use hstream_records::internal::{Schema, SchemaColumn};
 use hstream_streams::auth::Principal;
-use hstream_streams::error::Result;
+use hstream_streams::error::{Class, Result, ServerError};
 use std::fmt::Debug;
 
 /// The column of a feed that says `insert`, `update` or `delete`.
 pub const CHANGE_COLUMN: &str = "_hstream_change";
+
+/// Internal. Appends the form of a stored record that has exactly the declared columns, or says why the record does not fit.
+#[doc(hidden)]
+pub type Conformer = Box<dyn Fn(&Bytes, &mut Vec<u8>) -> Result<(), String> + Send + Sync>;
 
 /// Creates and removes feeds. A feed is a query and its result stream, which have the same name.
 #[async_trait]
@@ -31,6 +37,24 @@ pub trait ViewFeeds: Debug + Send + Sync {
     /// # Errors
     /// The store fails, or the query's node cannot be reached. The call can be repeated.
     async fn remove(&self, feed: &str, view: &str) -> Result<()>;
+
+    /// Internal. Returns the columns of a table, or of a view over declared sources. Other views have none.
+    ///
+    /// # Errors
+    /// The view does not exist.
+    #[doc(hidden)]
+    async fn columns(&self, _view: &str) -> Result<Vec<SchemaColumn>> {
+        Ok(Vec::new())
+    }
+
+    /// Internal. Returns the conversion that SQL applies to the records of a declared stream.
+    ///
+    /// # Errors
+    /// This node has no SQL engine, or the engine does not know a type.
+    #[doc(hidden)]
+    fn conformer(&self, _schema: &Schema) -> Result<Conformer> {
+        Err(ServerError::new(Class::Unimplemented, "this node cannot convert records to declared columns"))
+    }
 }
 
 /// Returns the name of a sink's feed.

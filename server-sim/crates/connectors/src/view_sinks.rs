@@ -49,10 +49,11 @@ impl ConnectorContext {
         self.view_feeds.get().map(|feeds| &**feeds).ok_or_else(missing)
     }
 
-    /// Checks the view of a sink, if it has one, and enters the view's key in the definition.
+    /// Checks the view of a sink, if it has one, and enters the view's key and columns in the definition.
     pub async fn resolve_view(&self, caller: &Principal, definition: &mut Definition) -> Result<()> {
         let Some(view) = definition.view() else { return Ok(()) };
-        definition.view_key = self.feeds()?.key(caller, view).await?;
+        let (key, columns) = (self.feeds()?.key(caller, view).await?, self.feeds()?.columns(view).await?);
+        (definition.view_key, definition.view_columns) = (key, columns);
         definition.check_view_key()
     }
 

@@ -12,6 +12,8 @@ pub enum ColumnKind {
     Integer,
     /// Numbers of arbitrary precision.
     Number,
+    /// Decimals with this precision and scale.
+    Decimal(u8, u8),
     /// Double-precision numbers.
     Float,
     /// A timestamp with a time zone.
@@ -37,10 +39,10 @@ impl ColumnKind {
 
     /// Returns a type that holds the values of both.
     fn with(self, other: ColumnKind) -> ColumnKind {
-        use ColumnKind::{Float, Integer, Number, Text};
+        use ColumnKind::{Decimal, Float, Integer, Number, Text};
         match (self, other) {
             _ if self == other => self,
-            (Integer | Number | Float, Integer | Number | Float) => Number,
+            (Integer | Number | Decimal(..) | Float, Integer | Number | Decimal(..) | Float) => Number,
             _ => Text,
         }
     }
@@ -82,7 +84,7 @@ fn named(name: &str, schema: &Value) -> Option<ColumnKind> {
             "integer" => ColumnKind::Integer,
             "big_integer" | "big_number" => ColumnKind::Number,
             _ if name == "integer" => ColumnKind::Integer,
-            _ => ColumnKind::Number,
+            _ => decimal(text("hstream_type")).unwrap_or(ColumnKind::Number),
         },
         "string" => match (text("format"), text("airbyte_type")) {
             ("date-time", "timestamp_without_timezone") => ColumnKind::LocalTimestamp,
@@ -93,6 +95,13 @@ fn named(name: &str, schema: &Value) -> Option<ColumnKind> {
         },
         _ => ColumnKind::Text,
     })
+}
+
+/// Parses `decimal(12,2)`.
+fn decimal(name: &str) -> Option<ColumnKind> {
+    let (precision, scale) = name.strip_prefix("decimal(")?.strip_suffix(')')?.split_once(',')?;
+    let (precision, scale) = (precision.parse().ok()?, scale.parse().ok()?);
+    (precision > 0 && scale <= precision).then_some(ColumnKind::Decimal(precision, scale))
 }
 
 #[cfg(test)]
@@ -108,6 +117,8 @@ mod tests {
             (json!({"type": "number", "airbyte_type": "integer"}), ColumnKind::Integer),
             (json!({"type": "integer", "airbyte_type": "big_integer"}), ColumnKind::Number),
             (json!({"type": ["integer", "number"]}), ColumnKind::Number),
+            (json!({"type": "number", "hstream_type": "decimal(12,2)"}), ColumnKind::Decimal(12, 2)),
+            (json!({"type": "number", "hstream_type": "decimal(2,3)"}), ColumnKind::Number),
             (json!({"type": ["integer", "string"]}), ColumnKind::Text),
             (json!({"type": ["object", "null", "array"]}), ColumnKind::Json),
             (json!({"type": ["boolean"]}), ColumnKind::Boolean),

@@ -13,6 +13,7 @@ use crate::recovery::{Recovered, recover};
 use crate::results::{Kind, Results, Shards};
 use crate::state_table::{KeyKind, OFFSET_GUARD, StateTable, stored_number};
 use crate::status::QueryStats;
+use crate::watched_fields;
 use bytes::Bytes;
 use futures::future::join;
 use hstream_store::memory::scaled;
@@ -114,7 +115,7 @@ impl Run {
         let (mut journal, mut results, opening) = open(&start).await?;
         let RunStart { log, sources, dead_letters, figures: stats, standstill: quiesce, .. } = start;
         let dead_letter_query = dead_letters.map(|dead_letters| dead_letters.query);
-        let Recovered { table, operator, memory, obsolete, parts, counts } =
+        let Recovered { table, mut operator, memory, obsolete, parts, counts } =
             recover(&mut journal, opening, operator, |lsn, entry| results.replay(lsn, entry)).await?;
         restore_results(&mut results, &table)?;
         let since = (!obsolete.is_empty()).then(Instant::now);
@@ -128,6 +129,8 @@ impl Run {
             status.held_bytes = table.bytes() + operator.held_bytes();
             counters::restore(&mut status, &table);
         }
+        operator.watcher().into_iter().for_each(|watcher| watched_fields::restore(watcher, &table, &stats));
+        stats.set_holdup(operator.holdup());
         let mut run = Run {
             journal,
             results,
@@ -179,6 +182,12 @@ impl Run {
 
     pub(crate) fn is_due(&mut self) -> bool {
         self.due().is_some_and(|due| due <= Instant::now())
+    }
+
+    /// Whether the passing of time has changed the operator's results since its last step.
+    pub(crate) fn is_behind_clock(&self) -> bool {
+        let due_ms = self.operator.as_ref().and_then(|operator| operator.clock_due_ms());
+        due_ms.is_some_and(|due_ms| due_ms <= hstream_store::now_ms())
     }
 
     pub(crate) fn is_finished(&self) -> bool {
@@ -270,7 +279,15 @@ impl Run {
         }
         self.pend_positions(shards);
         self.count(read, written, dropped);
+        self.note_observations();
         Ok(bytes)
+    }
+
+    fn note_observations(&mut self) {
+        let Some(operator) = &mut self.operator else { return };
+        self.stats.set_holdup(operator.holdup());
+        let changes = operator.watcher().map(|watcher| watched_fields::changes(watcher, &self.stats));
+        changes.into_iter().flatten().for_each(|(key, value)| self.pend(key, value));
     }
 
     /// Records that batches were trimmed or lost before they were read. They count as dropped.

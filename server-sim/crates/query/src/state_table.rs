@@ -61,6 +61,8 @@ pub(crate) enum KeyKind {
     Dropped = b'd' as isize,
     /// Rows read and results written.
     Totals = b't' as isize,
+    /// The fields that the records have had.
+    Fields = b'f' as isize,
     /// The watermark.
     Clock = b'c' as isize,
     /// An entry of the operator's state.

@@ -1,5 +1,7 @@
 //! Progress and statistics of a query.
 
+use crate::engine::watcher::{Holdup, Warning};
+use crate::watermark::IDLE_LAG_MS;
 use hstream_store::{Backoff, Lsn, ShardId};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -46,6 +48,8 @@ pub struct QueryStats(Arc<LiveStatus>);
 #[derive(Debug, Default)]
 struct LiveStatus {
     status: Mutex<Status>,
+    warnings: Mutex<Vec<Warning>>,
+    holdup: Mutex<Option<Holdup>>,
     is_finished: AtomicBool,
     /// Changes once per run, when the run is healthy.
     health: watch::Sender<()>,
@@ -66,6 +70,27 @@ impl QueryStats {
     /// previous run stopped.
     pub fn health(&self) -> watch::Receiver<()> {
         self.0.health.subscribe()
+    }
+
+    /// Internal. Returns the current warnings about the statement.
+    #[doc(hidden)]
+    pub fn warnings(&self) -> Vec<Warning> {
+        self.0.warnings.lock().clone()
+    }
+
+    /// Internal. Returns why results waited after the last step. Its end is a time of this node's clock.
+    #[doc(hidden)]
+    pub fn holdup(&self) -> Option<Holdup> {
+        let holdup = self.0.holdup.lock().clone()?;
+        Some(Holdup { until_ms: holdup.until_ms.map(|until| until.saturating_add(IDLE_LAG_MS)), ..holdup })
+    }
+
+    pub(crate) fn set_warnings(&self, warnings: Vec<Warning>) {
+        *self.0.warnings.lock() = warnings;
+    }
+
+    pub(crate) fn set_holdup(&self, holdup: Option<Holdup>) {
+        *self.0.holdup.lock() = holdup;
     }
 
     pub(crate) fn set_finished(&self) {

@@ -10,6 +10,7 @@ use crate::memory::{Holder, StateMemory};
 use crate::recovery::Restorer;
 use crate::seed::Seed;
 use crate::status::QueryStats;
+use crate::watched_fields;
 use futures::future::BoxFuture;
 use hstream_store::{LogStore, Lsn, ShardId};
 use std::collections::BTreeMap;
@@ -159,9 +160,12 @@ impl TransientQuery {
         let has_more = self.input.fetch(&mut self.feed).await?;
         let operator = self.operator.take().ok_or_else(step_cancelled)?;
         let input = self.input.take(&*operator);
-        let Computed { operator, read, mut step, .. } = compute(operator, input, Arc::default()).await?;
+        let Computed { mut operator, read, mut step, .. } = compute(operator, input, Arc::default()).await?;
         self.input.adapt(read, &step);
         self.memory.resize(operator.held_bytes()).await?;
+        if let Some(watcher) = operator.watcher() {
+            watched_fields::publish(watcher, &self.stats);
+        }
         let pace = operator.pace();
         self.operator = Some(operator);
         if let Some((shard, gap)) = self.input.take_gap() {

@@ -35,7 +35,7 @@ pub(super) struct Row {
     is_view: bool,
     pub(super) node: Option<u32>,
     pub(super) status: &'static str,
-    /// The reason why the query is stalled or has failed.
+    /// The reason why the query waits, is stalled or has failed.
     pub(super) trouble: Option<String>,
     pub(super) records_behind: u64,
     /// Append time of the oldest unread record.
@@ -60,7 +60,7 @@ impl Row {
                 .state(definition.intent, definition.terminated)
                 .as_str_name()
                 .trim_start_matches("TASK_"),
-            trouble: report.trouble(),
+            trouble: report.trouble_or_wait(definition.intent),
             records_behind: behind.records,
             oldest_ms: behind.oldest_ms,
             is_estimate: *is_estimate,
@@ -114,6 +114,8 @@ pub(super) struct Detail {
     written: u64,
     held_bytes: u64,
     reasons: Vec<Reason>,
+    /// Warnings about the statement, such as a field that no record has had.
+    warnings: Vec<String>,
     /// Whether the caller may read the results.
     can_read: bool,
     /// Whether the caller may pause and resume the query.
@@ -152,6 +154,7 @@ pub(super) async fn show(
         written: report.written,
         held_bytes: report.held_bytes,
         reasons: reasons.collect(),
+        warnings: report.warning_messages(),
         can_read: match definition.is_view {
             true => definition.check_read(node.caller()).is_ok(),
             false => node.stream(Right::Read, &definition.result.name).is_ok(),

@@ -63,8 +63,10 @@ struct QueryInfo {
     /// `RUNNING`, `RESUMING`, `PAUSED`, `TERMINATED` or `ABORTED`. An aborted query does not restart by
     /// itself.
     status: String,
-    /// The reason why the query is stalled or has failed.
+    /// The reason why the query waits, is stalled or has failed.
     trouble: Option<String>,
+    /// Warnings about the statement, such as a field that no record has had.
+    warnings: Vec<String>,
     rows_read: u64,
     rows_written: u64,
     /// Rows that the query has not read yet.
@@ -109,7 +111,8 @@ impl From<QueryDetails> for QueryInfo {
             result: definition.result.name.clone(),
             creation_time: format_time(Some(timestamp(definition.created_ms))),
             status: state_name(report.state(definition.intent, definition.terminated)),
-            trouble: report.trouble(),
+            trouble: report.trouble_or_wait(definition.intent),
+            warnings: report.warning_messages(),
             rows_read: report.read,
             rows_written: report.written,
             rows_behind: behind.records,
@@ -157,7 +160,7 @@ async fn create_query(
             Command::Statement(Statement::CreateStreamAs { .. } | Statement::InsertSelect { .. })
         )
     };
-    if read(&node, &sql).is_some_and(makes_none) {
+    if read(&node, &sql).await.is_some_and(makes_none) {
         let text = "sql: a query is made by CREATE STREAM … AS SELECT … or INSERT INTO … SELECT …; /v1/sql takes all statements";
         return Err(bad_request(text));
     }

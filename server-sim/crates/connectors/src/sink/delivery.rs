@@ -31,9 +31,7 @@ impl StreamContext {
         if self.run.settings.view.is_some() {
             schema.expect_changes();
         }
-        if !schema.is_unknown() {
-            schema.settle().map_err(Failure::lasting)?;
-        }
+        self.update_declaration(&mut schema)?;
         let mut throttle = SchemaThrottle::default();
         loop {
             // A process takes 100 MB, so start it only when there are records to send.
@@ -44,6 +42,7 @@ impl StreamContext {
                 () = self.stop.cancelled() => return Ok(()),
             }
             self.waits(None);
+            self.update_declaration(&mut schema)?;
             if schema.is_unknown() {
                 self.learn(&mut schema, FIRST_SAMPLE_RECORDS).await?;
             }
@@ -59,6 +58,10 @@ impl StreamContext {
                     );
                     self.run.log.line(Level::INFO, &text);
                 }
+                FeedEnd::Undeclared if schema.is_of_declared_stream() => {
+                    let text = format!("the declared columns of stream {:?} have changed", self.stream.name);
+                    self.run.log.line(Level::INFO, &text);
+                }
                 FeedEnd::Undeclared => {
                     let (pause, sample) = throttle.grow(Instant::now());
                     let text =
@@ -72,6 +75,14 @@ impl StreamContext {
                 }
             }
         }
+    }
+
+    /// Applies the current declaration. A sink that has inferred the columns of a stream keeps them, as its table does.
+    fn update_declaration(&self, schema: &mut Schema) -> Result<(), Failure> {
+        if schema.learned().is_some_and(|columns| columns.len() == 0 || self.run.settings.view.is_some()) {
+            schema.follow(self.declared()?);
+        }
+        if schema.is_unknown() { Ok(()) } else { schema.settle().map_err(Failure::lasting) }
     }
 
     /// Returns the primary key if the destination can deduplicate, and otherwise an empty one.

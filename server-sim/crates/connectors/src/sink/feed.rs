@@ -1,19 +1,22 @@
 //! Writes a destination's input: records, periodic states and a final stream status.
 
 use super::batch_cursor::BatchCursor;
+use super::declared::Declared;
 use super::key_types::KeyTypes;
 use super::limits::Limits;
 use super::lines::Lines;
 use super::pending_states::{Amount, Offsets, ShardOffset, ShardProgress, StreamProgress, add};
+use super::rejected::MAX_WAITING;
 use super::schema::Schema;
 use super::stall_timer::StallTimer;
 use super::stream_context::StreamContext;
 use super::waits::{Next, Wait};
-use crate::airbyte::Status;
+use crate::airbyte::{Rejected, Status};
 use crate::process::Input;
 use crate::run::Failure;
 use hstream_records::followers::{TailEvent, Tailer};
 use hstream_store::{ShardId, StoredBatch, now_ms};
+use hstreamdb_proto::api::RecordId;
 use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, sleep_until};
 
@@ -34,7 +37,7 @@ pub(super) enum FeedEnd {
     Stopped,
     /// The process reached its rotation limit, and a new one takes over.
     Rotated,
-    /// The next record has a field or type that the schema does not declare.
+    /// The next record has a field or type that the schema does not declare, or the stream's declaration has changed.
     Undeclared,
     /// The destination stopped reading, or this node lost the claim.
     Refused,
@@ -59,6 +62,8 @@ pub(super) struct Feed<'a> {
     lines: Lines,
     batch: Option<BatchCursor>,
     buffer: Vec<u8>,
+    /// The current record, converted to the declared columns.
+    converted: Vec<u8>,
     /// The current write size in bytes.
     at_once: usize,
     /// Bytes written since the feed last waited for records.
@@ -104,6 +109,7 @@ impl<'a> Feed<'a> {
             lines: Lines::new(stream_context.exported_name(), schema),
             batch: None,
             buffer: Vec::new(),
+            converted: Vec::new(),
             at_once: MIN_WRITE_BYTES,
             in_a_row: 0,
             reached: stream_context.confirmed.pending_states().offsets().clone(),
@@ -174,12 +180,31 @@ impl<'a> Feed<'a> {
                 }
                 continue;
             };
+            let declaration = self.schema.declared().and_then(Declared::of_stream);
+            if declaration.is_some_and(|used| Some(used) != self.stream_context.declaration().as_ref()) {
+                return Ok(Filled::Undeclared);
+            }
+            let mut misfits = Vec::new();
             let room = self.limits.room(self.since_state.amount, self.all.amount);
             let (start, mut records, mut declared) = (self.buffer.len(), 0, true);
-            while records < room && self.buffer.len() < self.at_once {
+            while records < room && self.buffer.len() < self.at_once && misfits.len() < MAX_WAITING {
                 let Some((index, record)) = batch.next() else { break };
-                declared = self.lines.record(index, record, self.schema, &mut self.buffer).is_ok();
-                if !declared {
+                match self
+                    .schema
+                    .declared()
+                    .map_or(Ok(&record[..]), |all| all.conform(record, &mut self.converted))
+                {
+                    Ok(record) => {
+                        declared = self.lines.record(index, record, self.schema, &mut self.buffer).is_ok()
+                    }
+                    Err(reason) => {
+                        let record =
+                            RecordId { shard_id: batch.shard, batch_id: batch.lsn, batch_index: index };
+                        misfits.push(Rejected { record, reason });
+                    }
+                }
+                // Without an error stream, delivery ends before a record that does not fit.
+                if !declared || !(misfits.is_empty() || self.stream_context.keeps_notes()) {
                     break;
                 }
                 batch.pass();
@@ -190,9 +215,12 @@ impl<'a> Feed<'a> {
                 self.batch = None;
             }
             let amount = Amount { records, bytes: (self.buffer.len() - start) as u64 };
-            if records > 0 {
+            // No state may cover a skipped record before the error stream has it.
+            let noted = self.stream_context.leave_out_misfits(misfits).await;
+            if records > 0 && (noted.is_ok() || !self.stream_context.keeps_notes()) {
                 self.sent(shard, reached, amount);
             }
+            noted?;
             if !declared {
                 return Ok(Filled::Undeclared);
             }

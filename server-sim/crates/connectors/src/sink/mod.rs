@@ -18,6 +18,7 @@
 //! | `batch_cursor` | iterates over the records of a batch |
 //! | `lines` | encodes the input messages |
 //! | `schema`, `columns`, `json_fields` | the declared schema; type inference; JSON iteration |
+//! | `declared` | the columns that SQL declares |
 //! | `key_types` | detects keys of a view that a table cannot tell apart |
 //! | `limits`, `schema_throttle` | schedule states, restarts and schema changes |
 //! | `stall_timer` | detects a stalled destination |
@@ -25,6 +26,7 @@
 
 mod batch_cursor;
 mod columns;
+mod declared;
 mod delivered;
 mod delivery;
 mod feed;

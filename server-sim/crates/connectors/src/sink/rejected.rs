@@ -1,5 +1,5 @@
-//! Writes the records that a destination rejects to the error stream, so that delivery can
-//! continue.
+//! Writes the records that a destination rejects, or that do not fit the declared columns, to the error
+//! stream, so that delivery can continue.
 
 use super::batch_cursor::BatchCursor;
 use super::stream_context::StreamContext;
@@ -30,11 +30,45 @@ impl StreamContext {
     /// stream.
     pub async fn leave_out(&self, rejected: Vec<Rejected>) -> Result<(), Failure> {
         let Some(first) = rejected.first() else { return Ok(()) };
-        let reason = |reason: &str| self.run.log.mask(&reason.chars().take(MAX_CHARS).collect::<String>());
+        let (text, count) = (self.shown(&first.reason), rejected.len() as u64);
         if !self.keeps_notes() {
-            return Err(Failure::lasting(format!("the destination fails: {}", reason(&first.reason))));
+            return Err(Failure::lasting(format!("the destination fails: {text}")));
         }
-        let (text, count) = (reason(&first.reason), rejected.len() as u64);
+        self.note_rejected(rejected).await?;
+        self.run.log.line(Level::WARN, &format!("the destination has rejected {count} records: {text}"));
+        self.count_rejected(count);
+        Ok(())
+    }
+
+    /// Like [`StreamContext::leave_out`], for records that do not fit the declared columns. The status names only the record,
+    /// because the reason quotes a value.
+    ///
+    /// # Errors
+    /// The error stream is not configured or cannot be written.
+    pub async fn leave_out_misfits(&self, misfits: Vec<Rejected>) -> Result<(), Failure> {
+        let Some(Rejected { record, reason }) = misfits.first() else { return Ok(()) };
+        let column = reason.split_once(':').map_or("", |(subject, _)| subject);
+        let text = format!(
+            "the record {record} of stream {:?} does not fit its declaration ({column})",
+            self.stream.name
+        );
+        if !self.keeps_notes() {
+            return Err(Failure::lasting(format!(
+                "{text}; set \"error_stream\" to skip such records, or change the column with ALTER STREAM"
+            )));
+        }
+        let count = misfits.len() as u64;
+        self.note_rejected(misfits).await?;
+        self.run.log.line(Level::WARN, &text);
+        self.count_misfits(count);
+        Ok(())
+    }
+
+    fn shown(&self, reason: &str) -> String {
+        self.run.log.mask(&reason.chars().take(MAX_CHARS).collect::<String>())
+    }
+
+    async fn note_rejected(&self, rejected: Vec<Rejected>) -> Result<(), Failure> {
         let (mut notes, mut bytes, mut batch) = (Vec::new(), 0, None);
         for Rejected { record, reason: why } in rejected {
             if self.stream.shard(record.shard_id).is_none() {
@@ -45,7 +79,7 @@ impl StreamContext {
             let mut note = ErrorEntry::new();
             note.insert("stream".to_owned(), json!(self.stream.name));
             note.insert("record".to_owned(), json!(record.to_string()));
-            note.insert("detail".to_owned(), json!(reason(&why)));
+            note.insert("detail".to_owned(), json!(self.shown(&why)));
             bytes += self.repeat(&record, &mut batch, &mut note).await;
             notes.push(note);
             if bytes >= MAX_BYTES {
@@ -53,10 +87,7 @@ impl StreamContext {
                 bytes = 0;
             }
         }
-        self.note_all("rejected", notes).await?;
-        self.run.log.line(Level::WARN, &format!("the destination has rejected {count} records: {text}"));
-        self.count_rejected(count);
-        Ok(())
+        self.note_all("rejected", notes).await
     }
 
     /// Adds a record's content to its entry, if the log still has it, and returns its size. `batch`

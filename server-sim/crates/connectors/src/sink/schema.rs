@@ -1,12 +1,15 @@
 //! The schema that a sink declares to its destination.
 
 use super::columns::{Columns, MAX_COLUMNS};
+use super::declared::Declared;
 use super::json_fields::{Malformed, is_portable, members};
 use crate::settings;
 use crate::view_feed::CHANGE_COLUMN;
 use hstream_records::content::Content;
 use hstream_records::labels;
 use hstreamdb_proto::label::has_label;
+use serde::{Serialize, Serializer};
+use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value, json};
 use std::ops::Range;
 
@@ -31,6 +34,8 @@ pub(super) struct Schema {
     columns: Columns,
     /// The columns that the stream's source declares.
     of_source: Columns,
+    /// The columns that SQL declares. `None` unless the sink follows declarations.
+    declared: Option<Declared>,
     /// The fields that identify a record.
     primary_key: Vec<String>,
     /// Whether the records are the changes of a view.
@@ -79,9 +84,24 @@ impl Schema {
             kind,
             columns,
             of_source: Columns::default(),
+            declared: None,
             primary_key: primary_key.to_vec(),
             has_changes: false,
         }
+    }
+
+    /// Uses the columns that SQL declares, instead of inferring them.
+    pub fn follow(&mut self, declared: Declared) {
+        self.declared = Some(declared).filter(|declared| !declared.properties.is_empty());
+    }
+
+    pub fn declared(&self) -> Option<&Declared> {
+        self.declared.as_ref()
+    }
+
+    /// Returns whether the records have exactly the declared columns of their stream.
+    pub fn is_of_declared_stream(&self) -> bool {
+        self.declared().is_some_and(|declared| declared.of_stream().is_some())
     }
 
     /// Declares that the records are the changes of a view, which include deletions.
@@ -108,7 +128,7 @@ impl Schema {
 
     /// Returns whether records must be sampled before the schema can be declared.
     pub fn is_unknown(&self) -> bool {
-        self.kind == Kind::Learned && self.columns.len() == 0
+        self.kind == Kind::Learned && self.columns.len() == 0 && !self.is_of_declared_stream()
     }
 
     /// Returns the inferred columns to store for the next run, or `None` if inference is off.
@@ -143,7 +163,8 @@ impl Schema {
     }
 
     fn object<'a>(&self, text: &'a str) -> Result<Result<Form<'a>, Undeclared>, Malformed> {
-        let mut lookup = (self.kind == Kind::Learned).then(|| self.columns.lookup());
+        let mut lookup =
+            (self.kind == Kind::Learned && !self.is_of_declared_stream()).then(|| self.columns.lookup());
         let mut covered = true;
         let mut own = None;
         members(text, |name, value| {
@@ -151,7 +172,8 @@ impl Schema {
                 // Of duplicate fields, parsers take the last.
                 own = Some(range_in(text, value));
             } else if let Some(lookup) = &mut lookup {
-                covered = covered && lookup.covers(name, value);
+                covered = covered
+                    && (lookup.covers(name, value) || self.declared().is_some_and(|all| all.has(name)));
             }
         })?;
         if !is_portable(text) {
@@ -259,6 +281,7 @@ impl Schema {
             _ => Map::new(),
         };
         properties.extend(self.columns.properties());
+        properties.extend(self.declared.iter().flat_map(|declared| declared.properties.iter().cloned()));
         properties.insert(RECORD_ID.to_owned(), text());
         if !self.primary_key.is_empty() {
             properties.insert(ORDER.to_owned(), text());
@@ -283,6 +306,28 @@ impl Schema {
         schema.insert("type".to_owned(), json!("object"));
         schema.insert("properties".to_owned(), Value::Object(self.properties()));
         Value::Object(schema)
+    }
+
+    /// Like [`Schema::json`], as text in which the declared columns come first and keep their order.
+    pub fn json_text(&self) -> serde_json::Result<Box<RawValue>> {
+        #[derive(Serialize)]
+        struct Ordered {
+            #[serde(flatten)]
+            keywords: Value,
+            #[serde(serialize_with = "as_object")]
+            properties: Vec<(String, Value)>,
+        }
+        fn as_object<S: Serializer>(properties: &[(String, Value)], out: S) -> Result<S::Ok, S::Error> {
+            out.collect_map(properties.iter().map(|(name, schema)| (name, schema)))
+        }
+
+        let mut keywords = self.json();
+        let Some(declared) = &self.declared else { return to_raw_value(&keywords) };
+        keywords.as_object_mut().and_then(|keywords| keywords.remove("properties"));
+        let mut others = self.properties();
+        let first: Vec<_> =
+            declared.properties.iter().filter_map(|(name, _)| others.remove_entry(name)).collect();
+        to_raw_value(&Ordered { keywords, properties: first.into_iter().chain(others).collect() })
     }
 }
 

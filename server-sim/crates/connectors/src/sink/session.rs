@@ -15,7 +15,6 @@ use crate::process::{Exit, Process};
 use crate::run::Failure;
 use crate::task_log::Level;
 use hstream_records::followers::Tailer;
-use serde_json::value::to_raw_value;
 use std::ffi::OsString;
 use std::pin::pin;
 use std::time::Duration;
@@ -72,8 +71,7 @@ pub(super) async fn session(
 
 async fn launch(stream_context: &StreamContext, schema: &Schema) -> Result<Process, Failure> {
     let StreamContext { run, folder, .. } = stream_context;
-    let json =
-        to_raw_value(&schema.json()).map_err(|error| Failure::lasting(format!("the schema: {error}")))?;
+    let json = schema.json_text().map_err(|error| Failure::lasting(format!("the schema: {error}")))?;
     let key = schema.primary_key();
     let cursor = if key.is_empty() { RECORD_ID } else { ORDER };
     let configured = ConfiguredStream::for_destination(

@@ -1,5 +1,6 @@
 //! The state and status reports of one stream of a sink, shared by its successive processes.
 
+use super::declared::Declared;
 use super::offsets::{self, Confirmed};
 use super::pending_states::PendingStates;
 use super::stream_selection;
@@ -12,6 +13,7 @@ use crate::run::{Failure, Run};
 use crate::source_schemas::SourceSchemas;
 use crate::task_log::Level;
 use bytes::Bytes;
+use hstream_records::internal::{Schema, SchemaKind};
 use hstream_store::{Gap, GapKind, Lsn, ShardId, StoreError};
 use hstream_streams::stream::Stream;
 use hstreamdb_proto::api::RecordId;
@@ -34,6 +36,7 @@ pub(super) struct StreamContext {
     shared: Arc<SinkContext>,
     notes: ErrorStream,
     rejected: AtomicU64,
+    misfits: AtomicU64,
     /// Records sent since the last state.
     behind_state: AtomicU64,
 }
@@ -86,6 +89,7 @@ impl StreamContext {
             shared,
             notes,
             rejected: AtomicU64::new(0),
+            misfits: AtomicU64::new(0),
             behind_state: AtomicU64::new(0),
         })
     }
@@ -144,6 +148,31 @@ impl StreamContext {
         Ok(sources.properties(&self.stream.name).await?)
     }
 
+    /// Returns the current declaration of the stream. The feed of a view has the view's columns instead.
+    pub fn declaration(&self) -> Option<Arc<Schema>> {
+        let schema = self.run.streams.schema(&self.stream);
+        schema.filter(|schema| schema.kind == SchemaKind::Stream && self.run.settings.view.is_none())
+    }
+
+    /// Returns the columns that SQL declares for the stream, table or view.
+    ///
+    /// # Errors
+    /// This node cannot convert the records.
+    pub fn declared(&self) -> Result<Declared, Failure> {
+        let sources = self.shared.sources.as_ref();
+        let Some(schema) = self.declaration() else {
+            return Ok(sources.map(|sources| Declared::for_view(&sources.view_columns)).unwrap_or_default());
+        };
+        let failure = |why: &str| {
+            Failure::passing(format!("stream {:?} has declared columns: {why}", self.stream.name))
+        };
+        let sql = sources
+            .and_then(|sources| sources.sql.as_ref())
+            .ok_or_else(|| failure("this node has no SQL"))?;
+        let conformer = sql.conformer(&schema).map_err(|error| failure(&error.to_string()))?;
+        Ok(Declared::for_stream(schema, conformer))
+    }
+
     /// Returns the program's current configuration.
     pub fn config(&self) -> Bytes {
         self.shared.config.lock().clone()
@@ -181,6 +210,14 @@ impl StreamContext {
             json!({"records": records, "up_to": up_to}),
         )
         .await;
+    }
+
+    /// Adds to the count of records in the status that do not fit the declared columns.
+    pub fn count_misfits(&self, records: u64) {
+        let all = self.misfits.fetch_add(records, Ordering::Relaxed) + records;
+        let begins =
+            format!("records of stream {:?} that do not fit its columns, in this run: ", self.stream.name);
+        self.run.progress.note_instead(|note: &str| note.starts_with(&begins), format!("{begins}{all}"));
     }
 
     /// Adds to the count of rejected records in the status.

@@ -59,7 +59,7 @@ impl Column {
 
     /// Describes a new column for a field of this kind.
     pub fn new(kind: ColumnKind) -> Column {
-        Column { sql_type: sql_type(kind).to_owned(), creator: Creator::Destination }
+        Column { sql_type: sql_type(kind), creator: Creator::Destination }
     }
 
     /// Returns the statement that marks the column as added by this program. It is empty for any other column.
@@ -104,8 +104,9 @@ impl Column {
     }
 }
 
-fn sql_type(kind: ColumnKind) -> &'static str {
-    match kind {
+fn sql_type(kind: ColumnKind) -> String {
+    let name = match kind {
+        ColumnKind::Decimal(precision, scale) => return format!("numeric({precision},{scale})"),
         ColumnKind::Text => "text",
         ColumnKind::Boolean => "boolean",
         ColumnKind::Integer => "bigint",
@@ -118,5 +119,6 @@ fn sql_type(kind: ColumnKind) -> &'static str {
         ColumnKind::Interval => "interval",
         ColumnKind::Bytes => "bytea",
         ColumnKind::Json => "jsonb",
-    }
+    };
+    name.to_owned()
 }

@@ -407,7 +407,7 @@ fn is_row_number(column: &str) -> bool {
 fn declared(kind: ColumnKind) -> &'static str {
     match kind {
         ColumnKind::Integer => "INTEGER",
-        ColumnKind::Number => "NUMERIC",
+        ColumnKind::Number | ColumnKind::Decimal(..) => "NUMERIC",
         ColumnKind::Float => "REAL",
         ColumnKind::Boolean => "BOOLEAN",
         ColumnKind::Bytes => "BLOB",

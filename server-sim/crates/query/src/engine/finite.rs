@@ -2,6 +2,7 @@
 
 use super::error::SqlError;
 use super::step::Rows;
+use super::watcher::Warning;
 use bytes::Bytes;
 
 /// A `SELECT` over the current contents of streams and views. The caller pushes records and takes rows.
@@ -40,6 +41,12 @@ pub trait FiniteQuery: Send {
 
     /// Returns the rows that were dropped or had a failed expression, as the reason, their number and the last message.
     fn failures(&self) -> Vec<(&'static str, u64, String)>;
+
+    /// Internal. Returns the warnings about the statement, once it is finished.
+    #[doc(hidden)]
+    fn warnings(&self) -> Vec<Warning> {
+        Vec::new()
+    }
 
     /// Returns the memory in use, in bytes.
     fn held_bytes(&self) -> usize;

@@ -5,6 +5,7 @@ use super::error::SqlError;
 use super::row_set::{EncodedRows, RowSet};
 use super::statement::Query;
 use super::step::{Rows, ShardProgress, Step};
+use super::watcher::{Holdup, Watcher};
 use bytes::Bytes;
 use std::time::Duration;
 
@@ -31,6 +32,13 @@ pub trait Operator: Send {
 
     /// Returns the watermark at which the operator needs a step even without rows, for example to close a window.
     fn due_ms(&self) -> Option<u64> {
+        None
+    }
+
+    /// Internal. Returns the wall-clock time, in milliseconds since the Unix epoch, at which a condition on `NOW()` next changes for
+    /// a row. The runtime then runs a step, and runs one before a view read. Such an operator reads the clock, and is not deterministic.
+    #[doc(hidden)]
+    fn clock_due_ms(&self) -> Option<u64> {
         None
     }
 
@@ -108,6 +116,18 @@ pub trait Operator: Send {
     ///
     /// A large part is read in several calls, so the order must stay the same until the next step.
     fn part(&self, _part: u32, _each: &mut dyn FnMut(&[u8], &[u8])) {}
+
+    /// Internal. Returns the watcher that sees the rows of each step, if there is one.
+    #[doc(hidden)]
+    fn watcher(&mut self) -> Option<&mut dyn Watcher> {
+        None
+    }
+
+    /// Internal. Returns the reason why results wait although no records are unread.
+    #[doc(hidden)]
+    fn holdup(&mut self) -> Option<Holdup> {
+        None
+    }
 
     /// Returns the approximate memory used by the state, in bytes.
     fn held_bytes(&self) -> usize;

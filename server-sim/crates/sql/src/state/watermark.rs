@@ -2,9 +2,11 @@
 //!
 //! All times are in milliseconds since the Unix epoch. `now` is the append-time watermark of the runtime.
 
+use crate::state::jump::{CONFIRMING_ROWS, Jump};
 use crate::state::lag_clock::LagClock;
 use crate::state::state_codec::{signed, write_signed};
 use hstream_query::engine::ShardProgress;
+use hstream_query::internal::Holdup;
 use std::collections::BTreeMap;
 
 /// Default idle timeout.
@@ -23,6 +25,11 @@ const PAUSES_PER_TIMEOUT: i64 = 4;
 const MAX_TIME_MS: i64 = 1 << 60;
 /// Stands for the shards without rows, until the runtime lists all shards.
 const UNKNOWN_SHARD: u64 = u64::MAX;
+/// In the stored state, this value of [`Shard::is_settled`] marks an entry that holds a [`Jump`]. The entry of its shard follows,
+/// and overwrites it in release ecff041c.
+const JUMP_MARK: i64 = 2;
+/// A shard counts as a holdup once the newest row of another shard is this much later than its own.
+const MIN_REPORTED_SILENCE_MS: i64 = 2000;
 /// The time of something that has not happened.
 const NEVER: i64 = i64::MIN;
 
@@ -48,6 +55,7 @@ struct Shard {
     /// The last row, if `WHERE` dropped it.
     filtered: Option<Arrival>,
     has_backlog: bool,
+    jump: Option<Jump>,
 }
 
 impl Shard {
@@ -60,7 +68,35 @@ impl Shard {
             is_settled: false,
             filtered: None,
             has_backlog: false,
+            jump: None,
         }
+    }
+
+    /// Returns the jump that keeps the shard at its earlier time, until the idle timeout ends that.
+    fn open_jump(&self, now: i64, timeout: i64) -> Option<Jump> {
+        self.jump.filter(|jump| jump.is_ahead() && now.saturating_sub(jump.since) < timeout)
+    }
+
+    /// Follows the jumps of old rows. If a row shows that the previous ones were outliers, their effect is undone.
+    fn note_jump(&mut self, (time, appended): (i64, i64), is_future: bool, timeout: i64) {
+        match self.open_jump(appended, timeout) {
+            Some(jump) if !jump.is_undone_by(time) => {
+                self.jump = jump.followed(time);
+                return;
+            }
+            Some(jump) if self.confirmed > jump.from => {
+                (self.confirmed, self.last.time, self.live_lag) = (jump.from, jump.from, None);
+            }
+            // A single outlier has had no effect.
+            Some(jump) => {
+                self.jump = Jump::open(self.jump, jump.from, (time, appended), is_future);
+                return;
+            }
+            None => self.jump = self.jump.filter(|jump| !jump.is_ahead()),
+        }
+        let from = self.confirmed.max(self.last.time);
+        let is_old = self.has_rows() && self.live_lag.is_none();
+        self.jump = Jump::open(self.jump, from, (time, appended), is_future).filter(|_| is_old);
     }
 
     fn has_rows(&self) -> bool {
@@ -104,6 +140,10 @@ pub(crate) struct Watermark {
     awaited: i64,
     /// If set, it alone gives the time. The shards are still tracked, for a node that continues the query without it.
     lag_clock: Option<LagClock>,
+    /// The append-time watermark of the last step.
+    now: i64,
+    /// Whether each result of the operator waits for this watermark.
+    delays_results: bool,
 }
 
 impl Watermark {
@@ -123,7 +163,14 @@ impl Watermark {
             ceiling: i64::MAX,
             awaited: NEVER,
             lag_clock: None,
+            now: NEVER,
+            delays_results: false,
         }
+    }
+
+    /// Sets whether each result of the operator waits for this watermark.
+    pub(crate) fn delaying_results(self, delays_results: bool) -> Watermark {
+        Watermark { delays_results, ..self }
     }
 
     /// Creates a watermark with the rules of release bcdba41e.
@@ -168,6 +215,7 @@ impl Watermark {
             self.fallback = Some(self.fallback.map_or((time, 0), |(from, lag)| (from.min(time), lag)));
             return;
         }
+        let is_future = time.saturating_sub(appended) > self.max_live_lag;
         let time = time.min(appended);
         let lag = appended.saturating_sub(time);
         let is_live = lag <= self.max_live_lag;
@@ -178,6 +226,7 @@ impl Watermark {
             self.newest = appended;
         }
         let shard = self.shards.entry(id).or_insert_with(|| Shard::new(self.activity));
+        shard.note_jump((time, appended), is_future, self.timeout);
         let previous_lag = shard.last.appended.saturating_sub(shard.last.time);
         if !shard.has_rows() {
             shard.live_lag = is_live.then_some(lag);
@@ -214,6 +263,7 @@ impl Watermark {
         if let Some(clock) = &mut self.lag_clock {
             clock.advance(now);
         }
+        self.now = now;
         if self.resumed == NEVER {
             self.resumed = now;
         }
@@ -243,8 +293,10 @@ impl Watermark {
                 && live.is_some_and(|live| live.saturating_sub(shard.last.appended) > self.timeout);
             let is_left_behind = (has_ended || self.is_overtaken(shard.last))
                 && (is_quiet || knows_backlogs && !shard.has_backlog);
-            has_old_rows |= shard.has_rows() && shard.live_lag.is_none() && !is_left_behind;
+            let jump = shard.open_jump(now, self.timeout);
+            has_old_rows |= jump.is_some() || shard.has_rows() && shard.live_lag.is_none() && !is_left_behind;
             let time = match shard.live_lag {
+                _ if jump.is_some() => jump.map(|jump| jump.from.min(shard.confirmed)),
                 _ if shard.has_backlog && shard.filtered.is_none() => Some(shard.confirmed),
                 _ if is_left_behind || is_quiet && self.is_explicit => None,
                 Some(lag) if now.saturating_sub(shard.last.appended) >= self.live_timeout => {
@@ -295,6 +347,64 @@ impl Watermark {
     }
 }
 
+/// Explanations for the status of a query.
+impl Watermark {
+    /// Explains why results wait. `has_waiting_rows` says that some do, even if not all results depend on the watermark.
+    pub(crate) fn holdup(&self, has_waiting_rows: bool) -> Option<Holdup> {
+        if !(self.delays_results || has_waiting_rows) || self.lag_clock.is_some() || self.newest == NEVER {
+            return None;
+        }
+        let (cause, until) =
+            self.unused_shards().or_else(|| self.unconfirmed_jump()).or_else(|| self.idle_shard())?;
+        Some(Holdup { cause, until_ms: until.and_then(|until| until.try_into().ok()) })
+    }
+
+    /// The shards without unread records that other shards have not overtaken.
+    fn silent_shards(&self) -> impl Iterator<Item = (u64, &Shard)> {
+        let shards = self.shards.iter().map(|(id, shard)| (*id, shard));
+        shards.filter(|(_, shard)| !shard.has_backlog && !self.is_overtaken(shard.last))
+    }
+
+    fn unused_shards(&self) -> Option<(String, Option<i64>)> {
+        let until = self.resumed.saturating_add(self.timeout);
+        let unused = self.silent_shards().filter(|(_, shard)| !shard.has_rows()).count();
+        let verb = if unused == 1 { "has" } else { "have" };
+        let cause = || format!("{unused} of {} shards {verb} had no row and may be slow", self.shards.len());
+        (unused > 0 && self.now < until).then(|| (cause(), Some(until)))
+    }
+
+    fn unconfirmed_jump(&self) -> Option<(String, Option<i64>)> {
+        self.silent_shards().find_map(|(id, shard)| {
+            let jump = shard.open_jump(self.now, self.timeout).filter(|jump| shard.confirmed > jump.from)?;
+            let cause = format!(
+                "the event time of shard {id} has jumped, and fewer than {CONFIRMING_ROWS} rows confirm that"
+            );
+            Some((cause, Some(jump.since.saturating_add(self.timeout))))
+        })
+    }
+
+    fn idle_shard(&self) -> Option<(String, Option<i64>)> {
+        let level = self.at(self.now)?.time;
+        let is_behind = |shard: &Shard| {
+            shard.confirmed == level
+                && self.newest.saturating_sub(shard.last.appended) >= MIN_REPORTED_SILENCE_MS
+        };
+        self.shards.values().find(|shard| shard.confirmed > level)?;
+        let (id, shard) = self.silent_shards().find(|(_, shard)| is_behind(shard))?;
+        let until = match shard.live_lag {
+            Some(_) => Some(shard.last.appended.saturating_add(self.live_timeout)),
+            None => {
+                self.is_explicit.then(|| shard.last.appended.max(self.resumed).saturating_add(self.timeout))
+            }
+        };
+        let end = match until {
+            Some(_) => String::new(),
+            None => format!(" until it has rows or other shards have advanced for {} s", self.timeout / 1000),
+        };
+        Some((format!("shard {id} is idle and holds the event time back{end}"), until))
+    }
+}
+
 /// Encoding and decoding.
 impl Watermark {
     /// The lag of event time behind append time, which is all that release bcdba41e stores.
@@ -320,6 +430,10 @@ impl Watermark {
         write_optional(out, self.fallback.map(<[i64; 2]>::from));
         let numbers = |row: Arrival| [row.time, row.appended, row.activity];
         for (id, shard) in &self.shards {
+            if let Some(Jump { from, to, since, rows }) = shard.jump {
+                // The zeros stand for the two optional values of a shard.
+                write_all(out, [id.cast_signed(), from, JUMP_MARK, to, since, rows, 0, 0]);
+            }
             write_all(out, [id.cast_signed(), shard.confirmed, shard.is_settled.into()]);
             write_all(out, numbers(shard.last));
             write_optional(out, shard.live_lag.map(|lag| [lag]));
@@ -334,8 +448,14 @@ impl Watermark {
         self.fallback = read_optional(rest)?.map(<(i64, i64)>::from);
         self.shards.clear();
         let arrival = |[time, appended, activity]: [i64; 3]| Arrival { time, appended, activity };
+        let mut jump = None;
         while !rest.is_empty() {
             let [id, confirmed, is_settled] = read_all(rest)?;
+            if is_settled == JUMP_MARK {
+                let [to, since, rows, _, _] = read_all(rest)?;
+                jump = Some(Jump { from: confirmed, to, since, rows: rows.clamp(0, CONFIRMING_ROWS) });
+                continue;
+            }
             let shard = Shard {
                 confirmed,
                 is_settled: is_settled != 0,
@@ -343,6 +463,7 @@ impl Watermark {
                 live_lag: read_optional(rest)?.map(|[lag]| lag),
                 filtered: read_optional(rest)?.map(arrival),
                 has_backlog: false,
+                jump: jump.take(),
             };
             self.shards.insert(id.cast_unsigned(), shard);
         }

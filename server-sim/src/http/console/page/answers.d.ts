@@ -280,7 +280,7 @@ export type Query = {
   node: number | null
   status: string
   /**
-   * The reason why the query is stalled or has failed.
+   * The reason why the query waits, is stalled or has failed.
    */
   trouble: string | null
   records_behind: number
@@ -308,6 +308,10 @@ export type QueryDetail = {
   held_bytes: number
   reasons: Array<DropReason>
   /**
+   * Warnings about the statement, such as a field that no record has had.
+   */
+  warnings: Array<string>
+  /**
    * Whether the caller may read the results.
    */
   can_read: boolean
@@ -324,7 +328,7 @@ export type QueryDetail = {
   node: number | null
   status: string
   /**
-   * The reason why the query is stalled or has failed.
+   * The reason why the query waits, is stalled or has failed.
    */
   trouble: string | null
   records_behind: number

@@ -134,6 +134,7 @@ function detail(container, seen) {
     ]),
     element('h2', {}, 'Statement'),
     element('pre', { tabindex: '0' }, stored(seen.sql)),
+    ...seen.warnings.map((warning) => element('p', {}, tag('warn', 'warning'), ' ', stored(warning))),
     element('h2', {}, 'Dropped records'),
     reasons.length === 0
       ? element('p', { class: 'note' }, 'No records were dropped.')

@@ -10,7 +10,7 @@ use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
 use crate::node::access::Access;
 use crate::query::Transient;
-use crate::query::warnings::dropped_rows;
+use crate::query::warnings::about_transient;
 use axum::body::Body;
 use hstream_query::engine::{Context, Options, Output, Query};
 use hstream_query::{Failure, QueryStats, TransientQuery};
@@ -76,10 +76,7 @@ struct Warnings {
 impl Warnings {
     /// Writes a line with all warnings, if they have changed.
     async fn write(&mut self, writer: &mut BodyWriter) -> Result<(), Disconnected> {
-        let dropped = self.stats.now().dropped.into_iter();
-        let warnings = dropped
-            .map(|(reason, lost)| warning_json(&dropped_rows("the query", &reason, lost.rows, &lost.why)));
-        let warnings: Vec<Value> = warnings.collect();
+        let warnings: Vec<Value> = about_transient(&self.stats).iter().map(warning_json).collect();
         if warnings != self.written {
             writer.write(line(&json!({ "warnings": warnings }).to_string())).await?;
             self.written = warnings;

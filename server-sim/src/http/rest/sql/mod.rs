@@ -42,11 +42,11 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
 struct Sql {
     /// Any SQL statement.
     sql: String,
-    /// Values for the placeholders of a `SELECT` or an `INSERT … VALUES`: an array for `$1` and `?`, or an object for
+    /// Values for the placeholders of a `SELECT`, `INSERT … VALUES`, `UPDATE` or `DELETE`: an array for `$1` and `?`, or an object for
     /// `$name` and `:name`.
     #[schema(value_type = Option<serde_json::Value>)]
     params: Option<Box<RawValue>>,
-    /// For `SELECT … EMIT CHANGES`: add a line `{"warnings": […]}` when the query has dropped further rows. For other
+    /// For `SELECT … EMIT CHANGES`: add a line `{"warnings": […]}` when its warnings change. For other
     /// `SELECT` statements: if the result has warnings, end the array with such an element.
     #[serde(default)]
     warnings: bool,
@@ -69,7 +69,8 @@ async fn run_sql(
     let Sql { sql, params, warnings } = statement(request, &context).await?;
     let (node, memory) = (calls.access()?, context.memory);
     let parameters = parameters(params.as_deref())?;
-    let parsed = node.cluster().and_then(|node| node.as_server().queries.parse(&sql, parameters));
+    let parsed =
+        async { node.cluster()?.as_server().queries.parse(node.caller(), &sql, parameters).await }.await;
     let (command, context) = parsed.map_err(|error| status_to_problem(status(error)))?;
     match command {
         Command::Statement(Statement::Select { query, emits: true, options }) => {
@@ -89,7 +90,9 @@ async fn run_sql(
             let rows = run_statement(&node, command, sql, &context).await.map_err(status_to_problem)?;
             Ok(Json(rows).into_response())
         }
-        _ => Err(bad_request("params: only SELECT, INSERT … VALUES and EXPLAIN take parameters")),
+        _ => Err(bad_request(
+            "params: only SELECT, INSERT … VALUES, UPDATE, DELETE, DESCRIBE SELECT and EXPLAIN take parameters",
+        )),
     }
 }
 
@@ -149,8 +152,8 @@ async fn statement(request: Request, context: &HttpContext) -> Result<Sql, Probl
 
 /// Parses a statement. Returns `None` if it is invalid or the node has no SQL engine; running it then reports
 /// the error.
-pub(super) fn read(node: &Access, sql: &str) -> Option<Command> {
-    Some(node.as_server().queries.parse(sql, "").ok()?.0)
+pub(super) async fn read(node: &Access, sql: &str) -> Option<Command> {
+    Some(node.as_server().queries.parse(node.caller(), sql, "").await.ok()?.0)
 }
 
 /// Runs a statement other than a `SELECT`.

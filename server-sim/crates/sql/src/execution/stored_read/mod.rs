@@ -11,6 +11,7 @@ mod tests;
 pub(crate) use constant::evaluate;
 
 use crate::binding;
+use crate::execution::field_watch::FieldWatch;
 use crate::execution::view_read::memory_error;
 use crate::operators::batches::take_front;
 use crate::operators::failures::Failures;
@@ -22,7 +23,7 @@ use backlog::Backlog;
 use bytes::{Buf as _, Bytes};
 use header::Header;
 use hstream_query::engine::{Context, FiniteQuery, Query, Rows, ScanRange, SqlError};
-use hstream_query::internal::{Holder, StateMemory};
+use hstream_query::internal::{Holder, StateMemory, Warning, Watcher as _};
 use queue::RowQueue;
 use range::Candidates;
 use std::collections::{HashSet, VecDeque};
@@ -59,6 +60,7 @@ pub(crate) fn query(
         header: Header::new(columns, has_all.then_some(before_star)),
         results: RowQueue::default(),
         failures: Failures::default(),
+        watch: FieldWatch::new(select, context, binding::Purpose::Read),
     }))
 }
 
@@ -95,6 +97,7 @@ struct StoredQuery {
     header: Header,
     results: RowQueue,
     failures: Failures,
+    watch: FieldWatch,
 }
 
 impl StoredQuery {
@@ -192,6 +195,7 @@ impl FiniteQuery for StoredQuery {
     }
 
     fn push(&mut self, batches: &[Rows<'_>], watermark_ms: u64) -> Result<(), SqlError> {
+        self.watch.observe(batches);
         if self.has_ended() {
             return Ok(());
         }
@@ -214,6 +218,9 @@ impl FiniteQuery for StoredQuery {
     }
 
     fn end_source(&mut self, source: usize) {
+        if self.range(source) == ScanRange::default() {
+            self.watch.end_source(source);
+        }
         self.pushed_ends.push(source);
     }
 
@@ -232,10 +239,15 @@ impl FiniteQuery for StoredQuery {
         self.failures.counts.clone()
     }
 
+    fn warnings(&self) -> Vec<Warning> {
+        if self.is_finished() { self.watch.final_warnings() } else { Vec::new() }
+    }
+
     fn held_bytes(&self) -> usize {
         self.pipeline.held_bytes()
             + self.header.held_bytes()
             + self.backlog.held_bytes()
             + self.results.held_bytes()
+            + self.watch.held_bytes()
     }
 }

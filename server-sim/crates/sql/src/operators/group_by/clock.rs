@@ -43,7 +43,9 @@ impl Clock {
             Some(_) if grouping.follows_first_release && grouping.idle_timeout.is_none() => {
                 Closing::EventTime(Watermark::of_first_release(grace))
             }
-            Some(_) => Closing::EventTime(Watermark::new(grace, grouping.idle_timeout)),
+            Some(_) => Closing::EventTime(
+                Watermark::new(grace, grouping.idle_timeout).delaying_results(grouping.is_final),
+            ),
         };
         Clock { closing, grace, oldest: None }
     }

@@ -397,6 +397,10 @@ impl Operator for GroupBy {
         self.clock.watermark().into_iter().for_each(|watermark| watermark.observe(shards));
     }
 
+    fn holdup(&mut self) -> Option<hstream_query::internal::Holdup> {
+        self.clock.watermark()?.holdup(false)
+    }
+
     fn prefers_large_steps(&self) -> bool {
         self.prefers_large_steps
     }

@@ -403,3 +403,74 @@ fn a_longer_grace_period_reopens_no_window() {
         assert_eq!((counts(&view.rows()), view.dropped), (vec![1, 3], vec!["late"]));
     }
 }
+
+#[test]
+fn several_outliers_in_a_row_do_not_end_an_import() {
+    let outliers: [Outlier; 3] = [|_| wall() + HOUR, |_| wall(), |index| OLD + 400 * DAY + index * 9 * DAY];
+    for (outlier, count) in outliers.into_iter().flat_map(|outlier| [2, 3, 40].map(|count| (outlier, count)))
+    {
+        let mut query = Simulation::new(&format!("{MINUTES} EMIT FINAL WITH (GRACE = INTERVAL 1 SECOND)"), 1);
+        query.insert(0, &[OLD]);
+        for index in 0..count {
+            query.insert(0, &[outlier(index % 10)]);
+            query.restart();
+        }
+        query.wait(20 * SECOND);
+        (1..=20).for_each(|index| query.insert(0, &[OLD + index * 30 * SECOND]));
+        query.wait(HOUR);
+        assert_eq!((counts(&query.results), query.dropped), (vec![2; 9], vec![]), "{count}");
+    }
+}
+
+#[test]
+fn a_real_gap_is_accepted_after_many_rows_or_the_idle_timeout() {
+    let after_gap = |rows: i64| {
+        let mut query = Simulation::new(&format!("{MINUTES} EMIT FINAL"), 1);
+        query.insert(0, &[OLD, OLD + 1]);
+        query.insert(0, &(0..rows).map(|index| OLD + 30 * DAY + index).collect::<Vec<_>>());
+        query
+    };
+    assert_eq!(counts(&after_gap(100).results), [2]);
+    let mut query = after_gap(99);
+    assert!(query.operator.holdup().unwrap().cause.contains("has jumped"));
+    query.restart();
+    query.read(0, 0);
+    query.wait(60 * SECOND);
+    assert_eq!(query.results.len(), 0);
+    query.wait(11 * SECOND);
+    assert_eq!((counts(&query.results), query.operator.holdup()), (vec![2], None));
+}
+
+#[test]
+fn regular_rows_from_a_wrong_clock_do_not_block_the_watermark() {
+    let mut query = Simulation::new(&format!("{MINUTES} EMIT FINAL"), 1);
+    for index in 0..200 {
+        query.insert(0, &[if index % 10 == 0 { OLD - 9000 * DAY } else { OLD + index * MINUTE }]);
+    }
+    assert!(query.results.len() > 170, "{}", query.results.len());
+}
+
+#[test]
+fn a_query_explains_its_wait_for_unused_and_idle_shards() {
+    let mut query = Simulation::new(&format!("{MINUTES} EMIT FINAL"), 4);
+    query.read(0, 0);
+    assert_eq!(query.operator.holdup(), None);
+    query.insert(0, &[wall(), wall()]);
+    let holdup = query.operator.holdup().unwrap();
+    assert_eq!(holdup.cause, "3 of 4 shards have had no row and may be slow");
+    assert_eq!(holdup.until_ms, Some((START + MINUTE) as u64));
+    query.wait(3 * MINUTE);
+    assert_eq!((query.results.len(), query.operator.holdup()), (1, None));
+
+    let mut query = Simulation::new(&format!("{MINUTES} EMIT FINAL"), 2);
+    query.insert(1, &[OLD, OLD]);
+    query.wait(5 * SECOND);
+    query.insert(0, &[OLD + HOUR, OLD + HOUR]);
+    let expected = "shard 1 is idle and holds the event time back until it has rows or other shards have advanced for 60 s";
+    assert_eq!(query.operator.holdup().unwrap().cause, expected);
+
+    // Without EMIT FINAL, no result waits.
+    let mut query = Simulation::new(MINUTES, 4);
+    query.insert(0, &[wall(), wall()]);
+    assert_eq!(query.operator.holdup(), None);
+}

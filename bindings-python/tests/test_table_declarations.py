@@ -1,0 +1,63 @@
+"""Tables of declared streams, and of queries over them."""
+
+import json
+from datetime import date, datetime, timezone
+from decimal import Decimal
+
+from table_case import TableCase, library
+
+COLUMNS = 'id INTEGER NOT NULL, price DECIMAL(12,2), at TIMESTAMP, "Tag" TEXT, days DATE[], paid BOOLEAN'
+
+
+class DeclaredTables(TableCase):
+    def setUp(self):
+        super().setUp()
+        self.pa = pa = library("pyarrow")
+        self.stream += "_declared"
+        self.client.execute_query(f"CREATE STREAM {self.stream} ({COLUMNS})")
+        self.schema = pa.schema(
+            [
+                pa.field("id", pa.int32(), nullable=False),
+                ("price", pa.decimal128(12, 2)),
+                ("at", pa.timestamp("us", "UTC")),
+                ("Tag", pa.string()),
+                ("days", pa.list_(pa.date32())),
+                ("paid", pa.bool_()),
+            ]
+        )
+
+    def store(self, *records):
+        return self.client.append_many(self.stream, [json.dumps(record).encode() for record in records])
+
+    def select(self, items="*", rest="", params=None):
+        return self.pa.table(self.client.select(f"SELECT {items} FROM {self.stream} {rest}", params))
+
+    def test_an_empty_stream_and_an_empty_result_have_the_declared_columns(self):
+        self.assertEqual(self.pa.table(self.reader()).schema, self.schema)
+        self.assertEqual(self.select().schema.types, self.schema.types)
+        result = self.select("COUNT(*) AS n, MAX(at) AS last", "WHERE id > $1 GROUP BY paid", [1])
+        self.assertEqual(result.schema.types, [self.pa.int64(), self.pa.timestamp("us", "UTC")])
+
+    def test_a_reader_converts_values_as_sql_does(self):
+        self.store(
+            {"ID": "1", "price": 1.005, "at": "2026-01-05 10:00", "Tag": 7, "days": ["2026-01-05"], "paid": "t"},
+            {"Id": 9, "id": 2.0, "price": "-3", "at": 1767607200000, "tag": "other", "paid": 0, "extra": {"a": 1}},
+        )
+        at = datetime(2026, 1, 5, 10, tzinfo=timezone.utc)
+        expected = [
+            {"id": 1, "price": Decimal("1.01"), "at": at, "Tag": "7", "days": [date(2026, 1, 5)], "paid": True},
+            {"id": 2, "price": Decimal("-3.00"), "at": at, "Tag": None, "days": None, "paid": False},
+        ]
+        self.assertEqual(self.pa.table(self.reader()).to_pylist(), expected)
+        self.assertEqual(self.select().to_pylist(), expected)
+
+    def test_a_record_that_does_not_fit_ends_the_read(self):
+        for record, says in [({"id": 1, "price": "cheap"}, "price"), ({"id": 2.5}, "id"), ({}, "not nullable")]:
+            (stored,) = self.store(record)
+            with self.assertRaisesRegex(Exception, f"record {stored}.*{says}"):
+                self.pa.table(self.reader(from_=stored))
+
+    def test_a_given_schema_replaces_the_declaration(self):
+        self.store({"id": "not a number"})
+        table = self.pa.table(self.reader().as_table(self.pa.schema({"id": self.pa.string()})))
+        self.assertEqual(table.to_pylist(), [{"id": "not a number"}])

@@ -1,0 +1,29 @@
+//! Converts the records of a declared stream for readers outside SQL.
+
+use crate::operators::results::refused;
+use crate::values::declared::{DeclaredColumn, conform};
+use crate::values::record::{self, Records};
+use hstream_query::engine::{Rows, SqlError};
+use hstream_query::internal::{Conformer, Schema};
+
+/// See [`Engine::conformer`](hstream_query::Engine::conformer).
+pub(crate) fn conformer(schema: &Schema) -> Result<Conformer, SqlError> {
+    let columns: Result<Vec<_>, _> = schema.columns.iter().map(DeclaredColumn::new).collect();
+    let columns = columns.map_err(|why| refused(&why))?;
+    Ok(Box::new(move |stored, out| {
+        let batch = [Rows {
+            source: 0,
+            shard: 0,
+            lsn: 0,
+            time_ms: 0,
+            first: 0,
+            records: std::slice::from_ref(stored),
+        }];
+        let mut refusal = None;
+        let records = Records::read(&batch, None, |_, why| refusal = Some(why));
+        match refusal {
+            Some(why) => Err(format!("the record is not a JSON object: {why}")),
+            None => record::write(out, "", |out| conform(&columns, records.fields(0), out)),
+        }
+    }))
+}

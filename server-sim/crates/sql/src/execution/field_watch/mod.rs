@@ -1,0 +1,331 @@
+//! Watches the records of a query for the fields that it names, because a misspelt name would silently be NULL.
+//!
+//! The watcher runs beside the operators. It stops reading a source once that has had all its fields.
+
+mod hints;
+mod needs;
+mod operator;
+#[cfg(test)]
+mod tests;
+mod time_texts;
+mod view;
+
+pub(crate) use operator::watched;
+pub(crate) use view::missing_in_view;
+
+use crate::binding::{self, Purpose};
+use crate::values::record::{Column, Columns, HIDDEN, Records};
+use crate::values::struct_codec;
+use hints::Candidates;
+use hstream_query::engine::{Context, Query, Rows, Source};
+use hstream_query::internal::{Coverage, Warning, Watcher};
+use memchr::memmem::Finder;
+use needs::{Need, Needs};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use time_texts::TimeTexts;
+
+const MISSING_FIELD: &str = "missing field";
+/// Maximum warnings about missing fields.
+const MAX_WARNINGS: usize = 20;
+/// The records that are decoded at once. The watcher can stop after each such run.
+const RUN_RECORDS: usize = 32;
+/// The leading records of a source whose other fields are remembered for suggestions.
+const MAX_NAMING_RECORDS: usize = 256;
+/// Limits of the remembered names of a source.
+const MAX_NAMES: usize = 1000;
+const MAX_NAME_BYTES: usize = 255;
+/// With more awaited fields, decoding a record is cheaper than searching it for each name.
+const MAX_SEARCHED_NAMES: usize = 4;
+
+/// A field that no record has had yet.
+#[derive(Debug)]
+struct Awaited {
+    need: Need,
+    /// See [`Candidates::hint`]. `None` until one of the sources has had a record.
+    hint: Option<String>,
+}
+
+/// A source whose records the watcher gets.
+#[derive(Debug)]
+struct Watched {
+    /// The value of [`Rows::source`].
+    index: usize,
+    /// The number of decoded records.
+    records: usize,
+    names: BTreeSet<String>,
+    has_ended: bool,
+}
+
+/// The stored form of a [`FieldWatch`]. A field is identified by the names of its sources and its own name.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Stored {
+    seen: BTreeSet<(String, String)>,
+    missing: Vec<((String, String), String)>,
+}
+
+/// The [`Watcher`] of a SQL query.
+#[derive(Debug, Default)]
+pub(crate) struct FieldWatch {
+    text: String,
+    source_names: Vec<String>,
+    /// By index into the sources of the query.
+    sources: BTreeMap<usize, Watched>,
+    aliases: BTreeSet<String>,
+    qualifiers: BTreeMap<usize, String>,
+    awaited: Vec<Awaited>,
+    seen: Vec<Need>,
+    orders: Vec<TimeTexts>,
+    is_stored: bool,
+}
+
+impl FieldWatch {
+    /// Creates the watcher of a query. It watches nothing if the query is invalid.
+    pub(crate) fn new(query: &Query, context: &Context, purpose: Purpose) -> FieldWatch {
+        let Needs { fields, orders, aliases, qualifiers } =
+            binding::blocks(query, context, purpose).map(Needs::of).unwrap_or_default();
+        let sources = (0..query.sources.len()).filter_map(|source| {
+            let index = match context.sources.get(source) {
+                None => source,
+                Some(Source::Stream { index, .. } | Source::ViewRows { index, .. }) => *index,
+                // The rows of a view's copy do not arrive as records.
+                Some(_) => return None,
+            };
+            Some((source, Watched { index, records: 0, names: BTreeSet::new(), has_ended: false }))
+        });
+        let sources: BTreeMap<usize, Watched> = sources.collect();
+        let is_watched = |need: &Need| need.sources.iter().all(|source| sources.contains_key(source));
+        FieldWatch {
+            text: query.text.clone(),
+            source_names: query.sources.clone(),
+            awaited: fields.into_iter().filter(is_watched).map(|need| Awaited { need, hint: None }).collect(),
+            orders: orders
+                .into_iter()
+                .filter(|order| order.iter().all(is_watched))
+                .map(TimeTexts::new)
+                .collect(),
+            sources,
+            aliases,
+            qualifiers,
+            ..FieldWatch::default()
+        }
+    }
+
+    /// Notes that the watcher has seen all records with this [`Rows::source`], and that none was skipped.
+    pub(crate) fn end_source(&mut self, index: usize) {
+        self.sources
+            .values_mut()
+            .filter(|source| source.index == index)
+            .for_each(|source| source.has_ended = true);
+    }
+
+    /// Returns the warnings of a finished `SELECT`. Records that it has not read may have a field, so it then reports only a
+    /// name that resembles another.
+    pub(crate) fn final_warnings(&self) -> Vec<Warning> {
+        self.describe(|need, hint| match need.sources.iter().all(|source| self.sources[source].has_ended) {
+            true => Some(format!("no record of {}", self.label(need))),
+            false if hint.is_empty() => None,
+            false => Some(format!("no record that this SELECT read from {}", self.label(need))),
+        })
+    }
+
+    /// `subject` names the records that lack a field, or suppresses its warning.
+    fn describe(&self, subject: impl Fn(&Need, &str) -> Option<String>) -> Vec<Warning> {
+        let missing = self.awaited.iter().filter_map(|Awaited { need, hint }| {
+            let hint = hint.as_deref()?;
+            let message = format!("{} had the field {}{hint}", subject(need, hint)?, need.field);
+            Some(Warning { reason: MISSING_FIELD, message })
+        });
+        missing.take(MAX_WARNINGS).chain(self.orders.iter().filter_map(TimeTexts::warning)).collect()
+    }
+
+    fn label(&self, need: &Need) -> String {
+        need.sources.iter().map(|source| self.source_names[*source].as_str()).collect::<Vec<_>>().join(" or ")
+    }
+
+    fn identity(&self, need: &Need) -> (String, String) {
+        (self.label(need), need.field.clone())
+    }
+
+    pub(crate) fn held_bytes(&self) -> usize {
+        let names = self.sources.values().flat_map(|source| &source.names);
+        names.map(|name| size_of::<String>() + name.len()).sum()
+    }
+
+    /// Examines a batch of one source. Returns whether it has decoded names for suggestions.
+    fn read(&mut self, source: usize, batch: &Rows<'_>) -> bool {
+        let mut has_named = false;
+        let mut search: Option<Search> = None;
+        for records in batch.records.chunks(RUN_RECORDS) {
+            let is_naming = !self.awaited.is_empty() && self.sources[&source].records < MAX_NAMING_RECORDS;
+            let wanted = search.get_or_insert_with(|| self.search(source));
+            if !is_naming && wanted.names.is_empty() {
+                break;
+            }
+            if is_naming || records.iter().any(|record| wanted.may_match(record)) {
+                let run = [Rows { records, ..*batch }];
+                let records = Records::read(&run, (!is_naming).then_some(&wanted.columns), |_, _| ());
+                if self.examine(source, &records, (wanted, is_naming)) {
+                    search = None;
+                }
+                has_named |= is_naming;
+            }
+        }
+        has_named
+    }
+
+    fn search(&self, source: usize) -> Search {
+        let sorted = self.orders.iter().filter(|order| order.is_open()).flat_map(|order| &order.fields);
+        let needs = self.awaited.iter().map(|awaited| &awaited.need).chain(sorted);
+        Search::new(
+            needs.filter(|need| need.sources.contains(&source)).map(|need| need.field.clone()).collect(),
+        )
+    }
+
+    /// Returns whether a field is no longer wanted.
+    fn examine(
+        &mut self,
+        source: usize,
+        records: &Records<'_>,
+        (wanted, is_naming): (&Search, bool),
+    ) -> bool {
+        let Some(watched) = self.sources.get_mut(&source) else { return false };
+        watched.records += records.len();
+        let (mut found, mut has_closed) = (BTreeSet::new(), false);
+        let fields = (0..records.len())
+            .flat_map(|row| struct_codec::members(records.fields(row)).map_while(|one| one));
+        for (name, value) in fields {
+            let is_listable = name.len() <= MAX_NAME_BYTES && !name.starts_with(HIDDEN);
+            if is_naming && is_listable && watched.names.len() < MAX_NAMES && !watched.names.contains(name) {
+                watched.names.insert(name.to_owned());
+            }
+            if !wanted.names.contains(name) {
+                continue;
+            }
+            found.insert(name);
+            let is_this = |need: &Need| need.field == name && need.sources.contains(&source);
+            for order in
+                self.orders.iter_mut().filter(|order| order.is_open() && order.fields.iter().any(is_this))
+            {
+                self.is_stored &= !struct_codec::read(value).is_some_and(|value| order.add(&value));
+                has_closed |= !order.is_open();
+            }
+        }
+        let has_found =
+            self.mark_seen(|need| need.sources.contains(&source) && found.contains(need.field.as_str()));
+        has_found || has_closed
+    }
+
+    /// Stops awaiting some fields. Returns whether there were any.
+    fn mark_seen(&mut self, is_seen: impl Fn(&Need) -> bool) -> bool {
+        let before = self.seen.len();
+        self.seen.extend(
+            self.awaited.extract_if(.., |awaited| is_seen(&awaited.need)).map(|awaited| awaited.need),
+        );
+        let has_changed = self.seen.len() > before;
+        self.is_stored &= !has_changed;
+        has_changed
+    }
+
+    fn update_hints(&mut self) {
+        let FieldWatch { text, sources, aliases, qualifiers, awaited, is_stored, .. } = self;
+        let has_records =
+            |awaited: &&mut Awaited| awaited.need.sources.iter().any(|one| sources[one].records > 0);
+        for (position, Awaited { need, hint }) in awaited.iter_mut().filter(has_records).enumerate() {
+            let own = need.sources.iter().flat_map(|source| &sources[source].names);
+            let other = sources.iter().find(|(_, source)| source.names.contains(&need.field));
+            let candidates = || Candidates {
+                text,
+                fields: own.map(String::as_str).collect(),
+                aliases: aliases.iter().map(String::as_str).collect(),
+                qualifiers: qualifiers.values().map(String::as_str).collect(),
+                other_source: other.and_then(|(source, _)| qualifiers.get(source)).map(String::as_str),
+            };
+            let new = if position < MAX_WARNINGS { candidates().hint(&need.field) } else { String::new() };
+            // A hint from an earlier run may rest on names that this run has not seen.
+            if hint.as_ref().is_none_or(|old| *old != new && !new.is_empty()) {
+                (*hint, *is_stored) = (Some(new), false);
+            }
+        }
+    }
+}
+
+impl Watcher for FieldWatch {
+    fn observe(&mut self, batches: &[Rows<'_>]) {
+        if self.awaited.is_empty() && !self.orders.iter().any(TimeTexts::is_open) {
+            return;
+        }
+        let mut has_named = false;
+        for source in
+            self.sources.iter().map(|(source, watched)| (*source, watched.index)).collect::<Vec<_>>()
+        {
+            for batch in batches.iter().filter(|batch| batch.source == source.1) {
+                has_named |= self.read(source.0, batch);
+            }
+        }
+        if self.awaited.is_empty() {
+            self.sources.values_mut().for_each(|source| source.names.clear());
+        } else if has_named {
+            self.update_hints();
+        }
+    }
+
+    fn warnings(&self, coverage: Coverage) -> Vec<Warning> {
+        let records = if coverage == Coverage::All { "no record" } else { "none of the newest records" };
+        self.describe(|need, _| Some(format!("{records} of {}", self.label(need))))
+    }
+
+    fn awaits_fields(&self) -> bool {
+        !self.awaited.is_empty()
+    }
+
+    fn take_state(&mut self) -> Option<Vec<u8>> {
+        if std::mem::replace(&mut self.is_stored, true) {
+            return None;
+        }
+        let missing =
+            self.awaited.iter().filter_map(|one| Some((self.identity(&one.need), one.hint.clone()?)));
+        let seen = self.seen.iter().map(|need| self.identity(need)).collect();
+        serde_json::to_vec(&Stored { seen, missing: missing.collect() }).ok()
+    }
+
+    fn restore(&mut self, state: &[u8]) {
+        let Ok(Stored { seen, missing }) = serde_json::from_slice(state) else { return self.assume_fields() };
+        let mut missing: BTreeMap<_, _> = missing.into_iter().collect();
+        for Awaited { need, .. } in std::mem::take(&mut self.awaited) {
+            match self.identity(&need) {
+                identity if seen.contains(&identity) => self.seen.push(need),
+                identity => self.awaited.push(Awaited { need, hint: missing.remove(&identity) }),
+            }
+        }
+    }
+
+    fn assume_fields(&mut self) {
+        self.mark_seen(|_| true);
+    }
+}
+
+/// The fields to look for in the records of one source.
+struct Search {
+    names: BTreeSet<String>,
+    columns: Columns,
+    /// One for each name, unless there are too many.
+    finders: Option<Vec<Finder<'static>>>,
+}
+
+impl Search {
+    fn new(names: BTreeSet<String>) -> Search {
+        let columns: Vec<Column> = names.iter().cloned().map(Column::Field).collect();
+        let finders = names.iter().map(|name| Finder::new(name).into_owned());
+        let finders = (names.len() <= MAX_SEARCHED_NAMES).then(|| finders.collect());
+        Search { columns: Columns::new(&columns, &vec![true; columns.len()]), names, finders }
+    }
+
+    /// Whether a record contains one of the names. JSON text can also spell a name with escapes.
+    fn may_match(&self, record: &[u8]) -> bool {
+        self.finders.as_ref().is_none_or(|finders| {
+            finders.iter().any(|finder| finder.find(record).is_some())
+                || memchr::memchr(b'\\', record).is_some()
+        })
+    }
+}
