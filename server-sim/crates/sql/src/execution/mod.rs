@@ -1,5 +1,10 @@
-//! Runs a `SELECT` once, and explains queries.
+//! Runs a `SELECT` once, and explains and compares statements.
 
+pub(crate) mod conformer;
 pub(crate) mod explain;
+pub(crate) mod field_watch;
+pub(crate) mod replacement;
 pub(crate) mod stored_read;
+pub(crate) mod view_fetch;
 pub(crate) mod view_read;
+pub(crate) mod words;

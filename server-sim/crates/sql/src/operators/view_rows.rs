@@ -1,6 +1,6 @@
 //! The interface through which a `SELECT` reads the rows of a view.
 
-use crate::values::Value;
+use crate::values::{Types, Value};
 use hstream_query::engine::{Context, Query, RowSet, SqlError};
 use std::ops::ControlFlow;
 
@@ -9,6 +9,15 @@ pub(crate) type ReadView = fn(&Query, &Context, &dyn Source, usize) -> Result<Bo
 
 /// Receives a row, and decides whether the scan continues.
 pub(crate) type RowVisitor<'f> = dyn FnMut(&[Value<'_>]) -> ControlFlow<()> + 'f;
+
+/// The columns by whose values a source finds rows without visiting the others.
+#[derive(Debug)]
+pub(crate) struct Key {
+    /// The index of each column, and the types of its values.
+    pub(crate) columns: Vec<(usize, Types)>,
+    /// One scan is better than more lookups than this.
+    pub(crate) max_lookups: usize,
+}
 
 /// A finite set of rows with named columns.
 pub(crate) trait Source {
@@ -19,9 +28,13 @@ pub(crate) trait Source {
         false
     }
 
+    fn key(&self) -> Option<Key> {
+        None
+    }
+
     /// Visits the rows, each with one value per column. A value may be NULL if its column is not `needed`.
     ///
-    /// `equal` has the constants that columns must equal. The source may use them to skip rows.
+    /// `equal` has either no constants, or one for each column of the [key](Source::key). Only the rows with that key are then visited.
     ///
     /// # Errors
     /// The rows cannot be read.

@@ -1,11 +1,14 @@
 //! Runs a `SELECT` over a finite source, such as a view, and returns a snapshot of its result.
 
+mod lookups;
 mod output;
 mod request;
 mod snapshot;
 
+pub(crate) use lookups::column_types;
 pub(crate) use output::memory_error;
 
+use super::field_watch::missing_in_view;
 use crate::binding::{self, Purpose};
 use crate::logical::select::Select;
 use crate::operators::failures::Failures;
@@ -16,6 +19,8 @@ use crate::operators::view_rows::{RowVisitor, Source};
 use crate::values::Value;
 use crate::values::record::Column;
 use hstream_query::engine::{Context, Query, RowSet, SqlError};
+use hstream_query::internal::Schema;
+use lookups::Lookups;
 use output::{Output, check_memory};
 use request::{Request, resolve_aliases};
 use std::ops::ControlFlow;
@@ -49,7 +54,10 @@ pub(crate) fn read(
     let select = binding::select(query, context, Purpose::Read)?;
     match select.grouping.as_ref().and_then(|grouping| grouping.window.as_ref()) {
         Some(_) => Err(refused("a view read cannot use TUMBLE, HOP or SESSION: use GROUP BY DATE_TRUNC(…)")),
-        None => run(select, Some(rows), max_bytes),
+        None => {
+            let schema = query.sources.first().and_then(|name| context.schemas.get(name));
+            run_over(select, Some(rows), schema.map(|schema| &**schema), max_bytes)
+        }
     }
 }
 
@@ -58,8 +66,17 @@ pub(crate) fn read(
 /// # Errors
 /// A column is unknown, or the result needs more than `max_bytes` of memory. Without a source, also if an expression fails.
 pub(crate) fn run(
+    select: Select,
+    source: Option<&dyn Source>,
+    max_bytes: usize,
+) -> Result<Box<dyn RowSet>, SqlError> {
+    run_over(select, source, None, max_bytes)
+}
+
+fn run_over(
     mut select: Select,
     source: Option<&dyn Source>,
+    schema: Option<&Schema>,
     max_bytes: usize,
 ) -> Result<Box<dyn RowSet>, SqlError> {
     let rows = source.unwrap_or(&OneRow);
@@ -68,13 +85,18 @@ pub(crate) fn run(
     if let Some((condition, _)) = &mut select.filter {
         resolve_aliases(condition, &select.columns, &columns);
     }
+    let (query, listed) = (select.query.clone(), columns.len());
     for column in &named {
         if matches!(column, Column::Field(name) if !columns.contains(&name.as_str())) {
             columns.push(column.name());
         }
     }
     let request = Request::new(select, &columns)?;
+    let missing = missing_in_view(&query, rows, (&columns, listed), (&request.needed, &request.names));
+    let lookups = Lookups::new(&request, rows, schema);
+    let rows = (rows, lookups.as_ref());
     let (mut output, mut failures) = (Output::new(&request, max_bytes), Failures::default());
+    failures.counts.extend(missing);
     match &request.grouping {
         _ if request.limit == Some(0) => {}
         None => scan(&request, rows, &mut failures, |row, failures| output.add(row, 0, failures))?,
@@ -97,43 +119,38 @@ pub(crate) fn run(
 /// Passes the rows that satisfy `WHERE` to `each`, until it breaks or fails.
 fn scan(
     request: &Request,
-    source: &dyn Source,
+    (source, lookups): (&dyn Source, Option<&Lookups>),
     failures: &mut Failures,
     mut each: impl FnMut(&[Value<'_>], &mut Failures) -> Result<ControlFlow<()>, SqlError>,
 ) -> Result<(), SqlError> {
-    let (needed, equal) = (&request.needed, request.equal());
+    // Returns `None` if there was no row.
     let mut visit = |equal: &[Option<&Value<'static>>]| {
-        let (mut result, mut has_rows) = (Ok(()), false);
-        source.scan(needed, equal, &mut |row| {
-            has_rows = true;
-            if !failures.holds(request.filter.as_ref(), row, WHERE_FAILED) {
-                return ControlFlow::Continue(());
-            }
-            each(row, failures).unwrap_or_else(|error| {
-                result = Err(error);
-                ControlFlow::Break(())
-            })
+        let mut result = Ok(None);
+        source.scan(&request.needed, equal, &mut |row| {
+            result = match failures.holds(request.filter.as_ref(), row, WHERE_FAILED) {
+                true => each(row, failures).map(Some),
+                false => Ok(Some(ControlFlow::Continue(()))),
+            };
+            if let Ok(Some(flow)) = result { flow } else { ControlFlow::Break(()) }
         })?;
-        result.map(|()| has_rows)
+        result
     };
-    if visit(&equal)? || equal.iter().all(Option::is_none) {
-        return Ok(());
+    if let Some(lookups) = lookups {
+        let mut has_rows = false;
+        for equal in lookups.each(request) {
+            match visit(&equal)? {
+                Some(ControlFlow::Break(())) => return Ok(()),
+                flow => has_rows |= flow.is_some(),
+            }
+        }
+        if has_rows || !lookups.may_have_missed(request, source)? {
+            return Ok(());
+        }
     }
-    // A lookup finds no row if the constant has another type. One row reveals that, and a full scan then converts the values or
-    // counts the failures.
-    let (unrestricted, mut needs_scan) = (vec![None; equal.len()], false);
-    let differ = |(value, constant): (&Value<'_>, &Option<&Value<'static>>)| {
-        let is_like =
-            |other: &Value<'_>| other.kind() == value.kind() || other.is_number() && value.is_number();
-        !value.is_null() && !constant.is_none_or(is_like)
-    };
-    source.scan(needed, &unrestricted, &mut |row| {
-        needs_scan = row.iter().zip(&equal).any(differ)
-            || request.filter.as_ref().is_some_and(|filter| filter.holds(row).is_err());
-        ControlFlow::Break(())
-    })?;
-    if needs_scan { visit(&unrestricted).map(drop) } else { Ok(()) }
+    visit(&vec![None; request.needed.len()]).map(drop)
 }
 
+#[cfg(test)]
+mod lookup_tests;
 #[cfg(test)]
 mod tests;

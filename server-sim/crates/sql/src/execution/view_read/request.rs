@@ -1,13 +1,12 @@
 //! Resolves the columns of a `SELECT` against those of its source.
 
-use crate::expressions::adapted::as_written;
 use crate::expressions::sort_key::SortKey;
-use crate::expressions::{Comparison, Expression, Operation};
+use crate::expressions::{Expression, Operation};
 use crate::logical::select::{Grouping, Item, Select};
 use crate::operators::results::refused;
 use crate::syntax::suggest::nearest;
+use crate::values::Value;
 use crate::values::record::Column;
-use crate::values::{Type, Value};
 use chrono::{DateTime, Utc};
 use hstream_query::engine::SqlError;
 use std::time::SystemTime;
@@ -138,13 +137,6 @@ impl Request {
             limit,
         })
     }
-
-    /// Returns the constant that each source column must equal for the condition to hold.
-    pub(super) fn equal(&self) -> Vec<Option<&Value<'static>>> {
-        let mut equal = vec![None; self.needed.len()];
-        self.filter.iter().for_each(|filter| find_equalities(filter, &mut equal));
-        equal
-    }
 }
 
 /// Decides each choice between a field and a result column of the same name, now that the source's columns are known.
@@ -165,7 +157,10 @@ fn bind_error(text: String) -> SqlError {
 
 fn index_of(column: &Column, source: &[&str], view: Option<&str>) -> Result<usize, SqlError> {
     let name = column.name();
-    let index = source.iter().position(|known| *known == name).filter(|_| matches!(column, Column::Field(_)));
+    let index = source
+        .iter()
+        .position(|known| *known == name)
+        .filter(|_| matches!(column, Column::Field(_) | Column::Declared(_)));
     index.ok_or_else(|| {
         bind_error(match view {
             None => format!("there is no column {name}, because the SELECT has no FROM clause"),
@@ -196,34 +191,5 @@ fn renumber(expression: &mut Expression, indexes: &[usize]) {
         Expression::Call { arguments, .. } => {
             arguments.iter_mut().for_each(|argument| renumber(argument, indexes))
         }
-    }
-}
-
-fn find_equalities<'e>(condition: &'e Expression, equal: &mut [Option<&'e Value<'static>>]) {
-    let Expression::Call { operation, arguments, .. } = condition else { return };
-    match (operation, arguments.as_slice()) {
-        (Operation::And, all) => all.iter().for_each(|condition| find_equalities(condition, equal)),
-        (Operation::Compare(Comparison::Equal), [left, right]) => {
-            if let (Expression::Column(column), Expression::Constant(value))
-            | (Expression::Constant(value), Expression::Column(column)) =
-                (as_written(left), as_written(right))
-                && has_one_form(value)
-            {
-                equal[*column] = Some(value);
-            }
-        }
-        _ => {}
-    }
-}
-
-/// Whether equality with this value implies equal encodings. A string can also equal the date that it spells.
-fn has_one_form(value: &Value<'_>) -> bool {
-    match value {
-        Value::Boolean(_) | Value::Integer(_) | Value::Float(_) => true,
-        Value::Text(text) => {
-            let temporal = [Type::Date, Type::Time, Type::Timestamp, Type::Interval];
-            !temporal.iter().any(|kind| kind.read(text).is_ok())
-        }
-        _ => false,
     }
 }

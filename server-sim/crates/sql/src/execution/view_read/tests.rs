@@ -2,11 +2,11 @@
 
 use super::run;
 use crate::binding::{self, Purpose};
-use crate::operators::view_rows::{RowVisitor, Source};
+use crate::operators::view_rows::{Key, RowVisitor, Source};
 use crate::testing::plain_members;
-use crate::values::Value;
 use crate::values::decimal::Decimal;
 use crate::values::struct_codec;
+use crate::values::{Types, Value};
 use hstream_query::engine::{Context, Dialect, Query, RowSet, SqlError};
 use proptest::prelude::*;
 use std::cell::Cell;
@@ -25,6 +25,10 @@ fn table<F: Fn(usize) -> [Value<'static>; 3]>(rows: usize, row: F) -> Table<F> {
 impl<F: Fn(usize) -> [Value<'static>; 3]> Source for Table<F> {
     fn columns(&self) -> Vec<&str> {
         vec!["k", "a", "b"]
+    }
+
+    fn key(&self) -> Option<Key> {
+        Some(Key { columns: vec![(0, Types::ANY)], max_lookups: usize::MAX })
     }
 
     fn scan(

@@ -10,13 +10,16 @@ use crate::expressions::evaluator::MAX_CHUNK_ROWS;
 use crate::expressions::window::Span;
 use crate::logical::select::{Grouping, Item};
 use crate::operators::results::refused;
-use crate::operators::view_rows::{RowVisitor, Source};
+use crate::operators::view_rows::{Key, RowVisitor, Source};
 use crate::state::state_codec;
-use crate::values::Value;
+use crate::values::{Types, Value};
 use chrono::Utc;
 use hstream_query::engine::SqlError;
 use hstream_query::part_of;
 use std::ops::ControlFlow;
+
+/// Each lookup passes over the keys of all closed windows.
+const MAX_WINDOW_LOOKUPS: usize = 16;
 
 /// The condition and select list of a view's query.
 #[derive(Debug)]
@@ -49,6 +52,15 @@ impl View {
 
     pub(super) fn names(&self) -> Vec<&str> {
         self.columns.iter().map(|(name, _)| name.as_str()).collect()
+    }
+
+    /// The columns with the `GROUP BY` values, if the view has them all.
+    pub(super) fn key_columns(&self, max_lookups: usize) -> Option<Key> {
+        let column =
+            |by| self.columns.iter().position(|(_, expression)| *expression == Expression::Column(by));
+        let columns: Vec<_> =
+            (0..self.group_columns.by).map(|by| Some((column(by)?, Types::ANY))).collect::<Option<_>>()?;
+        (!columns.is_empty()).then_some(Key { columns, max_lookups })
     }
 
     /// Returns the encoded group key if `equal` fixes every `GROUP BY` value, which allows a lookup instead of a scan.
@@ -113,6 +125,11 @@ impl<'a> ViewRows<'a> {
 impl Source for ViewRows<'_> {
     fn columns(&self) -> Vec<&str> {
         self.view.names()
+    }
+
+    fn key(&self) -> Option<Key> {
+        let has_closed = self.closed_windows.is_some_and(|closed| closed.iter().next().is_some());
+        self.view.key_columns(if has_closed { MAX_WINDOW_LOOKUPS } else { usize::MAX })
     }
 
     fn scan(

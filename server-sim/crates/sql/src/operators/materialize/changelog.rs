@@ -102,7 +102,7 @@ impl Node for Changelog {
     }
 
     fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
-        if self.has_updating_input { self.rows.restore(key, state) } else { Ok(false) }
+        if self.has_updating_input { self.rows.restore(key, state).map(|_| true) } else { Ok(false) }
     }
 
     fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {

@@ -1,13 +1,22 @@
-//! Keeps the current rows of an updating flow.
+//! Keeps the current rows of an updating flow, or of a table.
 
+mod change;
 mod changelog;
+mod clauses;
+mod current_rows;
+mod key_index;
+mod narrowing;
 mod row_table;
 mod rows;
+mod table;
 mod view;
 
+pub(crate) use narrowing::narrowed;
 pub(crate) use row_table::RowTable;
 
+use crate::expressions::sort_key::SortKey;
 use crate::logical::operator_plans::Role;
+use crate::logical::table::TablePlan;
 use crate::operators::group_by::KEEP_MS;
 use crate::operators::node::Node;
 
@@ -15,6 +24,23 @@ use crate::operators::node::Node;
 /// `has_all`, the view also has a column for every other field of its rows. The rows of an append-only input are never removed.
 pub(crate) fn view(columns: Vec<String>, has_all: bool, role: Role) -> Box<dyn Node> {
     Box::new(view::View::new(columns, has_all, role == Role::ViewCopy, None))
+}
+
+/// Like [`view()`], but reads return the rows in an order. The hidden field `ORDER BY n` has the value of the nth key.
+pub(crate) fn ordered_view(
+    columns: Vec<String>,
+    has_all: bool,
+    role: Role,
+    order: Vec<SortKey>,
+) -> Box<dyn Node> {
+    let mut view = view::View::new(columns, has_all, role == Role::ViewCopy, None);
+    view.order = order.into_iter().map(|key| key.direction()).collect();
+    Box::new(view)
+}
+
+/// Creates the operator of a table, whose input are change records.
+pub(crate) fn table(plan: TablePlan, role: Role) -> Box<dyn Node> {
+    Box::new(table::Table::new(plan, role == Role::ViewCopy))
 }
 
 /// Like [`view()`], but evicts each row of an append-only input after the view's `KEEP`, or its default.
@@ -33,5 +59,7 @@ pub(crate) fn changelog(column: String, has_updating_input: bool) -> Box<dyn Nod
     Box::new(changelog::Changelog::new(column, has_updating_input))
 }
 
+#[cfg(test)]
+mod table_tests;
 #[cfg(test)]
 mod tests;

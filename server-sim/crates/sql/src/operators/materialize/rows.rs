@@ -5,6 +5,7 @@
 //! | 1, row id | the length-prefixed record key, and the fields as a Struct |
 //! | 2, row number, wall-clock time; each as 8 big-endian bytes | the same, for a row of an append-only flow |
 
+use super::key_index::KeyIndex;
 use super::row_table::RowTable;
 use crate::operators::flow::{Input, Origin};
 use crate::operators::results::unreadable_state;
@@ -49,6 +50,8 @@ pub(super) fn rows_of<'a>(input: &Input<'a>) -> impl Iterator<Item = (Row<'a>, O
 #[derive(Debug, Default)]
 pub(super) struct StoredRows {
     table: RowTable,
+    /// It must be set while there are no rows.
+    pub(super) index: Option<KeyIndex>,
     next_number: u64,
     /// The time and the row of each append-only row, oldest first.
     appended: VecDeque<(i64, u32)>,
@@ -65,6 +68,15 @@ impl StoredRows {
         self.key.push(BY_ID);
         self.key.extend_from_slice(id);
         self.table.find(&self.key)
+    }
+
+    pub(super) fn with_id(&self, id: &[u8]) -> Option<Row<'_>> {
+        self.table.find(&[&[BY_ID], id].concat()).map(|number| self.row(number))
+    }
+
+    /// The id in the state key of a row.
+    pub(super) fn id_in(key: &[u8]) -> &[u8] {
+        key.get(1..).unwrap_or_default()
     }
 
     /// Stores a row that has no id, and makes it the current one.
@@ -100,41 +112,65 @@ impl StoredRows {
         Row::parse(self.table.entry(number).1).unwrap_or_default()
     }
 
-    /// Stores the current row, and returns its number. `known` is the result of [`StoredRows::seek`].
+    /// Stores and journals the current row, and returns its number. `known` is the result of [`StoredRows::seek`].
     pub(super) fn set(&mut self, known: Option<u32>, row: Row<'_>, changes: &mut Changes) -> u32 {
+        let number = self.store(known, row);
+        self.journal(number, changes);
+        number
+    }
+
+    /// Like [`StoredRows::set`], only in memory.
+    pub(super) fn store(&mut self, known: Option<u32>, row: Row<'_>) -> u32 {
         self.state.clear();
         write_sized(&mut self.state, row.key.as_bytes());
         self.state.extend_from_slice(row.fields);
-        changes.set(|out| out.extend_from_slice(&self.key), |out| out.extend_from_slice(&self.state));
-        let Some(number) = known else { return self.table.insert(&self.key, &self.state, ()) };
-        self.table.replace(number, &self.state, ());
+        known.into_iter().for_each(|number| self.table.replace(number, &self.state, ()));
+        let number = known.unwrap_or_else(|| self.table.insert(&self.key, &self.state, ()));
+        if let Some(index) = &mut self.index {
+            known.into_iter().for_each(|number| index.remove(number));
+            index.insert(number, row.fields);
+        }
         number
+    }
+
+    /// Journals a row, if it exists.
+    pub(super) fn journal(&self, number: u32, changes: &mut Changes) {
+        if let (key @ [_, ..], state) = self.table.entry(number) {
+            changes.set(|out| out.extend_from_slice(key), |out| out.extend_from_slice(state));
+        }
     }
 
     pub(super) fn remove(&mut self, number: u32, changes: &mut Changes) {
         changes.remove(|out| out.extend_from_slice(self.table.entry(number).0));
+        self.forget(number);
+    }
+
+    /// Like [`StoredRows::remove`], only in memory.
+    pub(super) fn forget(&mut self, number: u32) {
+        self.index.iter_mut().for_each(|index| index.remove(number));
         self.table.remove(number);
     }
 
+    /// Restores a row, and returns its number.
+    ///
     /// # Errors
     /// The entry cannot be decoded.
-    pub(super) fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
-        let is_valid = |row: Row<'_>| struct_codec::members(row.fields).all(|field| field.is_some());
-        let (kind, rest) = key
-            .split_first()
-            .filter(|_| Row::parse(state).is_some_and(is_valid))
-            .ok_or_else(unreadable_state)?;
-        match (*kind, rest.as_chunks()) {
-            (BY_ID, _) => {
-                self.table.insert(key, state, ());
-            }
+    pub(super) fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<u32, SqlError> {
+        let is_valid = |row: &Row<'_>| struct_codec::members(row.fields).all(|field| field.is_some());
+        let ((kind, rest), row) =
+            key.split_first().zip(Row::parse(state).filter(is_valid)).ok_or_else(unreadable_state)?;
+        let time = match (*kind, rest.as_chunks()) {
+            (BY_ID, _) => None,
             (BY_NUMBER, ([number, time], [])) => {
                 self.next_number = u64::from_be_bytes(*number).checked_add(1).ok_or_else(unreadable_state)?;
-                self.appended.push_back((i64::from_be_bytes(*time), self.table.insert(key, state, ())));
+                Some(i64::from_be_bytes(*time))
             }
             _ => return Err(unreadable_state()),
-        }
-        Ok(true)
+        };
+        let number = self.table.insert(key, state, ());
+        self.appended.extend(time.map(|time| (time, number)));
+        self.index.iter_mut().for_each(|index| index.insert(number, row.fields));
+        Ok(number)
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = Row<'_>> {
@@ -151,6 +187,7 @@ impl StoredRows {
     }
 
     pub(super) fn held_bytes(&self) -> usize {
-        self.table.held_bytes() + self.appended.len() * size_of::<(i64, u32)>()
+        let index = self.index.as_ref().map_or(0, KeyIndex::held_bytes);
+        self.table.held_bytes() + index + self.appended.len() * size_of::<(i64, u32)>()
     }
 }

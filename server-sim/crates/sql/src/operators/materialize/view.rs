@@ -1,16 +1,18 @@
 //! The last operator of a view whose rows are not groups.
 
-use super::rows::{StoredRows, rows_of};
+use super::current_rows::{CurrentRows, Lookup};
+use super::key_index::KeyIndex;
+use super::narrowing::narrowed;
+use super::rows::{Row, StoredRows, rows_of};
+use crate::expressions::sort_key::Direction;
 use crate::expressions::window::duration;
 use crate::operators::flow::{END, Input, Origin};
 use crate::operators::group_by::wall_clock;
 use crate::operators::node::{MAX_OUTPUT_BYTES, Node, Outcome};
-use crate::operators::results::refused;
-use crate::operators::view_rows::{RowVisitor, Source};
-use crate::values::Value;
-use crate::values::record::{HIDDEN, read_member};
+use crate::operators::view_rows::Source;
+use crate::values::record::HIDDEN;
 use crate::values::struct_codec;
-use hashbrown::{HashMap, HashSet};
+use hashbrown::HashSet;
 use hstream_query::engine::SqlError;
 use std::sync::LazyLock;
 
@@ -27,11 +29,24 @@ pub(super) struct View {
     /// The wall-clock time of the last step.
     now: i64,
     rows: StoredRows,
+    /// See [`CurrentRows::order`].
+    pub(super) order: Vec<Direction>,
+    /// See [`Node::narrow`].
+    kept_fields: Option<Vec<String>>,
 }
 
 impl View {
     pub(super) fn new(columns: Vec<String>, has_all: bool, is_copy: bool, keep_ms: Option<i64>) -> View {
-        View { columns, has_all, is_copy, keep_ms, now: 0, rows: StoredRows::default() }
+        View {
+            columns,
+            has_all,
+            is_copy,
+            keep_ms,
+            now: 0,
+            rows: StoredRows::default(),
+            order: Vec::new(),
+            kept_fields: None,
+        }
     }
 
     /// Withdraws the current row from the output of a copy.
@@ -99,7 +114,21 @@ impl Node for View {
     }
 
     fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
-        self.rows.restore(key, state)
+        let number = self.rows.restore(key, state)?;
+        let Row { key, fields } = self.rows.row(number);
+        if let Some(fields) = self.kept_fields.as_ref().and_then(|kept| narrowed(fields, kept)) {
+            let key = key.to_owned();
+            self.rows.store(Some(number), Row { key: &key, fields: &fields });
+        }
+        Ok(true)
+    }
+
+    fn index_rows(&mut self, key: &[String]) {
+        self.rows.index = Some(KeyIndex::new(key));
+    }
+
+    fn narrow(&mut self, _: &[String]) {
+        self.kept_fields = (!self.has_all).then(|| self.columns.clone());
     }
 
     fn part(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {
@@ -118,7 +147,19 @@ impl Node for View {
     fn view_rows(&self) -> Option<Box<dyn Source + '_>> {
         let mut columns = if self.has_all { self.other_fields() } else { Vec::new() };
         columns.extend(self.columns.iter().map(String::as_str));
-        Some(Box::new(CurrentRows { columns, has_all: self.has_all, rows: &self.rows }))
+        let lookup = self.rows.index.as_ref().and_then(|index| {
+            let key = index.columns().iter();
+            let key =
+                key.map(|(name, types)| Some((columns.iter().position(|column| column == name)?, *types)));
+            Some((Lookup::ByIndex(index), key.collect::<Option<_>>()?))
+        });
+        Some(Box::new(CurrentRows {
+            columns,
+            has_all: self.has_all,
+            rows: &self.rows,
+            lookup,
+            order: &self.order,
+        }))
     }
 
     fn emit_current(&self, part: u32, time_ms: i64, outcome: &mut Outcome) -> Result<(), SqlError> {
@@ -126,47 +167,6 @@ impl Node for View {
             outcome
                 .rows
                 .push(Some(id), Origin::at(time_ms), row.key, |out| out.extend_from_slice(row.fields));
-        }
-        Ok(())
-    }
-}
-
-struct CurrentRows<'a> {
-    columns: Vec<&'a str>,
-    has_all: bool,
-    rows: &'a StoredRows,
-}
-
-impl Source for CurrentRows<'_> {
-    fn columns(&self) -> Vec<&str> {
-        self.columns.clone()
-    }
-
-    fn has_any_column(&self) -> bool {
-        self.has_all
-    }
-
-    fn scan(
-        &self,
-        needed: &[bool],
-        _: &[Option<&Value<'static>>],
-        each: &mut RowVisitor<'_>,
-    ) -> Result<(), SqlError> {
-        let columns = self.columns.iter().copied().zip(0..).zip(needed);
-        let wanted: HashMap<&str, usize> =
-            columns.filter_map(|(column, needed)| needed.then_some(column)).collect();
-        let mut values = Vec::new();
-        for row in self.rows.rows() {
-            values.clear();
-            values.resize(needed.len(), Value::Null);
-            for (name, value) in struct_codec::members(row.fields).flatten() {
-                if let Some(index) = wanted.get(name) {
-                    values[*index] = read_member(name, value).map_err(|why| refused(&why))?;
-                }
-            }
-            if each(&values).is_break() {
-                break;
-            }
         }
         Ok(())
     }

@@ -26,7 +26,7 @@ use crate::operators::flow::{END, Input};
 use crate::operators::node::{Node, Outcome};
 use crate::operators::results::{NO_ROW, unreadable_state};
 use crate::operators::scan::Scan;
-use crate::operators::view_rows::{RowVisitor, Source};
+use crate::operators::view_rows::{Key, RowVisitor, Source};
 use crate::state::changes::Changes;
 use crate::state::state_codec::{signed, write_signed};
 use crate::values::Value;
@@ -324,6 +324,10 @@ struct CurrentRows<'a> {
 impl Source for CurrentRows<'_> {
     fn columns(&self) -> Vec<&str> {
         self.view.names()
+    }
+
+    fn key(&self) -> Option<Key> {
+        self.view.key_columns(usize::MAX)
     }
 
     fn scan(

@@ -1,0 +1,29 @@
+//! Facts about tables and view reads that the server takes from the engine.
+
+use hstream_records::internal::Schema;
+
+/// The definition of a table.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TableInfo {
+    /// The columns and the primary key.
+    pub schema: Schema,
+    /// The stream after `FROM`. `None` if the table has a stream of its own name.
+    pub follows: Option<String>,
+}
+
+/// The part of a view that a stored `SELECT` needs, as the clauses of `SELECT {items} FROM view{filter}`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ViewFetch {
+    /// The select list.
+    pub items: String,
+    /// Empty, or a `WHERE` clause with a leading space.
+    pub filter: String,
+    /// The parameters of the filter.
+    pub parameters: String,
+}
+
+impl Default for ViewFetch {
+    fn default() -> ViewFetch {
+        ViewFetch { items: "*".to_owned(), filter: String::new(), parameters: String::new() }
+    }
+}

@@ -1,0 +1,90 @@
+//! Binds `ALTER TABLE` to the table's new definition.
+
+use super::definition::{bind, plan, with_definition};
+use crate::binding::scope::Binder;
+use crate::syntax::columns::ColumnDefinition;
+use crate::syntax::table::{Alteration, Target};
+use crate::values::declared::DeclaredColumn;
+use hstream_query::engine::{Command, SqlError};
+use hstream_query::internal::{Schema, SchemaColumn};
+
+impl Binder<'_> {
+    /// `stored` is the current definition.
+    pub(super) fn alter_table(
+        &mut self,
+        target: &Target,
+        stored: &str,
+        alterations: &[Alteration],
+    ) -> Result<Command, SqlError> {
+        let (mut schema, mut defaults, name, tail) = with_definition(stored, |table, source| {
+            let default =
+                |column: &ColumnDefinition| Some(source.text(&column.default.as_ref()?.tokens).to_owned());
+            let defaults: Vec<Option<String>> = table.columns.columns.iter().map(default).collect();
+            let schema = Schema::clone(&bind(table, source)?.0.schema);
+            Ok((
+                schema,
+                defaults,
+                source.token(table.target.at).to_owned(),
+                source.text(&table.tail).to_owned(),
+            ))
+        })?;
+        let mut dropped: Vec<String> = Vec::new();
+        for alteration in alterations {
+            match alteration {
+                Alteration::Add { column, if_not_exists: true }
+                    if schema.position(&column.name, column.is_quoted).is_some() => {}
+                Alteration::Add { column, .. } => {
+                    if dropped.iter().any(|name| name.eq_ignore_ascii_case(&column.name)) {
+                        return Err(self.error(column.at, "drop a column and add it again in two statements"));
+                    }
+                    schema.add(self.added_column(column)?).map_err(|why| self.error(column.at, &why))?;
+                    defaults.push(
+                        column.default.as_ref().map(|value| self.source.text(&value.tokens).to_owned()),
+                    );
+                }
+                Alteration::Drop { column, if_exists: true }
+                    if schema.position(&column.name, column.is_quoted).is_none() => {}
+                Alteration::Drop { column, .. } => {
+                    let index = self.target_column(&target.name, &schema, column)?;
+                    if schema.primary_key.contains(&schema.columns[index].name) {
+                        return Err(self.error(column.at, "a column of the primary key cannot be dropped"));
+                    }
+                    defaults.remove(index);
+                    dropped.push(schema.columns.remove(index).name);
+                }
+            }
+        }
+        let statement =
+            format!("CREATE TABLE {name} ({}) {tail}", column_list(&schema, &defaults)).trim_end().to_owned();
+        plan(&statement).map_err(|error| self.error(target.at, &error.text))?;
+        Ok(Command::AlterTable { name: target.name.clone(), statement, previous: stored.to_owned(), dropped })
+    }
+
+    /// Binds a new column, whose default is also the value in the existing rows.
+    fn added_column(&mut self, written: &ColumnDefinition) -> Result<SchemaColumn, SqlError> {
+        let column = self.schema_column(written)?;
+        let declared = DeclaredColumn::new(&column).map_err(|why| self.error(written.at, &why))?;
+        let default =
+            written.default.as_ref().map(|value| self.column_default(value, &declared)).transpose()?;
+        let problem = match default {
+            _ if written.primary_key.is_some() => "the primary key of a table cannot change",
+            None if column.not_null => "a new NOT NULL column needs a DEFAULT for the existing rows",
+            Some(default) if default.uses_now() => "the DEFAULT of a new column must be a constant",
+            _ => return Ok(column),
+        };
+        Err(self.error(written.at, problem))
+    }
+}
+
+fn column_list(schema: &Schema, defaults: &[Option<String>]) -> String {
+    let columns = schema.columns.iter().zip(defaults).map(|(column, default)| match default {
+        Some(default) => format!("{column} DEFAULT {default}"),
+        None => column.to_string(),
+    });
+    let key = schema
+        .primary_key
+        .iter()
+        .filter_map(|name| schema.columns.iter().find(|column| column.name == *name));
+    let key: Vec<String> = key.map(SchemaColumn::spelling).collect();
+    format!("{}, PRIMARY KEY ({})", columns.collect::<Vec<_>>().join(", "), key.join(", "))
+}

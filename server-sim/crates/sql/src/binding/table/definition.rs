@@ -1,0 +1,160 @@
+//! Binds `CREATE TABLE`.
+
+use super::row_expression::{is_volatile, over_table};
+use crate::binding::options::Configurable;
+use crate::binding::scope::Binder;
+use crate::expressions::Expression;
+use crate::logical::plan_version::PlanVersion;
+use crate::logical::query::Blocks;
+use crate::logical::table::{TableColumn, TablePlan};
+use crate::syntax::ast::{Located, Setting};
+use crate::syntax::suggest::{listed, nearest};
+use crate::syntax::table::{CreateTable, TableStatement};
+use crate::syntax::{Source, with_cursor};
+use crate::values::Type;
+use crate::values::declared::DeclaredColumn;
+use chrono::Utc;
+use hstream_query::engine::{Context, Dialect, Options, Query, SqlError};
+use hstream_query::internal::{Schema, SchemaKind};
+use std::sync::Arc;
+
+/// The first three configure the table's own stream.
+const OPTIONS: [&str; 5] = ["SHARDS", "REPLICATE", "DURATION", "DEAD_LETTER_STREAM", "CHANGE_COLUMN"];
+
+/// Whether a query is the definition of a table.
+pub(crate) fn is_table(query: &Query) -> bool {
+    query.text.get(.."CREATE".len()).is_some_and(|word| word.eq_ignore_ascii_case("CREATE"))
+}
+
+/// Binds the stored statement of a table.
+pub(crate) fn plan(text: &str) -> Result<TablePlan, SqlError> {
+    with_definition(text, |table, source| bind(table, source).map(|(plan, ..)| plan))
+}
+
+/// Binds the query of a table. The root block selects the table's columns.
+pub(crate) fn blocks(query: &Query, context: &Context) -> Result<Blocks, SqlError> {
+    let (table, plan_version) = (plan(&query.text)?, PlanVersion::new(context));
+    if !plan_version.allows("a table") {
+        return Err(SqlError {
+            class: "Bind",
+            at: None,
+            text: "a table needs release 0.7 on every node".to_owned(),
+        });
+    }
+    let columns: Vec<String> = table.schema.columns.iter().map(|column| quoted(&column.name)).collect();
+    let mut blocks = over_table(&table, &columns.join(", "), "", "")?;
+    blocks.root.select.query = query.clone();
+    (blocks.plan_version, blocks.table) = (plan_version, Some(table));
+    Ok(blocks)
+}
+
+fn quoted(name: &str) -> String {
+    format!("\"{0}\" AS \"{0}\"", name.replace('"', "\"\""))
+}
+
+/// Parses the stored statement of a table.
+pub(super) fn with_definition<T>(
+    text: &str,
+    read: impl FnOnce(&CreateTable, &Source<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
+    with_cursor(text, Dialect::STANDARD, |cursor, source| match cursor.table_statement(|_| false)? {
+        Some(TableStatement::Create { table, .. }) => read(&table, source),
+        _ => Err(source.error(0, "expected CREATE TABLE with a column list")),
+    })
+}
+
+/// The meaning of a definition depends only on its text, so it cannot have parameters.
+pub(super) fn bind(
+    table: &CreateTable,
+    source: &Source<'_>,
+) -> Result<(TablePlan, Query, Options), SqlError> {
+    let (name, mut binder) =
+        (table.target.name.clone(), Binder::new(source, &Context::new(Dialect::STANDARD))?);
+    let schema = binder.declaration(&table.columns, SchemaKind::Table)?;
+    if schema.primary_key.is_empty() {
+        let message = format!(
+            "a table needs a PRIMARY KEY; for rows without one, use CREATE STREAM {} (…) with the same columns",
+            source.token(table.target.at)
+        );
+        return Err(binder.error(table.target.at, &message));
+    }
+    if table.follows.as_ref() == Some(&name) {
+        return Err(
+            binder.error(table.tail.start, "a table needs another name than the stream that it follows")
+        );
+    }
+    let options = binder.table_options(table, &schema)?;
+    let mut columns = Vec::new();
+    for (column, written) in schema.columns.iter().zip(&table.columns.columns) {
+        let declared = DeclaredColumn::new(column).map_err(|why| binder.error(written.at, &why))?;
+        let types = declared.types();
+        if schema.primary_key.contains(&column.name)
+            && (types.may_be(Type::Json) || types.may_be(Type::Interval))
+        {
+            let message = format!("a column of type {} cannot be part of a primary key", column.data_type);
+            return Err(binder.error(written.at, &message));
+        }
+        let default =
+            written.default.as_ref().map(|value| binder.column_default(value, &declared)).transpose()?;
+        columns.push(TableColumn { declared, default, is_kept: true });
+    }
+    let key = schema.primary_key.iter().filter_map(|name| schema.position(name, true)).collect();
+    let query = Query {
+        text: source.text(&table.tokens).to_owned(),
+        sources: vec![table.follows.clone().unwrap_or_else(|| name.clone())],
+        is_grouped: false,
+        is_view: true,
+    };
+    let (follows, change_column) = (table.follows.clone(), binder.change_column.take());
+    Ok((TablePlan { name, schema: Arc::new(schema), columns, key, follows, change_column }, query, options))
+}
+
+impl Binder<'_> {
+    fn table_options(&mut self, table: &CreateTable, schema: &Schema) -> Result<Options, SqlError> {
+        for Setting { at, name, .. } in &table.options {
+            let name = name.to_ascii_uppercase();
+            let message = match (OPTIONS.iter().position(|known| *known == name), &table.follows) {
+                (None, _) => {
+                    format!(
+                        "a table has no option {name}: expected {}{}",
+                        listed(&OPTIONS),
+                        nearest(&name, OPTIONS)
+                    )
+                }
+                (Some(..3), Some(stream)) => {
+                    format!("{name} is for a table with its own stream, and this one follows {stream}")
+                }
+                _ => continue,
+            };
+            return Err(self.error(*at, &message));
+        }
+        let options = self.options(&table.options, Configurable::default())?;
+        self.check_stream_options(&table.options, &options)?;
+        if let Some(name) = self.change_column.as_ref().filter(|name| schema.position(name, false).is_some())
+        {
+            let message =
+                format!("CHANGE_COLUMN names the field {name} of the changes, which cannot also be a column");
+            return Err(self.error(table.tail.start, &message));
+        }
+        Ok(Options { from_earliest: true, ..options })
+    }
+
+    /// Binds `DEFAULT`. Every copy of the table must compute the same value.
+    pub(super) fn column_default(
+        &mut self,
+        value: &Located,
+        column: &DeclaredColumn,
+    ) -> Result<Expression, SqlError> {
+        self.is_postgres = true;
+        let (at, expression) = (value.tokens.start, self.without_columns(value)?.expression);
+        if !expression.columns().is_empty() || is_volatile(&expression) {
+            return Err(self.error(at, "a DEFAULT must be a constant, or be computed from NOW()"));
+        }
+        if !expression.uses_now() {
+            return self.assigned(value, column).map(Expression::Constant);
+        }
+        let checked =
+            TableColumn { declared: column.clone(), default: Some(expression.clone()), is_kept: true };
+        checked.default_at(Utc::now()).map(|_| expression).map_err(|why| self.bind_error(at, &why))
+    }
+}

@@ -1,0 +1,83 @@
+//! The logical plan of a table, and the names in its change records.
+
+use crate::expressions::Expression;
+use crate::state::state_codec;
+use crate::values::declared::DeclaredColumn;
+use crate::values::{Value, record};
+use chrono::{DateTime, Utc};
+use hstream_query::internal::Schema;
+use std::sync::Arc;
+
+/// The field names of a change record. They are stored, and `docs/sql-tables.md` describes them.
+pub(crate) mod field {
+    pub(crate) const KEY: &str = "key";
+    pub(crate) const VALUE: &str = "value";
+    pub(crate) const UNCHANGED: &str = "unchanged";
+    pub(crate) const UPDATE: &str = "update";
+    pub(crate) const DELETE: &str = "delete";
+    /// The fields within [`UPDATE`] and [`DELETE`].
+    pub(crate) const VALUES: &str = "values";
+    pub(crate) const SET: &str = "set";
+    pub(crate) const WHERE: &str = "where";
+    pub(crate) const PARAMETERS: &str = "parameters";
+    pub(crate) const NOW: &str = "now";
+}
+
+/// A bound `CREATE TABLE`.
+#[derive(Debug, Clone)]
+pub(crate) struct TablePlan {
+    pub(crate) name: String,
+    pub(crate) schema: Arc<Schema>,
+    pub(crate) columns: Vec<TableColumn>,
+    /// The indexes of the primary key's columns.
+    pub(crate) key: Vec<usize>,
+    /// The stream after `FROM`.
+    pub(crate) follows: Option<String>,
+    /// The option `CHANGE_COLUMN`.
+    pub(crate) change_column: Option<String>,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct TableColumn {
+    pub(crate) declared: DeclaredColumn,
+    /// It reads no column, and may use `NOW()`.
+    pub(crate) default: Option<Expression>,
+    /// Whether rows hold the column. A query's copy may lack it.
+    pub(crate) is_kept: bool,
+}
+
+impl TableColumn {
+    /// The value of the column in a row that does not give one.
+    ///
+    /// # Errors
+    /// The column needs a value.
+    pub(crate) fn default_at(&self, now: DateTime<Utc>) -> Result<Value<'static>, String> {
+        let value = match &self.default {
+            Some(default) => default.clone().at(now).evaluate(&[])?.into_owned(),
+            None => Value::Null,
+        };
+        self.declared.fit(value)
+    }
+}
+
+impl TablePlan {
+    /// The columns that rows hold, with their indexes.
+    pub(crate) fn kept(&self) -> impl Iterator<Item = (usize, &TableColumn)> {
+        self.columns.iter().enumerate().filter(|(_, column)| column.is_kept)
+    }
+}
+
+/// Writes the id of the row with these values of the primary key. Equal keys have the same id.
+pub(crate) fn write_id<'k, 'v: 'k>(out: &mut Vec<u8>, key: impl IntoIterator<Item = &'k Value<'v>>) {
+    key.into_iter().for_each(|value| state_codec::write(out, value));
+}
+
+/// The partition key for a row id: the text of a single value, or a JSON array.
+pub(crate) fn partition_key(mut id: &[u8]) -> String {
+    let values: smallvec::SmallVec<[Value<'_>; 4]> =
+        std::iter::from_fn(|| state_codec::read(&mut id)).collect();
+    match &values[..] {
+        [value] => record::key_of(value),
+        _ => Value::array(values.iter().map(Value::to_json)).to_text().into_owned(),
+    }
+}

@@ -1,0 +1,204 @@
+//! Tests of tables against real servers: statements, concurrent updates, kills, removed records and reads by key.
+
+use crate::lifecycle::{read, refusal, run, shown};
+use crate::{TIMEOUT, results, start};
+use hstream_testkit::{Port, eventually, sample};
+use hstreamdb::{Client, Offset, Parameters, Record, plain_row};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tempfile::TempDir;
+
+async fn select(client: &Client, sql: &str, parameters: &str) -> Value {
+    let parameters = Parameters::from_json(parameters).unwrap();
+    let mut rows = client.select(sql, &parameters).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+    let mut all = Vec::new();
+    while let Some(row) = rows.next().await.unwrap() {
+        all.push(Value::Object(plain_row(row)));
+    }
+    all.into()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_outlive_their_records_a_kill_and_changed_columns() {
+    let (folder, port) = (TempDir::new().unwrap(), Port::keep());
+    let mut server = start(folder.path(), port.number());
+    let client = Client::connect(&server.url()).await.unwrap();
+    run(
+        &client,
+        &[
+            "CREATE TABLE stock (sku TEXT PRIMARY KEY, units BIGINT NOT NULL DEFAULT 0, note TEXT) WITH (SHARDS = 3)",
+            "CREATE TABLE IF NOT EXISTS stock (other INT PRIMARY KEY)",
+            "INSERT INTO stock VALUES ('tea', 10, 'green'), ('jam', 3, NULL), ('oil', DEFAULT, NULL)",
+            "DELETE FROM stock WHERE sku = 'oil'",
+        ],
+    )
+    .await;
+    let update = "UPDATE stock SET units = units - $1 WHERE sku = ANY($2) AND units >= $1";
+    let parameters = Parameters::from_json(r#"[4, ["tea", "jam", "oil"]]"#).unwrap();
+    assert_eq!(client.execute_query_with(update, &parameters).await.unwrap().len(), 3);
+    assert!(
+        refusal(&client, "INSERT INTO stock VALUES ('rye', 1), ('oat', 'many')")
+            .await
+            .contains("column units")
+    );
+    let rows = json!([{"sku": "tea", "units": 6, "note": "green"}, {"sku": "jam", "units": 3, "note": null}]);
+    assert_eq!(select(&client, "SELECT * FROM stock ORDER BY units DESC", "[]").await, rows);
+
+    // Nothing is lost, because the table has journalled its position before the next statement replaces it.
+    run(&client, &["ALTER TABLE stock DROP COLUMN note", "ALTER TABLE stock ADD note TEXT DEFAULT 'new'"])
+        .await;
+    client.trim_stream("stock", Offset::Latest).await.unwrap();
+    server.kill().unwrap();
+    let _server = start(folder.path(), port.number());
+    let rows = json!([{"sku": "jam", "units": 3, "note": "new"}, {"sku": "tea", "units": 6, "note": "new"}]);
+    assert_eq!(select(&client, "SELECT * FROM stock ORDER BY sku", "[]").await, rows);
+
+    // A later view starts from the rows, not from the records.
+    run(
+        &client,
+        &[
+            "CREATE VIEW total AS SELECT SUM(units) AS units FROM stock",
+            "UPDATE stock SET units = units * 2 WHERE sku = 'jam'",
+        ],
+    )
+    .await;
+    assert_eq!(
+        select(&client, "SELECT units::BIGINT AS units FROM total", "[]").await,
+        json!([{"units": 12}])
+    );
+    assert!(refusal(&client, "ALTER TABLE stock DROP note").await.contains("total"));
+    assert!(
+        refusal(&client, "UPDATE total SET units = 0 WHERE units = 12")
+            .await
+            .contains("there is no table total")
+    );
+    run(&client, &["DROP VIEW total", "DROP TABLE stock", "CREATE STREAM stock"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_updates_are_applied_once_across_kills() {
+    let (folder, port) = (TempDir::new().unwrap(), Port::keep());
+    let mut server = start(folder.path(), port.number());
+    let client = Client::connect(&server.url()).await.unwrap();
+    run(
+        &client,
+        &[
+            "CREATE TABLE counters (id INT PRIMARY KEY, n BIGINT) WITH (SHARDS = 2)",
+            "INSERT INTO counters VALUES (1, 0), (2, 0), (3, 0)",
+            "CREATE VIEW total AS SELECT SUM(n)::BIGINT AS n FROM counters",
+        ],
+    )
+    .await;
+    let (acknowledged, is_done) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
+    let writers = [1, 1, 2, 3].map(|id| {
+        let (client, acknowledged, is_done) = (client.clone(), acknowledged.clone(), is_done.clone());
+        tokio::spawn(async move {
+            while !is_done.load(Ordering::Relaxed) {
+                let outcome =
+                    client.execute_query(&format!("UPDATE counters SET n = n + 1 WHERE id = {id}")).await;
+                acknowledged.fetch_add(outcome.is_ok().into(), Ordering::Relaxed);
+            }
+        })
+    });
+    let more_updates = async || {
+        let wanted = acknowledged.load(Ordering::Relaxed) + 40;
+        eventually("updates go on", TIMEOUT, async || {
+            (acknowledged.load(Ordering::Relaxed) >= wanted).then_some(())
+        })
+        .await;
+    };
+    for _ in 0..sample::some_or_all(2, 30) {
+        more_updates().await;
+        server.kill().unwrap();
+        server = start(folder.path(), port.number());
+    }
+    more_updates().await;
+    is_done.store(true, Ordering::Relaxed);
+    for writer in writers {
+        writer.await.unwrap();
+    }
+    // An update whose call a kill has cut may be stored or not, so the stream has the truth.
+    let stored = results(&client, "counters").await;
+    let updates =
+        |id: u64| stored.iter().filter(|record| record.get("key").is_some_and(|key| key["id"] == id)).count();
+    let total = stored.len() - 3;
+    assert!(total as u64 >= acknowledged.load(Ordering::Relaxed));
+    assert_eq!(
+        read(&client, "counters").await.unwrap(),
+        json!([1, 2, 3].map(|id| json!({"id": id, "n": updates(id)})))
+    );
+    assert_eq!(read(&client, "total").await.unwrap(), json!([{"n": total}]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_follows_the_changes_in_all_shards_of_a_stream() {
+    let folder = TempDir::new().unwrap();
+    let server = start(folder.path(), 0);
+    let client = Client::connect(&server.url()).await.unwrap();
+    run(&client, &["CREATE STREAM changes WITH (SHARDS = 4)", "CREATE STREAM rejected"]).await;
+    let producer = client.producer("changes").build().await.unwrap();
+    let mut changes: Vec<Value> = (0..12).map(|n| json!({"key": {"id": 1}, "value": {"n": n}})).collect();
+    changes.extend([
+        json!({"id": 2, "n": 2}),
+        json!({"id": 3, "n": 3}),
+        json!({"key": {"id": 3}, "value": null}),
+    ]);
+    changes.push(json!({"id": 2, "n": "two"}));
+    for (index, change) in changes.iter().enumerate() {
+        let record = Record::hrecord_json(&change.to_string()).unwrap().with_key(index.to_string());
+        producer.append(record).await.unwrap().await.unwrap();
+        // Only different append times order the changes of different shards.
+        tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+    }
+    run(
+        &client,
+        &["CREATE TABLE t (id BIGINT PRIMARY KEY, n INT) FROM changes WITH (DEAD_LETTER_STREAM = rejected)"],
+    )
+    .await;
+    assert_eq!(read(&client, "t").await.unwrap(), json!([{"id": 1, "n": 11}, {"id": 2, "n": 2}]));
+    let letters =
+        eventually("the dead letter is there", TIMEOUT, async || results(&client, "rejected").await.pop())
+            .await;
+    assert!(json!(letters).to_string().contains("wrong type"), "{letters:?} {}", shown(&client, "t").await);
+    assert!(refusal(&client, "DELETE FROM t WHERE id = 1").await.contains("append the change to changes"));
+    let plan = client.execute_query("EXPLAIN CREATE VIEW v AS SELECT COUNT(*) AS n FROM t").await.unwrap();
+    assert!(plan[0]["explain"].as_str().unwrap().contains(" id."), "{plan:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_query_fills_a_table_and_a_join_reads_it_by_key() {
+    let folder = TempDir::new().unwrap();
+    let server = start(folder.path(), 0);
+    let client = Client::connect(&server.url()).await.unwrap();
+    run(
+        &client,
+        &[
+            "CREATE STREAM orders",
+            "CREATE TABLE counts (customer BIGINT PRIMARY KEY, orders BIGINT)",
+            "CREATE TABLE customers (id BIGINT PRIMARY KEY, name TEXT, since DATE)",
+            "INSERT INTO counts SELECT customer, COUNT(*) AS orders FROM orders GROUP BY customer",
+            "INSERT INTO customers VALUES (1, 'Ann', '2024-01-15'), (2, 'Bo', '2024-01-16'), (3, 'Cy', NULL)",
+            "INSERT INTO orders (customer) VALUES (1), (2), (1)",
+        ],
+    )
+    .await;
+    let counts = json!([{"customer": 1, "orders": 2}, {"customer": 2, "orders": 1}]);
+    eventually("the counts are there", TIMEOUT, async || {
+        (read(&client, "counts").await.unwrap() == counts).then_some(())
+    })
+    .await;
+    let join = "SELECT name, orders FROM customers c LEFT JOIN counts ON id = customer";
+    for (condition, parameters, expected) in [
+        ("id = $1", "[1]", json!([{"name": "Ann", "orders": 2}])),
+        ("id IN (2, 3, 4)", "[]", json!([{"name": "Bo", "orders": 1}, {"name": "Cy", "orders": null}])),
+        ("since = '2024-01-16' AND name IN ('Bo', 'Cy')", "[]", json!([{"name": "Bo", "orders": 1}])),
+        ("id = NULL", "[]", json!([])),
+    ] {
+        assert_eq!(
+            select(&client, &format!("{join} WHERE {condition} ORDER BY name"), parameters).await,
+            expected
+        );
+    }
+    assert_eq!(select(&client, "SELECT COUNT(*) AS n FROM customers, counts", "[]").await, json!([{"n": 6}]));
+}
