@@ -10,10 +10,12 @@ use crate::node::resources::Resources;
 use crate::records::decoder::timestamp;
 use crate::stream::{NewStream, Stream, check_name, check_shard_count};
 use futures::FutureExt as _;
+use hstream_query::internal::Schema;
 use hstreamdb_proto::api as wire;
 use hstreamdb_proto::management::CreateLimitedStreamRequest;
 use hstreamdb_proto::metadata::REPLICATION_CHOSEN;
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::{Code, Request, Response};
@@ -50,6 +52,15 @@ pub(super) async fn create_limited(
     node: &Access,
     request: CreateLimitedStreamRequest,
 ) -> Result<wire::Stream> {
+    create_declared(node, request, None).await
+}
+
+/// Like [`create_limited`], with declared columns.
+pub(super) async fn create_declared(
+    node: &Access,
+    request: CreateLimitedStreamRequest,
+    schema: Option<Arc<Schema>>,
+) -> Result<wire::Stream> {
     let replicas = request.replication_factor.unwrap_or(1);
     check_name(Class::InvalidStreamName, &request.stream_name)?;
     node.stream(Right::Manage, &request.stream_name)?;
@@ -75,7 +86,7 @@ pub(super) async fn create_limited(
             shard_count: request.shard_count,
         };
         let Resources { streams, .. } = node.stream(Right::Manage, &new.name)?;
-        streams.create_limited(new, request.retention_bytes).await.map(|stream| describe(&stream))
+        streams.create_declared(new, request.retention_bytes, schema).await.map(|stream| describe(&stream))
     })
     .await
 }
@@ -83,7 +94,9 @@ pub(super) async fn create_limited(
 pub(super) async fn delete(node: &Access, request: wire::DeleteStreamRequest) -> Result<()> {
     check_name(Class::InvalidStreamName, &request.stream_name)?;
     run_detached(node, move |node| async move {
-        let Resources { streams, subscriptions, .. } = node.stream(Right::Manage, &request.stream_name)?;
+        let Resources { streams, subscriptions, queries, .. } =
+            node.stream(Right::Manage, &request.stream_name)?;
+        queries.check_not_table_stream(node.caller(), &request.stream_name).await?;
         let (node, request) = (&node, &request);
         let is_read = |stream| {
             async move {

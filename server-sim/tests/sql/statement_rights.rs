@@ -84,6 +84,12 @@ fn cases() -> Vec<Case> {
         case(&[], SRC, &["manage:src#"]),
         case(&[SRC], "DROP STREAM src#;", &["manage:src#"]),
         case(&[SRC], "ALTER STREAM src# SET (RETENTION_BYTES = 1000);", &["manage:src#"]),
+        case(&[], "CREATE STREAM src# (a INT);", &["manage:src#"]),
+        case(&[SRC], "ALTER STREAM src# ADD COLUMN a INT;", &["manage:src#"]),
+        case(&[SRC], "DESCRIBE STREAM src#;", &["describe:src#"]),
+        case(&[SRC], "SHOW CREATE STREAM src#;", &["describe:src#"]),
+        case(&[SRC, VIEW], "DROP STREAM src# CASCADE;", &["manage:src#", "manage:out#"]),
+        case(&[SRC, QUERY], "SHOW CREATE QUERY out#;", &["describe:src#", "describe:out#"]),
         case(&[SRC], "SHOW STREAMS;", &["describe:src#"]),
         case(&[SRC], "INSERT INTO src# (a) VALUES (1);", &["write:src#"]),
         case(&[SRC], "SELECT * FROM src# EMIT CHANGES;", &["read:src#"]),
@@ -131,6 +137,7 @@ fn cases() -> Vec<Case> {
             &["write:crm#_*", "manage:crm#_*"],
         ),
         case(&[SRC, SINK], "SHOW CONNECTORS;", OF_SINK),
+        case(&[SRC, SINK], "SHOW CREATE CONNECTOR out#;", OF_SINK),
         case(&[SRC, SINK], "PAUSE CONNECTOR out#;", OF_SINK),
         case(&[SRC, SINK, "PAUSE CONNECTOR out#;"], "RESUME CONNECTOR out#;", OF_SINK),
         case(&[SRC, SINK], "DROP CONNECTOR out#;", OF_SINK),
@@ -204,7 +211,7 @@ async fn is_served(client: &Client, sql: &str, scene: usize) -> bool {
         false => client.execute_query(sql).await,
     };
     match outcome {
-        Ok(rows) if sql.starts_with("SHOW") => {
+        Ok(rows) if sql.starts_with("SHOW") && !sql.starts_with("SHOW CREATE") => {
             let name = if sql == "SHOW STREAMS;" { "src" } else { "out" };
             Value::from(rows).to_string().contains(&format!("\"{name}{scene}\""))
         }

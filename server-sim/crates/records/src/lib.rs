@@ -8,13 +8,14 @@
 //! | `decoder` | decompresses and splits a stored batch |
 //! | `content` | classifies a payload as a JSON object, text or binary data |
 //! | `labels` | replaces the type labels in JSON text with plain values |
-//! | `schema` | the declared columns of a stream, a table or a view |
+//! | `schema`, `column_change` | the declared columns of a stream, a table or a view; their changes |
 //! | `dead_letter` | adds the attributes of dead-letter records |
 //! | `cursor`, `tailer` | read one shard, or all shards of a stream |
 //! | `received` | converts a stored batch to the form that clients receive |
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+mod column_change;
 pub mod content;
 pub mod cursor;
 pub mod dead_letter;
@@ -33,7 +34,8 @@ pub use deprecated::*;
 /// Items for the server's other crates. They are not part of the API, and can change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::schema::{Schema, SchemaColumn, SchemaKind};
+    pub use crate::column_change::{ColumnChange, ColumnEdit, changed_schema};
+    pub use crate::schema::{Schema, SchemaColumn, SchemaKind, quoted_name};
 }
 
 /// Maximum size of a response. Upstream clients reject messages of 4 MiB, and framing needs some headroom.

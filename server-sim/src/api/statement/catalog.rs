@@ -1,13 +1,15 @@
 //! `SHOW` and `DESCRIBE`.
 
+use super::columns::columns_json;
 use super::fields;
 use crate::api::query::{self, queries};
 use crate::api::query_progress::{live_queries, live_query};
 use crate::api::{connector, stream, view};
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
-use crate::query::{Definition, QueryDetails};
-use hstream_query::engine::Kind;
+use crate::query::{Definition, QueryDetails, invalid_sql};
+use hstream_query::engine::{Context, Kind, Query};
+use hstream_query::internal::SchemaKind;
 use hstreamdb_proto::api::{self as wire, TaskStatusPb};
 use serde_json::{Value, json};
 
@@ -45,6 +47,10 @@ pub(super) async fn describe(node: &Access, kind: Option<Kind>, name: &str) -> R
     if let Some(kind) = kind {
         return describe_kind(node, kind, name).await;
     }
+    // The stream of a table's changes has the name of the table.
+    if node.can_see(name) && queries(node)?.table_with_stream(name).await?.is_some() {
+        return describe_kind(node, Kind::View, name).await;
+    }
     let mut refusal = None;
     for kind in [Kind::Stream, Kind::View, Kind::Query, Kind::Connector] {
         match describe_kind(node, kind, name).await {
@@ -63,7 +69,21 @@ async fn describe_kind(node: &Access, kind: Kind, name: &str) -> Result<Value> {
             let found = stream::get(node, wire::GetStreamRequest { name: name.to_owned() }).await?.stream;
             let mut description =
                 json!({"kind": "stream", "name": name, "settings": found.as_ref().map(stream_json)});
-            if let Some(sample) = fields::sample(node, name).await? {
+            let schema = node.as_server().streams.current_schema(name).await?;
+            let schema = schema.filter(|schema| schema.kind == SchemaKind::Stream);
+            if schema.is_some() {
+                description["declaredColumns"] = columns_json(schema.as_deref());
+            }
+            if let Some(sample) = fields::sample(node, name, schema.as_ref()).await? {
+                if let Some(warning) = sample.misfit_warning() {
+                    description["warning"] = warning.into();
+                }
+                if schema.is_none()
+                    && let Some(proposal) = sample.proposal(name)
+                    && queries(node)?.table_with_stream(name).await?.is_none()
+                {
+                    description["proposedDeclaration"] = proposal.into();
+                }
                 description["fields"] = json!(sample.fields.into_values().collect::<Vec<_>>());
                 description["sampledRecords"] = sample.records.into();
             }
@@ -71,13 +91,15 @@ async fn describe_kind(node: &Access, kind: Kind, name: &str) -> Result<Value> {
         }
         Kind::View => {
             let shown = node.visible_query(&queries(node)?.view(name).await?.id).await?;
-            let settings = view_json(&shown);
-            json!({"kind": "view", "name": name, "settings": settings, "columns": columns(node, &shown.definition)?})
+            let mut description = describe_query(node, &shown.definition, "view", name)?;
+            description["settings"] = view_json(&shown);
+            description
         }
         Kind::Query => {
             let shown = live_query(node, name).await?;
-            let settings = query::to_json(&shown);
-            json!({"kind": "query", "name": name, "settings": settings, "columns": columns(node, &shown.definition)?})
+            let mut description = describe_query(node, &shown.definition, "query", name)?;
+            description["settings"] = query::to_json(&shown);
+            description
         }
         Kind::Connector => {
             let found = connector::get(node, wire::GetConnectorRequest { name: name.to_owned() }).await?;
@@ -87,9 +109,31 @@ async fn describe_kind(node: &Access, kind: Kind, name: &str) -> Result<Value> {
     Ok(json!({"description": description}))
 }
 
-fn columns(node: &Access, definition: &Definition) -> Result<Value> {
-    let columns = queries(node)?.columns_of(definition)?.into_iter();
-    Ok(columns.map(|(name, expression)| json!({"name": name, "expression": expression})).collect())
+/// Describes the result of a `SELECT`. It lists no columns unless all sources are declared, and visible to the caller.
+pub(super) fn describe_select(node: &Access, query: &Query, context: &Context) -> Result<Value> {
+    let schema = queries(node)?
+        .context()
+        .engine()?
+        .result_schema(query, context)
+        .map_err(|error| invalid_sql(&error))?;
+    let columns = columns_json(schema.as_ref().filter(|schema| schema.is_declared()));
+    Ok(json!({"description": {"kind": "select", "columns": columns}}))
+}
+
+fn describe_query(node: &Access, definition: &Definition, kind: &str, name: &str) -> Result<Value> {
+    let queries = queries(node)?;
+    let columns = queries.columns_of(definition)?.into_iter();
+    let columns: Value =
+        columns.map(|(name, expression)| json!({"name": name, "expression": expression})).collect();
+    let mut description = json!({"kind": kind, "name": name, "columns": columns});
+    let schema = queries.schema_of(definition)?.filter(|schema| schema.is_declared());
+    if schema.is_some() {
+        description["declaredColumns"] = columns_json(schema.as_deref());
+    }
+    if let Some(table) = schema.filter(|schema| schema.kind == SchemaKind::Table) {
+        (description["isTable"], description["primaryKey"]) = (true.into(), json!(table.primary_key));
+    }
+    Ok(description)
 }
 
 pub(super) fn is_missing(error: &ServerError) -> bool {
@@ -111,7 +155,7 @@ pub(super) fn stream_json(stream: &wire::Stream) -> Value {
 fn view_json(shown: &QueryDetails) -> Value {
     let view = view::to_wire(shown);
     let status = TaskStatusPb::try_from(view.status).unwrap_or(TaskStatusPb::TaskUnknown);
-    json!({
+    let mut settings = json!({
         "viewId": view.view_id,
         "status": status.as_str_name(),
         "createdTime": view.created_time.to_string(),
@@ -119,7 +163,11 @@ fn view_json(shown: &QueryDetails) -> Value {
         "schema": view.schema,
         "queryName": view.query_name,
         "dialect": shown.definition.dialect().0,
-    })
+    });
+    if shown.definition.is_table() {
+        settings["isTable"] = true.into();
+    }
+    settings
 }
 
 fn connector_json(connector: &wire::Connector) -> Value {

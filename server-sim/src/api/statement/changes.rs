@@ -2,6 +2,7 @@
 
 use crate::api::audit::Change;
 use hstream_query::engine::{Command, Kind, Statement};
+use hstream_query::internal::CatalogCommand;
 
 /// Describes a statement with the text `sql`, or returns `None` if it only reads or appends.
 pub(super) fn change(command: &Command, sql: &str) -> Option<Change> {
@@ -11,9 +12,22 @@ pub(super) fn change(command: &Command, sql: &str) -> Option<Change> {
         Command::CreateLimitedStream { name, .. } => {
             Some(Change::new("create_stream", name).with("sql", sql))
         }
+        Command::AlterTable { name, .. } => Some(Change::new("alter_table", name).with("sql", sql)),
+        Command::Catalog(command) => of_catalog(command).map(|change| change.with("sql", sql)),
         Command::InsertRows { .. } | Command::Describe(..) | Command::ShowFunctions => None,
         _ => Some(Change::new("sql", "")),
     }
+}
+
+/// `CASCADE` also logs each statement that drops a dependent.
+fn of_catalog(command: &CatalogCommand) -> Option<Change> {
+    Some(match command {
+        CatalogCommand::CreateDeclaredStream { name, .. } => Change::new("create_stream", name),
+        CatalogCommand::AlterColumns(name, _) => Change::new("alter_stream", name),
+        CatalogCommand::DropCascade { kind: Kind::Stream, name, .. } => Change::new("delete_stream", name),
+        CatalogCommand::DropCascade { name, .. } => Change::new("delete_view", name),
+        CatalogCommand::DescribeSelect(_) | CatalogCommand::ShowCreate(..) => return None,
+    })
 }
 
 fn of_statement(statement: &Statement, sql: &str) -> Option<Change> {

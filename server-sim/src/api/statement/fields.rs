@@ -1,5 +1,7 @@
-//! Infers the fields of a stream from a sample of its newest records.
+//! Infers the fields of a stream from a sample of its newest records, and checks them against its declared columns.
 
+use super::proposal::{self, Inferred};
+use crate::api::query::queries;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
@@ -7,10 +9,13 @@ use crate::node::shard_tail::{largest, newest};
 use crate::records::content::Content;
 use crate::records::decoder::Unpacked;
 use crate::store::StoredBatch;
+use hstream_query::Engine;
+use hstream_query::internal::Schema;
 use hstreamdb_proto::label::SqlValue;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use tonic::Code;
 
 /// Maximum records in a sample.
@@ -30,6 +35,10 @@ pub(super) struct Sample {
     /// The number of records, including those that are not JSON objects.
     pub records: usize,
     pub fields: BTreeMap<String, Field>,
+    /// The declared columns, and the engine that checks records against them.
+    declaration: Option<(Arc<Schema>, Arc<dyn Engine>)>,
+    /// The number of records that do not fit them, and the reason for one.
+    misfits: Option<(usize, String)>,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -38,10 +47,16 @@ pub(super) struct Field {
     types: BTreeSet<&'static str>,
     /// The number of records that have the field.
     records: usize,
+    #[serde(skip)]
+    inferred: Inferred,
 }
 
 /// Samples a stream. Returns `None` if the caller may not read it.
-pub(super) async fn sample(node: &Access, name: &str) -> Result<Option<Sample>> {
+pub(super) async fn sample(
+    node: &Access,
+    name: &str,
+    schema: Option<&Arc<Schema>>,
+) -> Result<Option<Sample>> {
     let Ok(resources) = node.stream(Right::Read, name) else { return Ok(None) };
     let stream =
         resources.streams.find(name).await?.ok_or_else(|| ServerError::new(Class::StreamNotFound, name))?;
@@ -53,7 +68,9 @@ pub(super) async fn sample(node: &Access, name: &str) -> Result<Option<Sample>> 
     );
     shards.truncate(MAX_SHARDS);
     let per_shard = MAX_RECORDS / shards.len().max(1);
-    let mut sample = Sample::default();
+    let engine = queries(node)?.context().engine()?;
+    let mut sample =
+        Sample { declaration: schema.map(|schema| (schema.clone(), engine.clone())), ..Sample::default() };
     for shard in shards {
         let batches = newest(log, shard, per_shard as u64, MAX_SHARD_BYTES).await?;
         let charge = node.responses.reserve(largest(&batches)).await;
@@ -69,12 +86,35 @@ pub(super) async fn sample(node: &Access, name: &str) -> Result<Option<Sample>> 
 }
 
 impl Sample {
+    /// Returns the statement that declares the sampled fields.
+    pub(super) fn proposal(&self, stream: &str) -> Option<String> {
+        let fields: Vec<_> =
+            self.fields.values().map(|field| (field.name.as_str(), field.inferred)).collect();
+        proposal::declaration(stream, &fields).filter(|_| fields.len() < MAX_FIELDS)
+    }
+
+    /// Describes the records that do not fit the declared columns.
+    pub(super) fn misfit_warning(&self) -> Option<String> {
+        let (count, why) = self.misfits.as_ref()?;
+        Some(format!(
+            "{count} of the {} newest records do not fit the declaration, and statements that read such a value leave its row out; \
+             for example, {why}",
+            self.records
+        ))
+    }
+
     /// Adds the last `count` records. Damaged batches are skipped.
     fn add_newest(&mut self, batches: &[StoredBatch], count: usize) {
         let end = self.records + count;
         for unpacked in batches.iter().rev().filter_map(|batch| Unpacked::open(batch).ok()) {
             for record in unpacked.records().iter().rev().take(end - self.records) {
                 self.records += 1;
+                if let Some((schema, engine)) =
+                    self.declaration.as_ref().filter(|_| record.len() <= MAX_RECORD_BYTES)
+                    && let Err(why) = engine.check_record(schema, record)
+                {
+                    self.misfits.get_or_insert((0, why)).0 += 1;
+                }
                 object_of(record)
                     .into_iter()
                     .flatten()
@@ -92,7 +132,9 @@ impl Sample {
                 .fields
                 .entry(name)
                 .or_insert_with_key(|name| Field { name: name.clone(), ..Field::default() });
-            field.types.insert(SqlValue::from_json(value).type_name());
+            let value = SqlValue::from_json(value);
+            field.types.insert(value.type_name());
+            field.inferred.add(&value);
             field.records += 1;
         }
     }

@@ -2,11 +2,15 @@
 //!
 //! As on upstream servers, each result row has one field, whose name identifies the content.
 
+mod cascade;
 mod catalog;
 mod changes;
+mod columns;
 mod create_stream;
 mod fields;
 mod insert;
+mod proposal;
+mod show_create;
 
 use super::audit::Entry;
 use super::encoded_rows::{EncodedRows, decoded};
@@ -15,15 +19,17 @@ use super::peer::{Peer, forward_as_client};
 use super::query::{create_named, queries};
 use super::select::{ReadOrigin, Selection, Streams, whole_result};
 use super::structure::structure;
-use super::{connector, management, placement, query, stream, view};
+use super::{connector, management, placement, query, stream};
 use crate::cluster::ownership::Kind as Owned;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
-use crate::query::{NewQuery, SqlText};
+use crate::query::{NewQuery, SqlText, TableChange};
 use bytes::Bytes;
 use catalog::is_missing;
 use create_stream::create_stream;
+use futures::future::BoxFuture;
 use hstream_query::engine::{Command, Context, Kind, Statement};
+use hstream_query::internal::CatalogCommand;
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
 use hstreamdb_proto::extension::ExecuteWithParametersRequest;
@@ -49,7 +55,8 @@ pub(super) async fn execute_encoded(
 ) -> Result<Response<EncodedRows>, Status> {
     let sql = &request.get_ref().stmt_text;
     let text = SqlText::new(sql, default_dialect(node, request.metadata()));
-    let (command, context) = queries(node).and_then(|queries| queries.parse_text(text)).map_err(status)?;
+    let (command, context) =
+        queries(node).map_err(status)?.parse_text(node.caller(), text).await.map_err(status)?;
     let entry = Entry::begin(node, changes::change(&command, sql)).requested_with(request.metadata());
     entry.end(execute_parsed(node, request, command, context).await)
 }
@@ -61,7 +68,8 @@ pub(super) async fn execute_with_parameters(
     let default_dialect = default_dialect(node, request.metadata());
     let ExecuteWithParametersRequest { sql, parameters } = request.into_inner();
     let text = SqlText { parameters: &parameters, ..SqlText::new(&sql, default_dialect) };
-    let (command, context) = queries(node).and_then(|queries| queries.parse_text(text)).map_err(status)?;
+    let (command, context) =
+        queries(node).map_err(status)?.parse_text(node.caller(), text).await.map_err(status)?;
     if !runs_with_parameters(&command) {
         let text = "only INSERT … VALUES and EXPLAIN take parameters in this call; run a SELECT with select or query";
         return Err(status(ServerError::new(Class::InvalidSqlStatement, text)));
@@ -76,7 +84,9 @@ pub(super) async fn execute_with_parameters(
 pub(crate) fn runs_with_parameters(command: &Command) -> bool {
     matches!(
         command,
-        Command::Statement(Statement::Insert { .. } | Statement::Explain(_)) | Command::InsertRows { .. }
+        Command::Statement(Statement::Insert { .. } | Statement::Explain(_))
+            | Command::InsertRows { .. }
+            | Command::Catalog(CatalogCommand::DescribeSelect(_))
     )
 }
 
@@ -94,7 +104,9 @@ async fn execute_parsed(
             return whole_result(node, &call, opened, in_view_row).await;
         }
         // The general error for an expired deadline says that a change may have been applied.
-        Command::Statement(Statement::Show(_)) | Command::Describe(..) => {
+        Command::Statement(Statement::Show(_))
+        | Command::Describe(..)
+        | Command::Catalog(CatalogCommand::ShowCreate(..)) => {
             let late =
                 || ServerError::new(Class::ServerNotAvailable, "the store did not answer in time; try again");
             timeout_at(call.deadline, run(node, command, sql, &context))
@@ -169,7 +181,14 @@ fn in_view_row(row: Bytes) -> Bytes {
 
 /// Returns the peer that owns the statement's target, or `None` if this node runs the statement.
 async fn elsewhere(node: &Access, command: &Command, text: SqlText<'_>) -> Result<Option<Peer>> {
-    let Command::Statement(statement) = command else { return Ok(None) };
+    let statement = match command {
+        Command::Statement(statement) => statement,
+        // The owner of a table alters it, as it drops it.
+        Command::AlterTable { name, .. } => {
+            &Statement::Drop { kind: Kind::View, name: name.clone(), if_exists: false }
+        }
+        _ => return Ok(None),
+    };
     let (kind, id) = match statement {
         Statement::Drop { kind: Kind::Query, name, .. }
         | Statement::Terminate(name)
@@ -180,10 +199,12 @@ async fn elsewhere(node: &Access, command: &Command, text: SqlText<'_>) -> Resul
         | Statement::Pause(Kind::Connector, name)
         | Statement::Resume(Kind::Connector, name) => (Owned::Connector, name.clone()),
         Statement::CreateStreamAs { or_replace: true, .. }
-        | Statement::CreateView { or_replace: true, .. } => match queries(node)?.replaced_by(text) {
-            Some(id) => (Owned::Query, id),
-            None => return Ok(None),
-        },
+        | Statement::CreateView { or_replace: true, .. } => {
+            match queries(node)?.replaced_by(node.caller(), text) {
+                Some(id) => (Owned::Query, id),
+                None => return Ok(None),
+            }
+        }
         Statement::Drop { kind: Kind::View, name, .. } => match queries(node)?.view(name).await {
             // This node reports a missing view itself.
             Err(error) if error.class() == Some(Class::ViewNotFound) => return Ok(None),
@@ -193,7 +214,7 @@ async fn elsewhere(node: &Access, command: &Command, text: SqlText<'_>) -> Resul
     };
     let owner = placement::owner(node, kind, &id).await?;
     if owner != node.me() {
-        queries(node)?.check_forwarding(owner, text)?;
+        queries(node)?.check_forwarding(node.caller(), owner, text)?;
     }
     Ok(Peer::find(node, owner, "serves it").filter(|_| owner != node.me()))
 }
@@ -211,14 +232,38 @@ pub(crate) async fn run(
     let rows = match command {
         Command::Statement(statement) => run_statement(node, statement, text, context).await,
         Command::IfNotExists(Statement::CreateStream { name, options }) => {
-            create_stream(node, name, &options, None, true).await
+            create_stream(node, name, &options, None, None, true).await
         }
         Command::CreateLimitedStream { name, options, retention_bytes, if_not_exists } => {
-            create_stream(node, name, &options, Some(retention_bytes), if_not_exists).await
+            create_stream(node, name, &options, Some(retention_bytes), None, if_not_exists).await
+        }
+        Command::Catalog(CatalogCommand::CreateDeclaredStream {
+            name,
+            schema,
+            options,
+            retention_bytes,
+            if_not_exists,
+        }) => create_stream(node, name, &options, retention_bytes, Some(schema), if_not_exists).await,
+        Command::Catalog(CatalogCommand::AlterColumns(name, changes)) => {
+            columns::alter_columns(node, &name, &changes).await
+        }
+        Command::Catalog(CatalogCommand::DescribeSelect(query)) => {
+            catalog::describe_select(node, &query, context).map(|row| vec![row])
+        }
+        Command::Catalog(CatalogCommand::ShowCreate(kind, name)) => {
+            show_create::show_create(node, kind, &name).await
+        }
+        Command::Catalog(CatalogCommand::DropCascade { kind, name, if_exists }) => {
+            return cascade::drop_cascade(node, (kind, &name), if_exists, &text, execute_step).await;
         }
         Command::IfNotExists(statement) => create_if_missing(node, statement, text, context).await,
         Command::InsertRows { stream, records } => insert::insert(node, &stream, &records).await,
         Command::Describe(kind, name) => catalog::describe(node, kind, &name).await.map(|row| vec![row]),
+        Command::AlterTable { name, statement, previous, dropped } => {
+            let row = json!({"altered_table": name});
+            let altered = super::table::alter(node, TableChange { name, statement, previous, dropped }).await;
+            altered.map(|warnings| with_warnings(row, warnings))
+        }
         Command::ShowFunctions => catalog::functions(node).map(|row| vec![row]),
         Command::AlterStream { name, duration_secs, retention_bytes } => {
             alter_stream(
@@ -234,6 +279,13 @@ pub(crate) async fn run(
         _ => Err(unsupported()),
     };
     rows.map_err(status)
+}
+
+/// Runs one step of `DROP … CASCADE` like a statement of the client.
+fn execute_step(node: &Access, stmt_text: String) -> BoxFuture<'_, Result<(), Status>> {
+    Box::pin(
+        async move { execute_encoded(node, Request::new(wire::CommandQuery { stmt_text })).await.map(drop) },
+    )
 }
 
 async fn create_if_missing(
@@ -282,7 +334,9 @@ async fn run_statement(
 ) -> Result<Vec<Value>> {
     let done = |outcome: Result<()>| outcome.map(|()| Vec::new());
     match statement {
-        Statement::CreateStream { name, options } => create_stream(node, name, &options, None, false).await,
+        Statement::CreateStream { name, options } => {
+            create_stream(node, name, &options, None, None, false).await
+        }
         Statement::CreateStreamAs { name, .. } | Statement::InsertSelect { stream: name, .. } => {
             create_query(node, SqlText::parsed_as(&text, context), name, "stream_query_id").await
         }
@@ -291,10 +345,12 @@ async fn run_statement(
         }
         Statement::Insert { stream, record } => insert::insert(node, &stream, &[record]).await,
         Statement::Show(kind) => Ok(vec![catalog::show(node, kind).await?]),
-        Statement::Drop { kind, name, if_exists } => done(match drop_resource(node, kind, name).await {
-            Err(error) if if_exists && is_missing(&error) => Ok(()),
-            dropped => dropped,
-        }),
+        Statement::Drop { kind, name, if_exists } => {
+            done(match drop_resource(node, kind, name, &text).await {
+                Err(error) if if_exists && is_missing(&error) => Ok(()),
+                dropped => dropped,
+            })
+        }
         Statement::Terminate(id) => {
             query::terminate(node, wire::TerminateQueryRequest { query_id: id.clone() }).await?;
             Ok(vec![json!({"terminated": [id]})])
@@ -308,7 +364,8 @@ async fn run_statement(
         Statement::Pause(_, id) => done(query::pause(node, wire::PauseQueryRequest { id }).await),
         Statement::Resume(_, id) => done(query::resume(node, wire::ResumeQueryRequest { id }).await),
         Statement::Explain(query) => {
-            Ok(vec![json!({"explain": queries(node)?.explain(node.caller(), &query, context).await?})])
+            let (plan, warnings) = queries(node)?.explain(node.caller(), &text, &query, context).await?;
+            Ok(with_warnings(json!({"explain": plan}), warnings))
         }
         Statement::Select { emits: true, .. } => {
             let text =
@@ -319,17 +376,20 @@ async fn run_statement(
     }
 }
 
-/// Creates a query that is named after its result. A second row warns if a replaced query has lost its groups.
+/// Creates a query that is named after its result. Further rows have its warnings.
 async fn create_query(node: &Access, sql: SqlText<'_>, result: String, label: &str) -> Result<Vec<Value>> {
     let (sql, default_dialect) = (sql.text.to_owned(), sql.default_dialect);
     let new =
         NewQuery { id: result, sql, namespace: String::new(), parameters: String::new(), default_dialect };
     let created = create_named(node, new).await?.definition;
-    let warning = created.notice.as_ref().map(|notice| json!({"warning": notice}));
-    Ok([json!({label: created.id})].into_iter().chain(warning).collect())
+    Ok(with_warnings(json!({label: created.id}), queries(node)?.advice(&created).await))
 }
 
-async fn drop_resource(node: &Access, kind: Kind, name: String) -> Result<()> {
+fn with_warnings(row: Value, warnings: Vec<String>) -> Vec<Value> {
+    [row].into_iter().chain(warnings.into_iter().map(|warning| json!({"warning": warning}))).collect()
+}
+
+async fn drop_resource(node: &Access, kind: Kind, name: String, text: &str) -> Result<()> {
     match kind {
         Kind::Stream => {
             let (ignore_non_exist, force) = (false, false);
@@ -337,10 +397,7 @@ async fn drop_resource(node: &Access, kind: Kind, name: String) -> Result<()> {
                 .await
         }
         Kind::Query => query::delete(node, wire::DeleteQueryRequest { id: name }).await,
-        Kind::View => {
-            let id = queries(node)?.view(&name).await?.id.clone();
-            view::delete_here(node, id, true).await
-        }
+        Kind::View => super::table::drop_view(node, &name, text).await,
         Kind::Connector => connector::delete(node, wire::DeleteConnectorRequest { name }).await,
     }
 }

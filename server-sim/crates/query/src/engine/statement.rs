@@ -1,6 +1,8 @@
 //! Parsed statements.
 
 use super::step::Output;
+use hstream_records::internal::{ColumnChange, Schema};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A `SELECT` over streams.
@@ -146,6 +148,55 @@ pub enum Command {
         /// Whether to leave an existing stream unchanged instead of failing.
         if_not_exists: bool,
     },
+    /// Internal. `ALTER TABLE`, which replaces the definition of a table and keeps its rows.
+    #[doc(hidden)]
+    AlterTable {
+        /// Name of the table.
+        name: String,
+        /// The new `CREATE TABLE` statement.
+        statement: String,
+        /// The statement that the new one is derived from.
+        previous: String,
+        /// The dropped columns.
+        dropped: Vec<String>,
+    },
+    /// Internal. A further statement that changes or reads only the catalog.
+    #[doc(hidden)]
+    Catalog(CatalogCommand),
+}
+
+/// A statement that changes or reads only the catalog.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq)]
+pub enum CatalogCommand {
+    /// `CREATE STREAM [IF NOT EXISTS] name (columns) WITH (…)`.
+    CreateDeclaredStream {
+        /// Name of the stream.
+        name: String,
+        /// The columns.
+        schema: Arc<Schema>,
+        /// The `WITH` options.
+        options: Options,
+        /// `RETENTION_BYTES`; 0 is unlimited.
+        retention_bytes: Option<u64>,
+        /// Whether to leave an existing stream unchanged instead of failing.
+        if_not_exists: bool,
+    },
+    /// `ALTER STREAM name ADD COLUMN …` and the like, with the changes in order.
+    AlterColumns(String, Vec<ColumnChange>),
+    /// `DESCRIBE SELECT …`.
+    DescribeSelect(Query),
+    /// `SHOW CREATE VIEW name` and the like. A table is a view.
+    ShowCreate(Kind, String),
+    /// `DROP STREAM name CASCADE` or `DROP VIEW name CASCADE`.
+    DropCascade {
+        /// The kind of resource.
+        kind: Kind,
+        /// Name of the resource.
+        name: String,
+        /// Whether to succeed if the resource does not exist.
+        if_exists: bool,
+    },
 }
 
 /// The kind of resource that a statement refers to.
@@ -166,7 +217,7 @@ pub enum Kind {
 pub struct Options {
     /// `REPLICATE`: the stream's replication factor.
     pub replicate: Option<u32>,
-    /// `DURATION`: the stream's retention period.
+    /// `DURATION`: the stream's retention period. Zero is unlimited.
     pub duration: Option<Duration>,
     /// `SHARDS`: the stream's shard count.
     pub shards: Option<u32>,

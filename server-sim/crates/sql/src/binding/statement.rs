@@ -3,23 +3,29 @@
 use super::options::{Configurable, is_size_limit};
 use super::purpose::Purpose;
 use super::scope::Binder;
-use crate::logical::query::VIEW_NEEDS_GROUPS;
-use crate::syntax::ast::{self, Create, Located, Setting};
+use crate::logical::query::{Blocks, VIEW_NEEDS_GROUPS};
+use crate::syntax::ast::{Select, Setting};
+use crate::syntax::statement_ast::{self as ast, Create};
 use crate::values::Value;
-use crate::values::record;
-use hstream_query::engine::{Command, Kind, Options, Output, Query, SqlError, Statement};
+use hstream_query::engine::{Command, Kind, Options, SqlError, Statement};
+use hstream_query::internal::{CatalogCommand, SchemaKind};
 use sqlparser::ast::Expr;
+use std::sync::Arc;
+use std::time::Duration;
 
 impl Binder<'_> {
     pub(super) fn statement(&mut self, statement: ast::Statement) -> Result<Command, SqlError> {
         let statement = match statement {
             ast::Statement::Plain(command) => return Ok(command),
             ast::Statement::AlterStream(name, settings) => return self.alter_stream(name, &settings),
-            ast::Statement::Create(create)
-                if create.select.is_none() && create.options.iter().any(is_size_limit) =>
-            {
-                return self.create_limited(create);
+            ast::Statement::AlterColumns(name, actions) => {
+                let changes = actions.into_iter().map(|action| self.column_change(action));
+                return Ok(Command::Catalog(CatalogCommand::AlterColumns(
+                    name,
+                    changes.collect::<Result<_, _>>()?,
+                )));
             }
+            ast::Statement::Create(create) if create.select.is_none() => return self.create_stream(create),
             ast::Statement::Create(create) if create.if_not_exists => {
                 return self.create(create).map(Command::IfNotExists);
             }
@@ -37,6 +43,11 @@ impl Binder<'_> {
                     );
                 }
                 Statement::Select { query: plan.root.select.query, emits, options }
+            }
+            ast::Statement::DescribeSelect(select) => {
+                let (plan, _) =
+                    self.query(&select, if select.emit.is_some() { Purpose::Stream } else { Purpose::Read })?;
+                return Ok(Command::Catalog(CatalogCommand::DescribeSelect(plan.root.select.query)));
             }
             ast::Statement::Explain(at, subject) => match (self.statement(*subject)?, self.is_standard()) {
                 (Command::Statement(Statement::InsertSelect { query, .. }), true) => {
@@ -57,17 +68,12 @@ impl Binder<'_> {
                 }
             }
             ast::Statement::InsertSelect { stream, select } => {
-                let (query, options) = self.stored_query(*select, Purpose::Stream)?;
-                Statement::InsertSelect { stream, query, options }
+                let at = select.tokens.start;
+                let (plan, options) = self.stored_query(*select, Purpose::Stream)?;
+                self.check_results(at, &stream, &plan)?;
+                Statement::InsertSelect { stream, query: plan.root.select.query, options }
             }
-            ast::Statement::InsertRows { stream, columns, rows } => {
-                let records = rows.iter().map(|(at, values)| self.row(*at, &columns, values));
-                return Ok(insert(stream, records.collect::<Result<_, _>>()?));
-            }
-            ast::Statement::InsertRecords { stream, records } => {
-                let records = records.iter().map(|value| self.record(value));
-                return Ok(insert(stream, records.collect::<Result<_, _>>()?));
-            }
+            ast::Statement::Insert(insert) => return self.insert(insert),
         };
         Ok(Command::Statement(statement))
     }
@@ -85,21 +91,40 @@ impl Binder<'_> {
         self.error(at, "EXPLAIN is for queries: SELECT …, CREATE STREAM … AS …, CREATE VIEW …")
     }
 
-    /// Binds a `CREATE STREAM` that has `RETENTION_BYTES` and no query.
-    fn create_limited(&mut self, mut create: Create) -> Result<Command, SqlError> {
-        let limits: Vec<Setting> = create.options.extract_if(.., |setting| is_size_limit(setting)).collect();
-        let (_, retention_bytes) = self.limits(&limits)?;
-        let (retention_bytes, if_not_exists) = (retention_bytes.unwrap_or(0), create.if_not_exists);
-        Ok(match self.create(create)? {
-            Statement::CreateStream { name, options } => {
+    /// Binds a `CREATE STREAM` without a query.
+    fn create_stream(&mut self, mut create: Create) -> Result<Command, SqlError> {
+        let (columns, if_not_exists) = (create.columns.take(), create.if_not_exists);
+        let schema = columns.map(|columns| self.declaration(&columns, SchemaKind::Stream)).transpose()?;
+        let is_limit = |setting: &mut Setting| {
+            is_size_limit(setting) || (self.is_standard() && is_unlimited_time(setting))
+        };
+        let limits: Vec<Setting> = create.options.extract_if(.., is_limit).collect();
+        let (unlimited_time, retention_bytes) = self.limits(&limits)?;
+        let (name, mut options) = match self.create(create)? {
+            Statement::CreateStream { name, options } => (name, options),
+            other => return Ok(Command::Statement(other)),
+        };
+        if unlimited_time.is_some() && options.duration.replace(Duration::ZERO).is_some() {
+            return Err(self.error(limits.first().map_or(0, |limit| limit.at), "DURATION is given twice"));
+        }
+        Ok(match (schema.map(Arc::new), retention_bytes) {
+            (Some(schema), _) => Command::Catalog(CatalogCommand::CreateDeclaredStream {
+                name,
+                schema,
+                options,
+                retention_bytes,
+                if_not_exists,
+            }),
+            (None, Some(retention_bytes)) => {
                 Command::CreateLimitedStream { name, options, retention_bytes, if_not_exists }
             }
-            other => Command::Statement(other),
+            (None, None) if if_not_exists => Command::IfNotExists(Statement::CreateStream { name, options }),
+            (None, None) => Command::Statement(Statement::CreateStream { name, options }),
         })
     }
 
     fn create(&mut self, create: Create) -> Result<Statement, SqlError> {
-        let Create { kind, name, or_replace, options: settings, select, .. } = create;
+        let Create { kind, name, or_replace, options: settings, select, renamed_text, .. } = create;
         // The query's text starts at SELECT, so it cannot depend on anything before it.
         let is_for_query = |setting: &&Setting| {
             ["GRACE", "KEEP", "TTL", "IDLE_TIMEOUT", "TIME_ZONE", "OFFSET", "CHANGE_COLUMN"]
@@ -130,8 +155,10 @@ impl Binder<'_> {
         };
         select.options.splice(..0, settings);
         let at = select.tokens.start;
-        let (query, options) =
+        let (plan, options) =
             self.stored_query(*select, if kind == Kind::View { Purpose::View } else { Purpose::Stream })?;
+        let mut query = plan.root.select.query;
+        query.text = renamed_text.unwrap_or(query.text);
         match kind {
             // In the standard dialect, the planner decides this, because it knows which sources are views.
             Kind::View if !query.is_grouped && !self.is_standard() => Err(self.error(at, VIEW_NEEDS_GROUPS)),
@@ -141,12 +168,12 @@ impl Binder<'_> {
     }
 
     /// Binds a query that runs until it is terminated.
-    fn stored_query(&mut self, select: ast::Select, purpose: Purpose) -> Result<(Query, Options), SqlError> {
+    fn stored_query(&mut self, select: Select, purpose: Purpose) -> Result<(Blocks, Options), SqlError> {
         if let (Some(limit), Purpose::Stream) = (&select.limit, purpose) {
             let message = "LIMIT is not supported in a query that writes to a stream: use it in a push query or a view read";
             return Err(self.error(limit.tokens.start, message));
         }
-        self.query(&select, purpose).map(|(plan, options)| (plan.root.select.query, options))
+        self.query(&select, purpose)
     }
 
     /// The configuration of a connector as a JSON object.
@@ -162,50 +189,10 @@ impl Binder<'_> {
         }
         Ok(Value::object(fields).to_text().into_owned())
     }
-
-    /// A value of `INSERT`. A time without a zone is stored as a producer stores it.
-    fn stored(&mut self, value: &Located) -> Result<Value<'static>, SqlError> {
-        let evaluated = self.evaluated(value)?;
-        Ok(self.wall_clock(&value.expr).cloned().unwrap_or(evaluated))
-    }
-
-    /// `CAST ('…' AS JSONB)` or `CAST ('…' AS BYTEA)`
-    fn record(&mut self, value: &Located) -> Result<Output, SqlError> {
-        let at = value.tokens.start;
-        let evaluated = if matches!(value.expr, Expr::Tuple(_)) { Value::Null } else { self.stored(value)? };
-        match evaluated {
-            Value::Bytes(bytes) => Ok(record::raw(&bytes)),
-            Value::Json(json) if json.starts_with('{') => {
-                record::of_object(&json).map_err(|error| self.error(at, &error.to_string()))
-            }
-            _ => Err(self.error(
-                at,
-                "expected (columns) VALUES (values), or a text as JSONB with an object, or as BYTEA",
-            )),
-        }
-    }
-
-    fn row(&mut self, at: usize, columns: &[Option<String>], values: &[Located]) -> Result<Output, SqlError> {
-        if columns.len() != values.len() {
-            return Err(
-                self.error(at, &format!("there are {} columns and {} values", columns.len(), values.len()))
-            );
-        }
-        let (mut key, mut fields) = (String::new(), Vec::new());
-        for (column, value) in columns.iter().zip(values) {
-            let value = self.stored(value)?;
-            match column {
-                Some(name) => fields.push((name.clone(), value)),
-                None => key = record::key_of(&value),
-            }
-        }
-        record::of_members(&key, &fields).map_err(|error| self.error(at, &error.to_string()))
-    }
 }
 
-fn insert(stream: String, records: Vec<Output>) -> Command {
-    match <[Output; 1]>::try_from(records) {
-        Ok([record]) => Command::Statement(Statement::Insert { stream, record }),
-        Err(records) => Command::InsertRows { stream, records },
-    }
+/// Whether an option is `DURATION = UNLIMITED`.
+fn is_unlimited_time(setting: &Setting) -> bool {
+    setting.name.eq_ignore_ascii_case("DURATION")
+        && matches!(&setting.value.expr, Expr::Identifier(word) if word.value.eq_ignore_ascii_case("UNLIMITED"))
 }

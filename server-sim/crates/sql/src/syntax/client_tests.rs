@@ -1,15 +1,19 @@
 //! Compares the clients' tokeniser and their classification of statements with the lexer and the parser.
 
-use super::ast::Statement;
+use super::statement_ast::Statement;
 use super::{lexer, with_cursor};
 use hstream_query::engine::{self, Command, Dialect};
+use hstream_query::internal::CatalogCommand;
 use hstreamdb_proto::parse::sql::{self, StatementKind, TokenKind};
 use proptest::prelude::*;
 use std::fs;
 use std::ops::Range;
 
 /// The kinds of statements that `tests/sql` lacks.
-const OTHER_STATEMENTS: [&str; 14] = [
+const OTHER_STATEMENTS: [&str; 17] = [
+    "SHOW CREATE STREAM s",
+    "DESCRIBE SELECT a FROM s",
+    "DROP STREAM s CASCADE",
     "SHOW STREAMS",
     "SHOW FUNCTIONS",
     "LIST TABLES",
@@ -51,12 +55,12 @@ fn parsed_kind(text: &str, dialect: Dialect) -> Option<StatementKind> {
     let kind_of = |statement| match statement {
         Statement::Select(_) => StatementKind::Select,
         Statement::Explain(..)
+        | Statement::DescribeSelect(_)
+        | Statement::Plain(Command::Catalog(CatalogCommand::ShowCreate(..)))
         | Statement::Plain(
             Command::Describe(..) | Command::ShowFunctions | Command::Statement(engine::Statement::Show(_)),
         ) => StatementKind::Inspect,
-        Statement::InsertSelect { .. } | Statement::InsertRows { .. } | Statement::InsertRecords { .. } => {
-            StatementKind::Insert
-        }
+        Statement::InsertSelect { .. } | Statement::Insert(_) => StatementKind::Insert,
         _ => StatementKind::Other,
     };
     with_cursor(text, dialect, |cursor, _| cursor.statement().map(kind_of)).ok()

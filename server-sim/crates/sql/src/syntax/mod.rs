@@ -3,22 +3,30 @@
 //! `sqlparser` parses expressions and types, with the hooks in `dialect`. The statements and the clauses of a `SELECT` are ours,
 //! because streaming clauses such as `WINDOW`, `EMIT` and `WITH (…)` stand where `sqlparser` has no hooks.
 
+mod alter;
 pub(crate) mod ast;
 #[cfg(test)]
 mod client_tests;
+pub(crate) mod columns;
 mod cursor;
 mod dialect;
 mod dialect_option;
 mod from;
+mod grouping_sets;
+mod insert;
 mod keywords;
 mod lexer;
 mod query;
 mod select;
+mod sets;
 mod source;
 mod statement;
+pub(crate) mod statement_ast;
 pub(crate) mod subquery;
 pub(crate) mod suggest;
+pub(crate) mod table;
 mod unsupported;
+mod view_columns;
 
 pub(crate) use dialect_option::take_dialect;
 pub(crate) use keywords::interval_unit;

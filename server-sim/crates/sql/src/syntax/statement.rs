@@ -1,10 +1,11 @@
 //! Parses statements.
 
-use super::ast::{Create, Statement};
 use super::cursor::Cursor;
 use super::keywords::is_word;
+use super::statement_ast::{Create, Statement};
 use super::unsupported::{OBJECTS, STATEMENTS};
 use hstream_query::engine::{self, Command, Kind, SqlError};
+use hstream_query::internal::CatalogCommand;
 use sqlparser::tokenizer::Token;
 
 const KINDS: [(&str, Kind); 4] =
@@ -19,6 +20,10 @@ const PAUSABLE_KINDS: [(&str, Kind); 2] = [("QUERY", Kind::Query), ("CONNECTOR",
 
 fn plain(statement: engine::Statement) -> Result<Statement, SqlError> {
     Ok(Statement::Plain(Command::Statement(statement)))
+}
+
+fn catalog(command: CatalogCommand) -> Result<Statement, SqlError> {
+    Ok(Statement::Plain(Command::Catalog(command)))
 }
 
 impl Cursor<'_> {
@@ -43,9 +48,7 @@ impl Cursor<'_> {
 
     fn command(&mut self) -> Result<Statement, SqlError> {
         if self.take_words(&["ALTER", "STREAM"]) {
-            let name = self.resource("a stream")?;
-            self.one_of(&[("SET", ()), ("WITH", ())])?;
-            return Ok(Statement::AlterStream(name, self.settings()?));
+            return self.alter_stream();
         }
         self.refuse(&STATEMENTS)?;
         if self.is_query() {
@@ -63,17 +66,15 @@ impl Cursor<'_> {
             return self.show();
         }
         if self.take_standard("DESCRIBE") || self.take_words(&["DESC"]) {
+            // A resource can be named like a keyword.
+            if self.is_query() && !matches!(self.peek(1), Token::SemiColon | Token::EOF) {
+                return self.select().map(Statement::DescribeSelect);
+            }
             let kind = if matches!(self.peek(1), Token::Word(_)) { Some(self.kind()?) } else { None };
             return Ok(Statement::Plain(Command::Describe(kind, self.resource("a name")?)));
         }
         if self.take("DROP") {
-            let (kind, before) = (self.kind()?, self.existence(false)?);
-            let name = self.resource("a name")?;
-            return plain(engine::Statement::Drop {
-                kind,
-                name,
-                if_exists: before || self.existence(false)?,
-            });
+            return self.drop_resource();
         }
         if self.take("TERMINATE") {
             // ksqlDB omits the word QUERY.
@@ -99,6 +100,18 @@ impl Cursor<'_> {
         if self.take_view_synonym() { Ok(Kind::View) } else { self.one_of(&KINDS) }
     }
 
+    fn drop_resource(&mut self) -> Result<Statement, SqlError> {
+        let (kind, before) = (self.kind()?, self.existence(false)?);
+        let name = self.resource("a name")?;
+        let if_exists = before || self.existence(false)?;
+        // Nothing depends on a query or a connector.
+        let cascades = !self.take_words(&["RESTRICT"]) && self.take_standard("CASCADE");
+        if cascades && matches!(kind, Kind::Stream | Kind::View) {
+            return catalog(CatalogCommand::DropCascade { kind, name, if_exists });
+        }
+        plain(engine::Statement::Drop { kind, name, if_exists })
+    }
+
     fn show(&mut self) -> Result<Statement, SqlError> {
         if self.take_words(&["MATERIALIZED", "VIEWS"]) || self.take_words(&["TABLES"]) {
             return plain(engine::Statement::Show(Kind::View));
@@ -106,8 +119,8 @@ impl Cursor<'_> {
         match PLURAL_KINDS.into_iter().find(|(word, _)| self.take(word)) {
             Some((_, kind)) => plain(engine::Statement::Show(kind)),
             None if self.take_standard("FUNCTIONS") => Ok(Statement::Plain(Command::ShowFunctions)),
-            None if is_word(self.peek(0), "CREATE") => {
-                Err(self.refused("SHOW CREATE is not supported: use DESCRIBE"))
+            None if self.take_standard("CREATE") => {
+                catalog(CatalogCommand::ShowCreate(self.kind()?, self.resource("a name")?))
             }
             None => Err(self.unexpected()),
         }
@@ -144,19 +157,41 @@ impl Cursor<'_> {
             return Err(self.refused_at(at, "OR REPLACE and IF NOT EXISTS exclude each other"));
         }
         let name = self.resource(if kind == Kind::View { "a view" } else { "a stream" })?;
-        if *self.peek(0) == Token::LParen {
-            return Err(self.refused(match kind {
-                Kind::View => "column lists are not supported: CREATE STREAM needs none, and a view takes its columns from its SELECT",
-                _ => "a stream needs no columns: its records are JSON objects",
-            }));
-        }
+        let columns = match (self.peek(0), kind) {
+            (Token::LParen, Kind::Stream) if self.is_standard() && !or_replace => Some(self.column_list()?),
+            (Token::LParen, Kind::Stream) if or_replace => {
+                return Err(self.refused("OR REPLACE is for queries: ALTER STREAM changes declared columns"));
+            }
+            (Token::LParen, Kind::Stream) => return Err(self.unexpected()),
+            _ => None,
+        };
+        let has_names = kind == Kind::View && self.is_standard() && *self.peek(0) == Token::LParen;
+        let names = if has_names { Some(self.parenthesised(Self::column_name)?) } else { None };
         let options = if kind == Kind::Stream || self.is_standard() { self.options()? } else { Vec::new() };
-        let select = match self.take("AS") {
+        let mut select = match self.take("AS") {
+            true if columns.is_some() => {
+                let message = "a stream with AS SELECT has no column list: create the stream, then use INSERT INTO … SELECT";
+                return Err(self.refused_at(self.at() - 1, message));
+            }
             true => Some(self.select()?),
             false if or_replace || kind == Kind::View => return Err(self.unexpected()),
             false => None,
         };
-        Ok(Statement::Create(Create { kind, name, or_replace, if_not_exists, options, select }))
+        let renamed_text = select
+            .as_mut()
+            .zip(names)
+            .map(|(select, names)| self.rename_columns(select, &names))
+            .transpose()?;
+        Ok(Statement::Create(Create {
+            kind,
+            name,
+            or_replace,
+            if_not_exists,
+            columns,
+            options,
+            select,
+            renamed_text,
+        }))
     }
 
     fn create_connector(&mut self) -> Result<Statement, SqlError> {
@@ -169,40 +204,5 @@ impl Cursor<'_> {
         let if_not_exists = before || self.existence(true)?;
         self.expect("WITH")?;
         Ok(Statement::CreateConnector { name, is_source, target, if_not_exists, config: self.settings()? })
-    }
-
-    fn insert(&mut self) -> Result<Statement, SqlError> {
-        self.expect("INTO")?;
-        let stream = self.resource("a stream")?;
-        if self.is_query() {
-            return Ok(Statement::InsertSelect { stream, select: self.select()? });
-        }
-        if self.take("VALUES") {
-            let records =
-                if self.is_standard() { self.list(Self::expression)? } else { vec![self.expression()?] };
-            return Ok(Statement::InsertRecords { stream, records });
-        }
-        self.expecting("SELECT");
-        let columns = self.parenthesised(|cursor| match cursor.peek(0) {
-            token if is_word(token, "@key") => cursor.name("a column").map(|_| None),
-            Token::Word(word) if word.quote_style.is_none() && word.value.starts_with('@') => {
-                Err(cursor.refused("INSERT can set only @key and fields"))
-            }
-            _ => cursor.name("a column").map(Some),
-        })?;
-        if is_word(self.peek(0), "SELECT") {
-            return Err(
-                self.refused("a column list before SELECT is not supported: name the columns with AS")
-            );
-        }
-        self.expect("VALUES")?;
-        let row = |cursor: &mut Self| Ok((cursor.at(), cursor.parenthesised(Self::expression)?));
-        let rows = if self.is_standard() { self.list(row)? } else { vec![row(self)?] };
-        if is_word(self.peek(0), "ON") || is_word(self.peek(0), "RETURNING") {
-            return Err(self.refused(
-                "ON CONFLICT and RETURNING are not supported: INSERT appends, and returns record ids",
-            ));
-        }
-        Ok(Statement::InsertRows { stream, columns, rows })
     }
 }

@@ -3,6 +3,7 @@
 use super::{Stream, StreamId, is_hidden};
 use crate::error::{Result, ServerError};
 use bytes::Bytes;
+use hstream_records::internal::Schema;
 use hstream_store::{MirrorState, ShardId, Versioned};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
@@ -51,6 +52,9 @@ pub(super) struct Entry {
     /// `None` until the stream gets a size limit or its retention is changed. Earlier releases ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) altered: Option<Altered>,
+    /// The declared columns. Release 0.6 ignores them, and omits them when it rewrites the entry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) schema: Option<Arc<Schema>>,
 }
 
 /// The state of a stream whose retention was changed.
@@ -76,6 +80,7 @@ pub(super) struct Named {
     pub(super) stream: Arc<Stream>,
     pub(super) stage: Stage,
     pub(super) altered: Option<Altered>,
+    pub(super) schema: Option<Arc<Schema>>,
     pub(super) version: u64,
 }
 
@@ -240,9 +245,9 @@ impl MirrorState for Index {
         if let Some(name) = key.strip_prefix(LIVE) {
             let named = match value {
                 Some(found) => {
-                    let Entry { mut stream, stage, altered } = decode(key, &found.value)?;
+                    let Entry { mut stream, stage, altered, schema } = decode(key, &found.value)?;
                     stream.archived = !stage.is_named();
-                    Some(Named { stream: Arc::new(stream), stage, altered, version: found.version })
+                    Some(Named { stream: Arc::new(stream), stage, altered, schema, version: found.version })
                 }
                 None => None,
             };

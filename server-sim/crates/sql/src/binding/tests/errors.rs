@@ -20,7 +20,7 @@ fn errors_give_the_position_the_cause_and_a_suggestion() {
         ),
         (
             "SHOW STREAM;",
-            "at <line 1, column 6>: found STREAM, expected STREAMS, QUERIES, VIEWS, CONNECTORS or FUNCTIONS; did you mean STREAMS?",
+            "at <line 1, column 6>: found STREAM, expected STREAMS, QUERIES, VIEWS, CONNECTORS, FUNCTIONS or CREATE; did you mean STREAMS?",
         ),
         (
             "SELECT a FROM s; SELECT b FROM s;",
@@ -73,10 +73,7 @@ fn errors_give_the_position_the_cause_and_a_suggestion() {
             "at <line 1, column 23>: there is no option REPLICAS: expected REPLICATE, DURATION, SHARDS, START, DEAD_LETTER_STREAM, GRACE, KEEP, TTL, IDLE_TIMEOUT, TIME_ZONE, OFFSET or CHANGE_COLUMN; did you mean REPLICATE?",
         ),
         ("CREATE STREAM s WITH (REPLICATE = 0);", "at <line 1, column 35>: REPLICATE must be 1 or more"),
-        (
-            "CREATE STREAM s (a INTEGER);",
-            "at <line 1, column 17>: a stream needs no columns: its records are JSON objects",
-        ),
+        ("CREATE STREAM s (a INTEGER, a TEXT);", "at <line 1, column 29>: column a is already declared"),
         (
             "EXPLAIN CREATE STREAM s;",
             "at <line 1, column 9>: EXPLAIN is for queries: SELECT …, CREATE STREAM … AS …, CREATE VIEW …",

@@ -121,12 +121,16 @@ impl Streams {
     }
 
     /// Rewrites the entry of a live stream with compare-and-set.
-    async fn update(&self, name: &str, change: impl Fn(&mut Entry) -> Result<()>) -> Result<Named> {
+    pub(super) async fn update(
+        &self,
+        name: &str,
+        change: impl Fn(&mut Entry) -> Result<()>,
+    ) -> Result<Named> {
         let _guard = self.lock_name(name).await;
         for _ in 0..MAX_ATTEMPTS {
             let named = self.entry(name).await?.filter(|named| named.stage.is_named());
-            let Named { stream, stage, altered, version } = named.ok_or_else(|| not_found(name))?;
-            let mut entry = Entry { stream: (*stream).clone(), stage, altered };
+            let Named { stream, stage, altered, schema, version } = named.ok_or_else(|| not_found(name))?;
+            let mut entry = Entry { stream: (*stream).clone(), stage, altered, schema };
             change(&mut entry)?;
             match self.index.put(&live_key(name), encode(&entry)?, Expect::Version(version)).await {
                 Ok(version) => {
@@ -134,6 +138,7 @@ impl Streams {
                         stream: Arc::new(entry.stream),
                         stage,
                         altered: entry.altered,
+                        schema: entry.schema,
                         version,
                     });
                 }

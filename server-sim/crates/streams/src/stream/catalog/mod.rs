@@ -23,6 +23,7 @@
 //! removes.
 
 mod changes;
+mod declarations;
 mod maintenance;
 
 pub use changes::{AlteredStream, RetentionChange, StreamStorage};
@@ -35,6 +36,7 @@ use super::{Shard, Stream, StreamId};
 use crate::error::{Class, Result, ServerError};
 use async_trait::async_trait;
 use futures::future::BoxFuture;
+use hstream_records::internal::Schema;
 use hstream_store::{
     Expect, FIRST_LSN, Guard, LogStore, MetaMirror, MetaStore, MirrorGuard, ShardId, ShardSpec, StoreError,
     concurrently, now_ms,
@@ -274,6 +276,20 @@ impl Streams {
     /// Those of [`Streams::create`].
     #[doc(hidden)]
     pub async fn create_limited(&self, new: NewStream, retention_bytes: u64) -> Result<Arc<Stream>> {
+        self.create_declared(new, retention_bytes, None).await
+    }
+
+    /// Like [`Streams::create_limited`], with declared columns that are stored in the same write.
+    ///
+    /// # Errors
+    /// Those of [`Streams::create`].
+    #[doc(hidden)]
+    pub async fn create_declared(
+        &self,
+        new: NewStream,
+        retention_bytes: u64,
+        schema: Option<Arc<Schema>>,
+    ) -> Result<Arc<Stream>> {
         let altered = (retention_bytes > 0).then_some(Altered { revision: 0, retention_bytes });
         let _guard = self.lock_name(&new.name).await;
         for _ in 0..MAX_ATTEMPTS {
@@ -286,7 +302,8 @@ impl Streams {
             }
             let (stream, specs) = self.prepare(&new).await?;
             self.log.create_shards(&specs).await?;
-            let entry = encode(&Entry { stream: stream.clone(), stage: Stage::Stays, altered })?;
+            let (stage, schema) = (Stage::Stays, schema.clone());
+            let entry = encode(&Entry { stream: stream.clone(), stage, altered, schema })?;
             match self.index.put(&live_key(&stream.name), entry, Expect::Absent).await {
                 Ok(_) => return Ok(Arc::new(stream)),
                 // Another node took the name. Clean up and check again.
@@ -495,7 +512,7 @@ impl Streams {
     /// Writes the next stage of a stream. Returns `None` if the entry has changed.
     async fn advance(&self, named: &Named, stage: Stage) -> Result<Option<Named>> {
         let stream = Stream { archived: false, ..(*named.stream).clone() };
-        let entry = encode(&Entry { stream, stage, altered: named.altered })?;
+        let entry = encode(&Entry { stream, stage, altered: named.altered, schema: named.schema.clone() })?;
         match self.index.put(&live_key(&named.stream.name), entry, Expect::Version(named.version)).await {
             Ok(version) => Ok(Some(Named { stage, version, ..named.clone() })),
             Err(StoreError::Conflict { .. }) => Ok(None),

@@ -162,8 +162,12 @@ async fn an_interrupted_change_of_the_retention_is_completed() {
     let fixture = Fixture::open(dir.path()).await;
     let stream = fixture.streams().await.create(NewStream { backlog_secs: 60, ..new("s", 2) }).await.unwrap();
     let altered = Some(super::super::index::Altered { revision: 1, retention_bytes: 0 });
-    let entry =
-        Entry { stream: Stream { backlog_secs: 600, ..(*stream).clone() }, stage: Stage::Stays, altered };
+    let entry = Entry {
+        stream: Stream { backlog_secs: 600, ..(*stream).clone() },
+        stage: Stage::Stays,
+        altered,
+        schema: None,
+    };
     fixture.meta.put(&live_key("s"), encode(&entry).unwrap(), Expect::Any).await.unwrap();
     fixture.streams().await.maintain(&Default::default()).await;
     assert_eq!(fixture.log.shards().iter().map(|spec| spec.retention_secs).collect::<Vec<_>>(), [600, 600]);
@@ -205,5 +209,31 @@ async fn only_an_extension_needs_permission_and_a_refused_one_changes_nothing() 
         assert_eq!(streams.by_name("s").unwrap().backlog_secs == secs, is_applied, "{secs}");
         assert_eq!(fixture.log.shards()[0].retention_secs == secs, is_applied, "{secs}");
     }
+    fixture.store.close().await;
+}
+
+#[tokio::test]
+async fn concurrent_changes_of_declared_columns_are_all_kept() {
+    use hstream_records::internal::{SchemaColumn, SchemaKind};
+    let dir = tempfile::tempdir().unwrap();
+    let fixture = Fixture::open(dir.path()).await;
+    let nodes = [fixture.streams().await, fixture.streams().await];
+    let empty = Schema { kind: SchemaKind::Stream, columns: Vec::new(), primary_key: Vec::new() };
+    let stream = nodes[0].create_declared(new("s", 1), 0, Some(Arc::new(empty))).await.unwrap();
+    let additions = (0..8).map(|number| {
+        nodes[number % 2].declare("s", move |old| {
+            let mut schema = old.unwrap().clone();
+            schema.add(SchemaColumn::of_field(&format!("c{number}"), "TEXT")).unwrap();
+            Ok(Some(schema))
+        })
+    });
+    futures::future::try_join_all(additions).await.unwrap();
+    // A cancelled deletion rewrites the entry twice.
+    let named = nodes[0].entry("s").await.unwrap().unwrap();
+    nodes[0].advance(&named, Stage::Asked).await.unwrap().unwrap();
+    assert!(nodes[1].confirm("s", stream.id).await.unwrap());
+    assert_eq!(nodes[0].current_schema("s").await.unwrap().unwrap().columns.len(), 8);
+    nodes[0].delete("s", false, unread).await.unwrap();
+    assert_eq!(nodes[0].schema(&stream), None);
     fixture.store.close().await;
 }
