@@ -23,6 +23,9 @@ const MAX_FETCH_ROWS: u32 = 64 << 10;
 const MAX_FETCH_BYTES: usize = 4 << 20;
 const MAX_LARGE_FETCH_BYTES: usize = 16 << 20;
 
+/// Minimum interval before a step that only the wall clock causes. A view read does not wait for it.
+const MIN_CLOCK_INTERVAL: Duration = Duration::from_millis(200);
+
 /// The next record to process in a shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Position {
@@ -80,6 +83,7 @@ pub(crate) struct Input {
     is_time_ordered: bool,
     /// In time order, the append time of each shard's first batch after the queue, if it is known.
     next_times: Vec<(ShardId, u64)>,
+    last_step: Instant,
 }
 
 impl Input {
@@ -97,6 +101,7 @@ impl Input {
             step_size: StepSize::for_this_node(),
             is_time_ordered: false,
             next_times: Vec::new(),
+            last_step: Instant::now(),
         }
     }
 
@@ -189,6 +194,7 @@ impl Input {
 
     /// Takes the input of an operator's next step. A busy operator gets no rows.
     pub fn take(&mut self, operator: &dyn Operator) -> StepInput {
+        self.last_step = Instant::now();
         let max_rows = self.step_size.as_ref().map_or(usize::MAX, StepSize::max_rows);
         let slices = if operator.is_busy() {
             Vec::new()
@@ -282,7 +288,15 @@ impl Input {
 
     /// Returns when an operator next needs a step even without rows.
     pub fn next_step(&mut self, operator: &dyn Operator) -> Option<Instant> {
-        if operator.is_busy() { Some(Instant::now()) } else { Some(self.reaches(operator.due_ms()?)) }
+        if operator.is_busy() {
+            return Some(Instant::now());
+        }
+        let by_clock = operator.clock_due_ms().map(|due_ms| {
+            // The bound keeps a distant time from overflowing the instant, and notices a clock that was set.
+            let wait = Duration::from_millis(due_ms.saturating_sub(now_ms()).min(60_000));
+            (Instant::now() + wait).max(self.last_step + MIN_CLOCK_INTERVAL)
+        });
+        operator.due_ms().map(|due_ms| self.reaches(due_ms)).into_iter().chain(by_clock).min()
     }
 
     /// Returns the instant at which the watermark reaches `due_ms` if no more records arrive.

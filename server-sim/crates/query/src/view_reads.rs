@@ -102,6 +102,10 @@ impl<'a, R: Read> ViewReads<'a, R> {
         while let Ok(read) = self.arriving.try_recv() {
             self.waiting.push(read);
         }
+        // Rows whose time has come enter or leave the view before a read.
+        if !self.waiting.is_empty() && !run.is_busy() && run.is_behind_clock() {
+            run.advance().await?;
+        }
         let is_ready = |read: &mut R| {
             let has_read = |(shard, lsn): &(ShardId, Lsn)| run.has_read(*shard, *lsn);
             read.is_abandoned() || (!run.is_busy() && read.waits_for().iter().all(has_read))

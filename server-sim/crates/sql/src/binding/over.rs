@@ -45,10 +45,12 @@ impl Binder<'_> {
             ("DENSE_RANK", Some([])) => (OverFunction::DenseRank, integer),
             ("LAG" | "LEAD", Some([value, rest @ ..])) if rest.len() <= 2 => {
                 let rows = rest.first().map_or(Ok(1), |rows| self.offset_rows(at, rows))?;
-                let default = rest.get(1).map(|default| self.bind(default)).transpose()?;
-                let default = default.map_or(Expression::Constant(Value::Null), |bound| bound.expression);
+                let default =
+                    rest.get(1).map_or(Ok(Bound::constant(Value::Null)), |default| self.bind(default))?;
+                let value = self.bind(value)?;
+                let (value, default, types) = self.with_default(at, value, default)?;
                 let rows = if name == "LAG" { -rows } else { rows };
-                (OverFunction::Offset { value: self.bind(value)?.expression, rows, default }, Types::ANY)
+                (OverFunction::Offset { value, rows, default }, types)
             }
             ("LAG" | "LEAD", _) => {
                 return Err(self.error(at, &format!("{name} takes (value [, rows [, default]])")));
@@ -78,7 +80,8 @@ impl Binder<'_> {
             return Err(self.error(at, &format!("a SELECT has at most {MAX_CALLS} calls with OVER")));
         }
         self.scope.calls.push(call);
-        Ok(Bound { expression: Expression::Column(FIRST_CALL + self.scope.calls.len() - 1), types })
+        let expression = Expression::Column(FIRST_CALL + self.scope.calls.len() - 1);
+        self.aggregate_result(at, name, Bound { expression, types })
     }
 
     /// Resolves the name of a window.

@@ -14,8 +14,8 @@ use crate::expressions::{Expression, Operation};
 use crate::logical::operator_plans::TimeOptions;
 use crate::logical::query::{Block, Rows, WindowCall, has_call, names};
 use crate::logical::select::{Grouping, Item, Select, WINDOW};
+use crate::logical::upkeep::ViewPlan;
 use crate::syntax::ast::{self, Emit, Located};
-use crate::syntax::subquery;
 use crate::values::Value;
 use hstream_query::engine::{Options, Query, SqlError};
 use std::collections::HashMap;
@@ -62,7 +62,11 @@ impl Binder<'_> {
         self.aliases = Aliases::Hidden;
 
         let is_grouped = !select.group_by.is_empty() || !self.aggregates.is_empty();
-        let groups_distinct = select.distinct.filter(|_| purpose != Purpose::Read);
+        let groups_distinct = select.distinct.filter(|_| {
+            let is_late = is_grouped || !self.scope.calls.is_empty();
+            purpose != Purpose::Read
+                && !(is_late && self.may_rank(purpose, is_root, "DISTINCT after GROUP BY or OVER"))
+        });
         match (groups_distinct, &select.having, &window) {
             (Some(at), ..) if is_grouped || !self.scope.calls.is_empty() => {
                 return Err(self.error(
@@ -147,6 +151,7 @@ impl Binder<'_> {
             offset: self.row_count("OFFSET", select.offset.as_ref())?.unwrap_or(0),
             limit: self.row_count("LIMIT", select.limit.as_ref())?,
             columns: Vec::new(),
+            view: ViewPlan::default(),
         };
         Ok((self.finish(select, plan, qualify, shared)?, options))
     }
@@ -216,28 +221,48 @@ impl Binder<'_> {
             .any(|item| contains(item, &|part| self.field_name(part) == Some(name)))
     }
 
-    /// Refuses the clauses that need a finite input.
+    /// Whether a continuous `SELECT` may use a clause that withdraws results. Those of a view or of a subquery can be withdrawn.
+    fn may_rank(&self, purpose: Purpose, is_root: bool, feature: &'static str) -> bool {
+        (purpose == Purpose::View || !is_root) && self.is_standard() && self.plan_version.allows(feature)
+    }
+
+    /// Refuses the clauses that a continuous query cannot have.
     fn check_clauses(&self, select: &ast::Select, purpose: Purpose, is_root: bool) -> Result<(), SqlError> {
         let start = |value: &Located| value.tokens.start;
+        let has_count = select.offset.is_some() || select.limit.is_some();
+        let is_ranked = has_count || !select.order_by.is_empty() || !select.distinct_on.is_empty();
         let (at, message) = match (purpose, select.order_by.first(), &select.offset, &select.limit) {
             (Purpose::Read, ..) => return Ok(()),
             _ if is_root && (select.from.is_none() || self.sources.is_empty()) => {
                 (select.tokens.start, "a continuous query needs a FROM clause with a stream or a view")
             }
+            _ if is_ranked
+                && self.may_rank(
+                    purpose,
+                    is_root,
+                    "ORDER BY, LIMIT or DISTINCT ON in a view or a subquery",
+                ) =>
+            {
+                return Ok(());
+            }
             _ if !select.distinct_on.is_empty() => (
                 select.tokens.start,
-                "DISTINCT ON is not supported in a continuous query: use GROUP BY with LAST or MAX_BY",
+                "DISTINCT ON is not supported in a continuous query: use it in a view, or GROUP BY with LAST or MAX_BY",
             ),
             (_, Some((at, _)), ..) => (
                 *at,
-                "ORDER BY is not supported in a continuous query: use it when you read a view, or ROW_NUMBER for a Top-N",
+                "ORDER BY is not supported in a continuous query: use it in a view, or ROW_NUMBER for a Top-N",
             ),
             (_, _, Some(offset), _) => {
-                (start(offset), "OFFSET is not supported in a continuous query: use it when you read a view")
+                (start(offset), "OFFSET is not supported in a continuous query: use it in a view")
             }
             (Purpose::View, .., Some(limit)) => {
                 (start(limit), "LIMIT is not supported in the query of a view: use it when you read the view")
             }
+            (.., Some(limit)) if !is_root => (
+                start(limit),
+                "LIMIT is not supported in a continuous subquery: filter by ROW_NUMBER() OVER (ORDER BY …)",
+            ),
             _ => return Ok(()),
         };
         Err(self.error(at, message))
@@ -286,7 +311,7 @@ impl Binder<'_> {
         self.no_aggregates = Some("aggregates are not allowed in WHERE; use HAVING");
         // The joins of `from` apply the tests with subqueries.
         let (tests, others): (Vec<_>, Vec<_>) =
-            conjuncts(&filter.expr).into_iter().partition(|one| subquery::test(one).is_some());
+            conjuncts(&filter.expr).into_iter().partition(|one| self.is_joined_test(one));
         let (condition, text) = match tests.is_empty() {
             true => self.clause(filter)?,
             false => {

@@ -129,7 +129,7 @@ impl Binder<'_> {
         self.expect_type(tokens.start, &time, &types, "a time")?;
         let (text, identity) =
             (self.source.compact(tokens.clone()), identity::of(&time.expression, &self.columns));
-        Ok(Some(GroupKey { expression: time.expression, text, identity }))
+        Ok(Some(GroupKey { expression: time.expression, text, identity, number_type: None }))
     }
 
     /// Binds a constant interval. The standard dialect also takes a string such as `'5 minutes'`.

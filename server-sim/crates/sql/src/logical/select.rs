@@ -4,6 +4,8 @@ use crate::expressions::Expression;
 use crate::expressions::aggregates::Function;
 pub(crate) use crate::expressions::sort_key::SortKey;
 use crate::expressions::window::Window;
+use crate::logical::upkeep::ViewPlan;
+use crate::values::declared::ColumnType;
 use crate::values::record::Column;
 use hstream_query::engine::{Dialect, Query};
 
@@ -20,18 +22,23 @@ pub(crate) struct Select {
     pub(crate) filter: Option<(Expression, String)>,
     /// The grouping, if any. The select list and the sort keys then refer to the columns of groups.
     pub(crate) grouping: Option<Grouping>,
-    /// Whether a finite result omits duplicate rows. Continuous queries use [`Grouping::is_distinct`] instead.
+    /// Whether the result omits duplicate rows. A continuous query without groups or `OVER` uses [`Grouping::is_distinct`] instead.
     pub(crate) is_distinct: bool,
-    /// `ORDER BY`, which only finite results have.
     pub(crate) order: Vec<SortKey>,
     /// For `DISTINCT ON`: of the rows that agree in this many leading sort keys, only the first is kept. 0 keeps all rows.
     pub(crate) distinct_keys: usize,
     /// The number of leading rows to skip.
     pub(crate) offset: u64,
     pub(crate) limit: Option<u64>,
+    pub(crate) view: ViewPlan,
 }
 
 impl Select {
+    /// Whether it has `DISTINCT`, `DISTINCT ON`, `ORDER BY`, `OFFSET` or `LIMIT` to apply to its results.
+    pub(crate) fn is_ranked(&self) -> bool {
+        self.is_distinct || !self.order.is_empty() || self.offset > 0 || self.limit.is_some()
+    }
+
     /// Whether both give the same rows when they read a view. It is `false` if either groups or sorts.
     pub(crate) fn is_same_read(&self, other: &Select) -> bool {
         let is_plain = |select: &Select| select.grouping.is_none() && select.order.is_empty();
@@ -83,6 +90,8 @@ pub(crate) struct GroupKey {
     pub(crate) text: String,
     /// A form that does not depend on spelling.
     pub(crate) identity: String,
+    /// The type to which a stored key is converted back, because keys do not keep the type of a number.
+    pub(crate) number_type: Option<ColumnType>,
 }
 
 /// The columns of a windowed group that follow the `GROUP BY` values.

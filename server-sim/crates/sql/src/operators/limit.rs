@@ -3,6 +3,7 @@
 use crate::operators::results::refused;
 use bytes::Bytes;
 use hstream_query::engine::{Operator, Rows, ShardProgress, SqlError, Step};
+use hstream_query::internal::Holdup;
 use hstream_query::part_of;
 use std::time::Duration;
 
@@ -53,6 +54,14 @@ impl Operator for Limit {
 
     fn due_ms(&self) -> Option<u64> {
         self.input.due_ms().filter(|_| !self.is_finished())
+    }
+
+    fn clock_due_ms(&self) -> Option<u64> {
+        self.input.clock_due_ms().filter(|_| !self.is_finished())
+    }
+
+    fn holdup(&mut self) -> Option<Holdup> {
+        self.input.holdup()
     }
 
     fn pace(&self) -> Duration {

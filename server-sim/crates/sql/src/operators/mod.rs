@@ -1,5 +1,7 @@
 //! The operators, their interfaces, and the pipeline that connects them.
 
+pub(crate) mod batches;
+pub(crate) mod clock_filter;
 pub(crate) mod event_time;
 pub(crate) mod failures;
 pub(crate) mod flow;

@@ -68,6 +68,16 @@ pub(crate) trait Node: Send {
         None
     }
 
+    /// See [`Operator::clock_due_ms`](hstream_query::engine::Operator::clock_due_ms).
+    fn clock_due_ms(&self) -> Option<u64> {
+        None
+    }
+
+    /// Whether the operator divides a step among several threads, and so gains from a step with many records.
+    fn is_parallel(&self) -> bool {
+        false
+    }
+
     /// Receives the progress of the source shards that feed this operator, before each step.
     fn observe_shards(&mut self, _shards: &[ShardProgress]) {}
 
@@ -99,6 +109,17 @@ pub(crate) trait Node: Send {
     fn memory_advice(&self) -> String {
         "select fewer rows or columns".to_owned()
     }
+
+    /// The names of the inputs, if the operator pairs every row of one with every row of the other.
+    fn cross_product(&self) -> Option<[&str; 2]> {
+        None
+    }
+
+    /// Names the key columns of a view, by which reads find its rows. It is called before any row is restored.
+    fn index_rows(&mut self, _key: &[String]) {}
+
+    /// Lets an operator of a view's copy drop all but these and the hidden fields from the rows that it restores.
+    fn narrow(&mut self, _fields: &[String]) {}
 
     /// The current rows, if this is the last operator of a view.
     fn view_rows(&self) -> Option<Box<dyn Source + '_>> {

@@ -2,22 +2,27 @@
 
 use super::top::{ColumnLimit, limit};
 use super::windowing::find_top;
+use crate::binding::{self, Purpose};
 use crate::expressions::Expression;
 use crate::expressions::window::Shape;
 use crate::logical::operator_plans::OverFunction;
 use crate::logical::query::{Block, Blocks, FIRST_CALL, Rows, Table};
 use crate::logical::select::Item;
 use crate::values::record::Column;
+use hstream_query::engine::{Context, Source};
 
 /// Returns the key columns of a result, or `None` if it has no key or does not select all of it.
-pub(crate) fn key_columns(blocks: &Blocks) -> Option<Vec<String>> {
-    of_block(blocks, &blocks.root, &[])
+pub(crate) fn key_columns(blocks: &Blocks, context: &Context) -> Option<Vec<String>> {
+    match &blocks.table {
+        Some(table) => Some(table.schema.primary_key.clone()),
+        None => of_block((blocks, context), &blocks.root, &[]),
+    }
 }
 
 /// `limits` come from the query around the block.
-fn of_block(blocks: &Blocks, block: &Block, limits: &[ColumnLimit]) -> Option<Vec<String>> {
+fn of_block(query: (&Blocks, &Context), block: &Block, limits: &[ColumnLimit]) -> Option<Vec<String>> {
     let own = || of_groups(block).or_else(|| of_ranking(block, limits));
-    own().or_else(|| of_subquery(blocks, block))
+    own().or_else(|| of_table(query, block))
 }
 
 /// The `GROUP BY` values, and a bound of the window.
@@ -46,17 +51,27 @@ fn of_ranking(block: &Block, limits: &[ColumnLimit]) -> Option<Vec<String>> {
     Some(key)
 }
 
-/// The key of a single subquery, if the block only filters and renames its rows.
-fn of_subquery(blocks: &Blocks, block: &Block) -> Option<Vec<String>> {
-    let [Table { rows: Rows::Blocks(members), join: None, .. }] = &block.tables[..] else { return None };
-    let ([member], None) = (&members[..], &block.select.grouping) else { return None };
+/// The key of a single subquery, view or table, if the block only filters and renames its rows.
+fn of_table((blocks, context): (&Blocks, &Context), block: &Block) -> Option<Vec<String>> {
+    let ([Table { rows, join: None, .. }], None) = (&block.tables[..], &block.select.grouping) else {
+        return None;
+    };
     let columns = &block.select.columns;
     let conditions = block.select.filter.iter().flat_map(|(condition, _)| condition.clone().conjuncts());
     let limits = conditions.filter_map(|condition| {
         let (column, max, _) = limit(&condition)?;
         Some(ColumnLimit { name: columns.get(column)?.name().to_owned(), max, is_used: false })
     });
-    let inner = of_block(blocks, blocks.subqueries.get(*member)?, &limits.collect::<Vec<_>>())?;
+    let inner = match rows {
+        Rows::Blocks(members) if members.len() == 1 => {
+            of_block((blocks, context), blocks.subqueries.get(members[0])?, &limits.collect::<Vec<_>>())?
+        }
+        Rows::Source(source) => {
+            let Source::View { query, context } = context.sources.get(*source)? else { return None };
+            key_columns(&binding::blocks(query, context, Purpose::View).ok()?, context)?
+        }
+        _ => return None,
+    };
     let renamed =
         |name: String| match columns.iter().position(|column| *column == Column::Field(name.clone())) {
             Some(column) => name_of(block, &Expression::Column(column)),
@@ -98,6 +113,20 @@ mod tests {
         let parsed = Sql.parse(&format!("CREATE VIEW v AS {select};"), &context).unwrap();
         let Command::Statement(Statement::CreateView { query, .. }) = parsed else { panic!("{select}") };
         Sql.key_columns(&query, &context).unwrap().map(|key| key.join(" "))
+    }
+
+    #[test]
+    fn a_view_that_filters_another_has_its_key() {
+        let parse = |select: &str| match crate::testing::parsed(&format!("CREATE VIEW v AS {select}")) {
+            Ok(Statement::CreateView { query, .. }) => query,
+            other => panic!("{other:?}"),
+        };
+        let mut context = Context::new(Dialect::STANDARD);
+        let query = parse("SELECT a, COUNT(*) AS n FROM s GROUP BY a");
+        context.sources = vec![super::Source::View { query, context: context.clone() }];
+        let key = |select| Sql.key_columns(&parse(select), &context).unwrap();
+        assert_eq!(key("SELECT a AS b, n FROM counts WHERE n > 1"), Some(vec!["b".to_owned()]));
+        assert_eq!(key("SELECT n FROM counts"), None);
     }
 
     #[test]

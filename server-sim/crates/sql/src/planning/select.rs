@@ -1,23 +1,26 @@
 //! Plans the clauses of a `SELECT` that follow `FROM`.
 
 use super::builder::Builder;
+use super::clock::Condition;
 use super::edge::{Edge, WindowField, selected_windows};
+use super::ordering::take_sort;
 use super::top::ColumnLimit;
+use super::upkeep::{CLOCK_FEATURE, has_clock_condition};
+use super::warnings::Warning;
 use super::windowing::{call_column, find_top};
 use crate::expressions::Expression;
 use crate::expressions::window::Shape;
 use crate::logical::operator_plans::{
-    Encoding, GroupSettings, JoinKind, ProjectionPlan, Role, SortPlan, Star, TimeOptions,
+    Encoding, GroupSettings, JoinKind, ProjectionPlan, Role, Star, TimeOptions,
 };
 use crate::logical::query::{Block, FIRST_CALL, VIEW_NEEDS_GROUPS, WindowCall, names};
-use crate::logical::select::{Item, Select};
+use crate::logical::select::{Grouping, Item, Select};
 use crate::operators::group_by::pipeline_node;
 use crate::operators::materialize;
 use crate::operators::node::{Mode, Node};
 use crate::operators::pipeline::{Clocks, ViewCopy};
 use crate::operators::results::refused;
 use crate::operators::sort;
-use crate::values::Value;
 use crate::values::record::{Column, hidden_field};
 use hstream_query::engine::SqlError;
 
@@ -52,32 +55,6 @@ fn star_of(block: &Block) -> Star {
     }
 }
 
-/// Moves the sort keys of a finite `SELECT` into hidden items, and returns the plan that applies its last clauses.
-fn take_sort(select: &mut Select) -> Result<Option<SortPlan>, SqlError> {
-    let (mut order, mut columns) = (std::mem::take(&mut select.order), Vec::new());
-    for (index, key) in order.iter_mut().enumerate() {
-        if let Expression::Constant(Value::Integer(position)) = key.expression {
-            return Err(refused(&format!(
-                "ORDER BY {position} needs a select list without *: name the column"
-            )));
-        }
-        let name = format!("ORDER BY {}", index + 1);
-        let value = std::mem::replace(&mut key.expression, Expression::Column(index));
-        select.items.push(Item::Field(hidden_field(&name), value));
-        columns.push(Column::Hidden(name));
-    }
-    let plan = SortPlan {
-        columns,
-        is_distinct: std::mem::take(&mut select.is_distinct),
-        order,
-        distinct_keys: std::mem::take(&mut select.distinct_keys),
-        offset: std::mem::take(&mut select.offset),
-        limit: select.limit.take(),
-    };
-    Ok((plan.is_distinct || !plan.order.is_empty() || plan.offset > 0 || plan.limit.is_some())
-        .then_some(plan))
-}
-
 fn for_role(node: Box<dyn Node>, role: Role) -> Box<dyn Node> {
     if role == Role::ViewCopy { Box::new(ViewCopy::new(node)) } else { node }
 }
@@ -97,10 +74,17 @@ impl Builder<'_> {
         if input.lacks_time && (has_append_windows || block.select.columns.contains(&Column::Time)) {
             return Err(refused(NO_APPEND_TIME));
         }
+        let (upkeep, is_finite) = (block.select.view.upkeep, self.graph.mode == Mode::Finite);
+        let is_view = matches!(role, Role::View | Role::ViewCopy);
+        let input = self.follow_where(&mut block, input)?;
         let (star, top) =
             (star_of(&block), find_top(&block.select, &block.calls, block.qualify.as_ref(), limits));
-        let sort = if self.graph.mode == Mode::Finite { take_sort(&mut block.select)? } else { None };
         let (listed, has_all) = (names(&block.select.items), block.select.items.contains(&Item::All));
+        let has_only_groups = block.select.grouping.is_some() && block.calls.is_empty();
+        let (timed_having, is_read_late) = self.take_timed_having(&mut block, is_view && has_only_groups);
+        self.check_values(&mut block, is_read_late);
+        // The LIMIT of a push query counts its results.
+        let sort = if is_finite || role != Role::Results { take_sort(&mut block.select)? } else { None };
         let has_keys = sort.as_ref().is_some_and(|sort| !sort.order.is_empty());
         // Labels are added after a sort, which may drop most rows.
         let [encoding, sorted_encoding] = match (role, has_keys) {
@@ -108,44 +92,77 @@ impl Builder<'_> {
             (Role::Results, true) => [Encoding::Complete, Encoding::Labelled],
             _ => [Encoding::Complete; 2],
         };
-        let is_grouped = block.select.grouping.is_some() && block.calls.is_empty();
-        let keep = block.keep;
-        let mut edge = if is_grouped {
-            if let (Some(grouping), Some(_)) = (&mut block.select.grouping, keep) {
-                grouping.keep = keep;
-            }
-            self.group(block.select, &input, role, block.options)?
-        } else if block.calls.is_empty() {
+        let (mut keep, mut window_keep) = (block.keep, None);
+        if let Some(grouping) = &mut block.select.grouping {
+            grouping.keep = keep.take_if(|_| has_only_groups).or(grouping.keep);
+            window_keep = grouping.keep;
+        }
+        let mut edge = if has_only_groups && timed_having.is_none() {
+            let own_role = if sort.is_some() && !is_finite { Role::Subquery } else { role };
+            self.group(block.select, &input, own_role, block.options)?
+        } else if block.select.grouping.is_none() && block.calls.is_empty() {
             let Select { columns, filter, items, .. } = block.select;
             self.project(&input, ProjectionPlan { columns, filter, items, star, encoding })?
         } else {
             let (calls, options) = (std::mem::take(&mut block.calls), block.options);
-            let (edge, columns, last) = self.before_calls(block, &input, &calls)?;
-            let edge = self.window_calls(edge, &columns, calls, top, options)?;
-            self.project(&edge, ProjectionPlan { star, encoding, ..last })?
+            let (mut edge, columns, last) = self.before_calls(block, &input, &calls)?;
+            if let Some(condition) = timed_having {
+                edge = self.filter_by_clock(&edge, &columns, condition)?;
+            }
+            let edge = self.window_calls(edge, &columns, calls, top, (options, Some(upkeep)))?;
+            let last = ProjectionPlan { star, encoding, ..last };
+            self.project_following(&edge, last, upkeep, upkeep.may_withdraw_groups)?
         };
-        if let Some(plan) = sort {
-            edge = self.add(sort::node(plan)?, &[&edge], Clocks::default())?;
-            if has_keys {
-                let (items, encoding) = (vec![Item::All], sorted_encoding);
-                edge =
-                    self.project(&edge, ProjectionPlan { items, encoding, ..ProjectionPlan::default() })?;
+        let mut order = Vec::new();
+        match sort {
+            Some(plan) if is_finite => {
+                edge = self.add(sort::node(plan)?, &[&edge], Clocks::default())?;
+                if has_keys {
+                    let (items, encoding) = (vec![Item::All], sorted_encoding);
+                    edge =
+                        self.project(&edge, ProjectionPlan { items, encoding, ..ProjectionPlan::default() })?;
+                }
             }
-        }
-        if matches!(role, Role::View | Role::ViewCopy) && !is_grouped {
-            if !edge.is_updating && !self.has_keys {
-                return Err(refused(VIEW_NEEDS_GROUPS));
+            Some(plan) => {
+                edge = self.rank(edge, &plan, Some(&listed[..]).filter(|_| !has_all))?;
+                self.has_keys |= plan.limit.is_some() || plan.distinct_keys > 0;
+                order = plan.order;
             }
-            let expires = !edge.is_updating && (edge.clocks.has_windows || keep.is_some());
-            let node = match expires {
-                true => materialize::expiring_view(listed, has_all, role, keep),
-                false if keep.is_some() => return Err(refused(MISPLACED_KEEP)),
-                false => materialize::view(listed, has_all, role),
-            };
-            let node = for_role(node, role);
-            edge = Edge { is_updating: true, ..self.add(node, &[&edge], Clocks::default())? };
+            None => {}
         }
-        Ok(edge)
+        if !is_view || is_read_late {
+            return Ok(edge);
+        }
+        if !edge.is_updating && !self.has_keys {
+            return Err(refused(VIEW_NEEDS_GROUPS));
+        }
+        let expires = !edge.is_updating && (edge.clocks.has_windows || keep.is_some());
+        if expires && keep.or(window_keep).is_none() {
+            self.warn(upkeep, Warning::DefaultKeep);
+        }
+        let node = match expires {
+            true => materialize::expiring_view(listed, has_all, role, keep.or(window_keep)),
+            false if keep.is_some() => return Err(refused(MISPLACED_KEEP)),
+            false if order.is_empty() => materialize::view(listed, has_all, role),
+            false => materialize::ordered_view(listed, has_all, role, order),
+        };
+        Ok(Edge { is_updating: true, ..self.add(for_role(node, role), &[&edge], Clocks::default())? })
+    }
+
+    /// Takes the part of `HAVING` that follows the clock. Also returns whether the groups are the last operator of a view, whose
+    /// reads then evaluate `HAVING` and the select list.
+    fn take_timed_having(&mut self, block: &mut Block, may_end_view: bool) -> (Option<Condition>, bool) {
+        let (upkeep, may_end_view) = (block.select.view.upkeep, may_end_view && !block.select.is_ranked());
+        let Some(Grouping { having, .. }) = &mut block.select.grouping else { return (None, false) };
+        let follows = || {
+            upkeep.may_withdraw_groups
+                && has_clock_condition(having.as_ref())
+                && self.plan_version.allows(CLOCK_FEATURE)
+        };
+        match may_end_view && !follows() {
+            true => (None, true),
+            false => (self.take_clock_condition(having, upkeep, upkeep.may_withdraw_groups), false),
+        }
     }
 
     fn group(
@@ -156,6 +173,7 @@ impl Builder<'_> {
         own: TimeOptions,
     ) -> Result<Edge, SqlError> {
         self.note_filter(input, &select.columns, select.filter.as_ref());
+        let upkeep = select.view.upkeep;
         let Select { grouping: Some(grouping), columns, items, .. } = &mut select else {
             return Ok(input.clone());
         };
@@ -164,16 +182,27 @@ impl Builder<'_> {
             idle_timeout: grouping.idle_timeout.or(own.idle_timeout),
             ttl: grouping.ttl.or(own.ttl),
         };
-        // A view without GRACE accepts any order.
-        let needs_order = grouping.time.is_some()
-            && (grouping.is_final || own.grace.is_some() || !matches!(role, Role::View | Role::ViewCopy));
-        let options = self.options_for(own, if needs_order { input.disorder_ms } else { 0 });
         let keys: Vec<Option<WindowField>> =
             grouping.by.iter().map(|key| input.window(&key.expression, columns).cloned()).collect();
         let is_per_window = grouping.window.is_none() && keys.iter().any(Option::is_some);
         if grouping.window.is_none() && !is_per_window && grouping.keep.is_some() {
             return Err(refused(MISPLACED_KEEP));
         }
+        // Open windows have the state of a view, and emit its changes as a copy does.
+        let is_windowed = grouping.window.is_some() || is_per_window;
+        let is_open = role == Role::Subquery && is_windowed && upkeep.has_open_windows;
+        let (outer_role, role) = (role, if is_open { Role::ViewCopy } else { role });
+        let is_view = matches!(role, Role::View | Role::ViewCopy);
+        let asks_to_close = grouping.is_final || own.grace.is_some();
+        if is_view && is_windowed && grouping.keep.is_none() {
+            self.warn(upkeep, Warning::DefaultKeep);
+        } else if !is_view && grouping.window.is_some() && !asks_to_close && self.options.grace.is_none() {
+            let is_old = self.context.needs_first_plan && grouping.time.is_some();
+            self.warn(upkeep, if is_old { Warning::FirstPlanWindows } else { Warning::ClosedWindows });
+        }
+        // A view without GRACE accepts any order.
+        let needs_order = grouping.time.is_some() && (asks_to_close || !is_view);
+        let options = self.options_for(own, if needs_order { input.disorder_ms } else { 0 });
         let mut bounds = if is_per_window { keys } else { vec![None; keys.len()] };
         match &grouping.window {
             Some(window) => {
@@ -195,7 +224,7 @@ impl Builder<'_> {
         let lacks_time = input.lacks_time && grouping.window.is_none();
         let settings = GroupSettings { role, has_updating_input: input.is_updating, is_per_window };
         let (node, is_updating) = pipeline_node::node(select, settings, self.graph.mode)?;
-        let edge = self.add(for_role(node, role), &[input], input.clocks.clone())?;
+        let edge = self.add(for_role(node, outer_role), &[input], input.clocks.clone())?;
         Ok(match has_windows && !is_updating && self.graph.mode == Mode::Continuous {
             true => Edge {
                 windows,

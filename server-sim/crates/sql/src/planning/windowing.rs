@@ -3,10 +3,13 @@
 use super::builder::Builder;
 use super::edge::Edge;
 use super::top::{ColumnLimit, limit};
+use super::warnings::Running;
 use crate::expressions::Expression;
 use crate::logical::operator_plans::{OverFunction, OverPlan, TimeOptions};
 use crate::logical::query::{FIRST_CALL, WindowCall};
 use crate::logical::select::{Item, Select};
+use crate::logical::upkeep::Upkeep;
+use crate::operators::node::Mode;
 use crate::operators::over;
 use crate::values::record::{Column, hidden_field};
 use hstream_query::engine::SqlError;
@@ -61,14 +64,14 @@ pub(super) fn find_top(
 }
 
 impl Builder<'_> {
-    /// Adds one operator for each combination of `PARTITION BY` and `ORDER BY`.
+    /// Adds one operator for each combination of `PARTITION BY` and `ORDER BY`. With `upkeep`, it warns about the calls.
     pub(super) fn window_calls(
         &mut self,
         mut edge: Edge,
         columns: &[Column],
         calls: Vec<WindowCall>,
         top: Option<Top>,
-        options: TimeOptions,
+        (options, upkeep): (TimeOptions, Option<Upkeep>),
     ) -> Result<Edge, SqlError> {
         let mut plans: Vec<OverPlan> = Vec::new();
         for (index, WindowCall { function, partition, order, text }) in calls.into_iter().enumerate() {
@@ -106,8 +109,13 @@ impl Builder<'_> {
                 self.graph.schedule.needs_time_order = true;
                 self.graph.ordered.extend(&edge.sources);
             }
-            let keeps_time = plan.is_per_window;
+            let (keeps_time, running) = (plan.is_per_window, Running::of(&plan));
             let (node, is_updating) = over::node(plan, self.graph.mode)?;
+            if let (Some(upkeep), Mode::Continuous, false) =
+                (upkeep, self.graph.mode, is_updating || keeps_time)
+            {
+                self.check_running(&running, upkeep, options.grace.or(self.options.grace).is_some());
+            }
             let added = self.add(node, &[&edge], edge.clocks.clone())?;
             let windows = if keeps_time && !is_updating { edge.windows } else { Vec::new() };
             edge = Edge { is_updating, windows, ..added };

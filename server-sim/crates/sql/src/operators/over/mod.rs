@@ -41,7 +41,7 @@ use running::Running;
 use updating::Updating;
 
 /// Maximum number of other rows in a frame whose results are updated. One change costs the square of this.
-const MAX_UPDATED_FRAME_ROWS: u64 = 500;
+pub(crate) const MAX_UPDATED_FRAME_ROWS: u64 = 500;
 
 /// Creates the operator, and returns whether its output is updating.
 ///

@@ -8,6 +8,7 @@
 
 use super::sort_bytes;
 use crate::operators::flow::{Origin, Output};
+use crate::operators::materialize::narrowed;
 use crate::state::state_codec::{self, sized, write_sized};
 use crate::values::struct_codec::{varint, write_varint};
 
@@ -86,6 +87,14 @@ impl Row {
         (0..3).try_for_each(|_| sized(&mut rest).map(drop))?;
         let row = Row { bytes: stored.to_vec(), ..Row::default() };
         (*stage == Stage::Emitted as u8 || row.record().is_some()).then_some(row)
+    }
+
+    /// Keeps only these and the hidden fields.
+    pub(super) fn narrow(&mut self, kept: &[String]) {
+        let Some((.., fields)) = self.record() else { return };
+        if let Some(narrow) = narrowed(fields, kept) {
+            self.bytes = [&self.bytes[..self.bytes.len() - fields.len()], &narrow].concat();
+        }
     }
 
     pub(super) fn stored(&self) -> &[u8] {

@@ -55,7 +55,7 @@ impl Running {
                 (Clock::Arrival, Journal::RowsAndPartitions, options.ttl)
             }
             Mode::Continuous => {
-                let watermark = Watermark::new(grace, options.idle_timeout);
+                let watermark = Watermark::new(grace, options.idle_timeout).delaying_results(true);
                 (Clock::EventTime { watermark, grace }, Journal::RowsAndPartitions, options.ttl)
             }
         };

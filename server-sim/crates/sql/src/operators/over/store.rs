@@ -74,6 +74,8 @@ pub(super) struct Store<T> {
     pub(super) arrivals: u64,
     /// The stored header. It is empty before the first step.
     header: Vec<u8>,
+    /// See [`Node::narrow`](crate::operators::node::Node::narrow).
+    pub(super) kept_fields: Option<Vec<String>>,
     heap_bytes: usize,
     scratch: Vec<u8>,
 }
@@ -93,6 +95,7 @@ impl<T: Default> Store<T> {
             is_undated: false,
             arrivals: 0,
             header: Vec::new(),
+            kept_fields: None,
             heap_bytes: 0,
             scratch: Vec::new(),
         }
@@ -256,7 +259,8 @@ impl<T: Default> Store<T> {
                 Restored::Partition(slot, state)
             }
             [ROW, number @ ..] => {
-                let (row, slot) = (Row::restored(state)?, self.rows.restore(number)?);
+                let (mut row, slot) = (Row::restored(state)?, self.rows.restore(number)?);
+                self.kept_fields.iter().for_each(|kept| row.narrow(kept));
                 self.heap_bytes += row.heap_bytes();
                 self.rows[slot] = row;
                 Restored::Row(slot)

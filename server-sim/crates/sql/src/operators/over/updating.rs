@@ -201,6 +201,10 @@ impl Node for Updating {
         self.table.store.part(part, |_, _, _| {}, each);
     }
 
+    fn narrow(&mut self, fields: &[String]) {
+        self.table.store.kept_fields = Some(fields.to_vec());
+    }
+
     fn is_busy(&self) -> bool {
         self.is_busy
     }

@@ -5,6 +5,7 @@ use crate::operators::results::refused;
 use crate::operators::view_rows::ReadView;
 use crate::values::record;
 use hstream_query::engine::{Context, Operator, Output, Query, RowSet, Rows, ShardProgress, SqlError, Step};
+use hstream_query::internal::Holdup;
 use std::time::Duration;
 
 /// Memory limit for the state of all operators.
@@ -107,6 +108,14 @@ impl Operator for Continuous {
     fn due_ms(&self) -> Option<u64> {
         let Some(now) = self.watermark_ms else { return Some(0) };
         self.pipeline.wait_ms().map(|wait| now.saturating_add(wait.max(MIN_WAIT_MS)))
+    }
+
+    fn clock_due_ms(&self) -> Option<u64> {
+        self.pipeline.clock_due_ms()
+    }
+
+    fn holdup(&mut self) -> Option<Holdup> {
+        self.pipeline.holdup()
     }
 
     fn pace(&self) -> Duration {

@@ -7,6 +7,7 @@ use crate::operators::view_rows::Source;
 use bytes::{Bytes, BytesMut};
 use hashbrown::HashMap;
 use hstream_query::engine::{RowError, Rows, ShardProgress, SqlError};
+use hstream_query::internal::Holdup;
 use hstream_query::split_state_prefix;
 
 /// The outcome of running every stage once.
@@ -166,7 +167,16 @@ impl Pipeline {
 
     /// What to change about the operator that uses the most memory.
     pub(crate) fn memory_advice(&self) -> String {
-        self.nodes().max_by_key(|node| node.held_bytes()).map(Node::memory_advice).unwrap_or_default()
+        let advice =
+            self.nodes().max_by_key(|node| node.held_bytes()).map(Node::memory_advice).unwrap_or_default();
+        match self.nodes().find_map(Node::cross_product) {
+            Some([left, right]) => {
+                format!(
+                    "no equality connects {left} with {right}, so their join is a cross product: add one, or {advice}"
+                )
+            }
+            None => advice,
+        }
     }
 
     pub(crate) fn max_step_rows(&self) -> usize {
@@ -175,6 +185,28 @@ impl Pipeline {
 
     pub(super) fn wait_ms(&self) -> Option<u64> {
         self.nodes().filter_map(Node::wait_ms).min()
+    }
+
+    pub(super) fn clock_due_ms(&self) -> Option<u64> {
+        self.nodes().filter_map(Node::clock_due_ms).min()
+    }
+
+    /// Whether every operator that reads a source is [parallel](Node::is_parallel).
+    pub(crate) fn is_parallel(&self) -> bool {
+        let is_scan = |input: &usize| matches!(self.stages[*input], Stage::Scan(_));
+        let operations = self.stages.iter().filter_map(Stage::operation);
+        operations
+            .filter(|operation| operation.inputs.iter().any(is_scan))
+            .all(|operation| operation.node.is_parallel())
+    }
+
+    /// The first reason why an operator's results wait for its event time.
+    pub(super) fn holdup(&mut self) -> Option<Holdup> {
+        self.stages.iter_mut().find_map(|stage| {
+            let Stage::Operation(Operation { node, .. }) = stage else { return None };
+            let has_waiting_rows = node.withheld_event_time().is_some();
+            node.event_watermark()?.holdup(has_waiting_rows)
+        })
     }
 
     pub(super) fn view_rows(&self) -> Option<Box<dyn Source + '_>> {

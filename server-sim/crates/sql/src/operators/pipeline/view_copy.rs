@@ -58,6 +58,10 @@ impl Node for ViewCopy {
         }
     }
 
+    fn narrow(&mut self, fields: &[String]) {
+        self.view.narrow(fields);
+    }
+
     fn is_busy(&self) -> bool {
         self.next_part < PARTS || self.view.is_busy()
     }

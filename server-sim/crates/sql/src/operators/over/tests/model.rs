@@ -59,6 +59,7 @@ pub(super) struct Query {
 
 fn aggregate(name: &str, frame: Frame) -> OverFunction {
     let call = Call {
+        declared: None,
         name: name.split(' ').next().unwrap().to_owned(),
         is_distinct: name.ends_with("DISTINCT"),
         arguments: vec![(Expression::Column(2), Types::ANY)],
