@@ -42,6 +42,7 @@ mod stream;
 mod streaming_read;
 mod structure;
 pub mod subscription;
+mod table;
 mod trim;
 mod view;
 mod view_feeds;

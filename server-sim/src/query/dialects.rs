@@ -268,11 +268,13 @@ impl Queries {
     }
 }
 
-/// Returns the context of a new statement. [`Dialect::FIRST`] knows no columns.
+/// Returns the context of a new statement. [`Dialect::FIRST`] knows no columns, and has only the first plan.
 fn new_context(dialect: Dialect, sql: SqlText<'_>, known: &KnownNames) -> Context {
     let mut context = Context::new(dialect).with_parameters(sql.parameters);
     if dialect > Dialect::FIRST {
         (context.schemas, context.tables) = (known.schemas.clone(), known.tables.clone());
+    } else {
+        context.needs_first_plan = true;
     }
     context
 }

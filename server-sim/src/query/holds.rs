@@ -14,12 +14,17 @@ pub type Tails = BTreeMap<ShardId, Lsn>;
 /// Views that process exactly the batches up to [`HeldViews::tails`], until this is dropped.
 #[derive(Debug)]
 pub struct HeldViews {
-    pub tails: Arc<Tails>,
+    tails: Tails,
     guards: Vec<HoldGuard>,
     log: Arc<dyn LogStore>,
 }
 
 impl HeldViews {
+    /// The batches at which the views stop.
+    pub fn tails(&self) -> &Tails {
+        &self.tails
+    }
+
     /// Lets the views continue.
     pub fn release(&mut self) {
         self.guards.clear();
@@ -60,6 +65,6 @@ impl Queries {
         let tails: Tails =
             shards.into_iter().filter_map(|shard| Some((shard, log.tail(shard).ok()?))).collect();
         guards.iter().for_each(|guard| guard.allow(&tails));
-        Ok(HeldViews { tails: Arc::new(tails), guards, log })
+        Ok(HeldViews { tails, guards, log })
     }
 }

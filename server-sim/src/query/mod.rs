@@ -81,7 +81,7 @@ pub(crate) use context::QueryContext;
 pub(crate) use definition::Definition;
 pub(crate) use dependents::Dependency;
 pub(crate) use dialects::SqlText;
-pub(crate) use holds::Tails;
+pub(crate) use holds::{HeldViews, Tails};
 pub(crate) use manager::{Queries, QueryDetails};
 pub(crate) use paused_start::pause_at_start;
 pub(crate) use push::{PushId, PushResults};

@@ -91,7 +91,7 @@ impl Queries {
         Ok((query.map_err(|error| self.sql_error(&error))?, context))
     }
 
-    /// Starts a scan of the records that are stored now. `pages` has one entry for each view, and `warning` is about them.
+    /// Starts a scan of the records that are stored now. `pages` has one entry for each view, with its size if known.
     ///
     /// # Errors
     /// [`Class::StreamNotFound`]; store errors.
@@ -100,16 +100,18 @@ impl Queries {
         scans: &Scans,
         query: Box<dyn FiniteQuery>,
         sources: &[ScanSource],
-        pages: Vec<ViewPages>,
-        warning: Option<QueryWarning>,
+        pages: Vec<(Option<usize>, ViewPages)>,
     ) -> Result<RunningScan> {
-        let (mut streams, mut views, mut pages) = (Vec::new(), VecDeque::new(), pages.into_iter());
+        let (mut streams, mut views, mut pages) = (Vec::new(), Vec::new(), pages.into_iter());
         for (index, source) in sources.iter().enumerate() {
             match source {
                 ScanSource::Stream(stream) => streams.push((index, stream.clone())),
                 ScanSource::View(_) => views.extend(pages.next().map(|pages| (index, pages))),
             }
         }
+        // A join keeps the input that ends first in memory. Views of unknown size come last, and keep their order.
+        views.sort_by_key(|(_, (bytes, _))| bytes.unwrap_or(usize::MAX));
+        let views = views.into_iter().map(|(index, (_, pages))| (index, pages)).collect();
         let (log, max_bytes) = (&self.context.records, scans.memory.max_query_bytes());
         let shards: Vec<ShardId> =
             streams.iter().flat_map(|(_, one)| &one.shards).map(|shard| shard.id).collect();
@@ -138,7 +140,6 @@ impl Queries {
             streams,
             views,
             view_warnings: Vec::new(),
-            snapshot_warning: warning,
             memory: scans.memory.reservation(),
             columns: columns.len(),
             progress,
@@ -213,7 +214,6 @@ struct ScanTask {
     views: VecDeque<(usize, ViewPages)>,
     /// The warnings of each view, by source.
     view_warnings: Vec<Vec<QueryWarning>>,
-    snapshot_warning: Option<QueryWarning>,
     memory: Reservation,
     /// The number of columns that the client knows.
     columns: usize,
@@ -258,8 +258,11 @@ impl ScanTask {
             return stored.next().await.map_err(|failure| self.failed(failure))?.ok_or_else(unfinished);
         };
         let (source, page) = (*source, pages.next().await.ok_or_else(unfinished)??);
-        self.view_warnings.resize_with(source + 1, Vec::new);
-        self.view_warnings.last_mut().into_iter().for_each(|warnings| warnings.clone_from(&page.warnings));
+        self.view_warnings.resize_with(self.view_warnings.len().max(source + 1), Vec::new);
+        self.view_warnings
+            .get_mut(source)
+            .into_iter()
+            .for_each(|warnings| warnings.clone_from(&page.warnings));
         if page.end {
             self.views.pop_front();
         }
@@ -288,7 +291,6 @@ impl ScanTask {
                 .view_warnings
                 .iter()
                 .flatten()
-                .chain(&self.snapshot_warning)
                 .cloned()
                 .chain(skipped)
                 .chain(failed)

@@ -94,7 +94,7 @@ impl Queries {
     }
 
     /// Returns the declaration for the stream that a query creates, if the types of all its columns are known.
-    pub(super) fn result_declaration(&self, query: &Definition) -> Option<Arc<Schema>> {
+    pub(crate) fn result_declaration(&self, query: &Definition) -> Option<Arc<Schema>> {
         let schema = self.schema_of(query).ok()?.filter(|schema| schema.is_declared() && !query.is_push())?;
         let is_result =
             |(name, _): &(String, String)| schema.columns.iter().any(|column| column.name == *name);

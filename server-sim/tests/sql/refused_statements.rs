@@ -44,9 +44,9 @@ async fn a_query_that_lost_its_correlation_is_aborted_until_it_is_replaced() {
     assert_eq!(read(&client, "total").await.unwrap(), json!([{"v": 44}]));
     for view in ["rebuilt", "continued", "dropped"] {
         let trouble = until_aborted(&client, view).await;
-        assert!(trouble.contains("can refer to t: use a join"), "{trouble}");
+        assert!(trouble.contains("this form of subquery"), "{trouble}");
         let refusal = read(&client, view).await.unwrap_err().to_string();
-        assert!(refusal.contains("can refer to t: use a join"), "{refusal}");
+        assert!(refusal.contains("this form of subquery"), "{refusal}");
     }
     let corrected = "SELECT k, MAX(v) AS v FROM t GROUP BY k";
     let statements = [

@@ -4,9 +4,13 @@ use crate::lifecycle::{read, refusal, run, trim};
 use crate::schemas::{select, warnings};
 use crate::with_tokens::{ADMIN, Server};
 use crate::{TIMEOUT, start};
-use hstream_testkit::Port;
+use hstream_server::store::Expect;
+use hstream_server::store::disk::LocalDisk;
+use hstream_server::store::embedded::{EmbeddedOptions, EmbeddedStore};
+use hstream_testkit::{Port, eventually};
 use hstreamdb::{Client, DeleteStreamOptions, ErrorKind, SubscriptionOptions};
 use serde_json::json;
+use std::sync::Arc;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
@@ -120,4 +124,35 @@ async fn the_rights_to_a_table_are_those_to_its_name() {
     run(&owner, &["CREATE TABLE own (id BIGINT PRIMARY KEY);"]).await;
     run(&server.client("app").await, &["INSERT INTO own (id) VALUES (1);"]).await;
     assert_eq!(read(&admin, "own").await.unwrap(), json!([{"id": 1}]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restart_or_a_repeated_statement_completes_an_interrupted_create_or_drop() {
+    let folder = TempDir::new().unwrap();
+    let server = start(folder.path(), 0);
+    let client = Client::connect(&server.url()).await.unwrap();
+    let create = |name: &str| format!("CREATE TABLE {name} (id BIGINT PRIMARY KEY);");
+    run(&client, &[&create("retried"), &create("abandoned"), &create("dropped")]).await;
+    server.stop().unwrap();
+    // Leaves the state of a crash before a definition is written, and of one after a deletion is recorded.
+    let disk = Arc::new(LocalDisk::open(folder.path()).unwrap());
+    let store = EmbeddedStore::open(disk, EmbeddedOptions::default()).await.unwrap();
+    for (key, stored) in store.meta().list("query/def/").await.unwrap() {
+        if key.ends_with("dropped") {
+            let text = std::str::from_utf8(&stored.value).unwrap().replace("\"running\"", "\"deleted\"");
+            store.meta().put(&key, text.into(), Expect::Any).await.unwrap();
+        } else {
+            store.meta().delete(&key, Expect::Any).await.unwrap();
+        }
+    }
+    store.close().await;
+    drop(store);
+
+    let server = start(folder.path(), 0);
+    let client = Client::connect(&server.url()).await.unwrap();
+    run(&client, &[&create("retried"), "INSERT INTO retried (id) VALUES (1);", "DROP TABLE abandoned;"])
+        .await;
+    assert_eq!(read(&client, "retried").await.unwrap(), json!([{"id": 1}]));
+    let is_clean = async || (client.list_streams().await.unwrap().len() == 1).then_some(());
+    eventually("only one stream is left", TIMEOUT, is_clean).await;
 }

@@ -76,6 +76,11 @@ impl Snapshot {
         Snapshot { rows, next, columns, view_warnings, _charge: charge }
     }
 
+    /// The size of the rows that have not been sent yet.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.rows.held_bytes() + self.next.iter().map(Bytes::len).sum::<usize>()
+    }
+
     /// Takes the next page. The first one has the column names.
     pub(super) fn page(&mut self) -> SelectResponse {
         let following = if self.next.is_empty() { Vec::new() } else { self.rows.next_page(PAGE_BYTES) };

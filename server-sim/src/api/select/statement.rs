@@ -2,7 +2,7 @@
 
 use super::pages::{Pages, Source};
 use super::selection::{Opened, ReadOrigin, Selection};
-use super::views::{ViewRead, read_together};
+use super::views::{ViewRead, open_all};
 use crate::api::query::queries;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
@@ -72,11 +72,7 @@ impl Selection {
                 reads.push(ViewRead::new(node, view.clone(), fetch)?);
             }
         }
-        let (snapshots, warning) = read_together(node, &reads).await?;
-        let mut snapshots = snapshots.into_iter();
-        let pages =
-            reads.into_iter().map(|read| read.into_pages(node, call, snapshots.next().flatten())).collect();
-        queries.scan(&node.scans, query, sources, pages, warning).await
+        queries.scan(&node.scans, query, sources, open_all(node, call, reads).await?).await
     }
 
     /// Looks up the sources and checks the caller's rights. A view hides a stream of the same name.

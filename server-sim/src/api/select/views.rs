@@ -8,13 +8,13 @@ use super::snapshot::Snapshot;
 use crate::api::query::queries;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
-use crate::query::{Definition, SqlText, ViewPages};
+use crate::query::{Definition, HeldViews, SqlText, Tails, ViewPages};
 use futures::future::try_join_all;
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_query::engine::{Command, Statement};
 use hstream_query::internal::ViewFetch;
 use hstreamdb_proto::extension::QueryWarning;
-use std::pin::pin;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -52,12 +52,7 @@ impl ViewRead {
     }
 
     /// Returns the pages. Without a snapshot, the read begins when the first one is polled.
-    pub(super) fn into_pages(
-        self,
-        node: &Access,
-        call: &ReadOrigin,
-        snapshot: Option<Snapshot>,
-    ) -> ViewPages {
+    fn into_pages(self, node: &Access, call: &ReadOrigin, snapshot: Option<Snapshot>) -> ViewPages {
         let (ViewRead { view, selection }, node, call) = (self, node.clone(), call.clone());
         let opened = stream::once(async move {
             match snapshot {
@@ -75,53 +70,63 @@ impl ViewRead {
     }
 }
 
-/// Takes the snapshots of the views that run on this node, if there are several. Returns them in the order of `reads`, and a
-/// warning if they may have processed different records.
-pub(super) async fn read_together(
+/// Returns the pages of each view, and their size if it is known. If several run on this node, it takes their snapshots now.
+pub(super) async fn open_all(
     node: &Access,
-    reads: &[ViewRead],
-) -> Result<(Vec<Option<Snapshot>>, Option<QueryWarning>)> {
+    call: &ReadOrigin,
+    reads: Vec<ViewRead>,
+) -> Result<Vec<(Option<usize>, ViewPages)>> {
     let queries = queries(node)?;
-    let is_local: Vec<bool> = reads.iter().map(|read| queries.runs_here(&read.view)).collect();
-    let local: Vec<&ViewRead> =
-        reads.iter().zip(&is_local).filter(|(_, is_local)| **is_local).map(|(read, _)| read).collect();
-    if local.len() < 2 {
-        return Ok((Vec::new(), None));
+    let local: BTreeMap<usize, &ViewRead> =
+        reads.iter().enumerate().filter(|(_, read)| queries.runs_here(&read.view)).collect();
+    let last = local.keys().last().copied().filter(|_| local.len() > 1);
+    let (mut snapshots, mut held) = (BTreeMap::new(), None);
+    if last.is_some() {
+        let (views, deadline) =
+            (Vec::from_iter(local.values().map(|read| read.view.clone())), Instant::now() + MAX_HOLD);
+        held = timeout_at(deadline, queries.hold_views(&views)).await.ok().transpose()?;
+        if let Some(held) = &mut held {
+            let taken =
+                timeout_at(deadline, read_held(node, local.values().copied().collect(), held.tails())).await;
+            let taken = taken.ok().flatten().filter(|_| held.is_intact());
+            snapshots.extend(local.keys().copied().zip(taken.into_iter().flatten()));
+            held.release();
+        }
     }
+    let last_separate = last.filter(|_| snapshots.is_empty());
+    let pages = reads.into_iter().enumerate().map(|(index, read)| {
+        let bytes = snapshots.get(&index).map(Snapshot::held_bytes);
+        let pages = read.into_pages(node, call, snapshots.remove(&index));
+        (bytes, if last_separate == Some(index) { with_warning(pages, held.take()) } else { pages })
+    });
+    Ok(pages.collect())
+}
+
+/// Takes the snapshots of held views. Returns `None` if a view fails: its own read then waits for it, or reports the reason.
+async fn read_held(node: &Access, reads: Vec<&ViewRead>, tails: &Tails) -> Option<Vec<Snapshot>> {
+    let (lacks_memory, mut all) = (Notify::new(), Vec::new());
+    for ViewRead { view, selection: Selection { query, context, .. } } in reads {
+        all.push(Snapshot::of_view(node, view, query, context, Some(tails), || lacks_memory.notify_one()));
+    }
+    tokio::select! {
+        // The statement could wait for the memory of its own snapshots.
+        () = lacks_memory.notified() => None,
+        snapshots = try_join_all(all) => snapshots.ok(),
+    }
+}
+
+/// Adds a warning to the last of several views that are read one by one, unless their streams have got no record meanwhile.
+fn with_warning(pages: ViewPages, held: Option<HeldViews>) -> ViewPages {
     let warning =
         QueryWarning { reason: "snapshot".to_owned(), rows: 0, message: NO_COMMON_SNAPSHOT.to_owned() };
-    let (views, deadline) =
-        (Vec::from_iter(local.iter().map(|read| read.view.clone())), Instant::now() + MAX_HOLD);
-    let Ok(held) = timeout_at(deadline, queries.hold_views(&views)).await else {
-        return Ok((Vec::new(), Some(warning)));
-    };
-    let (mut held, lacks_memory) = (held?, Notify::new());
-    let tails = held.tails.clone();
-    let snapshots = {
-        let mut all = Vec::new();
-        for ViewRead { view, selection: Selection { query, context, .. } } in local {
-            all.push(Snapshot::of_view(node, view, query, context, Some(&tails), || {
-                lacks_memory.notify_one()
-            }));
+    let mut is_common = None;
+    let pages = pages.map_ok(move |mut page| {
+        if !*is_common.get_or_insert_with(|| held.as_ref().is_some_and(HeldViews::is_intact)) {
+            page.warnings.push(warning.clone());
         }
-        let mut all = pin!(try_join_all(all));
-        let read = async {
-            if let Ok(snapshots) = timeout_at(deadline, &mut all).await {
-                return snapshots;
-            }
-            held.release();
-            all.await
-        };
-        tokio::select! {
-            // The statement could wait for the memory of its own snapshots.
-            () = lacks_memory.notified() => None,
-            // A view that has failed or moved is left to its own read, which waits for it or reports the reason.
-            snapshots = read => snapshots.ok(),
-        }
-    };
-    let Some(mut snapshots) = snapshots.map(Vec::into_iter) else { return Ok((Vec::new(), Some(warning))) };
-    let by_read = is_local.into_iter().map(|is_local| is_local.then(|| snapshots.next()).flatten());
-    Ok((by_read.collect(), (!held.is_intact()).then_some(warning)))
+        page
+    });
+    pages.boxed()
 }
 
 async fn next_page(pages: Option<Pages>) -> Result<Option<Opened>, Status> {
