@@ -4,6 +4,7 @@ use super::bound::Bound;
 use super::identity;
 use super::scope::Binder;
 use super::window::Windowed;
+use crate::expressions::adapted::corrected_parts;
 use crate::expressions::typing::Types;
 use crate::expressions::{Expression, Operation};
 use crate::logical::query::{FIRST_CALL, has_call};
@@ -90,7 +91,7 @@ impl Binder<'_> {
                 self.no_aggregates = Some("aggregates are not allowed in GROUP BY");
                 let bound = self.located(key)?;
                 self.no_aggregates = None;
-                by.push(self.key(bound.expression, key.tokens.clone()));
+                by.push(self.key(bound, key.tokens.clone()));
             }
         }
         Ok(by)
@@ -125,6 +126,7 @@ impl Binder<'_> {
             !has_aggregate(&key.expression)
                 && !has_call(&key.expression)
                 && !matches!(key.expression, Expression::Constant(_))
+                && corrected_parts(&key.expression).is_none()
         };
         let keys: Vec<_> = items.iter().filter_map(|item| self.key_of_item(item)).filter(varies).collect();
         match keys.len() {
@@ -134,12 +136,13 @@ impl Binder<'_> {
     }
 
     fn key_of_item(&self, item: &Selected) -> Option<GroupKey> {
-        Some(self.key(item.expression()?.clone(), item.tokens.clone()))
+        Some(self.key(item.bound()?, item.tokens.clone()))
     }
 
-    fn key(&self, expression: Expression, tokens: Range<usize>) -> GroupKey {
+    fn key(&self, bound: Bound, tokens: Range<usize>) -> GroupKey {
+        let (number_type, expression) = (self.number_type(&bound), bound.expression);
         let text = self.column_name(&expression).map_or_else(|| self.source.compact(tokens), str::to_owned);
-        GroupKey { identity: identity::of(&expression, &self.columns), expression, text }
+        GroupKey { identity: identity::of(&expression, &self.columns), expression, text, number_type }
     }
 
     pub(super) fn column_name(&self, expression: &Expression) -> Option<&str> {
@@ -166,7 +169,7 @@ impl Binder<'_> {
 
     /// Lets `GROUP BY minutes` refer to the alias in `delay / 60 AS minutes`.
     pub(super) fn resolve_aliases(&self, grouping: &mut Grouping, items: &[Selected]) {
-        for Selected { item, tokens, .. } in items {
+        for Selected { item, tokens, types } in items {
             if let Item::Field(name, expression) = item
                 && !has_aggregate(expression)
                 && !has_call(expression)
@@ -178,6 +181,7 @@ impl Binder<'_> {
                     expression: expression.clone(),
                     text: self.source.compact(tokens.clone()),
                     identity,
+                    number_type: self.number_type(&Bound { expression: expression.clone(), types: *types }),
                 };
             }
         }

@@ -172,6 +172,8 @@ pub(crate) enum Frame {
 pub(crate) struct UnnestPlan {
     pub(crate) columns: Vec<Column>,
     pub(crate) array: Expression,
+    /// Whether the array only describes a [series](crate::logical::series).
+    pub(crate) is_series: bool,
     /// The name of the field for the element.
     pub(crate) element: String,
     /// The name of the field for its position, which starts at 1.

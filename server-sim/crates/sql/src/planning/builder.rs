@@ -2,6 +2,7 @@
 //!
 //! Stored state depends on the order in which the planner adds stateful stages. That order must never change.
 
+use super::copied_columns::ReadColumns;
 use super::edge::{Edge, WindowField, selected_windows};
 use crate::binding::MAX_SOURCES;
 use crate::expressions::Expression;
@@ -22,6 +23,8 @@ use std::collections::HashMap;
 
 /// Maximum number of stages, counting those of copied views.
 const MAX_STAGES: usize = 1024;
+/// The same for a query that runs once.
+const MAX_FINITE_STAGES: usize = 2048;
 
 /// A condition that applies directly to the records of a source.
 #[derive(Debug)]
@@ -45,6 +48,8 @@ pub(super) struct Graph {
     pub(super) ordered: Vec<usize>,
     /// See [`PlanVersion::feature`]. It covers the copied views too.
     pub(super) second_plan_feature: Option<&'static str>,
+    /// The warnings for `CREATE`.
+    pub(super) warnings: Vec<String>,
 }
 
 /// Plans one query, or one copied view, into a graph.
@@ -52,7 +57,13 @@ pub(super) struct Builder<'a> {
     pub(super) graph: &'a mut Graph,
     pub(super) context: &'a Context,
     pub(super) plan_version: PlanVersion,
+    /// Whether the query runs once or has the second plan in any case, so that the planner may improve it freely.
+    pub(super) is_optimised: bool,
+    /// For each subquery, whether its rows certainly can change.
+    pub(super) updating_subqueries: Vec<bool>,
     pub(super) names: Vec<String>,
+    /// The columns that the query reads from each source.
+    pub(super) read_columns: Vec<ReadColumns>,
     /// The options of the outermost `SELECT`.
     pub(super) options: TimeOptions,
     /// The subqueries that are not planned yet.
@@ -64,7 +75,7 @@ pub(super) struct Builder<'a> {
     pub(super) has_keys: bool,
     /// The start of all state keys. It is empty except in a copied view.
     pub(super) prefix: Vec<u8>,
-    /// The slot of the next stateful stage. `None` if there is only one, whose keys have no prefix of their own.
+    /// The slot of the next stateful stage. `None` if no state is stored, or if there is only one such stage.
     pub(super) next_slot: Option<usize>,
 }
 
@@ -78,7 +89,8 @@ impl Builder<'_> {
     }
 
     fn push(&mut self, stage: Stage) -> Result<usize, SqlError> {
-        if self.graph.stages.len() == MAX_STAGES {
+        let max = if self.graph.mode == Mode::Finite { MAX_FINITE_STAGES } else { MAX_STAGES };
+        if self.graph.stages.len() == max {
             return Err(too_large());
         }
         self.graph.stages.push(stage);
@@ -122,14 +134,14 @@ impl Builder<'_> {
             });
             windows.extend(copied);
         }
-        let operation = Operation {
-            node: Box::new(Projection::new(plan)),
-            inputs: vec![input.stage],
-            prefix: None,
-            clocks: Clocks::default(),
-            joins_windows: false,
-        };
-        Ok(Edge { stage: self.push(Stage::Operation(operation))?, windows, ..input.clone() })
+        Ok(Edge { windows, ..self.add_stateless(Box::new(Projection::new(plan)), input)? })
+    }
+
+    /// Adds an operator that keeps nothing, and so needs no slot.
+    pub(super) fn add_stateless(&mut self, node: Box<dyn Node>, input: &Edge) -> Result<Edge, SqlError> {
+        let (inputs, clocks) = (vec![input.stage], Clocks::default());
+        let operation = Operation { node, inputs, prefix: None, clocks, joins_windows: false };
+        Ok(Edge { stage: self.push(Stage::Operation(operation))?, ..input.clone() })
     }
 
     /// Notes the condition of an operator that reads a source directly.

@@ -1,11 +1,13 @@
 //! Finds the hash keys and the time interval in the condition of a join.
 
 use super::edge::Edge;
+use super::implied::equated;
 use crate::expressions::functions;
 use crate::expressions::{Arithmetic, Comparison, Expression, Operation};
 use crate::logical::select::WINDOW;
 use crate::values::Value;
 use crate::values::record::Column;
+use std::ops::Range;
 
 /// The time bounds of a join.
 #[derive(Debug)]
@@ -22,8 +24,8 @@ pub(super) struct Sides<'a> {
     pub(super) columns: &'a [Column],
     /// For each column of a table: that table, and the column there.
     pub(super) owners: &'a [Option<(usize, Column)>],
-    /// The table on the right. All earlier ones are on the left.
-    pub(super) right: usize,
+    /// The tables on the left and on the right.
+    pub(super) tables: &'a [Range<usize>; 2],
 }
 
 /// One comparison of a time of each side: right - left is at least, or at most, `micros`.
@@ -37,19 +39,17 @@ struct Limit<'e> {
 impl Sides<'_> {
     /// Returns 0 or 1 if an expression reads only the left or only the right side.
     fn side(&self, expression: &Expression) -> Option<usize> {
-        let side =
-            |column: usize| self.owners[column].as_ref().map(|(table, _)| usize::from(*table == self.right));
+        let side = |column: usize| {
+            let (table, _) = self.owners[column].as_ref()?;
+            self.tables.iter().position(|side| side.contains(table))
+        };
         let sides: Vec<usize> = expression.columns().into_iter().map(side).collect::<Option<_>>()?;
         sides.first().copied().filter(|first| sides.iter().all(|side| side == first))
     }
 
     /// The left and the right operand of an equality between the sides.
     pub(super) fn equality<'e>(&self, condition: &'e Expression) -> Option<[&'e Expression; 2]> {
-        let Expression::Call { operation: Operation::Compare(Comparison::Equal), arguments, .. } = condition
-        else {
-            return None;
-        };
-        let [first, second] = &arguments[..] else { return None };
+        let [first, second] = equated(condition)?;
         match (self.side(first)?, self.side(second)?) {
             (0, 1) => Some([first, second]),
             (1, 0) => Some([second, first]),
@@ -96,7 +96,7 @@ impl Sides<'_> {
     fn event_time(&self, side: usize, time: &Expression) -> Option<Expression> {
         let is_end =
             self.edges[side].window(time, self.columns).is_some_and(|window| window.start_of.is_none());
-        let is_one_table = side == 1 || self.right == 1;
+        let is_one_table = self.tables[side].len() == 1;
         let is_own = is_one_table && matches!(self.owner(time), Some((_, Column::Time)));
         (!is_end && !is_own).then(|| time.clone())
     }

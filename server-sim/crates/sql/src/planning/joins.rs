@@ -1,13 +1,15 @@
-//! Plans the joins of a `SELECT`: qualifies the fields of each table, pushes conditions down, and picks the join algorithm.
+//! Plans the joins of a `SELECT`: qualifies the fields of each table, and picks the join algorithm.
 
 use super::builder::Builder;
 use super::edge::Edge;
 use super::join_condition::{Interval, Sides};
+use super::join_tree::{is_unnest, kind_of, tables_of};
 use crate::expressions::functions;
 use crate::expressions::{Comparison, Expression, Operation};
 use crate::logical::operator_plans::{JoinKind, JoinPlan, JoinSide, ProjectionPlan, Star, UnnestPlan};
 use crate::logical::query::{Block, FIRST_CALL, Join, Rows, Table};
 use crate::logical::select::Item;
+use crate::logical::series::is_series;
 use crate::operators::join;
 use crate::operators::node::Mode;
 use crate::operators::pipeline::{Clocks, Stage};
@@ -16,11 +18,7 @@ use crate::operators::unnest;
 use crate::state::watermark::GRACE_MS;
 use crate::values::record::{Column, hidden_field};
 use hstream_query::engine::SqlError;
-use std::collections::BTreeSet;
-
-fn kind_of(table: &Table) -> JoinKind {
-    table.join.as_ref().map_or(JoinKind::Inner, |join| join.kind)
-}
+use std::ops::Range;
 
 /// Replaces each name that several streams may have with an expression over their fields.
 pub(super) fn resolve_names(block: &mut Block) -> Result<(), SqlError> {
@@ -75,62 +73,6 @@ fn needs_qualifier(block: &Block, name: &str, streams: &[usize]) -> SqlError {
     SqlError { class: "Bind", at: None, text }
 }
 
-/// The tables that an expression reads. `None` if it reads the metadata of the joined row.
-fn tables_of(expression: &Expression, owners: &[Option<(usize, Column)>]) -> Option<BTreeSet<usize>> {
-    expression.columns().into_iter().map(|column| owners[column].as_ref().map(|(table, _)| *table)).collect()
-}
-
-/// Moves conditions to the earliest operator that can apply them. Returns those that filter each table before its join.
-pub(super) fn push_down(block: &mut Block) -> Vec<Vec<Expression>> {
-    let Block { select, tables, owners, .. } = block;
-    let mut filters = vec![Vec::new(); tables.len()];
-    let is_unnest = |table: &Table| matches!(table.rows, Rows::Unnest(..));
-    let pads_left = |table: &Table| matches!(kind_of(table), JoinKind::Right | JoinKind::Full);
-    // Whether the joins before `end` keep this table's fields as they are, rather than padding them with NULLs.
-    let is_unpadded = |tables: &[Table], table: usize, end: usize| {
-        !matches!(kind_of(&tables[table]), JoinKind::Left | JoinKind::Full)
-            && !tables[table + 1..end].iter().any(pads_left)
-    };
-    let (condition, text) = select.filter.take().unzip();
-    let mut rest = Vec::new();
-    for condition in condition.into_iter().flat_map(Expression::conjuncts) {
-        let read = tables_of(&condition, owners).unwrap_or_default();
-        match read
-            .last()
-            .copied()
-            .filter(|last| is_unpadded(tables, *last, tables.len()) && !is_unnest(&tables[*last]))
-        {
-            Some(last) if read.len() == 1 => filters[last].push(condition),
-            Some(last) => match tables[last].join.as_mut().filter(|join| join.kind == JoinKind::Inner) {
-                Some(join) => join.conditions.push(condition),
-                None => rest.push(condition),
-            },
-            None => rest.push(condition),
-        }
-    }
-    select.filter = Expression::all(rest).zip(text);
-    for right in 1..tables.len() {
-        let Some(mut join) = tables[right].join.take() else { continue };
-        let is_allowed = |table: usize| match join.kind {
-            _ if is_unnest(&tables[table]) => false,
-            JoinKind::Inner | JoinKind::Left | JoinKind::Semi | JoinKind::Anti if table == right => true,
-            JoinKind::Inner | JoinKind::Right | JoinKind::Semi => {
-                table < right && is_unpadded(tables, table, right)
-            }
-            _ => false,
-        };
-        for condition in std::mem::take(&mut join.conditions) {
-            let read = tables_of(&condition, owners).unwrap_or_default();
-            match read.first().copied().filter(|only| read.len() == 1 && is_allowed(*only)) {
-                Some(only) => filters[only].push(condition),
-                None => join.conditions.push(condition),
-            }
-        }
-        tables[right].join = Some(join);
-    }
-    filters
-}
-
 /// The projection before a join. It selects the needed columns of a table under their qualified names.
 pub(super) fn qualifying(block: &mut Block, table: usize, filter: Vec<Expression>) -> ProjectionPlan {
     let mut needed = vec![false; block.owners.len()];
@@ -182,17 +124,79 @@ pub(super) fn qualifying(block: &mut Block, table: usize, filter: Vec<Expression
     plan
 }
 
+/// The projection that drops the columns which only the joins of the tables before `next` need. `None` if there are none.
+pub(super) fn pruning(block: &mut Block, next: usize) -> Option<ProjectionPlan> {
+    let mut needed: Vec<usize> = block.row_expressions().into_iter().flat_map(|one| one.columns()).collect();
+    let read = |table: &Table| {
+        let array = if let Rows::Unnest(array, _) = &table.rows { Some(array) } else { None };
+        let conditions = table.join.iter().flat_map(|join| &join.conditions);
+        conditions.chain(array).flat_map(Expression::columns).collect::<Vec<_>>()
+    };
+    needed.extend(block.tables[next..].iter().flat_map(read));
+    let is_present = |column: &usize| block.owners[*column].as_ref().is_some_and(|(table, _)| *table < next);
+    let last = &block.tables[next - 1];
+    // The result of a semi-join has no fields of its right side.
+    let is_emitted = |column: &usize| {
+        block.owners[*column].as_ref().is_some_and(|(table, _)| {
+            !matches!(kind_of(&block.tables[*table]), JoinKind::Semi | JoinKind::Anti)
+        })
+    };
+    let has_unused = read(last).iter().any(|column| is_emitted(column) && !needed.contains(column));
+    if !has_unused || !block.starred.is_empty() {
+        return None;
+    }
+    let mut plan = ProjectionPlan::default();
+    for column in (0..block.owners.len()).filter(|column| is_present(column) && needed.contains(column)) {
+        let column = &block.select.columns[column];
+        plan.items
+            .extend(column.field().map(|field| Item::Field(field, Expression::Column(plan.columns.len()))));
+        plan.columns.push(column.clone());
+    }
+    Some(plan)
+}
+
+/// Refuses an expression of a nested join that reads a table outside it.
+fn check_reach(block: &Block, expression: &Expression, tables: &[Range<usize>]) -> Result<(), SqlError> {
+    let is_outside = |table: &usize| !tables.iter().any(|tables| tables.contains(table));
+    match tables_of(expression, &block.owners).into_iter().find(is_outside) {
+        None => Ok(()),
+        Some(table) => Err(refused(&format!(
+            "a join in parentheses, or a right or full join after a comma, cannot refer to {}, which is outside it: \
+             move the condition to the outer join or to WHERE",
+            block.tables[table].alias
+        ))),
+    }
+}
+
+/// The keys of a join as text. It is empty unless all are plain columns.
+fn keys_text([left, right]: &[Vec<Expression>; 2], columns: &[Column]) -> String {
+    let equalities = left.iter().zip(right).map(|keys| match keys {
+        (Expression::Column(left), Expression::Column(right)) => {
+            Some(format!("{} = {}", columns[*left].name(), columns[*right].name()))
+        }
+        _ => None,
+    });
+    equalities.collect::<Option<Vec<_>>>().unwrap_or_default().join(" AND ")
+}
+
 impl Builder<'_> {
-    /// Joins the earlier tables with the table `right`.
-    pub(super) fn join(&mut self, block: &Block, right: usize, edges: [&Edge; 2]) -> Result<Edge, SqlError> {
-        let Some(Join { kind, conditions, text, within_ms }) = &block.tables[right].join else {
+    /// Adds the join that belongs to the table `right`. `edges` are the rows of `tables`.
+    pub(super) fn join(
+        &mut self,
+        block: &Block,
+        right: usize,
+        tables: [Range<usize>; 2],
+        edges: [&Edge; 2],
+    ) -> Result<Edge, SqlError> {
+        let Some(Join { kind, conditions, text, within_ms, .. }) = &block.tables[right].join else {
             return Ok(edges[0].clone());
         };
         let (columns, is_continuous) = (&block.select.columns, self.graph.mode == Mode::Continuous);
-        let sides = Sides { edges, columns, owners: &block.owners, right };
+        conditions.iter().try_for_each(|condition| check_reach(block, condition, &tables))?;
+        let sides = Sides { edges, columns, owners: &block.owners, tables: &tables };
         let aliases =
             |tables: &[Table]| tables.iter().map(|table| table.alias.as_str()).collect::<Vec<_>>().join(", ");
-        let names = [aliases(&block.tables[..right]), aliases(&block.tables[right..=right])];
+        let names = tables.clone().map(|side| aliases(&block.tables[side]));
         let has_table = edges.iter().any(|edge| edge.is_updating || edge.is_view);
         let interval = match within_ms {
             Some(_) if has_table => {
@@ -244,8 +248,9 @@ impl Builder<'_> {
             condition: Expression::all(rest),
             interval_ms: bounds,
             options,
-            text: text.clone(),
+            text: if text.is_empty() { keys_text(&keys, columns) } else { text.clone() },
         };
+        self.check_join(&plan, block, edges);
         let (node, is_updating) = join::node(plan, self.graph.mode)?;
         let mut edge = Edge { is_updating, ..self.add(node, &edges, clocks)? };
         self.graph.schedule.needs_time_order = true;
@@ -284,22 +289,33 @@ impl Builder<'_> {
         Ok(edge)
     }
 
-    /// Joins the earlier tables with the elements of an array.
-    pub(super) fn unnest(&mut self, block: &Block, table: usize, input: &Edge) -> Result<Edge, SqlError> {
+    /// Joins the rows of the `earlier` tables with the elements of the array that follows them.
+    pub(super) fn unnest(
+        &mut self,
+        block: &Block,
+        earlier: Range<usize>,
+        input: &Edge,
+    ) -> Result<Edge, SqlError> {
+        let table = earlier.end;
         let Table { alias, rows: Rows::Unnest(array, text), columns: Some(names), join } =
             &block.tables[table]
         else {
             return Ok(input.clone());
         };
+        if earlier.start > 0 {
+            check_reach(block, array, &[earlier])?;
+        }
+        let is_series = is_series(array);
         let is_outer = kind_of(&block.tables[table]) == JoinKind::Left;
         let mut columns = block.select.columns.clone();
-        let is_projected = table == 1 && !matches!(block.tables[0].rows, Rows::Unnest(..));
+        let is_projected = table == 1 && !is_unnest(&block.tables[0]);
         let array = if is_projected { Expression::Column(columns.len()) } else { array.clone() };
         columns.push(Column::Hidden(unnest::ARRAY_FIELD.to_owned()));
         let mut fields = names.iter().map(|name| format!("{alias}.{name}"));
         let plan = UnnestPlan {
             columns,
             array,
+            is_series,
             element: fields.next().unwrap_or_default(),
             ordinal: fields.next(),
             is_outer,

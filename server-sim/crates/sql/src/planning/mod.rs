@@ -1,16 +1,27 @@
 //! Turns the [blocks](crate::logical::query) of a query into a [pipeline](crate::operators::pipeline).
 
 mod builder;
+mod clock;
+mod copied_columns;
 mod edge;
+mod implied;
 mod join_condition;
+mod join_order;
+mod join_tree;
 mod joins;
 mod key;
+mod ordering;
+mod push_down;
 mod select;
+mod stored_table;
 mod tables;
 mod top;
+mod upkeep;
+mod warnings;
 mod windowing;
 
 pub(crate) use builder::SourceFilter;
+pub(crate) use copied_columns::{ReadColumns, copied_columns, read_columns};
 pub(crate) use key::key_columns;
 pub(crate) use tables::is_pipeline;
 
@@ -45,6 +56,7 @@ fn build(blocks: Blocks, context: &Context, mode: Mode) -> Result<Graph, SqlErro
         filters,
         ordered,
         second_plan_feature: None,
+        warnings: Vec::new(),
     };
     tables::plan(&mut graph, blocks, context, role, Vec::new())?;
     for sources in [&mut graph.ordered, &mut graph.schedule.leading, &mut graph.schedule.probing] {
@@ -56,7 +68,10 @@ fn build(blocks: Blocks, context: &Context, mode: Mode) -> Result<Graph, SqlErro
 
 /// Plans a continuous query, apart from its `LIMIT`.
 pub(crate) fn continuous(blocks: Blocks, context: &Context) -> Result<(Pipeline, Schedule), SqlError> {
-    build(blocks, context, Mode::Continuous).map(|graph| (Pipeline::new(graph.stages), graph.schedule))
+    let key = key_columns(&blocks, context).unwrap_or_default();
+    let mut graph = build(blocks, context, Mode::Continuous)?;
+    graph.index_view(&key);
+    Ok((Pipeline::new(graph.stages), graph.schedule))
 }
 
 /// Names the first part of a continuous query that needs the [second plan](crate::logical::plan_version).
@@ -68,6 +83,13 @@ pub(crate) fn second_plan_feature(query: &Query, context: &Context) -> Option<&'
     }
 }
 
+/// Says where a continuous query can differ from its own `SELECT`, and how to avoid that.
+pub(crate) fn warnings(query: &Query, context: &Context) -> Vec<String> {
+    let blocks = binding::blocks(query, context, Purpose::Stream);
+    let graph = blocks.and_then(|blocks| build(blocks, context, Mode::Continuous));
+    graph.map(|graph| graph.warnings).unwrap_or_default()
+}
+
 /// Plans a `SELECT` that runs once. `NOW()` is a constant in it.
 pub(crate) fn finite(query: &Query, context: &Context) -> Result<Finite, SqlError> {
     let blocks = binding::blocks(query, context, Purpose::Read)?;
@@ -77,4 +99,10 @@ pub(crate) fn finite(query: &Query, context: &Context) -> Result<Finite, SqlErro
 }
 
 #[cfg(test)]
+mod join_tests;
+#[cfg(test)]
+mod set_tests;
+#[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod view_tests;

@@ -1,43 +1,89 @@
 //! Plans a query from its tables upwards: streams, views, subqueries and their joins.
 
 use super::builder::{Builder, Graph};
+use super::copied_columns::read_columns;
 use super::edge::Edge;
-use super::joins::{push_down, qualifying, resolve_names};
+use super::join_order::{inverse, permute, updating_subqueries};
+use super::join_tree::{is_unnest, sides_of};
+use super::joins::{pruning, qualifying, resolve_names};
+use super::push_down::push_down;
 use super::top::{ColumnLimit, column_limits};
+use super::upkeep;
 use crate::binding::{self, Purpose};
 use crate::expressions::Expression;
 use crate::logical::operator_plans::Role;
 use crate::logical::query::{Block, Blocks, Rows};
+use crate::logical::series::is_series;
+use crate::operators::join::Arrange;
 use crate::operators::materialize;
 use crate::operators::node::Mode;
 use crate::operators::pipeline::{Clocks, SourceScan, Union, Values};
 use crate::operators::results::refused;
 use crate::values::Value;
 use bytes::Bytes;
+use chrono::{DateTime, Utc};
 use hstream_query::engine::{Context, Source, SqlError};
 use std::collections::HashMap;
+use std::ops::Range;
+
+/// The stack space that must be left for planning one subquery, and the size of a further stack.
+const STACK_BYTES: (usize, usize) = (512 << 10, 4 << 20);
+
+/// The joins of a block, after their conditions have been distributed.
+struct Joins {
+    /// The conditions on each table that is not planned yet.
+    filters: Vec<Vec<Expression>>,
+    /// The table that is written first.
+    first: usize,
+    is_optimised: bool,
+}
+
+/// Replaces `NOW()` with a constant.
+fn fix_now(expression: &mut Expression, now: DateTime<Utc>) {
+    let is_series = is_series(expression);
+    match expression {
+        // A folded series would look like an array.
+        Expression::Call { arguments, .. } if is_series => {
+            arguments.iter_mut().for_each(|one| fix_now(one, now))
+        }
+        _ if expression.uses_now() => {
+            *expression = std::mem::replace(expression, Expression::Constant(Value::Null)).at(now);
+        }
+        _ => {}
+    }
+}
 
 /// Whether a continuous query needs a pipeline, rather than one operator.
 pub(crate) fn is_pipeline(blocks: &Blocks, context: &Context) -> bool {
-    !blocks.is_simple() || context.sources.iter().any(|source| matches!(source, Source::View { .. }))
+    !blocks.is_simple()
+        || upkeep::needs_pipeline(blocks)
+        || context.sources.iter().any(|source| matches!(source, Source::View { .. }))
 }
 
 /// Adds the stages of a query to a graph. All its state keys start with `prefix`.
 pub(super) fn plan(
     graph: &mut Graph,
-    blocks: Blocks,
+    mut blocks: Blocks,
     context: &Context,
     role: Role,
     prefix: Vec<u8>,
 ) -> Result<Edge, SqlError> {
-    let has_slots = role != Role::ViewCopy || is_pipeline(&blocks, context);
-    let Blocks { subqueries, root, change_column, plan_version, .. } = blocks;
+    let is_finite = graph.mode == Mode::Finite;
+    let has_slots = !is_finite && (role != Role::ViewCopy || is_pipeline(&blocks, context));
+    // A view and its copies must agree on this, so it depends only on the binder.
+    let is_optimised = is_finite || blocks.plan_version.feature().is_some();
+    let read_columns = read_columns(&mut blocks);
+    upkeep::prepare(&mut blocks, context, role);
+    let Blocks { subqueries, root, change_column, plan_version, table, .. } = blocks;
     let has_keys = subqueries
         .iter()
         .chain([&root])
         .any(|block| block.select.grouping.is_some() || !block.calls.is_empty());
     let mut builder = Builder {
         has_keys,
+        read_columns,
+        is_optimised,
+        updating_subqueries: updating_subqueries(&subqueries, context),
         graph,
         context,
         plan_version,
@@ -49,7 +95,10 @@ pub(super) fn plan(
         prefix,
         next_slot: has_slots.then_some(Builder::FIRST_SLOT),
     };
-    let edge = builder.block(root, role, &[])?;
+    let edge = match table {
+        Some(table) => builder.stored_table(table, role)?,
+        None => builder.block(root, role, &[])?,
+    };
     builder.graph.second_plan_feature = builder.graph.second_plan_feature.or(builder.plan_version.feature());
     builder.graph.schedule.has_changing_results = edge.is_updating || role == Role::View;
     match change_column {
@@ -64,11 +113,7 @@ impl Builder<'_> {
     fn block(&mut self, mut block: Block, role: Role, limits: &[ColumnLimit]) -> Result<Edge, SqlError> {
         if self.graph.mode == Mode::Finite {
             let now = self.graph.now;
-            block.rewrite(|expression| {
-                if expression.uses_now() {
-                    *expression = std::mem::replace(expression, Expression::Constant(Value::Null)).at(now);
-                }
-            });
+            block.rewrite(|expression| fix_now(expression, now));
         }
         let input = match block.tables.first() {
             _ if block.is_joined() => self.joined(&mut block)?,
@@ -76,7 +121,11 @@ impl Builder<'_> {
             Some(table) => {
                 let (rows, filter) = (table.rows.clone(), block.select.filter.take());
                 let conditions = filter.iter().flat_map(|(condition, _)| condition.clone().conjuncts());
-                let limits = column_limits(&mut block, 0, &conditions.collect::<Vec<_>>());
+                let conditions: Vec<Expression> = conditions.collect();
+                let limits = column_limits(&mut block, 0, &conditions);
+                if self.is_optimised {
+                    self.push_into_subqueries(&block, 0, &conditions);
+                }
                 block.select.filter = filter;
                 self.table(rows, &limits)?
             }
@@ -86,25 +135,75 @@ impl Builder<'_> {
 
     fn joined(&mut self, block: &mut Block) -> Result<Edge, SqlError> {
         resolve_names(block)?;
-        let mut joined = None;
-        for (index, filter) in push_down(block).into_iter().enumerate() {
-            let rows = block.tables[index].rows.clone();
-            let is_unnest = matches!(rows, Rows::Unnest(..));
-            // A first table that joins nothing starts from one empty row.
-            if joined.is_none() && (is_unnest || block.tables[index].join.is_some()) {
-                joined = Some(self.values(vec![Bytes::new()])?);
-            }
-            joined = Some(match &joined {
-                Some(left) if is_unnest => self.unnest(block, index, left)?,
-                left => {
-                    let table = self.table(rows, &column_limits(block, index, &filter))?;
-                    let table = self.project(&table, qualifying(block, index, filter))?;
-                    left.as_ref()
-                        .map_or_else(|| Ok(table.clone()), |left| self.join(block, index, [left, &table]))?
-                }
-            });
+        let order = self.order_joins(block);
+        let written = order.as_deref().map(inverse);
+        let first = written.as_ref().map_or(0, |positions| positions[0]);
+        let joins = &mut Joins { filters: push_down(block), first, is_optimised: order.is_some() };
+        let edge = self.join_tables(block, 0..block.tables.len(), joins)?;
+        let Some(written) = written.filter(|positions| !positions.is_sorted()) else { return Ok(edge) };
+        permute(block, &written);
+        if block.starred.is_empty() {
+            return Ok(edge);
         }
-        Ok(joined.unwrap_or_default())
+        let prefixes = block.tables.iter().map(|table| format!("{}.", table.alias)).collect();
+        self.add_stateless(Box::new(Arrange { prefixes }), &edge)
+    }
+
+    /// Joins all tables of a block, or those on the right side of one of its joins.
+    fn join_tables(
+        &mut self,
+        block: &mut Block,
+        tables: Range<usize>,
+        joins: &mut Joins,
+    ) -> Result<Edge, SqlError> {
+        let (start, first) = (tables.start, &block.tables[tables.start]);
+        let (mut joined, mut next) = match (start, is_unnest(first)) {
+            (1.., true) => {
+                return Err(refused(
+                    "a nested join cannot begin with UNNEST or a series: move that into a subquery",
+                ));
+            }
+            // A first table that joins nothing starts from one empty row.
+            (0, is_unnest) if is_unnest || first.join.is_some() => (self.values(vec![Bytes::new()])?, 0),
+            _ => (self.join_input(block, start, joins)?, start + 1),
+        };
+        while next < tables.end {
+            let [left, right] = sides_of(&block.tables, next);
+            let (index, end) = (next, right.end);
+            joined = if is_unnest(&block.tables[index]) && right.len() == 1 {
+                self.unnest(block, left, &joined)?
+            } else {
+                let input = match right.len() {
+                    1 => self.join_input(block, index, joins)?,
+                    _ => self.join_tables(block, right.clone(), joins)?,
+                };
+                // A result has the key of its left row, which must be that of the table that is written first.
+                match index > 0 && index == joins.first {
+                    true => self.join(block, index, [right, left], [&input, &joined])?,
+                    false => self.join(block, index, [left, right], [&joined, &input])?,
+                }
+            };
+            next = end;
+            if joins.is_optimised
+                && start == 0
+                && (2..tables.end).contains(&next)
+                && let Some(plan) = pruning(block, next)
+            {
+                joined = self.project(&joined, plan)?;
+            }
+        }
+        Ok(joined)
+    }
+
+    /// Plans the rows of one table of a join, with their filter and their qualified names.
+    fn join_input(&mut self, block: &mut Block, table: usize, joins: &mut Joins) -> Result<Edge, SqlError> {
+        let filter = std::mem::take(&mut joins.filters[table]);
+        if joins.is_optimised {
+            self.push_into_subqueries(block, table, &filter);
+        }
+        let rows = self.table(block.tables[table].rows.clone(), &column_limits(block, table, &filter))?;
+        let plan = qualifying(block, table, filter);
+        self.project_table(&rows, plan, &block.select.view)
     }
 
     fn table(&mut self, rows: Rows, limits: &[ColumnLimit]) -> Result<Edge, SqlError> {
@@ -129,7 +228,9 @@ impl Builder<'_> {
     fn subquery(&mut self, index: usize, limits: &[ColumnLimit]) -> Result<Edge, SqlError> {
         if let Some(block) = self.subqueries[index].take() {
             let limits = if block.uses == 1 { limits } else { &[] };
-            let edge = self.block(block, Role::Subquery, limits)?;
+            let edge = stacker::maybe_grow(STACK_BYTES.0, STACK_BYTES.1, || {
+                self.block(block, Role::Subquery, limits)
+            })?;
             self.planned.insert(index, edge);
         }
         Ok(self.planned[&index].clone())
@@ -141,7 +242,7 @@ impl Builder<'_> {
         Ok(Edge { is_updating: mode == Mode::Continuous, is_view: true, ..edge })
     }
 
-    fn source(&mut self, index: usize) -> Result<Edge, SqlError> {
+    pub(super) fn source(&mut self, index: usize) -> Result<Edge, SqlError> {
         if let Some(edge) = self.sources.get(&index) {
             return Ok(edge.clone());
         }
@@ -162,7 +263,9 @@ impl Builder<'_> {
             (Some(Source::View { query, context }), Mode::Continuous) => {
                 let (blocks, prefix) =
                     (binding::blocks(query, context, Purpose::View)?, self.prefix_of(index)?);
-                plan(self.graph, blocks, context, Role::ViewCopy, prefix)?
+                self.narrow_copy(index, blocks, |builder, blocks| {
+                    plan(builder.graph, blocks, context, Role::ViewCopy, prefix)
+                })?
             }
             _ => return Err(refused(&format!("this kind of query cannot read {}", self.names[index]))),
         };

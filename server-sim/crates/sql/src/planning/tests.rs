@@ -9,13 +9,13 @@ use hstream_query::engine::{Command, Context, Dialect, Operator, Query, Rows, So
 use hstream_query::{Engine, state_prefix};
 
 /// Records that are appended to a stream at a time.
-type Append<'a> = (&'a str, u64, &'a [&'a str]);
+pub(super) type Append<'a> = (&'a str, u64, &'a [&'a str]);
 
-fn context() -> Context {
+pub(super) fn context() -> Context {
     Context::new(Dialect::STANDARD)
 }
 
-fn parse(text: &str) -> Result<Query, SqlError> {
+pub(super) fn parse(text: &str) -> Result<Query, SqlError> {
     match Sql.parse(text, &context())? {
         Command::Statement(Statement::Select { query, .. } | Statement::CreateView { query, .. }) => {
             Ok(query)
@@ -25,17 +25,17 @@ fn parse(text: &str) -> Result<Query, SqlError> {
 }
 
 /// A query that is planned and restored again after each step.
-struct Restarting {
-    query: Query,
-    context: Context,
+pub(super) struct Restarting {
+    pub(super) query: Query,
+    pub(super) context: Context,
     /// The stream of each value of [`Rows::source`].
-    streams: Vec<String>,
-    states: States,
-    errors: Vec<String>,
+    pub(super) streams: Vec<String>,
+    pub(super) states: States,
+    pub(super) errors: Vec<String>,
 }
 
 impl Restarting {
-    fn new(text: &str) -> Restarting {
+    pub(super) fn new(text: &str) -> Restarting {
         let query = parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
         Restarting {
             streams: query.sources.clone(),
@@ -46,7 +46,7 @@ impl Restarting {
         }
     }
 
-    fn operator(&self) -> Box<dyn Operator> {
+    pub(super) fn operator(&self) -> Box<dyn Operator> {
         let mut operator = Sql
             .plan(&self.query, &self.context)
             .unwrap_or_else(|error| panic!("{}: {error}", self.query.text));
@@ -55,7 +55,7 @@ impl Restarting {
     }
 
     /// Processes appends in one step, and returns the results.
-    fn step(&mut self, appends: &[Append<'_>], watermark_ms: u64) -> Vec<String> {
+    pub(super) fn step(&mut self, appends: &[Append<'_>], watermark_ms: u64) -> Vec<String> {
         let records: Vec<Vec<Bytes>> =
             appends.iter().map(|(.., rows)| rows.iter().map(|row| object(row)).collect()).collect();
         let batches = appends.iter().zip(&records).map(|((stream, time_ms, _), records)| {
@@ -79,7 +79,7 @@ impl Restarting {
 }
 
 /// The results of a continuous query for appends that each are a step, in sorted order. Time then runs out.
-fn results(text: &str, appends: &[Append<'_>]) -> Vec<String> {
+pub(super) fn results(text: &str, appends: &[Append<'_>]) -> Vec<String> {
     let mut query = Restarting::new(&format!("{text} EMIT CHANGES"));
     let mut all: Vec<String> = appends.iter().flat_map(|append| query.step(&[*append], append.1)).collect();
     all.extend(query.step(&[], 1 << 40));
@@ -88,7 +88,7 @@ fn results(text: &str, appends: &[Append<'_>]) -> Vec<String> {
     all
 }
 
-fn refusal(text: &str) -> String {
+pub(super) fn refusal(text: &str) -> String {
     let planned = parse(text).and_then(|query| Sql.plan(&query, &context()).map(drop));
     planned.expect_err(text).text
 }

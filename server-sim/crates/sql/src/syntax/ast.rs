@@ -1,6 +1,5 @@
 //! Syntax trees of statements. Positions are token indexes into the [`Source`](super::Source).
 
-use hstream_query::engine::{Command, Kind};
 use sqlparser::ast::{Expr, OrderByExpr, WindowSpec};
 use std::ops::Range;
 
@@ -21,52 +20,6 @@ pub(crate) enum JoinKind {
 pub(crate) struct Located {
     pub(crate) expr: Expr,
     pub(crate) tokens: Range<usize>,
-}
-
-#[derive(Debug)]
-pub(crate) enum Statement {
-    /// A statement without expressions, which needs no binding.
-    Plain(Command),
-    Select(Box<Select>),
-    Create(Create),
-    /// `ALTER STREAM name SET (…)`.
-    AlterStream(String, Vec<Setting>),
-    /// `EXPLAIN`, the position of its subject, and the subject.
-    Explain(usize, Box<Statement>),
-    CreateConnector {
-        name: String,
-        is_source: bool,
-        target: String,
-        if_not_exists: bool,
-        config: Vec<Setting>,
-    },
-    InsertSelect {
-        stream: String,
-        select: Box<Select>,
-    },
-    /// `INSERT INTO stream (…) VALUES (…), …`. A column of `None` is `@key`. Each row has its position.
-    InsertRows {
-        stream: String,
-        columns: Vec<Option<String>>,
-        rows: Vec<(usize, Vec<Located>)>,
-    },
-    /// `INSERT INTO stream VALUES …`, with one object or one byte string for each record.
-    InsertRecords {
-        stream: String,
-        records: Vec<Located>,
-    },
-}
-
-/// `CREATE STREAM` or `CREATE VIEW`.
-#[derive(Debug)]
-pub(crate) struct Create {
-    pub(crate) kind: Kind,
-    pub(crate) name: String,
-    pub(crate) or_replace: bool,
-    pub(crate) if_not_exists: bool,
-    /// The options before `AS`.
-    pub(crate) options: Vec<Setting>,
-    pub(crate) select: Option<Box<Select>>,
 }
 
 /// `name = value` in a `WITH (…)` clause.
@@ -92,6 +45,10 @@ pub(crate) struct Select {
     pub(crate) from: Option<From>,
     pub(crate) filter: Option<Located>,
     pub(crate) group_by: Vec<Located>,
+    /// With `ROLLUP`, `CUBE` or `GROUPING SETS`: each set, as indexes into `group_by`.
+    pub(crate) grouping_sets: Vec<Vec<usize>>,
+    /// Set if this is `SELECT * FROM (SELECT * FROM (members))`, and stands for `INTERSECT` or `EXCEPT` of the two members.
+    pub(crate) set_operator: Option<SetOperator>,
     /// The position of `HAVING`, and its condition.
     pub(crate) having: Option<(usize, Located)>,
     /// The definitions of `WINDOW name AS (…)`.
@@ -104,6 +61,13 @@ pub(crate) struct Select {
     pub(crate) offset: Option<Located>,
     pub(crate) emit: Option<(usize, Emit)>,
     pub(crate) options: Vec<Setting>,
+}
+
+/// `INTERSECT [ALL]` or `EXCEPT [ALL]`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SetOperator {
+    pub(crate) is_except: bool,
+    pub(crate) is_all: bool,
 }
 
 #[derive(Debug)]
@@ -127,7 +91,7 @@ pub(crate) enum Emit {
     Final,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct From {
     /// Every table but the first has a join.
     pub(crate) tables: Vec<Table>,
@@ -142,11 +106,23 @@ pub(crate) struct Table {
     /// The names in `alias(a, b)`.
     pub(crate) columns: Vec<String>,
     pub(crate) join: Option<Join>,
+    /// Whether it is a subquery after `LATERAL`.
+    pub(crate) is_lateral: bool,
+    /// Whether it begins a join in parentheses, or a right or full join after a comma.
+    pub(crate) begins_nesting: bool,
 }
 
 impl Table {
     pub(crate) fn new(at: usize, rows: Rows) -> Table {
-        Table { at, rows, alias: None, columns: Vec::new(), join: None }
+        Table {
+            at,
+            rows,
+            alias: None,
+            columns: Vec::new(),
+            join: None,
+            is_lateral: false,
+            begins_nesting: false,
+        }
     }
 }
 
@@ -164,6 +140,8 @@ pub(crate) enum Rows {
         has_ordinal: bool,
         /// Whether it is written in the select list, so that `*` leaves it out.
         is_item: bool,
+        /// Whether `array` is a call of `GENERATE_SERIES` that stands in `FROM` by itself.
+        is_series: bool,
     },
 }
 
@@ -173,11 +151,14 @@ pub(crate) struct Join {
     pub(crate) on: Option<Located>,
     pub(crate) using: Vec<String>,
     pub(crate) within: Option<Located>,
+    pub(crate) is_natural: bool,
+    /// How many of the following tables also belong to the right side: 1 for the first join of `a JOIN (b JOIN c ON …) ON …`.
+    pub(crate) nested: usize,
 }
 
 impl Join {
     pub(crate) fn new(kind: JoinKind) -> Join {
-        Join { kind, on: None, using: Vec::new(), within: None }
+        Join { kind, on: None, using: Vec::new(), within: None, is_natural: false, nested: 0 }
     }
 }
 

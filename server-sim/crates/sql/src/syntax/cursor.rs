@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 /// Longest name, in characters.
 const MAX_NAME_CHARS: usize = 255;
 /// Words that start a clause, and are therefore no alias without `AS`.
-const CLAUSE_WORDS: [&str; 18] = [
+const CLAUSE_WORDS: [&str; 21] = [
     "ORDER",
     "LIMIT",
     "OFFSET",
@@ -32,10 +32,18 @@ const CLAUSE_WORDS: [&str; 18] = [
     "RIGHT",
     "FULL",
     "CROSS",
+    "NATURAL",
     "UNION",
+    "INTERSECT",
+    "EXCEPT",
     "QUALIFY",
     "WINDOW",
 ];
+
+pub(super) fn starts_clause(token: &Token) -> bool {
+    let is_unsupported = bare(token).is_some_and(|word| reason(word, &CLAUSES).is_some());
+    is_reserved(token) || is_any_word(token, &CLAUSE_WORDS) || is_unsupported
+}
 
 /// A position in the tokens of a statement.
 pub(crate) struct Cursor<'a> {
@@ -178,10 +186,6 @@ impl<'a> Cursor<'a> {
 
     /// Parses an optional alias. Without `AS`, the clause must end after it, so that a misspelt keyword is reported as such.
     pub(super) fn alias(&mut self) -> Result<Option<String>, SqlError> {
-        let starts_clause = |token: &Token| {
-            let is_unsupported = bare(token).is_some_and(|word| reason(word, &CLAUSES).is_some());
-            is_reserved(token) || is_any_word(token, &CLAUSE_WORDS) || is_unsupported
-        };
         let next = self.peek(1);
         let is_last = matches!(next, Token::Comma | Token::RParen | Token::SemiColon | Token::EOF)
             || starts_clause(next);

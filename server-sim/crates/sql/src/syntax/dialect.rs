@@ -358,6 +358,12 @@ impl Hooks {
             None if self.is_standard && is_string => {}
             None => return parser.expected_ref(&listed(units), parser.peek_token_ref()),
         }
+        let next = (peek(parser, 0), peek(parser, 1), peek(parser, 2));
+        let has_precision = matches!(next, (Token::LParen, Token::Number(..), Token::RParen));
+        let leading_precision = match self.is_standard && unit.is_some() && has_precision {
+            true => parser.parse_optional_precision()?,
+            false => None,
+        };
         if is_word(peek(parser, 0), "TO") {
             return refuse(
                 parser,
@@ -367,7 +373,7 @@ impl Hooks {
         let interval = Expr::Interval(Interval {
             value: Box::new(count),
             leading_field: unit.map(|unit| DateTimeField::Custom(Ident::new(unit))),
-            leading_precision: None,
+            leading_precision,
             last_field: None,
             fractional_seconds_precision: None,
         });

@@ -1,8 +1,10 @@
 //! Parses `FROM`: tables, joins, and a window in our spelling or in that of Flink or ksqlDB.
 
 use super::ast::{From, Join, JoinKind, Located, Rows, Setting, Table, Window};
-use super::cursor::Cursor;
+use super::cursor::{Cursor, starts_clause};
 use super::keywords::{bare, is_any_word, is_word};
+use super::query::MAX_DEPTH;
+use super::sets::all_from;
 use super::unsupported::CLAUSES;
 use crate::syntax::suggest::nearest;
 use hstream_query::engine::SqlError;
@@ -11,60 +13,163 @@ use sqlparser::tokenizer::Token;
 /// SLIDE is the upstream manual's name for SESSION.
 const WINDOWS: [&str; 4] = ["TUMBLE", "HOP", "SESSION", "SLIDE"];
 /// Maximum number of tables in one `FROM`.
-const MAX_TABLES: usize = 16;
+const MAX_TABLES: usize = 64;
+const SERIES: &str = "generate_series";
+
+/// Makes the tables from `first` on the right side of a join.
+fn join_right_side(tables: &mut [Table], first: usize, join: Join) {
+    let nested = tables.len() - first - 1;
+    tables[first].join = Some(Join { nested, ..join });
+}
+
+/// Moves a series into a subquery, because a join with the elements of each row takes no condition.
+fn isolate_series(table: &mut Table) {
+    let (alias, columns) = (table.alias.clone(), std::mem::take(&mut table.columns));
+    let rows = std::mem::replace(&mut table.rows, Rows::Values(Vec::new()));
+    table.rows = Rows::Selects(vec![all_from(Table { alias, columns, ..Table::new(table.at, rows) })]);
+}
 
 impl Cursor<'_> {
     /// Parses the tables of a query. The settings of a `WINDOW` clause are added to `options`.
     pub(super) fn from(&mut self, options: &mut Vec<Setting>) -> Result<From, SqlError> {
-        let (first, mut window) = self.table()?;
-        let mut tables = vec![first];
-        let mut has_comma = false;
-        loop {
-            let at = self.at();
-            has_comma |= *self.peek(0) == Token::Comma;
-            let Some((kind, has_condition)) = self.join_kind()? else { break };
-            // In standard SQL a comma binds less tightly than JOIN. Only these two kinds then give other rows.
-            if has_comma && matches!(kind, JoinKind::Right | JoinKind::Full) {
-                let message =
-                    "a right or full join cannot follow a comma: put the join first, or write CROSS JOIN";
-                return Err(self.refused_at(at, message));
+        let mut from = From::default();
+        self.joined_tables(&mut from)?;
+        while self.take_standard(",") {
+            let first = from.tables.len();
+            self.operand(&mut from)?;
+            let join = self.join(JoinKind::Inner, false, false)?;
+            self.joins(&mut from)?;
+            // A comma binds less tightly than JOIN. Only these two kinds then give other rows.
+            let mut later = from.tables[first..].iter().flat_map(|table| &table.join);
+            match later.any(|join| matches!(join.kind, JoinKind::Right | JoinKind::Full)) {
+                true => {
+                    from.tables[first].begins_nesting = true;
+                    join_right_side(&mut from.tables, first, join);
+                }
+                false => from.tables[first].join = Some(join),
             }
-            if tables.len() == MAX_TABLES {
-                return Err(self.refused(&format!("FROM has at most {MAX_TABLES} tables")));
-            }
-            let (table, None) = self.table()? else {
-                let message =
-                    "only the first table can have a window: move each windowed GROUP BY into a subquery";
-                return Err(self.refused(message));
-            };
-            let is_unnest = matches!(table.rows, Rows::Unnest { .. });
-            tables.push(Table { join: Some(self.join(kind, has_condition, is_unnest)?), ..table });
         }
         let at = self.at();
-        let is_window = window.is_none() && *self.peek(2) == Token::LParen;
+        let is_window = from.window.is_none() && *self.peek(2) == Token::LParen;
         if is_window && self.take_words(&["WINDOW"]) {
-            window = Some(self.window_clause(at, options)?);
+            from.window = Some(self.window_clause(at, options)?);
         }
         self.refuse(&CLAUSES)?;
-        Ok(From { tables, window })
+        Ok(from)
+    }
+
+    /// Parses a table and its joins, up to a comma.
+    fn joined_tables(&mut self, from: &mut From) -> Result<(), SqlError> {
+        self.operand(from)?;
+        self.joins(from)
+    }
+
+    fn joins(&mut self, from: &mut From) -> Result<(), SqlError> {
+        loop {
+            let (at, is_natural) = (self.at(), self.take_words(&["NATURAL"]));
+            let (kind, has_condition) = match self.join_kind()? {
+                Some((_, false)) | None if is_natural => {
+                    return Err(self.refused_at(at, "NATURAL must precede an inner or an outer JOIN"));
+                }
+                Some(found) => found,
+                None => return Ok(()),
+            };
+            let first = from.tables.len();
+            self.operand(from)?;
+            let is_unnest = matches!(from.tables[first..], [Table { rows: Rows::Unnest { .. }, .. }]);
+            let join = Join { is_natural, ..self.join(kind, has_condition && !is_natural, is_unnest)? };
+            let has_names = is_natural || !join.using.is_empty();
+            let is_tested = |on: &Located| !self.source.text(&on.tokens).eq_ignore_ascii_case("TRUE");
+            match &mut from.tables[first..] {
+                [table @ Table { rows: Rows::Unnest { is_series: true, .. }, .. }]
+                    if has_names
+                        || join.on.as_ref().is_some_and(is_tested)
+                        || matches!(kind, JoinKind::Right | JoinKind::Full) =>
+                {
+                    isolate_series(table);
+                }
+                [_, _, ..] if has_names => {
+                    let message = "USING and NATURAL need one table on their right side: write ON";
+                    return Err(self.refused_at(at, message));
+                }
+                _ => {}
+            }
+            join_right_side(&mut from.tables, first, join);
+        }
+    }
+
+    /// Parses a table, or joined tables in parentheses. The first of them has no join yet.
+    fn operand(&mut self, from: &mut From) -> Result<(), SqlError> {
+        if self.is_parenthesised_join() {
+            if self.depth == MAX_DEPTH {
+                return Err(self.refused(&format!("joins can be nested at most {MAX_DEPTH} levels deep")));
+            }
+            self.depth += 1;
+            self.skip(1);
+            let first = from.tables.len();
+            self.joined_tables(from)?;
+            from.tables[first].begins_nesting = true;
+            self.depth -= 1;
+            self.expect(")")?;
+            let at = self.at();
+            return match self.alias()? {
+                Some(_) => Err(self.refused_at(at, "a join in parentheses takes no alias: use a subquery")),
+                None => Ok(()),
+            };
+        }
+        if from.tables.len() == MAX_TABLES {
+            return Err(self.refused(&format!("FROM has at most {MAX_TABLES} tables")));
+        }
+        let (table, window) = self.table()?;
+        if window.is_some() && !from.tables.is_empty() {
+            let message =
+                "only the first table can have a window: move each windowed GROUP BY into a subquery";
+            return Err(self.refused(message));
+        }
+        from.window = from.window.take().or(window);
+        from.tables.push(table);
+        Ok(())
+    }
+
+    /// Whether a parenthesis is next that contains tables, rather than a query or `VALUES`.
+    fn is_parenthesised_join(&self) -> bool {
+        if !self.is_standard() || *self.peek(0) != Token::LParen || is_word(self.peek(1), "VALUES") {
+            return false;
+        }
+        if !self.is_query() {
+            return true;
+        }
+        // In `((SELECT …) a JOIN b …)`, the query is only the first table.
+        let (start, end) = (self.at(), self.source.after_parentheses(self.at()));
+        let mut token = start + 1;
+        if self.source.token(token) != "(" {
+            return false;
+        }
+        while token + 1 < end {
+            match self.source.token(token).to_ascii_uppercase().as_str() {
+                "(" => token = self.source.after_parentheses(token),
+                "JOIN" => return true,
+                "SELECT" | "ORDER" | "LIMIT" | "OFFSET" => return false,
+                _ => token += 1,
+            }
+        }
+        false
     }
 
     fn table(&mut self) -> Result<(Table, Option<Window>), SqlError> {
         let at = self.at();
-        if is_word(self.peek(1), "UNNEST") {
-            self.take_words(&["LATERAL"]);
-        }
+        let is_function = is_word(self.peek(1), "UNNEST")
+            || (is_word(self.peek(1), SERIES) && *self.peek(2) == Token::LParen);
+        let is_lateral =
+            (is_function || *self.peek(1) == Token::LParen) && self.take_words(&["LATERAL"]) && !is_function;
         let is_call = *self.peek(1) == Token::LParen;
+        let is_series = is_call && self.is_standard() && is_word(self.peek(0), SERIES);
         let (rows, window) = if self.is_standard() && *self.peek(0) == Token::LParen {
             (self.rows_in_parentheses()?, None)
-        } else if is_call && self.take_words(&["UNNEST"]) {
-            self.expect("(")?;
-            let array = Box::new(self.expression()?);
-            self.expect(")")?;
-            (
-                Rows::Unnest { array, has_ordinal: self.take_words(&["WITH", "ORDINALITY"]), is_item: false },
-                None,
-            )
+        } else if is_series || (is_call && self.take_words(&["UNNEST"])) {
+            let array = Box::new(if is_series { self.expression()? } else { self.unnest_argument()? });
+            let has_ordinal = self.take_words(&["WITH", "ORDINALITY"]);
+            (Rows::Unnest { array, has_ordinal, is_item: false, is_series }, None)
         } else if is_call {
             let is_wrapped = self.take_words(&["TABLE"]) && self.take("(");
             let (rows, window) = self.window_function()?;
@@ -75,21 +180,38 @@ impl Cursor<'_> {
         } else {
             (Rows::Named(self.resource("a stream")?), None)
         };
-        let has_columns = !matches!(rows, Rows::Named(_))
+        let has_columns = (!matches!(rows, Rows::Named(_))
+            || (self.is_standard() && !starts_clause(self.peek(0))))
             && bare(self.peek(0)).is_some()
             && *self.peek(1) == Token::LParen
             && !is_any_word(
                 self.peek(0),
                 &["JOIN", "ON", "USING", "WITHIN", "WHERE", "WITH", "UNION", "HAVING", "QUALIFY"],
-            );
-        let alias = if has_columns { Some(self.name("a name")?) } else { self.alias()? };
-        let columns = if alias.is_some() && self.is_standard() { self.column_names()? } else { Vec::new() };
-        Ok((Table { alias, columns, ..Table::new(at, rows) }, window))
+            )
+            && !(is_any_word(self.peek(0), &["INTERSECT", "EXCEPT"]) && self.is_member_ahead());
+        let mut alias = if has_columns { Some(self.name("a name")?) } else { self.alias()? };
+        let mut columns =
+            if alias.is_some() && self.is_standard() { self.column_names()? } else { Vec::new() };
+        if is_series && columns.is_empty() {
+            columns.push(alias.get_or_insert_with(|| SERIES.to_owned()).clone());
+        }
+        Ok((Table { alias, columns, is_lateral, ..Table::new(at, rows) }, window))
+    }
+
+    /// Whether the parenthesis after the next word starts a query. `(select, b)` is a list of columns.
+    fn is_member_ahead(&self) -> bool {
+        self.is_query_at(1) && !matches!(self.peek(3), Token::Comma | Token::RParen)
+    }
+
+    fn unnest_argument(&mut self) -> Result<Located, SqlError> {
+        self.expect("(")?;
+        let array = self.expression()?;
+        self.expect(")").map(|()| array)
     }
 
     /// Parses the words that start a join. Also returns whether it needs a condition.
     fn join_kind(&mut self) -> Result<Option<(JoinKind, bool)>, SqlError> {
-        if self.take_standard(",") || self.take_words(&["CROSS", "JOIN"]) {
+        if self.take_words(&["CROSS", "JOIN"]) {
             return Ok(Some((JoinKind::Inner, false)));
         }
         if self.take_standard("JOIN") {
@@ -145,7 +267,7 @@ impl Cursor<'_> {
             let near = nearest(word, WINDOWS);
             return Err(self.refused(&match near.is_empty() {
                 true => {
-                    format!("{word}(…) is not supported: FROM takes a stream, a view, a subquery, UNNEST or a window")
+                    format!("{word}(…) is not supported: FROM takes a stream, a view, a subquery, UNNEST, GENERATE_SERIES or a window")
                 }
                 false => format!("there is no window {word}{near}"),
             }));

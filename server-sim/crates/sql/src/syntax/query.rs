@@ -1,6 +1,6 @@
-//! Parses a whole query: `WITH`, `UNION`, and the clauses that apply to its result.
+//! Parses a whole query: `WITH`, its members, and the clauses that apply to its result.
 
-use super::ast::{From, Item, Rows, Select, Table};
+use super::ast::{Rows, Select, Table};
 use super::cursor::Cursor;
 use super::keywords::is_word;
 use hstream_query::engine::SqlError;
@@ -10,22 +10,15 @@ use sqlparser::tokenizer::Token;
 pub(super) const MAX_DEPTH: usize = 16;
 /// Maximum number of subqueries within the expressions of one `SELECT`.
 const MAX_SUBQUERIES: usize = 16;
-/// Maximum number of members in a `UNION`.
-const MAX_MEMBERS: usize = 64;
-
-/// `SELECT * FROM (members)`
-fn all_of(at: usize, members: Vec<Select>) -> Select {
-    Select {
-        items: vec![Item::All { at, qualifier: None }],
-        from: Some(From { tables: vec![Table::new(at, Rows::Selects(members))], window: None }),
-        ..Select::default()
-    }
-}
 
 impl Cursor<'_> {
     /// Whether a query starts here.
     pub(super) fn is_query(&self) -> bool {
-        let mut ahead = 0;
+        self.is_query_at(0)
+    }
+
+    /// Whether a query starts this many tokens ahead.
+    pub(super) fn is_query_at(&self, mut ahead: usize) -> bool {
         while self.is_standard() && ahead < MAX_DEPTH && *self.peek(ahead) == Token::LParen {
             ahead += 1;
         }
@@ -40,7 +33,7 @@ impl Cursor<'_> {
         self.depth += 1;
         let start = self.at();
         let with = if self.take_words(&["WITH"]) { self.list(Self::named_query)? } else { Vec::new() };
-        let mut select = Box::new(self.union()?);
+        let mut select = Box::new(self.set_operations()?);
         self.result_clauses(&mut select)?;
         self.subqueries(start, &mut select)?;
         (select.with, select.tokens) = (with, start..self.at());
@@ -60,34 +53,7 @@ impl Cursor<'_> {
         Ok(Table { alias, columns, ..Table::new(at, self.rows_in_parentheses()?) })
     }
 
-    fn union(&mut self) -> Result<Select, SqlError> {
-        let start = self.at();
-        let is_wrapped = self.is_standard() && *self.peek(0) == Token::LParen;
-        let (mut members, mut count, mut is_distinct) = (vec![self.member()?], 1, false);
-        while self.take_standard("UNION") {
-            count += 1;
-            if count > MAX_MEMBERS {
-                return Err(self.refused(&format!("a UNION has at most {MAX_MEMBERS} members")));
-            }
-            let is_all = self.take("ALL");
-            self.take_words(&["DISTINCT"]);
-            if is_all && is_distinct {
-                let tokens = start..self.at();
-                members = vec![Select { distinct: Some(start), tokens, ..all_of(start, members) }];
-            }
-            is_distinct = !is_all;
-            members.push(self.member()?);
-        }
-        match members.pop() {
-            Some(only) if count == 1 && !is_wrapped => Ok(only),
-            last => {
-                members.extend(last);
-                Ok(Select { distinct: is_distinct.then_some(start), ..all_of(start, members) })
-            }
-        }
-    }
-
-    fn member(&mut self) -> Result<Select, SqlError> {
+    pub(super) fn member(&mut self) -> Result<Select, SqlError> {
         if self.is_standard() && *self.peek(0) == Token::LParen {
             self.skip(1);
             let select = self.select()?;

@@ -1,6 +1,6 @@
 //! Parses the clauses of a `SELECT`.
 
-use super::ast::{Emit, From, Item, Join, JoinKind, Located, Rows, Select, Setting, Table};
+use super::ast::{Emit, Item, Join, JoinKind, Located, Rows, Select, Setting, Table};
 use super::cursor::Cursor;
 use super::keywords::{begins_operand, is_any_word, is_prefix, is_word};
 use super::unsupported::{CLAUSES, STATEMENTS};
@@ -52,7 +52,7 @@ impl Cursor<'_> {
             select.filter = Some(self.expression()?);
         }
         if self.take("GROUP") {
-            select.group_by = self.group_by()?;
+            self.group_by(&mut select)?;
         }
         let at = self.at();
         if self.take("HAVING") {
@@ -91,8 +91,9 @@ impl Cursor<'_> {
         }
         alias.get_or_insert_with(|| "unnest".to_owned());
         let at = array.tokens.start;
-        let rows = Rows::Unnest { array: Box::new(array), has_ordinal: false, is_item: true };
-        let tables = &mut select.from.get_or_insert(From { tables: Vec::new(), window: None }).tables;
+        let rows =
+            Rows::Unnest { array: Box::new(array), has_ordinal: false, is_item: true, is_series: false };
+        let tables = &mut select.from.get_or_insert_default().tables;
         let join = (!tables.is_empty()).then(|| Join::new(JoinKind::Inner));
         tables.push(Table { alias: Some(ELEMENT.to_owned()), join, ..Table::new(at, rows) });
         Ok(())
@@ -125,7 +126,18 @@ impl Cursor<'_> {
         matches!(self.peek(0), Token::SemiColon | Token::EOF | Token::RParen)
             || is_any_word(
                 self.peek(0),
-                &["WHERE", "GROUP", "HAVING", "ORDER", "LIMIT", "OFFSET", "EMIT", "UNION"],
+                &[
+                    "WHERE",
+                    "GROUP",
+                    "HAVING",
+                    "ORDER",
+                    "LIMIT",
+                    "OFFSET",
+                    "EMIT",
+                    "UNION",
+                    "INTERSECT",
+                    "EXCEPT",
+                ],
             )
     }
 
@@ -167,28 +179,6 @@ impl Cursor<'_> {
             Some(_) if is_key => Item::Key(value),
             alias => Item::Named { value, alias },
         })
-    }
-
-    fn group_by(&mut self) -> Result<Vec<Located>, SqlError> {
-        self.expect("BY")?;
-        let key = |cursor: &mut Self| {
-            let is_set = is_any_word(cursor.peek(0), &["ROLLUP", "CUBE"]) && *cursor.peek(1) == Token::LParen;
-            if is_set || (is_word(cursor.peek(0), "GROUPING") && is_word(cursor.peek(1), "SETS")) {
-                return Err(cursor
-                    .refused("GROUPING SETS, ROLLUP and CUBE are not supported: create one view for each"));
-            }
-            cursor.expression()
-        };
-        let keys = self.list(key)?;
-        // `GROUP BY (a, b)` is `GROUP BY a, b`.
-        let values = |key: Located| match key.expr {
-            Expr::Tuple(values) if self.is_standard() => {
-                let values = values.into_iter().zip(self.source.arguments(key.tokens.start - 1));
-                values.map(|(expr, tokens)| Located { expr, tokens }).collect()
-            }
-            _ => vec![key],
-        };
-        Ok(keys.into_iter().flat_map(values).collect())
     }
 
     /// Parses `LIMIT`, `OFFSET` and `FETCH FIRST`, in any order.

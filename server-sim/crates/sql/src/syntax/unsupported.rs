@@ -1,18 +1,14 @@
 //! Names the standard statements and clauses that this dialect lacks.
 
 pub(crate) const SUBQUERIES: &str = "a subquery is not supported here: move it to FROM, and join it";
-const SET_OPERATIONS: &str = "INTERSECT and EXCEPT are not supported: use WHERE EXISTS or WHERE NOT EXISTS";
 const NULL_TESTS: &str = "ISNULL and NOTNULL are not supported: use IS NULL or IS NOT NULL";
-const IMMUTABLE: &str = "UPDATE, DELETE and MERGE are not supported: a stream is append-only";
 const TRANSACTIONS: &str = "transactions are not supported: each statement takes effect by itself";
 const RIGHTS: &str = "GRANT and REVOKE are not supported: rights belong to tokens";
 
 /// The first word of a statement, and the reason for refusing it.
-pub(super) const STATEMENTS: [(&str, &str); 14] = [
+pub(super) const STATEMENTS: [(&str, &str); 12] = [
     ("VALUES", "VALUES is supported only in INSERT and in FROM (VALUES …)"),
-    ("UPDATE", IMMUTABLE),
-    ("DELETE", IMMUTABLE),
-    ("MERGE", IMMUTABLE),
+    ("MERGE", "MERGE is not supported: INSERT into a table replaces the row with the same key"),
     ("TRUNCATE", "TRUNCATE is not supported: use `hstream stream trim`"),
     ("ALTER", "ALTER is not supported, except for ALTER STREAM: CREATE OR REPLACE changes a query"),
     ("BEGIN", TRANSACTIONS),
@@ -36,13 +32,10 @@ pub(super) const OBJECTS: [(&str, &str); 6] = [
 ];
 
 /// A word in a `SELECT`, and the reason for refusing it.
-pub(super) const CLAUSES: [(&str, &str); 14] = [
-    ("NATURAL", "NATURAL JOIN is not supported, because streams have no schema: use USING (…)"),
+pub(super) const CLAUSES: [(&str, &str); 11] = [
     ("ASOF", "ASOF JOIN is not supported: join a view, which has the latest value of each key"),
-    ("INTERSECT", SET_OPERATIONS),
-    ("EXCEPT", SET_OPERATIONS),
     ("EXCLUDE", "* EXCLUDE is not supported: list the columns"),
-    ("LATERAL", "LATERAL is supported only before UNNEST"),
+    ("LATERAL", "LATERAL is supported only before a subquery, UNNEST or GENERATE_SERIES"),
     ("ISNULL", NULL_TESTS),
     ("NOTNULL", NULL_TESTS),
     ("TABLESAMPLE", "TABLESAMPLE is not supported: use WHERE RANDOM() < …"),

@@ -14,7 +14,7 @@ use super::probe::{Budget, Probe};
 use super::reader::{Arrival, Reader};
 use super::row::ordered;
 use super::stored::{PROGRESS, Progress, restored};
-use crate::logical::operator_plans::JoinPlan;
+use crate::logical::operator_plans::{JoinKind, JoinPlan};
 use crate::operators::flow::Input;
 use crate::operators::node::{Mode, Node, Outcome};
 use crate::state::changes::Changes;
@@ -288,6 +288,14 @@ impl Node for IntervalJoin {
 
     fn held_bytes(&self) -> usize {
         self.buffers.iter().map(Buffer::held_bytes).sum()
+    }
+
+    fn cross_product(&self) -> Option<[&str; 2]> {
+        let JoinPlan { kind, sides, interval_ms, .. } = &self.plan;
+        // A left join without a condition adds the value of a subquery.
+        let pairs_all = *kind == JoinKind::Inner || (kind.emits_pairs() && self.plan.condition.is_some());
+        (pairs_all && sides[0].keys.is_empty() && interval_ms.is_none())
+            .then(|| [&*sides[0].name, &*sides[1].name])
     }
 
     fn memory_advice(&self) -> String {

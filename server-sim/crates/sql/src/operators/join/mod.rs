@@ -9,6 +9,7 @@
 //! New rows wait in a `log`. A step does a bounded amount of work, and stores the `probe` that it has interrupted.
 
 mod action;
+mod arrange;
 mod buffer;
 mod clock;
 mod columns;
@@ -29,6 +30,8 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod updating;
+
+pub(crate) use arrange::Arrange;
 
 use crate::logical::operator_plans::JoinPlan;
 use crate::operators::node::{Mode, Node};

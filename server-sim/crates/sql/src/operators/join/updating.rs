@@ -72,6 +72,14 @@ impl UpdatingJoin {
         let old = own.find(change.id).map(|slot| own.slot(slot));
         let (old_row, old_hash) = (old.map_or(Row::EMPTY, Slot::row), old.and_then(|old| old.hash));
         let new_hash = (change.time == SET).then_some(hash);
+        // A subquery often emits its row again without a change. Comparing it with every left row would change no result.
+        let is_repeat = old_hash.is_some()
+            && old_hash == new_hash
+            && (old_row.key, old_row.fields) == (change.key, change.fields);
+        if is_repeat && side == 1 && !kind.tracks_matches(1) && (!kind.emits_pairs() || change.key.is_empty())
+        {
+            return true;
+        }
         // A row that keeps its key needs one pass, and its results are never withdrawn in between.
         let passes = [old_hash.filter(|_| old_hash != new_hash), new_hash];
         for hash in passes.into_iter().skip(probe.is_second_pass.into()) {

@@ -2,6 +2,7 @@
 
 use super::queue::{Action, ArrayRow, Change};
 use crate::logical::operator_plans::UnnestPlan;
+use crate::logical::series::Series;
 use crate::operators::flow::Output;
 use crate::operators::node::MAX_OUTPUT_BYTES;
 use crate::operators::results::{Refusal, Results, write_field};
@@ -28,6 +29,7 @@ pub(super) struct Sink<'a> {
 pub(super) struct Expander {
     element: String,
     ordinal: Option<String>,
+    is_series: bool,
     is_outer: bool,
     is_updating: bool,
     /// The number of output rows of each input row that can still change, by stored key.
@@ -43,6 +45,7 @@ impl Expander {
         Expander {
             element: plan.element.clone(),
             ordinal: plan.ordinal.clone(),
+            is_series: plan.is_series,
             is_outer: plan.is_outer,
             is_updating: plan.has_updating_input,
             counts: HashMap::new(),
@@ -85,10 +88,36 @@ impl Expander {
 
     /// Returns the number of output rows, or as an error the number of emitted elements if the step is full.
     fn emit(&mut self, row: &ArrayRow<'_>, emitted: u64, sink: &mut Sink<'_>) -> Result<u64, u64> {
-        let mut elements = json::elements(row.array).peekable();
-        let absent = (self.is_outer && elements.peek().is_none()).then_some(None);
+        if self.is_series {
+            let series = Series::of_array(row.array);
+            return self.emit_elements(
+                row,
+                series.iter().flat_map(|series| series.values(emitted)),
+                emitted,
+                sink,
+            );
+        }
+        let elements = json::elements(row.array).skip(emitted as usize);
+        self.emit_elements(
+            row,
+            elements.map(|element| Value::of_json(element).unwrap_or(Value::Null)),
+            emitted,
+            sink,
+        )
+    }
+
+    /// Like [`Expander::emit`], with the elements that follow the emitted ones.
+    fn emit_elements<'v>(
+        &mut self,
+        row: &ArrayRow<'_>,
+        elements: impl Iterator<Item = Value<'v>>,
+        emitted: u64,
+        sink: &mut Sink<'_>,
+    ) -> Result<u64, u64> {
+        let mut elements = elements.peekable();
+        let absent = (self.is_outer && emitted == 0 && elements.peek().is_none()).then_some(None);
         let mut index = emitted;
-        for element in elements.map(Some).chain(absent).skip(emitted as usize) {
+        for element in elements.map(Some).chain(absent) {
             if sink.rows.bytes() >= *MAX_OUTPUT_BYTES {
                 return Err(index);
             }
@@ -98,7 +127,7 @@ impl Expander {
             let id = self.is_updating.then_some(&self.id[..]);
             let pushed = sink.rows.try_push(id, row.origin, row.key, |out| {
                 out.extend_from_slice(row.fields);
-                element.map_or(Ok(()), |element| self.write_element(out, element, index))
+                element.map_or(Ok(()), |element| self.write_element(out, &element, index))
             });
             if let Err((reason, why)) = pushed {
                 sink.errors.leave_out(reason, row.origin.position, why);
@@ -109,8 +138,8 @@ impl Expander {
         Ok(index)
     }
 
-    fn write_element(&self, out: &mut Vec<u8>, element: &str, index: u64) -> Result<(), Refusal> {
-        write_field(out, &self.element, &Value::of_json(element).unwrap_or(Value::Null))?;
+    fn write_element(&self, out: &mut Vec<u8>, element: &Value<'_>, index: u64) -> Result<(), Refusal> {
+        write_field(out, &self.element, element)?;
         self.ordinal.iter().try_for_each(|ordinal| write_field(out, ordinal, &Value::of_unsigned(index + 1)))
     }
 

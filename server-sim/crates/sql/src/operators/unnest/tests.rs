@@ -17,6 +17,7 @@ fn harness(is_outer: bool, has_updating_input: bool) -> Harness {
             array: Expression::Column(0),
             element: "e".to_owned(),
             ordinal: Some("i".to_owned()),
+            is_series: false,
             is_outer,
             has_updating_input,
             text: "list".to_owned(),

@@ -1,0 +1,54 @@
+//! Binds `GENERATE_SERIES` in `FROM`.
+
+use super::bound::Bound;
+use super::call::plain_arguments;
+use super::scope::Binder;
+use crate::expressions::{Expression, Operation};
+use crate::logical::series::BOUNDS;
+use crate::syntax::ast::Located;
+use crate::values::{Type, Types};
+use hstream_query::engine::SqlError;
+use sqlparser::ast::Expr;
+
+impl Binder<'_> {
+    /// Binds the call as the array of an `UNNEST`. The types of the result are those of the elements.
+    pub(super) fn series(&mut self, call: &Located) -> Result<Bound, SqlError> {
+        let at = call.tokens.start;
+        self.needs_second_plan(at, "GENERATE_SERIES in FROM")?;
+        let is_plain = call.tokens.end == self.source.after_parentheses(at);
+        let written = match &call.expr {
+            Expr::Function(function) if is_plain => plain_arguments(function),
+            _ => None,
+        };
+        let Some(written) = written.filter(|written| (2..=3).contains(&written.len())) else {
+            return Err(
+                self.error(at, "GENERATE_SERIES takes a first value, a last value and an optional step")
+            );
+        };
+        self.at = at;
+        let arguments = self.bind_all(written)?;
+        let are_all = |kinds: Types| arguments.iter().all(|argument| kinds.or(argument.types) == kinds);
+        let types = if are_all(Types::of(Type::Integer)) {
+            Types::of(Type::Integer)
+        } else if are_all(Types::NUMBER) {
+            Types::of(Type::Integer).or(Types::of(Type::Decimal))
+        } else if arguments.get(2).is_some_and(|step| !step.types.may_be(Type::Integer)) {
+            match arguments.iter().any(|argument| Types::NUMBER.or(argument.types) == Types::NUMBER) {
+                true => Types::ANY,
+                false => Types::of(Type::Timestamp),
+            }
+        } else {
+            Types::ANY
+        };
+        let is_constant =
+            arguments.iter().all(|argument| matches!(argument.expression, Expression::Constant(_)));
+        // The call is not folded, because the planner recognises it.
+        let arguments = arguments.into_iter().map(|argument| argument.expression).collect();
+        let expression =
+            Expression::call(Operation::Function(&BOUNDS), arguments).ok_or_else(|| self.too_deep(at))?;
+        if is_constant {
+            expression.evaluate(&[]).map_err(|why| self.bind_error(at, &why))?;
+        }
+        Ok(Bound { expression, types })
+    }
+}
