@@ -22,7 +22,7 @@ async fn select(client: &Client, sql: &str, parameters: &str) -> Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_outlive_their_records_a_kill_and_changed_columns() {
     let (folder, port) = (TempDir::new().unwrap(), Port::keep());
-    let mut server = start(folder.path(), port.number());
+    let server = start(folder.path(), port.number());
     let client = Client::connect(&server.url()).await.unwrap();
     run(
         &client,
@@ -157,13 +157,14 @@ async fn a_table_follows_the_changes_in_all_shards_of_a_stream() {
     )
     .await;
     assert_eq!(read(&client, "t").await.unwrap(), json!([{"id": 1, "n": 11}, {"id": 2, "n": 2}]));
-    let letters =
+    let letter =
         eventually("the dead letter is there", TIMEOUT, async || results(&client, "rejected").await.pop())
             .await;
-    assert!(json!(letters).to_string().contains("wrong type"), "{letters:?} {}", shown(&client, "t").await);
+    assert_eq!(json!(letter), json!({"id": 2, "n": "two"}));
+    assert_eq!(shown(&client, "t").await["rowsDropped"][0]["reason"], "wrong type");
     assert!(refusal(&client, "DELETE FROM t WHERE id = 1").await.contains("append the change to changes"));
     let plan = client.execute_query("EXPLAIN CREATE VIEW v AS SELECT COUNT(*) AS n FROM t").await.unwrap();
-    assert!(plan[0]["explain"].as_str().unwrap().contains(" id."), "{plan:?}");
+    assert!(plan[0]["explain"].as_str().unwrap().contains("with the columns id."), "{plan:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
