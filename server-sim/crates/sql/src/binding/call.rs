@@ -10,8 +10,9 @@ use crate::expressions::{Expression, Operation};
 use crate::logical::select::{Aggregate, SortKey, WINDOW};
 use crate::syntax::interval_unit;
 use crate::syntax::suggest::nearest;
-use crate::values::Value;
+use crate::values::declared::Scalar;
 use crate::values::record::Column;
+use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
 use sqlparser::ast::{
     self, DuplicateTreatment, Expr, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments,
@@ -75,6 +76,9 @@ impl Binder<'_> {
     pub(super) fn function(&mut self, function: &ast::Function) -> Result<Bound, SqlError> {
         let (at, name) = (self.at, name_of(function));
         self.note_call(&name);
+        if name == "GROUPING" && self.is_standard() {
+            return self.grouping_call(function);
+        }
         if function.over.is_some()
             || WINDOW_FUNCTIONS.iter().chain(&UNSUPPORTED_WINDOW_FUNCTIONS).any(|known| *known == name)
         {
@@ -243,13 +247,16 @@ impl Binder<'_> {
         let clauses = usize::from(!function.within_group.is_empty()) + usize::from(function.filter.is_some());
         let end = (0..=clauses).fold(at, |from, _| self.source.after_parentheses(from));
         let text = format!("{name}{}", self.source.compact(at + 1..end));
-        self.add_aggregate(at, text, (bound, inputs, types))
+        let result = self.add_aggregate(at, text, (bound, inputs, types))?;
+        self.aggregate_result(at, &name, result)
     }
 
     /// The value of the last row of a group.
     pub(super) fn last_of_group(&mut self, at: usize, value: Bound) -> Result<Bound, SqlError> {
+        let declared = self.is_declared(&value.expression).then_some(value.types);
         let arguments = vec![(value.expression, value.types)];
-        let call = aggregates::Call { name: "LAST".to_owned(), arguments, ..aggregates::Call::default() };
+        let call =
+            aggregates::Call { name: "LAST".to_owned(), arguments, declared, ..aggregates::Call::default() };
         let bound = aggregates::bind(call).map_err(|why| self.error(at, &why))?;
         self.add_aggregate(at, self.source.compact(at..self.source.after_parentheses(at)), bound)
     }
@@ -300,6 +307,14 @@ impl Binder<'_> {
             }
         };
         let arguments = match &arguments[..] {
+            // The mean of declared integers is exact.
+            [value]
+                if matches!(name.as_str(), "AVG" | "MEAN")
+                    && value.types.only() == Some(Type::Integer)
+                    && self.has_declared(&arguments) =>
+            {
+                vec![self.widened(self.at, value.clone(), Scalar::Numeric.types())?]
+            }
             [Bound { expression: Expression::Constant(value), .. }]
                 if counts_rows && *value != Value::Null =>
             {
@@ -307,23 +322,29 @@ impl Binder<'_> {
             }
             _ => arguments,
         };
-        let types = |argument: &Bound| if self.checks_types { argument.types } else { Types::ANY };
-        let arguments =
-            arguments.iter().map(|argument| (argument.expression.clone(), types(argument))).collect();
         let filter = modifiers.filter.map(|filter| self.condition(self.at, filter)).transpose()?;
-        let mut keys = |order: &[OrderByExpr]| -> Result<Vec<SortKey>, SqlError> {
-            order
-                .iter()
-                .map(|key| self.bind(&key.expr).map(|bound| sort_key(key, bound.expression)))
-                .collect()
+        let order = self.bind_all(modifiers.order.iter().map(|key| &key.expr))?;
+        let within_group = self.bind_all(function.within_group.iter().map(|key| &key.expr))?;
+        // A percentile and MODE aggregate the key of WITHIN GROUP.
+        let is_ordered_set = name == "MODE" || name.contains("PERCENTILE") || name.contains("QUANTILE");
+        let value = within_group.first().filter(|_| is_ordered_set).or(arguments.first());
+        let value = value.filter(|value| self.is_declared(&value.expression) && !name.starts_with("JSON"));
+        let declared = value.map(|value| value.types);
+        let types = |argument: &Bound| if self.checks_types { argument.types } else { Types::ANY };
+        let keys = |order: &[OrderByExpr], values: Vec<Bound>| -> Vec<SortKey> {
+            order.iter().zip(values).map(|(key, value)| sort_key(key, value.expression)).collect()
         };
         Ok(aggregates::Call {
             name,
             is_distinct: modifiers.is_distinct,
-            arguments,
+            arguments: arguments
+                .iter()
+                .map(|argument| (argument.expression.clone(), types(argument)))
+                .collect(),
             filter: filter.map(|filter| filter.expression),
-            order: keys(modifiers.order)?,
-            within_group: keys(&function.within_group)?,
+            order: keys(modifiers.order, order),
+            within_group: keys(&function.within_group, within_group),
+            declared,
             ignore_nulls: modifiers.nulls == Some(NullTreatment::IgnoreNulls),
         })
     }

@@ -5,7 +5,8 @@ use super::lists::{all_patterns, listed};
 use super::scope::Binder;
 use crate::expressions::functions::{self, Function};
 use crate::expressions::{Arithmetic, Comparison, Expression, MAX_LEVELS, Operation};
-use crate::syntax::{SUBQUERIES, ast::Located, position, subquery};
+use crate::syntax::{SUBQUERIES, ast::Located, position};
+use crate::values::declared::Scalar;
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
 use sqlparser::ast::{
@@ -40,7 +41,7 @@ fn start(mut expr: &Expr) -> Option<usize> {
     None
 }
 
-fn comparison(operator: &BinaryOperator) -> Option<Comparison> {
+pub(super) fn comparison(operator: &BinaryOperator) -> Option<Comparison> {
     Some(match operator {
         BinaryOperator::Eq => Comparison::Equal,
         BinaryOperator::NotEq => Comparison::NotEqual,
@@ -159,13 +160,10 @@ impl Binder<'_> {
     }
 
     fn node(&mut self, expr: &Expr) -> Outcome {
-        if let Some(at) = subquery::scalar(expr) {
-            return self.scalar_subquery(at);
+        if let Some(bound) = self.subquery_expression(expr)? {
+            return Ok(bound);
         }
         match expr {
-            Expr::Value(_) | Expr::In { .. } if subquery::test(expr).is_some() => {
-                self.unsupported(SUBQUERIES)
-            }
             Expr::Identifier(name) => self.name(name),
             Expr::CompoundIdentifier(names) => match &names[..] {
                 [first, second] if self.is_qualifier(&first.value, self.at, true)? => {
@@ -189,7 +187,9 @@ impl Binder<'_> {
             Expr::BinaryOp { op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } => {
                 self.chain(op, expr)
             }
-            Expr::BinaryOp { left, op, right } => self.binary(left, op, right),
+            Expr::BinaryOp { left, op, right } => {
+                self.binary(left, op, right).map(|bound| self.with_exact_value(expr, bound))
+            }
             Expr::UnaryOp { op, expr } => self.unary(*op, expr),
             Expr::Array(array) => self.operator(&functions::ARRAY, &array.elem),
             Expr::Cast { kind, expr, data_type, format: None } => {
@@ -317,7 +317,14 @@ impl Binder<'_> {
                     arguments,
                 )
             }
-            Expr::Extract { field, expr, .. } => self.with_unit("DATE_PART", field, expr),
+            Expr::Extract { field, expr, .. } => {
+                let part = self.with_unit("DATE_PART", field, expr)?;
+                // In PostgreSQL, EXTRACT is exact and DATE_PART is a float.
+                match self.is_declared(&part.expression) {
+                    true => self.converted(self.at, part, Scalar::Numeric.types()),
+                    false => Ok(part),
+                }
+            }
             Expr::Ceil { expr, field: CeilFloorKind::DateTimeField(DateTimeField::NoDateTime) } => {
                 self.lowered("CEIL", [&**expr])
             }
@@ -355,7 +362,10 @@ impl Binder<'_> {
                 "OVERLAY",
                 [&**expr, overlay_what, overlay_from].into_iter().chain(overlay_for.as_deref()),
             ),
-            Expr::AtTimeZone { timestamp, time_zone } => self.lowered("TIMEZONE", [&**time_zone, timestamp]),
+            Expr::AtTimeZone { timestamp, time_zone } => {
+                self.note_zone_conversion(timestamp);
+                self.lowered("TIMEZONE", [&**time_zone, timestamp])
+            }
             Expr::Map(map) => {
                 self.needs_standard(self.at, "an object")?;
                 self.object(map.entries.iter().map(|entry| (&*entry.key, &*entry.value)))

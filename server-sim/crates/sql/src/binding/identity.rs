@@ -2,20 +2,29 @@
 //!
 //! Identities are stored. The text for an existing operation must never change.
 
-use crate::expressions::adapted::as_written;
+use crate::expressions::adapted::{as_written, corrected_parts};
 use crate::expressions::aggregates;
 use crate::expressions::functions::cast::{Modifier, Target};
-use crate::expressions::{Arithmetic, Comparison, Expression, Operation};
+use crate::expressions::{Arithmetic, Comparison, Expression, Operation, Width};
 use crate::values::decimal::NARROW_DIGITS;
+use crate::values::declared::ColumnType;
 use crate::values::quoted;
 use crate::values::record::Column;
 
 pub(super) fn of(expression: &Expression, columns: &[Column]) -> String {
+    if let Some([released, _]) = corrected_parts(expression) {
+        return of(&Expression::Constant(released.clone()), columns);
+    }
     match as_written(expression) {
         // A string is marked, because a quoted text is a field.
         Expression::Constant(value) => format!("={}", value.to_json()),
         Expression::Column(index) => match columns.get(*index) {
             Some(Column::Field(name)) => quoted(name),
+            // The same field has other values under another type.
+            Some(Column::Declared(column)) => match column.data_type {
+                Some(data_type) => format!("{} {data_type}", quoted(&column.name)),
+                None => quoted(&column.name),
+            },
             other => other.map_or("", Column::name).to_owned(),
         },
         Expression::Call { operation, arguments, .. } => call(&name(operation), arguments, columns),
@@ -59,6 +68,12 @@ fn name(operation: &Operation) -> String {
         Operation::Arithmetic(Arithmetic::Multiply) => "*",
         Operation::Arithmetic(Arithmetic::Divide) => "/",
         Operation::Arithmetic(Arithmetic::Remainder) => "%",
+        Operation::IntegerArithmetic(operator, Width::Integer) => {
+            return format!("INT4 {}", operator.symbol());
+        }
+        Operation::IntegerArithmetic(operator, Width::BigInt) => {
+            return format!("INT8 {}", operator.symbol());
+        }
         Operation::Function(_) | Operation::Compiled(_) => {
             operation.function().map_or("", |function| function.name)
         }
@@ -67,6 +82,7 @@ fn name(operation: &Operation) -> String {
             let modifier = match modifier {
                 Modifier::None => String::new(),
                 Modifier::Round => " ROUND".to_owned(),
+                Modifier::Declared(scalar) => format!(" AS {}", ColumnType::from(*scalar)),
                 Modifier::Length(length) => format!(" {length}"),
                 // Release ecff041c reduced a greater precision to 28, and stored that.
                 Modifier::Decimal { precision, scale } if u32::from(*scale) <= NARROW_DIGITS => {

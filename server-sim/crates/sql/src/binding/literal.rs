@@ -1,20 +1,21 @@
 //! Binds constants, intervals and type names.
 
 use super::bound::Bound;
+use super::coercion::typed;
 use super::scope::Binder;
 use crate::expressions::functions::cast::{Modifier, Target};
 use crate::expressions::{Arithmetic, Expression, Operation};
 use crate::syntax::position;
 use crate::syntax::suggest::nearest;
-use crate::values::decimal::{Decimal, MAX_DIGITS};
+use crate::values::column_type::MAX_ARRAY_LEVELS;
+use crate::values::conversion::from_hex;
+use crate::values::decimal::Decimal;
+use crate::values::declared::{ColumnType, Scalar};
 use crate::values::interval::Interval;
 use crate::values::number::finite;
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
 use sqlparser::ast::{self, ArrayElemTypeDef, DataType, Expr, TypedString};
-
-/// Maximum nesting of array types.
-const MAX_ARRAY_LEVELS: u8 = 29;
 
 /// The type names of every dialect.
 const TYPES: [(&str, Type); 11] = [
@@ -67,22 +68,21 @@ impl Binder<'_> {
                 self.number(digits).ok_or_else(|| self.error(self.at, "this number is too large"))?
             }
             ast::Value::HexStringLiteral(digits) => {
-                let digit = |digit: &u8| char::from(*digit).to_digit(16);
-                let byte = |pair: &[u8]| u8::try_from(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?).ok();
-                let bytes: Option<Vec<u8>> = digits.as_bytes().chunks(2).map(byte).collect();
+                let bytes = from_hex(digits);
                 Value::Bytes(
                     bytes.ok_or_else(|| self.error(self.at, "expected pairs of hexadecimal digits"))?.into(),
                 )
             }
             _ => return Err(self.error(self.at, "expected a string in single quotes")),
         };
-        Ok(Bound::constant(value))
+        Ok(if self.follows_postgres() { typed(Bound::constant(value)) } else { Bound::constant(value) })
     }
 
-    /// `7.0` is a FLOAT. A whole number beyond 64 bits is a DECIMAL if that can hold it, so that it equals such an id in a record.
+    /// `7.0` is a FLOAT, unless the statement follows PostgreSQL. A whole number beyond 64 bits is a DECIMAL if that can hold it, so that it equals such an id in a record.
     fn number(&self, digits: &str) -> Option<Value<'static>> {
         let large = || digits.parse::<i128>().ok().filter(|_| self.is_standard());
-        let decimal = || Decimal::new(large()?, 0).map(Value::Decimal);
+        let exact = || Decimal::parse(digits).filter(|_| self.follows_postgres());
+        let decimal = || exact().or_else(|| Decimal::new(large()?, 0)).map(Value::Decimal);
         let float = || digits.parse().ok().and_then(finite).map(Value::Float);
         digits.parse().ok().map(Value::Integer).or_else(decimal).or_else(float)
     }
@@ -98,6 +98,9 @@ impl Binder<'_> {
         let ast::Value::SingleQuotedString(text) = &literal.value.value else {
             return Err(self.error(at, "expected a string in single quotes"));
         };
+        if self.follows_postgres() {
+            return self.declared_cast(at, Bound::text(text), self.column_type(&literal.data_type)?);
+        }
         let value = target.cast(&Value::text(text.as_str())).map_err(|why| self.error(at, &why))?;
         // An old node must be able to parse the same text.
         if !self.is_standard() && !is_released_time(target.to, text) {
@@ -107,6 +110,10 @@ impl Binder<'_> {
     }
 
     pub(super) fn interval(&mut self, interval: &ast::Interval) -> Result<Bound, SqlError> {
+        // Every count fits, so the precision in `INTERVAL '90' DAY (3)` has no effect.
+        if interval.leading_precision.is_some() && !self.plan_version.allows("the precision of an interval") {
+            return Err(self.error(self.at, "an interval takes no precision here: remove it"));
+        }
         let count = self.bind(&interval.value)?;
         let at = match &*interval.value {
             Expr::Value(value) => position(value.span).unwrap_or(self.at),
@@ -151,7 +158,15 @@ impl Binder<'_> {
             Some(number) => Bound::constant(number),
             None => self.bind(value)?,
         };
-        self.call(self.at, Operation::Cast(target), vec![value])
+        if self.is_declared(&value.expression) {
+            return self.declared_cast(self.at, value, self.column_type(data_type)?);
+        }
+        let cast = self.call(self.at, Operation::Cast(target), vec![value])?;
+        // Next to a declared column, this constant is no number literal.
+        Ok(match cast.expression {
+            Expression::Constant(Value::Float(_)) => cast.with_type(Scalar::Double),
+            _ => cast,
+        })
     }
 
     /// Resolves the type of a cast.
@@ -198,19 +213,16 @@ impl Binder<'_> {
         Ok(Target { to, levels, modifier })
     }
 
-    /// A greater precision than a DECIMAL has is accepted, as in `DECIMAL(65, 2)`. A value that does not fit then fails.
     fn decimal(&self, precision: u32, scale: u32) -> Result<Modifier, SqlError> {
-        match precision.min(MAX_DIGITS) {
-            precision if precision > 0 && scale <= precision => {
-                Ok(Modifier::Decimal { precision: precision as u8, scale: scale as u8 })
-            }
-            _ => {
-                let message = format!(
-                    "a DECIMAL needs a positive precision, and a scale of at most the precision and {MAX_DIGITS}"
-                );
-                Err(self.error(self.at, &message))
-            }
-        }
+        Ok(match Scalar::decimal(precision, scale).map_err(|why| self.error(self.at, &why))? {
+            Scalar::Decimal { precision, scale } => Modifier::Decimal { precision, scale },
+            _ => Modifier::None,
+        })
+    }
+
+    /// Resolves a type with the meaning that it has in a declaration.
+    fn column_type(&self, data_type: &DataType) -> Result<ColumnType, SqlError> {
+        ColumnType::parse(&data_type.to_string()).map_err(|why| self.error(self.at, &why))
     }
 }
 

@@ -4,9 +4,12 @@
 //! compared with, so that `field = $1` finds whatever a client has read or written. Literals do not adapt.
 
 use super::bound::Bound;
+use super::coercion::{scalar_of, structured};
 use super::scope::Binder;
 use crate::expressions::Operation;
 use crate::expressions::functions::{self, DIGITS_AS_DECIMAL, PARAMETER_FOR};
+use crate::syntax::ast::Located;
+use crate::values::declared::{DeclaredColumn, Scalar};
 use crate::values::{Type, Types, Value};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use hstream_query::engine::SqlError;
@@ -33,6 +36,31 @@ impl Binder<'_> {
     /// The value with which a record stores `expr`, if that is a parameter with a time without a zone.
     pub(super) fn wall_clock(&self, expr: &Expr) -> Option<&Value<'static>> {
         self.parameters.wall_clock(placeholder(expr)?)
+    }
+
+    /// The value of a constant expression that `INSERT` or `UPDATE` gives to a declared column.
+    pub(super) fn assigned(
+        &mut self,
+        value: &Located,
+        column: &DeclaredColumn,
+    ) -> Result<Value<'static>, SqlError> {
+        let kind = column.types().only();
+        // A number in a JSON column stays a plain number.
+        let outer = std::mem::replace(&mut self.is_postgres, kind.is_some());
+        let evaluated = self.evaluated(value);
+        self.is_postgres = outer;
+        let evaluated = evaluated?;
+        let wall_clock =
+            self.wall_clock(&value.expr).filter(|_| scalar_of(column.types()) != Some(Scalar::TimestampTz));
+        let evaluated = wall_clock.cloned().unwrap_or(evaluated);
+        // A parameter for a JSON column is a value, not the text of one.
+        let is_value = kind.is_none() && placeholder(&value.expr).is_some();
+        let read = match (column.data_type, &evaluated) {
+            (Some(data_type), Value::Text(text)) if !is_value => structured(data_type, text),
+            _ => None,
+        };
+        let read = read.unwrap_or(Ok(evaluated)).map_err(|why| format!("column {}: {why}", column.name));
+        read.and_then(|read| column.fit(read)).map_err(|why| self.bind_error(value.tokens.start, &why))
     }
 
     pub(super) fn operand<'e>(&mut self, expr: &'e Expr) -> Result<Operand<'e>, SqlError> {
@@ -78,6 +106,19 @@ impl Binder<'_> {
         let position = usize::from(matches!(&operands[..], [first, _] if is_given(first) && !is_list));
         if !operands.iter().any(is_given) || placeholder(operands[position].expr).is_some() {
             return Ok(operands.into_iter().map(|operand| operand.bound).collect());
+        }
+        let subject = &operands[position].bound;
+        // These types read a parameter as they read a literal.
+        if !matches!(subject.types.only(), None | Some(Type::Text | Type::Bytes | Type::Json))
+            && self.is_declared(&subject.expression)
+        {
+            let is_wall_clock = matches!(scalar_of(subject.types), Some(Scalar::Timestamp | Scalar::Date));
+            let bound = |Operand { expr, bound, has_wall_clock }| match self.wall_clock(expr) {
+                Some(time) if is_wall_clock => Ok(Bound::constant(time.clone())),
+                None if is_wall_clock && has_wall_clock => Ok(self.with_wall_clock(expr)?.unwrap_or(bound)),
+                _ => Ok(bound),
+            };
+            return operands.into_iter().map(bound).collect();
         }
         let mut subject = operands.remove(position).bound;
         let (mut arguments, mut has_long_number) = (Vec::new(), false);

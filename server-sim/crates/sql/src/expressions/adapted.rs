@@ -1,14 +1,32 @@
-//! Recognises the calls that adapt a parameter in a comparison.
+//! Recognises the calls that the binder inserts to adapt an operand or to correct a constant.
 
-use super::functions::{DIGITS_AS_DECIMAL, PARAMETER_FOR};
+use super::functions::{CORRECTED, DIGITS_AS_DECIMAL, LONG_TEXT_AS_TIME, PARAMETER_FOR, TEXT_AS_TIME};
 use super::tree::Expression;
+use crate::values::Value;
 
 /// An operand without the call that adapts it to a parameter or to a column of another type.
 pub(crate) fn as_written(operand: &Expression) -> &Expression {
     let Expression::Call { operation, arguments, .. } = operand else { return operand };
     match (operation.function(), &arguments[..]) {
         (Some(function), [_, parameter, ..]) if *function == PARAMETER_FOR => parameter,
-        (Some(function), [value]) if *function == DIGITS_AS_DECIMAL => value,
+        (Some(function), [value])
+            if [&DIGITS_AS_DECIMAL, &TEXT_AS_TIME, &LONG_TEXT_AS_TIME].contains(&function) =>
+        {
+            value
+        }
         _ => operand,
+    }
+}
+
+/// The released and the exact value of a [`CORRECTED`] constant.
+pub(crate) fn corrected_parts(expression: &Expression) -> Option<[&Value<'static>; 2]> {
+    let Expression::Call { operation, arguments, .. } = expression else { return None };
+    match &arguments[..] {
+        [Expression::Constant(released), Expression::Constant(exact)]
+            if operation.function() == Some(&CORRECTED) =>
+        {
+            Some([released, exact])
+        }
+        _ => None,
     }
 }

@@ -21,6 +21,15 @@ pub(crate) enum Arithmetic {
     Remainder,
 }
 
+/// The declared type of an integer result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Width {
+    /// 32 bits
+    Integer,
+    /// 64 bits
+    BigInt,
+}
+
 impl Arithmetic {
     pub(crate) fn symbol(self) -> &'static str {
         match self {
@@ -51,6 +60,36 @@ impl Arithmetic {
             (Some(left), Some(right)) => Ok(Value::Float(self.of_floats(left, right)?)),
             _ => self.of_times(left, right),
         }
+    }
+
+    /// Applies the operator to declared integers. As in PostgreSQL, a quotient is truncated, and an overflow is an error.
+    #[inline]
+    pub(crate) fn apply_to_integers<'a>(
+        self,
+        width: Width,
+        left: &Value<'_>,
+        right: &Value<'_>,
+    ) -> Outcome<'a> {
+        let integer = |value: &Value<'_>| value.as_integer().ok_or_else(|| value.type_error("a BIGINT"));
+        let (left, right) = (integer(left)?, integer(right)?);
+        let result = match self {
+            Arithmetic::Divide | Arithmetic::Remainder if right == 0 => return Err("division by zero".into()),
+            Arithmetic::Divide => left.checked_div(right),
+            Arithmetic::Remainder => Some(left.wrapping_rem(right)),
+            _ => self.of_integers(left, right),
+        };
+        let (name, wider) = match (result, width) {
+            (Some(result), Width::BigInt) => return Ok(Value::Integer(result)),
+            (Some(result), Width::Integer) if i32::try_from(result).is_ok() => {
+                return Ok(Value::Integer(result));
+            }
+            (_, Width::Integer) => ("INTEGER", "BIGINT"),
+            (_, Width::BigInt) => ("BIGINT", "DECIMAL"),
+        };
+        Err(format!(
+            "{left} {} {right} is out of range for {name}: cast an operand to {wider}",
+            self.symbol()
+        ))
     }
 
     /// Returns `None` if an operand is not exact.

@@ -2,6 +2,7 @@
 
 use super::function_entry::Outcome;
 use crate::values::decimal::{Decimal, MAX_SCALE, Rounding};
+use crate::values::declared::{ColumnType, Scalar};
 use crate::values::interval::{Interval, SECOND};
 use crate::values::number::integer;
 use crate::values::time::to_timestamp;
@@ -27,6 +28,8 @@ pub(crate) enum Modifier {
     Length(u32),
     /// Rounds to the nearest integer instead of down.
     Round,
+    /// PostgreSQL's cast to this type, which has more rules than the others express.
+    Declared(Scalar),
 }
 
 impl Target {
@@ -47,6 +50,9 @@ impl Target {
     }
 
     fn scalar<'a>(self, value: &Value<'a>) -> Outcome<'a> {
+        if let Modifier::Declared(scalar) = self.modifier {
+            return declared(scalar, value);
+        }
         let to = self.to;
         let refused = || value.type_error(&format!("what a cast to {} takes", to.name()));
         let rounds = self.modifier == Modifier::Round;
@@ -133,7 +139,7 @@ impl Target {
         };
         let (number, name) = match self.modifier {
             Modifier::Decimal { precision, scale } => {
-                (number.and_then(|number| fit(number, precision, scale)), Some((precision, scale)))
+                (number.and_then(|number| number.fitted(precision, scale)), Some((precision, scale)))
             }
             _ => (number, None),
         };
@@ -144,10 +150,21 @@ impl Target {
     }
 }
 
-/// Gives a number the scale. Returns `None` if it then has more digits than `precision`.
-fn fit(number: Decimal, precision: u8, scale: u8) -> Option<Decimal> {
-    let number = number.round(scale.into(), Rounding::HalfAway);
-    (number.whole_digits() <= precision.saturating_sub(scale).into()).then(|| number.padded(scale.into()))
+/// See [`Modifier::Declared`].
+fn declared<'a>(to: Scalar, value: &Value<'a>) -> Outcome<'a> {
+    let cast = |modifier, value: &Value<'a>| Target { modifier, ..Target::to(to.kind()) }.scalar(value);
+    let value = match (to, value) {
+        (Scalar::SmallInt | Scalar::Integer, _) => cast(Modifier::Round, value)?,
+        (Scalar::Char(length), _) => cast(Modifier::Length(length), value)?,
+        // A float has 15 reliable digits.
+        (Scalar::Numeric, Value::Float(number)) => {
+            cast(Modifier::None, &Value::Float(format!("{number:.14e}").parse().unwrap_or(*number)))?
+        }
+        (Scalar::Bytes, Value::Text(text)) if text.starts_with("\\x") => value.clone(),
+        (Scalar::Uuid, _) => value.clone(),
+        _ => cast(Modifier::None, value)?,
+    };
+    ColumnType::from(to).convert(value)
 }
 
 /// Parses a number from a string.

@@ -29,6 +29,11 @@ impl Expression {
             (Operation::Arithmetic(arithmetic), [left, right]) => {
                 Expression::binary(left, right, row, |left, right| arithmetic.apply(left, right))
             }
+            (Operation::IntegerArithmetic(arithmetic, width), [left, right]) => {
+                Expression::binary(left, right, row, |left, right| {
+                    arithmetic.apply_to_integers(*width, left, right)
+                })
+            }
             (Operation::And, _) => decide(false, arguments.iter().map(|argument| argument.truth(row))),
             (Operation::Or, _) => decide(true, arguments.iter().map(|argument| argument.truth(row))),
             (Operation::OrNull, [argument]) => Ok(argument.evaluate(row).unwrap_or(Value::Null)),

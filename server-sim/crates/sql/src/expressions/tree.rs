@@ -1,6 +1,6 @@
 //! Expression trees, and their simplification before evaluation.
 
-use super::arithmetic::Arithmetic;
+use super::arithmetic::{Arithmetic, Width};
 use super::cast::Target;
 use super::function_entry::{Body, Compiled, Function};
 use crate::values::Value;
@@ -34,6 +34,8 @@ pub(crate) enum Operation {
     IsNull,
     Compare(Comparison),
     Arithmetic(Arithmetic),
+    /// Arithmetic on declared integers.
+    IntegerArithmetic(Arithmetic, Width),
     Cast(Target),
     Function(&'static Function),
     /// A function whose constant arguments [`Expression::folded`] has compiled.

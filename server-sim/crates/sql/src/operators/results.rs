@@ -1,5 +1,7 @@
 //! Collects the result records and row errors of a step.
 
+pub(crate) use crate::values::record::{NO_ROW, Refusal};
+
 use crate::expressions::evaluator::step_too_large;
 use crate::values::Value;
 use crate::values::record::{self, RecordPosition};
@@ -15,14 +17,10 @@ const MAX_RESULT_BYTES: usize = (1 << 20) - 1024;
 static MAX_STEP_BYTES: LazyLock<usize> = LazyLock::new(|| step_limit(256 << 20));
 
 /// Reasons under which rows are counted.
-pub(crate) const NO_ROW: &str = "no JSON object";
 pub(crate) const NO_VALUE: &str = "NULL for a value that failed";
 pub(crate) const WHERE_FAILED: &str = "WHERE failed";
 pub(crate) const HAVING_FAILED: &str = "HAVING failed";
 const NO_RECORD: &str = "result too large for a record";
-
-/// The reason and the detailed message for a dropped result.
-pub(crate) type Refusal = (&'static str, String);
 
 /// The results and row errors of one step.
 #[derive(Debug, Default)]
@@ -64,6 +62,11 @@ impl Results {
     /// Records an error for a row.
     pub(crate) fn leave_out(&mut self, reason: &'static str, row: RecordPosition, why: String) {
         self.dropped.push(RowError { reason, place: Some(row), why });
+    }
+
+    /// Takes over the row errors of `other`.
+    pub(crate) fn take_errors(&mut self, other: &mut Results) {
+        self.dropped.append(&mut other.dropped);
     }
 
     /// Records an error for a group.

@@ -2,7 +2,7 @@
 
 use crate::expressions::Expression;
 use crate::expressions::evaluator::{Chunk, Evaluated, Evaluator, MAX_CHUNK_BYTES};
-use crate::operators::results::{NO_ROW, NO_VALUE, Results, WHERE_FAILED, refused};
+use crate::operators::results::{NO_VALUE, Results, WHERE_FAILED, refused};
 use crate::values::record::{Column, Columns, Records};
 use crate::values::struct_codec::FieldOrder;
 use hstream_query::engine::SqlError;
@@ -40,6 +40,11 @@ impl Scan {
         self.evaluator.refresh_now();
     }
 
+    /// The number of rows that [`Scan::read`] takes as one chunk, unless they are large.
+    pub(crate) fn chunk_rows(&self) -> usize {
+        self.evaluator.chunk_rows(self.columns)
+    }
+
     /// The columns that the query names.
     pub(crate) fn named(&self) -> &Columns {
         &self.named
@@ -55,7 +60,7 @@ impl Scan {
         results: &mut Results,
         mut take: impl FnMut(&Evaluated<'_>, &mut Results) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
-        let (mut first, mut bytes, chunk_rows) = (0, 0, self.evaluator.chunk_rows(self.columns));
+        let (mut first, mut bytes, chunk_rows) = (0, 0, self.chunk_rows());
         for row in 0..records.len() {
             bytes += records.bytes(row);
             if row > first && (bytes >= MAX_CHUNK_BYTES || row - first == chunk_rows) {
@@ -82,7 +87,7 @@ impl Scan {
         for row in rows {
             match chunk.push_with(|values| records.fill_in_order(row, (&self.needed, &order), values)) {
                 Ok(()) => whole.push(row),
-                Err(why) => results.leave_out(NO_ROW, records.place(row), why),
+                Err((reason, why)) => results.leave_out(reason, records.place(row), why),
             }
         }
         let evaluated = self.evaluator.evaluate(&chunk, |failure| {

@@ -1,7 +1,10 @@
-//! SQL values. Typing is dynamic: values have types, and columns do not.
+//! SQL values. Every value has a type, and a column has one only if it is declared.
 
+pub(crate) mod column_type;
 mod compare;
+pub(crate) mod conversion;
 pub(crate) mod decimal;
+pub(crate) mod declared;
 pub(crate) mod interval;
 pub(crate) mod json;
 pub(crate) mod number;
@@ -345,10 +348,15 @@ impl<'a> Value<'a> {
         if let Err(why) = self.check_digits() {
             return why;
         }
+        format!("{} is not {expected}", self.shown())
+    }
+
+    /// The beginning of the value and its type, for a message.
+    pub(crate) fn shown(&self) -> String {
         let text = self.to_text();
         let shown: String = text.chars().take(SHOWN_CHARACTERS).collect();
         let dots = if shown.len() < text.len() { "…" } else { "" };
-        format!("{shown}{dots} ({}) is not {expected}", self.kind().name())
+        format!("{shown}{dots} ({})", self.kind().name())
     }
 }
 

@@ -1,16 +1,20 @@
 //! Decodes stored records into rows, and encodes results as records.
 
+use crate::values::declared::DeclaredColumn;
 use crate::values::struct_codec::{self, Field, FieldIndex, FieldOrder, Name};
 use crate::values::{Value, quoted};
 use chrono::DateTime;
 use hstream_query::engine::{Output, Rows};
 use hstreamdb_proto::api::RecordId;
 use std::ops::Range;
+use std::sync::Arc;
 
 /// A column that an expression can reference. Unquoted field names cannot start with `@`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Column {
     Field(String),
+    /// A field of a declared stream. Reading it converts the value to the column's type.
+    Declared(Arc<DeclaredColumn>),
     /// A field that one operator of a query adds for the next, and that `*` leaves out. See [`hidden_field`].
     Hidden(String),
     /// Whether the row has this field, even as NULL.
@@ -29,6 +33,7 @@ impl Column {
     pub(crate) fn name(&self) -> &str {
         match self {
             Column::Field(name) | Column::Hidden(name) | Column::Presence(name) => name,
+            Column::Declared(column) => &column.name,
             Column::Key => "@key",
             Column::Id => "@id",
             Column::Time => "@time",
@@ -40,6 +45,7 @@ impl Column {
     pub(crate) fn field(&self) -> Option<String> {
         match self {
             Column::Field(name) => Some(name.clone()),
+            Column::Declared(column) => Some(column.name.clone()),
             Column::Hidden(name) => Some(hidden_field(name)),
             Column::Presence(_) | Column::Key | Column::Id | Column::Time | Column::Attributes => None,
         }
@@ -58,6 +64,13 @@ pub(crate) fn hidden_field(name: &str) -> String {
 pub(crate) type RecordPosition = (u64, u64, u32);
 
 const DAMAGED: &str = "the record is damaged";
+
+/// The reasons under which records that cannot be read are counted.
+pub(crate) const NO_ROW: &str = "no JSON object";
+pub(crate) const WRONG_TYPE: &str = "wrong type";
+
+/// The reason and the detailed message for a dropped row.
+pub(crate) type Refusal = (&'static str, String);
 
 /// The records of a step that are JSON objects.
 #[derive(Debug)]
@@ -91,8 +104,7 @@ impl<'a> Records<'a> {
     ) -> Records<'a> {
         let rows = Vec::with_capacity(batches.iter().map(|batch| batch.records.len()).sum());
         let mut records = Records { rows, converted: Vec::new() };
-        let is_wanted =
-            |name: &[u8]| wanted.is_none_or(|columns| columns.fields.find(Name::new(name)).is_some());
+        let is_wanted = |name: &[u8]| wanted.is_none_or(|columns| columns.needs(name));
         for batch in batches {
             for (index, record) in (batch.first..).zip(batch.records) {
                 match members_of(record, &mut records.converted, &is_wanted) {
@@ -143,26 +155,17 @@ impl<'a> Records<'a> {
     /// Reads the columns of a row that a query names, into `values`.
     ///
     /// # Errors
-    /// The row is corrupt.
+    /// The row is corrupt, or a value does not fit its declared column.
     pub(crate) fn columns<'v>(
         &'v self,
         row: usize,
         columns: &Columns,
         values: &mut Vec<Value<'v>>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         values.clear();
         values.resize_with(columns.count, || Value::Null);
-        self.fill_columns(row, columns, values)
-    }
-
-    /// Like [`Records::columns`], but fills a slice that is initialised with NULLs.
-    pub(crate) fn fill_columns<'v>(
-        &'v self,
-        row: usize,
-        columns: &Columns,
-        values: &mut [Value<'v>],
-    ) -> Result<(), String> {
-        self.fill_rest(row, self.fields(row), columns, values)
+        self.fill_rest(row, self.fields(row), columns, values).map_err(|why| (NO_ROW, why))?;
+        self.convert(row, columns, values)
     }
 
     /// Learns the order of a row's fields, for [`Records::fill_in_order`].
@@ -170,20 +173,49 @@ impl<'a> Records<'a> {
         FieldOrder::of(self.fields(row), &columns.fields)
     }
 
-    /// Like [`Records::fill_columns`], but faster if the row has its fields in the given order.
+    /// Like [`Records::columns`], for a slice of NULLs. It is faster if the row has its fields in the given order.
     #[inline(always)]
     pub(crate) fn fill_in_order<'v>(
         &'v self,
         row: usize,
         (columns, order): (&Columns, &FieldOrder<'_>),
         values: &mut [Value<'v>],
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         let rest =
             order.read(self.fields(row), |index, value| struct_codec::read_into(value, &mut values[index]));
-        match rest.map_err(damaged)? {
-            [] if columns.others.is_empty() => Ok(()),
-            rest => self.fill_rest(row, rest, columns, values),
+        match rest.map_err(|name| (NO_ROW, damaged(name)))? {
+            [] if columns.others.is_empty() => {}
+            rest => self.fill_rest(row, rest, columns, values).map_err(|why| (NO_ROW, why))?,
         }
+        self.convert(row, columns, values)
+    }
+
+    /// Gives the values of declared columns their types.
+    #[inline(always)]
+    fn convert<'v>(&'v self, row: usize, columns: &Columns, values: &mut [Value<'v>]) -> Result<(), Refusal> {
+        for (column, index) in &columns.declared {
+            let value = &mut values[*index];
+            if !column.data_type.is_some_and(|data_type| data_type.holds(value)) {
+                self.convert_value(row, column, value)?;
+            }
+        }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn convert_value<'v>(
+        &'v self,
+        row: usize,
+        column: &DeclaredColumn,
+        value: &mut Value<'v>,
+    ) -> Result<(), Refusal> {
+        let converted = match std::mem::replace(value, Value::Null) {
+            // The field may have another spelling.
+            Value::Null => column.read(struct_codec::entries(self.fields(row)).map_while(|entry| entry)),
+            stored => column.fit(stored),
+        };
+        *value = converted.map_err(|why| (WRONG_TYPE, why))?;
+        Ok(())
     }
 
     /// Reads the columns in `fields`, which are the last fields of the row, and the metadata columns.
@@ -236,7 +268,7 @@ impl<'a> Records<'a> {
                     attributes.iter().map(|(name, text)| (*name, quoted(&String::from_utf8_lossy(text)))),
                 )
             }
-            Column::Field(_) | Column::Hidden(_) => Value::Null,
+            Column::Field(_) | Column::Declared(_) | Column::Hidden(_) => Value::Null,
         }
     }
 }
@@ -246,20 +278,31 @@ impl<'a> Records<'a> {
 pub(crate) struct Columns {
     fields: FieldIndex,
     others: Vec<(Column, usize)>,
+    declared: Vec<(Arc<DeclaredColumn>, usize)>,
     count: usize,
 }
 
 impl Columns {
     /// Selects the wanted columns.
     pub(crate) fn new(columns: &[Column], wanted: &[bool]) -> Columns {
-        let (mut fields, mut others) = (Vec::new(), Vec::new());
+        let (mut fields, mut others, mut declared) = (Vec::new(), Vec::new(), Vec::new());
         for (index, column) in columns.iter().enumerate().filter(|(index, _)| wanted[*index]) {
-            match column.field() {
-                Some(name) => fields.push((name, index)),
-                None => others.push((column.clone(), index)),
+            match (column, column.field()) {
+                (Column::Declared(column), _) => declared.push((column.clone(), index)),
+                (_, Some(name)) => fields.push((name, index)),
+                (_, None) => others.push((column.clone(), index)),
             }
         }
-        Columns { fields: FieldIndex::new(fields), others, count: columns.len() }
+        // The last column with a name gets the field. A declared column that gets nothing looks for the field itself.
+        let names = declared.iter().map(|(column, index)| (column.name.clone(), *index));
+        Columns { fields: FieldIndex::new(names.chain(fields)), others, declared, count: columns.len() }
+    }
+
+    /// Whether a column can get its value from a field with this name.
+    #[inline(always)]
+    fn needs(&self, name: &[u8]) -> bool {
+        self.fields.find(Name::new(name)).is_some()
+            || self.declared.iter().any(|(column, _)| column.accepts_name(name))
     }
 
     pub(crate) fn is_empty(&self) -> bool {

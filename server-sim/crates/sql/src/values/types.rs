@@ -38,9 +38,62 @@ impl Type {
     }
 }
 
+/// The type of a declared column: `scalar`, possibly nested in arrays.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct ColumnType {
+    pub(crate) scalar: Scalar,
+    pub(crate) levels: u8,
+}
+
+/// A declared type other than an array.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Scalar {
+    Boolean,
+    SmallInt,
+    Integer,
+    BigInt,
+    /// It has 64 bits, like [`Scalar::Double`].
+    Real,
+    Double,
+    /// A DECIMAL whose values keep their own scales.
+    Numeric,
+    Decimal {
+        precision: u8,
+        scale: u8,
+    },
+    Text,
+    VarChar(u32),
+    /// Its values have no trailing spaces.
+    Char(u32),
+    Uuid,
+    /// Any value.
+    Json,
+    Bytes,
+    Date,
+    Time,
+    /// It differs from [`Scalar::TimestampTz`] only in `AT TIME ZONE`.
+    Timestamp,
+    TimestampTz,
+    Interval,
+}
+
+impl From<Scalar> for ColumnType {
+    fn from(scalar: Scalar) -> ColumnType {
+        ColumnType { scalar, levels: 0 }
+    }
+}
+
 /// The types that an expression can have. Every expression can also be NULL.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Types(u16);
+///
+/// Two sets are equal if they have the same members, whatever their declared types.
+#[derive(Debug, Clone, Copy, Eq)]
+pub(crate) struct Types(u16, Option<ColumnType>);
+
+impl PartialEq for Types {
+    fn eq(&self, other: &Types) -> bool {
+        self.0 == other.0
+    }
+}
 
 impl Types {
     /// Every type but NULL.
@@ -57,18 +110,33 @@ impl Types {
         Type::Timestamp,
         Type::Interval,
     ];
-    pub(crate) const ANY: Types = Types((2 << Types::LIST.len()) - 1);
+    pub(crate) const ANY: Types = Types((2 << Types::LIST.len()) - 1, None);
     /// The types of an expression that is always NULL.
     pub(crate) const NULL: Types = Types::of(Type::Null);
     pub(crate) const NUMBER: Types =
         Types::of(Type::Integer).or(Types::of(Type::Float)).or(Types::of(Type::Decimal));
 
     pub(crate) const fn of(kind: Type) -> Types {
-        Types(1 << kind as u16 | 1 << Type::Null as u16)
+        Types(1 << kind as u16 | 1 << Type::Null as u16, None)
     }
 
     pub(crate) const fn or(self, other: Types) -> Types {
-        Types(self.0 | other.0)
+        Types(self.0 | other.0, None)
+    }
+
+    /// Notes that all values fit a declared type.
+    pub(super) fn declared_as(self, declared: ColumnType) -> Types {
+        Types(self.0, Some(declared))
+    }
+
+    /// The declared type that all values fit, such as `DECIMAL(12,2)`.
+    pub(crate) fn declared(self) -> Option<ColumnType> {
+        self.1
+    }
+
+    /// The only type in the set, apart from NULL.
+    pub(crate) fn only(self) -> Option<Type> {
+        self.iter().next().filter(|kind| self == Types::of(*kind))
     }
 
     pub(crate) fn may_be(self, kind: Type) -> bool {

@@ -2,10 +2,12 @@
 
 use super::bits::Bits;
 use super::column::Inputs;
+use super::declared_types;
 use super::function::{Function, Kind};
 use super::moments::{Bivariate, Variance};
 use super::percentile::{Fractions, Percentile};
 use super::reference::canonical;
+use crate::expressions::adapted::corrected_parts;
 use crate::expressions::functions::number;
 use crate::expressions::sort_key::SortKey;
 use crate::expressions::typing::Types;
@@ -38,6 +40,8 @@ pub(crate) struct Call {
     pub(crate) order: Vec<SortKey>,
     pub(crate) within_group: Vec<SortKey>,
     pub(crate) ignore_nulls: bool,
+    /// The types of the aggregated value, if the call follows PostgreSQL.
+    pub(crate) declared: Option<Types>,
 }
 
 /// Returns the function, the expressions that its column reads for each row, and the possible types of its result.
@@ -48,6 +52,7 @@ pub(crate) fn bind(mut call: Call) -> Result<(Function, Vec<Expression>, Types),
     let name = canonical(&call.name).ok_or_else(|| format!("{} is not an aggregate", call.name))?;
     let kind = call.resolve(name)?;
     let types = call.check_types(&kind)?;
+    let types = call.declared.and_then(|value| declared_types::result(&kind, value)).unwrap_or(types);
     call.resolve_modifiers(&kind)?;
     let Call { arguments, order, filter, is_distinct, ignore_nulls, .. } = call;
     let required = match kind {
@@ -142,7 +147,12 @@ impl Call {
 
     /// Removes the second argument. Returns its value if it is a constant.
     fn take_constant(&mut self) -> Option<Value<'static>> {
-        match self.arguments.pop()?.0.folded() {
+        let (argument, _) = self.arguments.pop()?;
+        // The value is part of the stored identity.
+        if let Some([released, _]) = corrected_parts(&argument) {
+            return Some(released.clone());
+        }
+        match argument.folded() {
             Expression::Constant(value) => Some(value),
             _ => None,
         }

@@ -11,6 +11,7 @@ mod binding;
 mod bits;
 mod collect;
 mod column;
+mod declared_types;
 mod distinct;
 pub(crate) mod exact_codec;
 mod first_last;

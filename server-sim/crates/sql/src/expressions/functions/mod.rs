@@ -4,6 +4,7 @@ mod arguments;
 mod arrays;
 mod calendar;
 mod conditionals;
+mod corrections;
 mod encodings;
 mod json;
 mod like;
@@ -12,6 +13,7 @@ mod number_format;
 mod numbers;
 mod operators;
 mod parameters;
+mod postgres_text;
 mod printf;
 mod regexps;
 mod strings;
@@ -27,6 +29,7 @@ mod urls;
 pub(crate) use crate::expressions::cast;
 pub(crate) use crate::expressions::function_entry::{Function, MAX_BYTES};
 pub(crate) use arguments::number;
+pub(crate) use corrections::{CORRECTED, DATE_BYTES, LONG_TEXT_AS_TIME, TEXT_AS_TIME, iso_timestamp};
 pub(crate) use json::{FIELD_OR_PATH, FIELD_OR_PATH_TEXT};
 pub(crate) use like::{ILIKE, LIKE, SIMILAR_TO};
 pub(crate) use navigation::is_path;
@@ -36,6 +39,7 @@ pub(crate) use operators::{
     PATH_TEXT, SHIFT_LEFT, SHIFT_RIGHT, SLICE, SLICE_EXCLUSIVE, UNQUALIFIED,
 };
 pub(crate) use parameters::{DIGITS_AS_DECIMAL, PARAMETER_FOR, decimal_of_digits, has_many_digits};
+pub(crate) use postgres_text::POSTGRES_TEXT;
 pub(crate) use regexps::{REGEX_IMATCH, REGEX_MATCH, SUBSTRING_MATCH};
 
 use crate::expressions::aggregates;

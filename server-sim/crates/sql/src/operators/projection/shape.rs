@@ -46,10 +46,11 @@ impl Shape {
         star: Star,
         encoding: Encoding,
     ) -> (Shape, Vec<Expression>) {
-        // A field is read into one column, even if several have its name.
+        // A field is read into one column, even if several have its name. A declared column is always decoded, which converts it.
         let mut first_columns = HashMap::new();
         for expression in items.iter_mut().filter_map(Item::expression) {
             if let Expression::Column(column) = expression
+                && !matches!(columns[*column], Column::Declared(_))
                 && let Some(field) = columns[*column].field()
             {
                 *column = *first_columns.entry(field).or_insert(*column);
@@ -89,7 +90,7 @@ impl Shape {
         scratch: &mut Scratch<'r>,
     ) -> Result<(), Refusal> {
         if !self.decoded.is_empty() {
-            records.columns(row, &self.decoded, &mut scratch.decoded).map_err(|why| (NO_ROW, why))?;
+            records.columns(row, &self.decoded, &mut scratch.decoded)?;
         }
         if !self.encoded.is_empty() {
             scratch.encoded.clear();

@@ -60,9 +60,27 @@ impl Decimal {
         self.mantissa.unsigned_abs().checked_ilog10().map_or(0, |log| log + 1)
     }
 
-    /// The number of digits before the point.
-    pub(crate) fn whole_digits(self) -> u32 {
-        self.digits().saturating_sub(self.scale)
+    /// Whether the mantissa has at most this many digits.
+    #[inline]
+    pub(crate) fn has_at_most(self, digits: u8) -> bool {
+        const POWERS: [u128; MAX_DIGITS as usize] = {
+            let (mut powers, mut exponent) = ([1; MAX_DIGITS as usize], 1);
+            while exponent < MAX_DIGITS as usize {
+                powers[exponent] = powers[exponent - 1] * 10;
+                exponent += 1;
+            }
+            powers
+        };
+        POWERS.get(usize::from(digits)).is_none_or(|limit| self.mantissa().unsigned_abs() < *limit)
+    }
+
+    /// Gives the number a scale. Returns `None` if it then has more digits than `precision`.
+    pub(crate) fn fitted(self, precision: u8, scale: u8) -> Option<Decimal> {
+        let number = match self.scale() == u32::from(scale) {
+            true => self,
+            false => self.round(scale.into(), Rounding::HalfAway).padded(scale.into()),
+        };
+        (number.scale() == u32::from(scale) && number.has_at_most(precision)).then_some(number)
     }
 
     /// The number as an integer, if it is whole.

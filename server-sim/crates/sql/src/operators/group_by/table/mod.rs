@@ -11,6 +11,7 @@ use crate::logical::select::Grouping;
 use crate::state::changes::Changes;
 use crate::state::state_codec::{self, write_signed};
 use crate::values::Value;
+use crate::values::declared::ColumnType;
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 use hstream_query::engine::Dialect;
 use hstream_query::part_of;
@@ -32,6 +33,8 @@ struct Layout {
     shape: Option<Shape>,
     has_spans: bool,
     has_stamps: bool,
+    /// The type that each `GROUP BY` value gets back, if its key does not keep it.
+    number_types: Vec<Option<ColumnType>>,
     /// Each aggregate, and the index of its first input after the `GROUP BY` values.
     functions: Vec<(Function, usize)>,
     /// Memory that a group number takes even while it is unused.
@@ -110,7 +113,11 @@ impl Table {
             slot_bytes += column.held_bytes() / 64;
         }
         let shape = grouping.window.as_ref().map(|window| window.shape);
-        Table::empty(Layout { dialect, shape, has_spans, has_stamps, functions, slot_bytes }, hasher)
+        let number_types = grouping.by.iter().map(|key| key.number_type).collect();
+        Table::empty(
+            Layout { dialect, shape, has_spans, has_stamps, number_types, functions, slot_bytes },
+            hasher,
+        )
     }
 
     fn empty(layout: Layout, hasher: DefaultHashBuilder) -> Table {
@@ -415,7 +422,10 @@ impl Table {
     /// The values of `GROUP BY` of a group.
     pub(super) fn by(&self, group: u32) -> impl Iterator<Item = Value<'_>> {
         let mut rest = self.key(group).unwrap_or_default();
-        std::iter::from_fn(move || state_codec::read(&mut rest))
+        self.layout.number_types.iter().map_while(move |number_type| {
+            let value = state_codec::read(&mut rest)?;
+            Some(number_type.and_then(|to| to.convert(value.clone()).ok()).unwrap_or(value))
+        })
     }
 
     /// The value of an aggregate for a group.

@@ -1,0 +1,88 @@
+//! Declared columns, and the conversion of records to them. Decision 0071 has the reasons for their rules.
+
+pub(crate) use super::types::{ColumnType, Scalar};
+
+use super::{Value, struct_codec};
+use hstream_query::internal::SchemaColumn;
+
+/// A column of a declared stream or a table.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct DeclaredColumn {
+    /// The name of the column and of its field.
+    pub(crate) name: String,
+    /// `None` if the column takes any value.
+    pub(crate) data_type: Option<ColumnType>,
+    pub(crate) not_null: bool,
+    /// Whether only a field with exactly this name has the column's value.
+    pub(crate) is_quoted: bool,
+}
+
+impl DeclaredColumn {
+    /// # Errors
+    /// The column's type is unknown.
+    pub(crate) fn new(column: &SchemaColumn) -> Result<DeclaredColumn, String> {
+        let SchemaColumn { name, data_type, not_null, is_quoted } = column;
+        let data_type = (!data_type.is_empty()).then(|| ColumnType::parse(data_type)).transpose();
+        let data_type = data_type.map_err(|why| format!("column {name}: {why}"))?;
+        Ok(DeclaredColumn { name: name.clone(), data_type, not_null: *not_null, is_quoted: *is_quoted })
+    }
+
+    /// The types of the column's values.
+    pub(crate) fn types(&self) -> super::Types {
+        self.data_type.map_or(super::Types::ANY, ColumnType::types)
+    }
+
+    /// Converts a value to the column's type.
+    ///
+    /// # Errors
+    /// The value does not fit, or is a NULL that the column refuses. The message names the column.
+    pub(crate) fn fit<'a>(&self, value: Value<'a>) -> Result<Value<'a>, String> {
+        match self.data_type {
+            _ if value.is_null() && self.not_null => {
+                Err(format!("column {}: the value is missing or NULL, but the column is NOT NULL", self.name))
+            }
+            Some(data_type) => data_type.convert(value).map_err(|why| format!("column {}: {why}", self.name)),
+            None => Ok(value),
+        }
+    }
+
+    /// Whether a field with this name can have the column's value.
+    #[inline]
+    pub(crate) fn accepts_name(&self, name: &[u8]) -> bool {
+        if self.is_quoted {
+            name == self.name.as_bytes()
+        } else {
+            name.eq_ignore_ascii_case(self.name.as_bytes())
+        }
+    }
+
+    /// Reads the column from the names and encoded values of a record's fields. The exact spelling wins over another case.
+    ///
+    /// # Errors
+    /// As [`DeclaredColumn::fit`], or the field is damaged.
+    pub(crate) fn read<'a>(
+        &self,
+        fields: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+    ) -> Result<Value<'a>, String> {
+        let candidates = fields.filter(|(name, _)| self.accepts_name(name));
+        // The order of a record's fields is arbitrary, so the name decides between several other spellings.
+        let found = candidates.max_by_key(|(name, _)| (*name == self.name.as_bytes(), *name));
+        let value = found.map_or(Some(Value::Null), |(_, value)| struct_codec::read(value));
+        self.fit(value.ok_or_else(|| format!("{} is damaged", self.name))?)
+    }
+}
+
+/// Writes the fields of an encoded Struct as the declared columns, in their order and with typed values.
+///
+/// # Errors
+/// A value does not fit, or the Struct is damaged. Nothing is written in that case.
+pub(crate) fn conform(columns: &[DeclaredColumn], fields: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
+    let fields: Option<smallvec::SmallVec<[_; 32]>> = struct_codec::entries(fields).collect();
+    let (fields, start) = (fields.ok_or("the record is damaged")?, out.len());
+    let written = columns.iter().try_for_each(|column| {
+        let value = column.read(fields.iter().copied())?;
+        struct_codec::write_field(out, &column.name, &value)
+            .map_err(|why| format!("column {}: {why}", column.name))
+    });
+    written.inspect_err(|_| out.truncate(start))
+}
