@@ -97,7 +97,7 @@ async fn the_proposal_of_describe_runs_and_fits_the_stored_records() {
 async fn alter_warns_about_misfits_and_readers_and_its_advice_works() {
     let server = Server::start("");
     let client = server.client(ADMIN).await;
-    let view = "CREATE VIEW v AS SELECT k, SUM(n) / 2 AS half FROM s GROUP BY k";
+    let view = "CREATE VIEW v (k, half) AS SELECT k, SUM(n) / 2 FROM s GROUP BY k";
     rows(&client, &["CREATE STREAM s;", view, &server.create_sink("export", "s")]).await;
     append(&client, "s", &[json!({"k": 1, "n": 7}), json!({"k": "one", "n": 1})]).await;
     let altered = rows(&client, &["ALTER STREAM s ADD COLUMNS (k INT, n INT);"]).await;
@@ -138,6 +138,7 @@ async fn insert_converts_its_values_or_stores_nothing() {
     for (sql, reason) in [
         ("INSERT INTO s VALUES (5), ('x');", "does not fit BIGINT"),
         ("INSERT INTO s (price) VALUES (5);", "NOT NULL"),
+        ("INSERT INTO s (id) VALUES ('x') WITH (DIALECT = 1);", "does not fit BIGINT"),
         ("INSERT INTO s (id, prize) VALUES (5, 5);", "s has no column prize; did you mean price?"),
         (r#"INSERT INTO s VALUES '{"id": 5, "at": "noon"}'::JSONB;"#, "column at"),
     ] {
@@ -171,6 +172,7 @@ async fn show_create_recreates_each_kind_under_either_flag() {
             "ALTER STREAM s ADD b TEXT;",
             "CREATE STREAM old AS SELECT e[0:2] AS e FROM raw WITH (START = EARLIEST, DIALECT = 1); -- a slice",
             "CREATE STREAM typed AS SELECT a FROM s WITH (DIALECT = 2);",
+            "ALTER STREAM typed ALTER a TYPE TEXT;",
             "CREATE TABLE v AS SELECT a, COUNT(*) AS n FROM s GROUP BY a WITH (DIALECT = 2);",
             "CREATE TABLE t (id INT PRIMARY KEY, name TEXT) WITH (DIALECT = 2);",
             &server.create_sink("export", "s"),

@@ -1,5 +1,6 @@
 //! `INSERT … VALUES`: appends the rows with one batch per shard.
 
+use crate::api::query::queries;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::{Access, no_shard};
@@ -7,7 +8,8 @@ use crate::node::append::append;
 use crate::records::encoder::{Batch, added_len};
 use crate::store::ShardId;
 use futures::StreamExt as _;
-use hstream_query::engine::Output;
+use hstream_query::engine::{Dialect, Output};
+use hstream_query::internal::SchemaKind;
 use hstreamdb_proto::api::RecordId;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -24,10 +26,24 @@ struct RowBatch {
 }
 
 /// Appends the rows, and returns their record ids in statement order. The shards are not written atomically.
-pub(super) async fn insert(node: &Access, name: &str, rows: &[Output]) -> Result<Vec<Value>> {
-    let Some(stream) = node.stream(Right::Write, name)?.streams.find(name).await? else {
+pub(super) async fn insert(
+    node: &Access,
+    name: &str,
+    rows: &[Output],
+    dialect: Dialect,
+) -> Result<Vec<Value>> {
+    let streams = &node.stream(Right::Write, name)?.streams;
+    let Some(stream) = streams.find(name).await? else {
         return Err(ServerError::new(Class::StreamNotFound, name));
     };
+    // The first dialect knows no columns, so the engine has not checked the values.
+    if dialect == Dialect::FIRST
+        && let Some(schema) = streams.schema(&stream).filter(|schema| schema.kind == SchemaKind::Stream)
+    {
+        let engine = queries(node)?.context().engine()?;
+        let checked = rows.iter().try_for_each(|row| engine.check_record(&schema, &row.record));
+        checked.map_err(|why| ServerError::new(Class::InvalidQuerySql, why))?;
+    }
     let max_bytes = node.config.max_record_size as usize;
     let mut by_shard: BTreeMap<ShardId, Vec<RowBatch>> = BTreeMap::new();
     for (position, Output { key, record }) in rows.iter().enumerate() {

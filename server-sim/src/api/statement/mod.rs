@@ -257,7 +257,9 @@ pub(crate) async fn run(
             return cascade::drop_cascade(node, (kind, &name), if_exists, &text, execute_step).await;
         }
         Command::IfNotExists(statement) => create_if_missing(node, statement, text, context).await,
-        Command::InsertRows { stream, records } => insert::insert(node, &stream, &records).await,
+        Command::InsertRows { stream, records } => {
+            insert::insert(node, &stream, &records, context.dialect).await
+        }
         Command::Describe(kind, name) => catalog::describe(node, kind, &name).await.map(|row| vec![row]),
         Command::AlterTable { name, statement, previous, dropped } => {
             let row = json!({"altered_table": name});
@@ -343,7 +345,9 @@ async fn run_statement(
         Statement::CreateView { name, .. } => {
             create_query(node, SqlText::parsed_as(&text, context), name, "view_query_id").await
         }
-        Statement::Insert { stream, record } => insert::insert(node, &stream, &[record]).await,
+        Statement::Insert { stream, record } => {
+            insert::insert(node, &stream, &[record], context.dialect).await
+        }
         Statement::Show(kind) => Ok(vec![catalog::show(node, kind).await?]),
         Statement::Drop { kind, name, if_exists } => {
             done(match drop_resource(node, kind, name, &text).await {

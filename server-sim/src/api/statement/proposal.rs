@@ -138,12 +138,8 @@ pub(super) fn declaration(stream: &str, fields: &[(&str, Inferred)]) -> Option<S
         column.is_quoted |= fields.iter().any(|(other, _)| other != name && other.eq_ignore_ascii_case(name));
         schema.add(column).ok()?;
     }
-    (!schema.columns.is_empty()).then(|| add_columns(stream, "", &schema))
-}
-
-/// Formats `ALTER STREAM … ADD COLUMNS`. `condition` is empty or `IF NOT EXISTS `.
-pub(super) fn add_columns(stream: &str, condition: &str, schema: &Schema) -> String {
-    format!("ALTER STREAM {} ADD COLUMNS {condition}{};", quoted_name(stream), schema.column_list())
+    (!schema.columns.is_empty())
+        .then(|| format!("ALTER STREAM {} ADD COLUMNS {};", quoted_name(stream), schema.column_list()))
 }
 
 #[cfg(test)]

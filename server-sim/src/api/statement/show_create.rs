@@ -1,6 +1,5 @@
 //! `SHOW CREATE`: the statements that recreate a resource.
 
-use super::proposal::add_columns;
 use crate::api::query::queries;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
@@ -44,7 +43,11 @@ async fn of_stream(node: &Access, name: &str) -> Result<Vec<Value>> {
     let maker = queries.context().catalog.read().definitions().find(is_maker).cloned();
     if let Some(maker) = maker.filter(|maker| maker.check_see(node.caller()).is_ok()) {
         let mut rows = of_query(node, &maker)?;
-        rows.splice(1..1, schema.map(|schema| statement(add_columns(name, "IF NOT EXISTS ", &schema))));
+        if schema != queries.result_declaration(&maker) {
+            let added =
+                schema.map(|schema| format!(", ADD COLUMNS {}", schema.column_list())).unwrap_or_default();
+            rows.insert(1, statement(format!("ALTER STREAM {} DROP ALL COLUMNS{added};", quoted_name(name))));
+        }
         return Ok(rows);
     }
     let columns = schema.map(|schema| format!(" {}", schema.column_list())).unwrap_or_default();

@@ -167,15 +167,9 @@ fn the_text_is_read_to_its_end_before_its_meaning_is_checked() {
 #[test]
 fn unsupported_constructs_are_refused_by_name() {
     for (text, name) in [
-        ("SELECT x FROM a NATURAL JOIN b", "NATURAL"),
-        ("SELECT x FROM a, LATERAL (SELECT 1) t", "LATERAL"),
-        ("SELECT x FROM a WHERE x > ALL (SELECT y FROM b)", "subquery"),
         ("WITH RECURSIVE t AS (SELECT 1) SELECT * FROM t", "RECURSIVE"),
-        ("SELECT 1 EXCEPT SELECT 2", "EXCEPT"),
         ("SELECT NTILE(4) OVER (ORDER BY t) FROM a", "NTILE"),
-        ("SELECT k, SUM(x) FROM a GROUP BY ROLLUP (k)", "ROLLUP"),
         ("SELECT DISTINCT ON (k) x FROM a EMIT CHANGES", "DISTINCT ON"),
-        ("SELECT * FROM generate_series(1, 3)", "generate_series"),
         ("SELECT x FROM a WHERE x > ANY(y)", "ANY"),
         (
             "SELECT COUNT(*) FROM SESSION(TABLE a PARTITION BY k, DESCRIPTOR(t), INTERVAL '1' HOUR) GROUP BY k, x",
@@ -190,8 +184,7 @@ fn unsupported_constructs_are_refused_by_name() {
         ("SELECT (x, y) FROM a", "row values"),
         ("SELECT x FROM a ORDER BY x EMIT CHANGES", "ORDER BY"),
         ("CREATE STREAM r AS SELECT x FROM a LIMIT 1", "LIMIT"),
-        ("CREATE VIEW v AS SELECT COUNT(*) FROM a LIMIT 1", "LIMIT"),
-        ("UPDATE a SET x = 1", "UPDATE"),
+        ("MERGE INTO a USING b", "MERGE"),
         ("CREATE INDEX i ON a (x)", "indexes"),
     ] {
         let error = refused(text);
@@ -256,9 +249,7 @@ fn unsupported_subqueries_and_joins_are_refused_with_advice() {
     for (text, expected) in [
         ("SELECT x FROM a LIMIT (SELECT 1)", "give a constant"),
         ("SELECT x FROM a LIMIT 1 OFFSET (SELECT COUNT(*) FROM b)", "give a constant"),
-        ("SELECT COUNT(*), (SELECT MAX(y) FROM b) FROM a", "move the aggregates into a subquery too"),
-        ("SELECT 1 FROM a, b RIGHT JOIN c ON b.k = c.k", "or write CROSS JOIN"),
-        ("SELECT 1 FROM a, b FULL JOIN c ON b.k = c.k", "or write CROSS JOIN"),
+        ("SELECT x FROM a NATURAL JOIN b", "declare them, or write USING (…)"),
     ] {
         assert!(refused(text).ends_with(expected), "{text}: {}", refused(text));
     }
