@@ -86,11 +86,10 @@ impl Binder<'_> {
             }
         };
         // Beside a stream, only declared columns are listed, because they need their conversion.
-        let mut first_open = None;
-        if tables.iter().any(|table| self.scope.tables[*table].table.columns.is_none()) {
+        let has_stream = tables.iter().any(|table| self.scope.tables[*table].table.columns.is_none());
+        if has_stream {
             let open: Vec<usize> =
                 tables.extract_if(.., |table| !self.scope.tables[*table].is_declared).collect();
-            first_open = open.first().copied();
             self.scope.starred.extend(open);
         }
         // An item with an alias replaces the column of that name.
@@ -100,8 +99,9 @@ impl Binder<'_> {
                 .iter()
                 .any(|item| matches!(item, ast::Item::Named { alias: Some(alias), .. } if alias == name))
         };
-        let (mut items, mut before_open) = (Vec::<Selected>::new(), 0);
-        for (table, name, Bound { expression, types }) in
+        let all = has_stream.then(|| Selected { item: Item::All, types: Types::ANY, tokens: at..at + 1 });
+        let mut items: Vec<Selected> = all.into_iter().collect();
+        for (_, name, Bound { expression, types }) in
             self.starred_columns(at, &tables, qualifier.is_none())?
         {
             if !is_replaced(&name) {
@@ -109,11 +109,7 @@ impl Binder<'_> {
                 self.qualify_repeat(earlier, &mut item);
                 self.qualify_repeat(&items, &mut item);
                 items.push(Selected { item, types, tokens: at..at + 1 });
-                before_open += usize::from(Some(table) < first_open);
             }
-        }
-        if first_open.is_some() {
-            items.insert(before_open, Selected { item: Item::All, types: Types::ANY, tokens: at..at + 1 });
         }
         Ok(items)
     }

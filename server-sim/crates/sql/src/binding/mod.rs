@@ -37,6 +37,7 @@ mod series;
 mod sets;
 mod statement;
 mod subqueries;
+mod surprises;
 pub(crate) mod table;
 mod tables;
 mod visible;
@@ -133,6 +134,8 @@ fn bind_query<T>(
         cursor.end()?;
         let mut binder = Binder::new(source, context)?;
         binder.source_columns = source_columns;
+        binder.is_stream =
+            Some(context.sources.iter().map(|source| matches!(source, Source::Stream { .. })).collect());
         let (mut blocks, _) = binder.query(&select, if query.is_view { Purpose::View } else { purpose })?;
         if let Some(grouping) = &mut blocks.root.select.grouping {
             grouping.follows_first_release = context.chose_first_dialect;

@@ -4,7 +4,7 @@ use super::bound::Bound;
 use super::grouping::has_aggregate;
 use super::scope::{Aliases, Binder};
 use super::subqueries::placeholder::{OuterColumn, outer_column};
-use super::visible::{Frame, is_window_bound};
+use super::visible::{Frame, Scope, is_folded, window_bound};
 use crate::logical::query::has_call;
 use crate::syntax::suggest::nearest;
 use crate::values::record::Column;
@@ -58,7 +58,7 @@ impl Binder<'_> {
 
     /// Whether a name can mean the result column `alias`.
     pub(super) fn is_spelling(&self, name: &Ident, alias: &str) -> bool {
-        name.value == alias || (self.is_postgres && super::visible::is_folded(name, alias))
+        name.value == alias || (self.is_postgres && is_folded(name, alias))
     }
 
     /// Binds a field of the record, or metadata such as `@key`.
@@ -86,9 +86,11 @@ impl Binder<'_> {
 
     /// The innermost of the queries around this one that may have a column.
     fn level_of_column(&self, name: &Ident) -> Option<usize> {
-        let is_own = (self.scope.may_have_window && is_window_bound(&name.value))
-            || (!self.is_postgres && self.scope.aliases.contains(&name.value));
-        self.outer.iter().rposition(|frame| !is_own && frame.scope.may_have(name))
+        let is_bound = |scope: &Scope| scope.may_have_window && window_bound(&name.value).is_some();
+        let is_own = is_bound(&self.scope) || (!self.is_postgres && self.scope.aliases.contains(&name.value));
+        self.outer
+            .iter()
+            .rposition(|Frame { scope, .. }| !is_own && (scope.may_have(name) || is_bound(scope)))
     }
 
     fn level_of_table(&self, qualifier: &str) -> Option<usize> {
@@ -102,8 +104,7 @@ impl Binder<'_> {
         bind: impl FnOnce(&mut Self) -> Result<Bound, SqlError>,
     ) -> Result<Bound, SqlError> {
         self.swap_frame(level);
-        let bound = bind(self).and_then(|Bound { expression, types }| {
-            self.check_known(&expression)?;
+        let bound = bind(self).map(|Bound { expression, types }| {
             let columns = &self.placeholders.outer_columns;
             let known = self
                 .scope
@@ -124,7 +125,7 @@ impl Binder<'_> {
                 self.scope.read_by_subqueries.push(number);
                 number
             });
-            Ok(Bound { expression: outer_column(number), types })
+            Bound { expression: outer_column(number), types }
         });
         self.swap_frame(level);
         bound

@@ -33,9 +33,13 @@ impl Binder<'_> {
         self.choose_rules(select);
         let (root, options) = self.block(select, purpose, true)?;
         let ((subqueries, root), change_column) =
-            (self.without_placeholders(root)?, self.change_column.take());
+            (self.without_placeholders(root, purpose)?, self.change_column.take());
         let (newest_function, plan_version) = (self.newest_function.get(), self.plan_version.clone());
-        Ok((Blocks { subqueries, root, change_column, newest_function, plan_version, table: None }, options))
+        let surprises = self.surprises.take();
+        Ok((
+            Blocks { subqueries, root, change_column, newest_function, plan_version, surprises, table: None },
+            options,
+        ))
     }
 
     fn block(
@@ -239,16 +243,28 @@ impl Binder<'_> {
         let count = rows.first().map_or(0, |(_, values)| values.len());
         let defaults: Vec<String> = (1..=count).map(|number| format!("column{number}")).collect();
         let columns = self.renamed(table.at, &defaults, &table.columns)?;
-        let records = rows.iter().map(|(at, values)| {
+        let mut cells = vec![Vec::new(); count];
+        for (at, values) in rows {
             if values.len() != count {
-                return Err(self.error(
-                    *at,
-                    &format!("this row has {} values, and the first has {count}", values.len()),
-                ));
+                let message = format!("this row has {} values, and the first has {count}", values.len());
+                return Err(self.error(*at, &message));
             }
-            let fields =
-                columns.iter().zip(values).map(|(name, value)| Ok((name.clone(), self.evaluated(value)?)));
-            let fields = fields.collect::<Result<Vec<_>, SqlError>>()?;
+            for (column, value) in cells.iter_mut().zip(values) {
+                column.push(self.evaluated(value)?);
+            }
+        }
+        for column in cells.iter_mut().filter(|_| self.is_postgres) {
+            let unified = self.unified(table.at, column.iter().cloned().map(Bound::constant).collect())?;
+            for (cell, Bound { expression, .. }) in column.iter_mut().zip(unified) {
+                *cell = expression.evaluate(&[]).map_err(|why| self.bind_error(table.at, &why))?.into_owned();
+            }
+        }
+        let records = rows.iter().enumerate().map(|(row, (at, _))| {
+            let fields: Vec<_> = columns
+                .iter()
+                .zip(&cells)
+                .map(|(name, column)| (name.clone(), column[row].borrowed()))
+                .collect();
             record::of_members("", &fields)
                 .map(|row| row.record)
                 .map_err(|error| self.error(*at, &error.to_string()))

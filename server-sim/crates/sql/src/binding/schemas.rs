@@ -116,6 +116,13 @@ impl Binder<'_> {
         (self.has_declarations && schema.is_declared()).then_some(schema)
     }
 
+    /// Whether a source is known to be a stream.
+    pub(super) fn is_known_stream(&self, source: usize) -> bool {
+        let schema = self.sources.get(source).and_then(|name| self.schemas.get(name));
+        let is_stream = schema.map_or(self.is_stream.is_some(), |schema| schema.kind == SchemaKind::Stream);
+        self.is_stream.as_ref().and_then(|all| all.get(source).copied()).unwrap_or(is_stream)
+    }
+
     /// The names of a source's columns, if they are known.
     pub(super) fn source_names(&self, source: usize) -> Option<Vec<String>> {
         let names = |schema: &Schema| schema.columns.iter().map(|column| column.name.clone()).collect();

@@ -12,10 +12,10 @@ use crate::logical::select::Aggregate;
 use crate::syntax::{Source, position};
 use crate::values::record::Column;
 use crate::values::{Type, Value};
-use hstream_query::engine::{self, Context, Dialect, SqlError};
+use hstream_query::engine::{Context, Dialect, SqlError};
 use hstream_query::internal::{Release, Schema};
 use sqlparser::ast::Ident;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -63,8 +63,8 @@ pub(super) struct Binder<'a> {
     pub(super) sources: Vec<String>,
     /// The columns of each source, if it is known to be a view.
     pub(super) source_columns: Vec<Option<Vec<String>>>,
-    /// For each source, whether a continuous query reads it as a stream. Empty until the query is planned.
-    pub(super) is_stream: Vec<bool>,
+    /// Whether each of [`Context::sources`] is a stream. `None` while a statement is only parsed.
+    pub(super) is_stream: Option<Vec<bool>>,
     pub(super) subqueries: Vec<Block>,
     /// The result columns of the `SELECT` that was bound last.
     pub(super) result: Vec<Known>,
@@ -85,6 +85,8 @@ pub(super) struct Binder<'a> {
     /// See [`Blocks::newest_function`](crate::logical::query::Blocks::newest_function).
     pub(super) newest_function: Cell<Option<(&'static str, Release)>>,
     pub(super) plan_version: PlanVersion,
+    /// See [`Blocks::surprises`](crate::logical::query::Blocks::surprises).
+    pub(super) surprises: RefCell<Vec<String>>,
     /// See [`Context::schemas`].
     pub(super) schemas: BTreeMap<String, Arc<Schema>>,
     /// See [`Binder::follows_postgres`].
@@ -118,11 +120,7 @@ impl<'a> Binder<'a> {
             placeholders: Placeholders::default(),
             sources: Vec::new(),
             source_columns: Vec::new(),
-            is_stream: context
-                .sources
-                .iter()
-                .map(|source| matches!(source, engine::Source::Stream { .. }))
-                .collect(),
+            is_stream: None,
             subqueries: Vec::new(),
             result: Vec::new(),
             results: HashMap::new(),
@@ -138,6 +136,7 @@ impl<'a> Binder<'a> {
             newest_function: Cell::new(None),
             plan_version: PlanVersion::new(context),
             schemas: context.schemas.clone(),
+            surprises: RefCell::default(),
             is_postgres: false,
             has_declarations: false,
             reads_only_tables: false,

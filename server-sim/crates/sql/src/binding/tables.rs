@@ -3,7 +3,7 @@
 use super::bound::Bound;
 use super::scope::Binder;
 use super::subqueries::blocks::qualified;
-use super::visible::{Scope, Visible, is_window_bound};
+use super::visible::{Scope, Visible, window_bound};
 use crate::expressions::{Expression, Operation};
 use crate::syntax::suggest::nearest;
 use crate::values::record::Column;
@@ -115,9 +115,11 @@ impl Binder<'_> {
 
     /// Binds a name that no table has. It may still turn out to be a window bound, or in an undeclared statement an alias.
     fn unknown(&mut self, at: usize, column: Column) -> Result<Bound, SqlError> {
-        if self.is_postgres && !(self.scope.may_have_window && is_window_bound(column.name())) {
-            return Err(self.no_column(at, column.name(), &self.scope.tables));
-        }
+        let column = match window_bound(column.name()).filter(|_| self.scope.may_have_window) {
+            _ if !self.is_postgres => column,
+            Some(bound) => Column::Field(bound.to_owned()),
+            None => return Err(self.no_column(at, column.name(), &self.scope.tables)),
+        };
         let Bound { expression, types } = self.numbered(column);
         if let Expression::Column(index) = expression {
             self.scope.unknown.entry(index).or_insert(at);

@@ -42,11 +42,11 @@ pub(super) fn is_folded(name: &Ident, declared: &str) -> bool {
         && (name.quote_style.is_none() || !name.value.contains(|letter: char| letter.is_ascii_uppercase()))
 }
 
-/// Whether a name is a spelling of `window_start` or `window_end`.
-pub(super) fn is_window_bound(name: &str) -> bool {
+/// Returns `window_start` or `window_end` if the name is one of its spellings.
+pub(super) fn window_bound(name: &str) -> Option<&'static str> {
     WINDOW
-        .iter()
-        .any(|bound| name.eq_ignore_ascii_case(bound) || name.eq_ignore_ascii_case(&bound.replace('_', "")))
+        .into_iter()
+        .find(|bound| name.eq_ignore_ascii_case(bound) || name.eq_ignore_ascii_case(&bound.replace('_', "")))
 }
 
 /// A table, and how expressions can refer to it.

@@ -32,6 +32,8 @@ pub(crate) struct Blocks {
     /// Of the functions that the query calls, the one with the latest release.
     pub(crate) newest_function: Option<(&'static str, Release)>,
     pub(crate) plan_version: PlanVersion,
+    /// Warnings about expressions that PostgreSQL reads differently.
+    pub(crate) surprises: Vec<String>,
     /// Set if the query is the definition of a table. The root then only lists its columns.
     pub(crate) table: Option<TablePlan>,
 }
@@ -81,9 +83,10 @@ impl Block {
 
     /// The expressions over the rows of `FROM`, without those of joins.
     pub(crate) fn row_expressions(&mut self) -> Vec<&mut Expression> {
-        let Select { items, filter, grouping, order, .. } = &mut self.select;
+        let Select { items, filter, grouping, order, view, .. } = &mut self.select;
         let mut expressions: Vec<&mut Expression> =
             filter.iter_mut().map(|(condition, _)| condition).collect();
+        expressions.extend(&mut view.late_conditions);
         match grouping {
             Some(Grouping { by, time, aggregates, .. }) => {
                 expressions.extend(by.iter_mut().chain(time).map(|key| &mut key.expression));

@@ -82,7 +82,8 @@ impl Rewriter<'_> {
             self.keyed.insert(only, Keys { values: values.clone(), domain: None });
             return Ok(values);
         }
-        let domain = Domain { block: self.domain(site, &outer_columns)?, outer_columns };
+        self.check_not_stream(site, site.block)?;
+        let domain = Domain { block: self.domain(site, &outer_columns), outer_columns };
         members.iter().try_for_each(|member| self.join_domain(site, *member, &domain))?;
         Ok(domain.keys().values)
     }
@@ -142,6 +143,7 @@ impl Rewriter<'_> {
             Some(_) => return Err(self.error(site, READ_TWICE)),
             None => {}
         }
+        self.check_not_stream(site, index)?;
         self.prepare(site, index)?;
         let mut correlated = Vec::new();
         for (position, table) in self.blocks[index].tables.clone().iter().enumerate() {
@@ -215,14 +217,7 @@ impl Rewriter<'_> {
     }
 
     /// Adds a block with the distinct values that some outer columns have at a site. It may have more than the site needs.
-    fn domain(&mut self, site: &Site, outer_columns: &[usize]) -> Result<usize, SqlError> {
-        if self.reads_stream(site.block) {
-            return Err(self.error(
-                site,
-                "over a stream, a continuous query can read outer columns only in conditions such as inner.k = outer.k \
-                 in the subquery's WHERE: use a table or a view instead of the stream",
-            ));
-        }
+    fn domain(&mut self, site: &Site, outer_columns: &[usize]) -> usize {
         blocks::qualify_columns(&mut self.blocks[site.block]);
         let values: Vec<Expression> =
             outer_columns.iter().filter_map(|number| site.arguments.get(number).cloned()).collect();
@@ -239,16 +234,20 @@ impl Rewriter<'_> {
             blocks::add_item(&mut domain, &format!("value {number}"), value.clone());
         }
         blocks::add_item(&mut domain, "key", call(Operation::Function(&ROW_KEY), values));
-        Ok(self.push(domain))
+        self.push(domain)
     }
 
-    /// Whether a continuous query sees each row of a block's `FROM` only once, when it arrives.
-    fn reads_stream(&self, block: usize) -> bool {
+    /// Fails if a continuous query sees the rows of a block's `FROM` only once, when they arrive. A domain must be joined with all.
+    fn check_not_stream(&self, site: &Site, block: usize) -> Result<(), SqlError> {
         let (mut seen, mut rest) = (HashSet::new(), vec![block]);
         while let Some(index) = rest.pop() {
             for table in &self.blocks[index].tables {
                 if matches!(table.rows, Rows::Source(source) if self.is_stream.get(source) == Some(&true)) {
-                    return true;
+                    return Err(self.error(
+                        site,
+                        "over a stream, a continuous query can read outer columns only in conditions such as inner.k = outer.k \
+                         in the subquery's WHERE: use a table or a view instead of the stream",
+                    ));
                 }
                 let passes_rows_on = |member: &&usize| {
                     let block = &self.blocks[**member];
@@ -261,7 +260,7 @@ impl Rewriter<'_> {
                 );
             }
         }
-        false
+        Ok(())
     }
 }
 

@@ -453,6 +453,7 @@ impl Binder<'_> {
     pub(in crate::binding) fn without_placeholders(
         &mut self,
         root: Block,
+        purpose: Purpose,
     ) -> Result<(Vec<Block>, Block), SqlError> {
         let (mut blocks, placeholders) =
             (std::mem::take(&mut self.subqueries), std::mem::take(&mut self.placeholders));
@@ -464,7 +465,9 @@ impl Binder<'_> {
         let rewriter = Rewriter {
             source: self.source,
             placeholders: &placeholders,
-            is_stream: &self.is_stream,
+            is_stream: (0..self.sources.len())
+                .map(|source| purpose != Purpose::Read && self.is_known_stream(source))
+                .collect(),
             blocks,
             keyed: HashMap::new(),
             totals: HashMap::new(),

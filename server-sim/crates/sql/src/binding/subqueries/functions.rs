@@ -16,9 +16,9 @@ pub(super) static ROW_KEY: Function =
 
 /// The value of a subquery, from its number of rows and the value of one of them.
 pub(super) static ONLY_ROW: Function =
-    Function::new("ONLY ROW", &[Types::ANY, Types::ANY], Types::ANY, |of| match of[0].as_integer() {
+    Function::new("(SELECT …)", &[Types::ANY, Types::ANY], Types::ANY, |of| match of[0].as_integer() {
         Some(rows @ 2..) => Err(format!(
-            "a subquery that gives a value has {rows} rows: use an aggregate, a stricter condition or LIMIT 1"
+            "the subquery has {rows} rows instead of one: use an aggregate, a stricter condition or LIMIT 1"
         )),
         _ => Ok(of[1].clone()),
     })

@@ -16,7 +16,7 @@ pub(super) struct Rewriter<'a> {
     pub(super) source: &'a Source<'a>,
     pub(super) placeholders: &'a Placeholders,
     /// For each source, whether a continuous query reads it as a stream.
-    pub(super) is_stream: &'a [bool],
+    pub(super) is_stream: Vec<bool>,
     pub(super) blocks: Vec<Block>,
     /// The blocks that were correlated.
     pub(super) keyed: HashMap<usize, Keys>,

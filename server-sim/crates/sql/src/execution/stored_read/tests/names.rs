@@ -17,28 +17,38 @@ fn rows(text: &str) -> Vec<String> {
 
 #[test]
 fn an_alias_hides_the_name_of_its_table_from_a_correlated_subquery() {
+    for (select, expected) in [
+        ("v FROM t WHERE v = (SELECT MAX(x.v) FROM t x WHERE x.k = t.k)", "3 30"),
+        ("(SELECT COUNT(*) FROM t AS x WHERE x.v < t.v) FROM t", "0 1 2 3"),
+        ("k FROM t GROUP BY k HAVING MAX(v) > (SELECT MIN(v) * 2 + 1 FROM t x WHERE k = t.k)", "2"),
+        ("v FROM t WHERE v IN (SELECT MAX(x.v) FROM t x WHERE x.k = t.k)", "3 30"),
+        ("v FROM t WHERE EXISTS (SELECT 1 FROM t x WHERE x.v > t.v LIMIT 1)", "1 10 3"),
+        ("v FROM t WHERE EXISTS (SELECT 1 FROM t x JOIN s ON s.k = t.k + 1)", "1 3"),
+        (
+            "v FROM t WHERE v = (SELECT MAX(v) FROM (SELECT v FROM (SELECT x.v FROM t x WHERE x.k = t.k) a) b)",
+            "3 30",
+        ),
+        ("v FROM t WHERE v = (WITH w AS (SELECT x.v FROM t x WHERE x.k = t.k) SELECT MAX(v) FROM w)", "3 30"),
+        (
+            "v FROM t WHERE EXISTS (SELECT 1 FROM t x WHERE EXISTS (SELECT 1 FROM s WHERE s.k = t.k + 1))",
+            "1 3",
+        ),
+        (
+            "v FROM t WHERE EXISTS (SELECT 1 FROM (SELECT x.v FROM t x WHERE x.v < t.v) d WHERE d.v > 1)",
+            "10 30",
+        ),
+    ] {
+        assert_eq!(rows(&format!("SELECT {select}")).join(" "), expected, "{select}");
+    }
     for select in [
-        "v FROM t WHERE v = (SELECT MAX(x.v) FROM t x WHERE x.k = t.k)",
-        "(SELECT COUNT(*) FROM t AS x WHERE x.v < t.v) FROM t",
-        "k FROM t GROUP BY k HAVING MAX(v) > (SELECT MIN(v) FROM t x WHERE k = t.k)",
-        "v FROM t WHERE v IN (SELECT MAX(x.v) FROM t x WHERE x.k = t.k)",
-        "v FROM t WHERE EXISTS (SELECT 1 FROM t x WHERE x.v > t.v LIMIT 1)",
-        "v FROM t WHERE EXISTS (SELECT 1 FROM t x JOIN s ON s.k = t.k)",
         "v FROM t WHERE EXISTS (SELECT 1 FROM (SELECT t.* FROM t x) d)",
-        "v FROM t WHERE v = (SELECT MAX(v) FROM (SELECT v FROM (SELECT x.v FROM t x WHERE x.k = t.k) a) b)",
-        "v FROM t WHERE v = (WITH w AS (SELECT x.v FROM t x WHERE x.k = t.k) SELECT MAX(v) FROM w)",
-        "v FROM t WHERE EXISTS (SELECT 1 FROM t x WHERE EXISTS (SELECT 1 FROM s WHERE s.k = t.k))",
         "v FROM t y WHERE v = (SELECT MAX(x.v) FROM t x WHERE x.k = t.k)",
         "m.v FROM t, (SELECT MAX(x.v) AS v FROM t x WHERE x.k = t.k) m",
     ] {
         for start in ["SELECT", "CREATE VIEW w AS SELECT", "CREATE STREAM w AS SELECT"] {
             let text = format!("{start} {select}");
             let refusal = Sql.parse(&text, &Context::new(Dialect::STANDARD)).expect_err(&text).text;
-            let is_finite_only = start != "SELECT" && select.contains("LIMIT");
-            assert!(
-                is_finite_only || refusal.contains("can refer to t: use a join, or write x"),
-                "{text}: {refusal}"
-            );
+            assert!(refusal.contains("write x"), "{text}: {refusal}");
         }
     }
 }
