@@ -1,4 +1,4 @@
-"""Checks that each view equals its own SELECT under changes, kills and the passing of time, unless CREATE has warned."""
+"""Checks that each view equals its own SELECT under changes, kills and passing time, unless CREATE has warned."""
 
 from __future__ import annotations
 
@@ -153,6 +153,18 @@ class Round:
         for key in range(10):
             self.server.execute(f"DELETE FROM a WHERE id = {key}")
         self.compare("after a table was emptied")
+
+
+def check_expiry_without_reads(server: Server) -> str | None:
+    """A query that reads a view sees its row appear and expire, although nothing reads the view or appends again."""
+    server.execute("CREATE STREAM pings")
+    condition = "NOW() BETWEEN @time + INTERVAL '0.5' SECOND AND @time + INTERVAL '2.5' SECOND"
+    server.execute(f"CREATE VIEW recent_pings AS SELECT id FROM pings WHERE {condition}")
+    server.execute("CREATE STREAM ping_changes AS SELECT id FROM recent_pings WITH (CHANGE_COLUMN = op)")
+    server.execute("INSERT INTO pings (id) VALUES (7)")
+    rows = poll("the row to expire", lambda: rows if len(rows := server.rows("ping_changes")) > 1 else None)
+    expected = [{"id": 7, "op": "insert"}, {"id": 7, "op": "delete"}]
+    return None if rows == expected else f"the changes are {rows} instead of {expected}"
 
 
 def check(seed: int) -> str | None:

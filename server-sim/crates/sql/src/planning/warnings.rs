@@ -72,8 +72,8 @@ impl fmt::Display for Warning<'_> {
             ),
             Warning::CopiedValue => write!(
                 f,
-                "a view that this view reads has NOW() or a random value in HAVING or in its columns, and its copy \
-                 computes that only when a group changes: move that expression to the SELECT that reads this view"
+                "a view that this query reads has NOW() or a random value in HAVING or in its columns, and its copy \
+                 computes that only when a group changes: move that expression to the SELECT that reads the result"
             ),
             Warning::Lookup { stream, table } => write!(
                 f,
