@@ -55,7 +55,7 @@ class DeclaredTables(TableCase):
         for record, says in [({"id": 1, "price": "cheap"}, "price"), ({"id": 2.5}, "id"), ({}, "not nullable")]:
             (stored,) = self.store(record)
             with self.assertRaisesRegex(Exception, f"record {stored}.*{says}"):
-                self.pa.table(self.reader(from_=stored))
+                self.pa.table(self.client.single_shard_reader(self.stream, from_=stored, until="latest"))
 
     def test_a_given_schema_replaces_the_declaration(self):
         self.store({"id": "not a number"})

@@ -17,13 +17,14 @@ pub(crate) fn dropped_rows(subject: &str, reason: &str, rows: u64, last_error: &
     about_rows(&format!("{subject} dropped, or has NULL for,"), reason, rows, last_error)
 }
 
-/// Builds the warnings for the expressions of a finite `SELECT` that have failed.
+/// Builds the warnings of a finite `SELECT`: its failed expressions, and those about the statement.
 pub(crate) fn failed_expressions(result: &dyn RowSet) -> impl Iterator<Item = QueryWarning> {
     let failures = result.failures().into_iter();
-    failures.map(|(reason, rows, why)| match rows {
+    let failures = failures.map(|(reason, rows, why)| match rows {
         0 => about_statement(reason, why),
         _ => about_rows("an expression of this SELECT failed for", reason, rows, &why),
-    })
+    });
+    failures.chain(result.warnings().into_iter().map(|one| about_statement(one.reason, one.message)))
 }
 
 /// Builds a warning that is not about particular rows.

@@ -1,6 +1,7 @@
 //! The result of a read from a view.
 
 use super::error::SqlError;
+use super::watcher::Warning;
 use bytes::Bytes;
 use prost::Message as _;
 use std::collections::BTreeSet;
@@ -17,6 +18,12 @@ pub trait RowSet: Send + fmt::Debug {
 
     /// Returns the rows for which an expression of this `SELECT` failed, as the reason, their number and the last message.
     fn failures(&self) -> Vec<(&'static str, u64, String)>;
+
+    /// Internal. Returns the warnings about the statement.
+    #[doc(hidden)]
+    fn warnings(&self) -> Vec<Warning> {
+        Vec::new()
+    }
 
     /// Returns the memory that the snapshot uses, in bytes.
     fn held_bytes(&self) -> usize;

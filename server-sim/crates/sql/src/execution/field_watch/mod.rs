@@ -76,14 +76,17 @@ pub(crate) struct FieldWatch {
     awaited: Vec<Awaited>,
     seen: Vec<Need>,
     orders: Vec<TimeTexts>,
+    /// Only a finite `SELECT` reports it here. `CREATE` reports that of a continuous query.
+    surprise: Option<Warning>,
     is_stored: bool,
 }
 
 impl FieldWatch {
     /// Creates the watcher of a query. It watches nothing if the query is invalid.
     pub(crate) fn new(query: &Query, context: &Context, purpose: Purpose) -> FieldWatch {
-        let Needs { fields, orders, aliases, qualifiers } =
-            binding::blocks(query, context, purpose).map(Needs::of).unwrap_or_default();
+        let Ok(blocks) = binding::blocks(query, context, purpose) else { return FieldWatch::default() };
+        let surprise = super::surprises::warning(&blocks.surprises);
+        let Needs { fields, orders, aliases, qualifiers } = Needs::of(blocks);
         let sources = (0..query.sources.len()).filter_map(|source| {
             let index = match context.sources.get(source) {
                 None => source,
@@ -107,6 +110,7 @@ impl FieldWatch {
             sources,
             aliases,
             qualifiers,
+            surprise,
             ..FieldWatch::default()
         }
     }
@@ -122,11 +126,14 @@ impl FieldWatch {
     /// Returns the warnings of a finished `SELECT`. Records that it has not read may have a field, so it then reports only a
     /// name that resembles another.
     pub(crate) fn final_warnings(&self) -> Vec<Warning> {
-        self.describe(|need, hint| match need.sources.iter().all(|source| self.sources[source].has_ended) {
-            true => Some(format!("no record of {}", self.label(need))),
-            false if hint.is_empty() => None,
-            false => Some(format!("no record that this SELECT read from {}", self.label(need))),
-        })
+        let warnings = self.describe(|need, hint| {
+            match need.sources.iter().all(|source| self.sources[source].has_ended) {
+                true => Some(format!("no record of {}", self.label(need))),
+                false if hint.is_empty() => None,
+                false => Some(format!("no record that this SELECT read from {}", self.label(need))),
+            }
+        });
+        warnings.into_iter().chain(self.surprise.clone()).collect()
     }
 
     /// `subject` names the records that lack a field, or suppresses its warning.
