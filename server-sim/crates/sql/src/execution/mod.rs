@@ -5,6 +5,7 @@ pub(crate) mod explain;
 pub(crate) mod field_watch;
 pub(crate) mod replacement;
 pub(crate) mod stored_read;
+pub(crate) mod surprises;
 pub(crate) mod view_fetch;
 pub(crate) mod view_read;
 pub(crate) mod words;

@@ -9,6 +9,7 @@ pub(crate) use lookups::column_types;
 pub(crate) use output::memory_error;
 
 use super::field_watch::missing_in_view;
+use super::surprises::with_surprises;
 use crate::binding::{self, Purpose};
 use crate::logical::select::Select;
 use crate::operators::failures::Failures;
@@ -51,12 +52,14 @@ pub(crate) fn read(
     rows: &dyn Source,
     max_bytes: usize,
 ) -> Result<Box<dyn RowSet>, SqlError> {
-    let select = binding::select(query, context, Purpose::Read)?;
+    let blocks = binding::blocks(query, context, Purpose::Read)?;
+    let select = blocks.root.select;
     match select.grouping.as_ref().and_then(|grouping| grouping.window.as_ref()) {
         Some(_) => Err(refused("a view read cannot use TUMBLE, HOP or SESSION: use GROUP BY DATE_TRUNC(…)")),
         None => {
             let schema = query.sources.first().and_then(|name| context.schemas.get(name));
-            run_over(select, Some(rows), schema.map(|schema| &**schema), max_bytes)
+            let result = run_over(select, Some(rows), schema.map(|schema| &**schema), max_bytes)?;
+            Ok(with_surprises(result, &blocks.surprises))
         }
     }
 }
