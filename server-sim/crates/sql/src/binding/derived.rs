@@ -58,7 +58,7 @@ impl Binder<'_> {
             true => Ok(()),
             false => {
                 Err(self
-                    .error(at, &format!("{feature} is not supported while a node runs an earlier release")))
+                    .error(at, &format!("{feature} is not supported in a query that an earlier release has stored: run CREATE OR REPLACE")))
             }
         }
     }

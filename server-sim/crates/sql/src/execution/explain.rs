@@ -16,7 +16,8 @@ pub(crate) fn describe(query: &Query, context: &Context) -> Result<String, SqlEr
     });
     let Err(error) = continuous else { return continuous };
     // A finite query reads the rows of a view, not its sources.
-    let context = Context::new(context.dialect).with_parameters(context.parameters.as_str());
+    let mut context = context.clone();
+    context.sources.clear();
     match binding::blocks(query, &context, Purpose::Read)? {
         _ if query.is_view || binding::emits(query, &context) => Err(error),
         blocks if blocks.is_simple() => Ok(explain(&blocks.root.select)),

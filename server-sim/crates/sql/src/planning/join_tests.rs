@@ -5,7 +5,8 @@ use crate::Sql;
 use crate::testing::{RAW, field_values, plain_members, record};
 use bytes::Bytes;
 use hstream_query::Engine as _;
-use hstream_query::engine::{Rows, SqlError};
+use hstream_query::engine::{Context, Rows, SqlError};
+use hstream_query::internal::{Schema, SchemaColumn, SchemaKind};
 
 /// Streams by name, each with its records as JSON.
 pub(super) type Streams = Vec<(String, Vec<String>)>;
@@ -29,8 +30,17 @@ pub(super) fn streams(lines: &[&str]) -> Streams {
 
 /// Runs a `SELECT` once, within a memory limit. The key of each record is the name of its stream.
 fn run(text: &str, streams: &Streams, max_bytes: usize) -> Result<Vec<Bytes>, SqlError> {
+    run_in(&context(), text, streams, max_bytes)
+}
+
+fn run_in(
+    context: &Context,
+    text: &str,
+    streams: &Streams,
+    max_bytes: usize,
+) -> Result<Vec<Bytes>, SqlError> {
     let select = parse(text)?;
-    let (mut query, mut rows) = (Sql.plan_finite(&select, &context(), max_bytes)?, Vec::new());
+    let (mut query, mut rows) = (Sql.plan_finite(&select, context, max_bytes)?, Vec::new());
     for source in 0..=select.sources.len() {
         while let Some(page) = query.next_page(1 << 20)? {
             rows.extend(page);
@@ -173,6 +183,54 @@ fn the_order_follows_equalities_and_filters() {
         joins("SELECT 1 FROM x CROSS JOIN y LEFT JOIN z ON x.a = z.a WHERE y.b = z.b"),
         ["Left x and z", "Inner x, z and y"]
     );
+}
+
+/// A context with declarations such as `x: id BIGINT, a DATE`. The first column of a table is its primary key.
+fn declared(kind: SchemaKind, declarations: &[&str]) -> Context {
+    let mut context = context();
+    for (name, columns) in declarations.iter().filter_map(|declaration| declaration.split_once(": ")) {
+        let column = |(name, data_type): (&str, &str)| SchemaColumn {
+            name: name.to_owned(),
+            data_type: data_type.to_owned(),
+            not_null: false,
+            is_quoted: false,
+        };
+        let columns: Vec<SchemaColumn> =
+            columns.split(", ").filter_map(|one| one.split_once(' ')).map(column).collect();
+        let primary_key = Vec::from_iter((kind == SchemaKind::Table).then(|| columns[0].name.clone()));
+        context.schemas.insert(name.to_owned(), Schema { kind, columns, primary_key }.into());
+    }
+    context
+}
+
+#[test]
+fn the_order_prefers_primary_keys() {
+    let context = declared(
+        SchemaKind::Table,
+        &["x: id BIGINT, a BIGINT", "y: id BIGINT, a BIGINT", "z: id BIGINT, a BIGINT"],
+    );
+    let query =
+        parse("SELECT 1 FROM x, y, z WHERE x.a = z.a AND y.id = z.a AND x.a = 1 AND z.id = 2").unwrap();
+    let plan = super::finite(&query, &context).unwrap().pipeline.describe();
+    let reads: Vec<&str> =
+        plan.lines().filter_map(|line| Some(line.split_once("Reads each record of ")?.1)).collect();
+    assert_eq!(reads, ["y.", "z.", "x."], "{plan}");
+}
+
+#[test]
+fn keys_of_different_declared_types_match_by_value() {
+    let context = declared(SchemaKind::Stream, &["x: n BIGINT, at DATE", "y: n DECIMAL(6,2), at TIMESTAMP"]);
+    let streams = streams(&[
+        r#"x n at: 1 "2026-01-05", 2 "2026-01-06", 3 "2026-01-07""#,
+        r#"y n at: "1.00" "2026-01-05T00:00:00", 2.5 "2026-01-06T00:00:00", 3 "2026-01-07T00:00:01""#,
+    ]);
+    let rows = run_in(
+        &context,
+        "SELECT x.n, y.n AS m FROM x JOIN y ON x.n = y.n AND x.at = y.at",
+        &streams,
+        1 << 20,
+    );
+    assert_eq!(rows.unwrap().iter().map(|row| field_values(row)).collect::<String>(), " 1 1.00");
 }
 
 #[test]

@@ -85,9 +85,10 @@ pub(crate) fn second_plan_feature(query: &Query, context: &Context) -> Option<&'
 
 /// Says where a continuous query can differ from its own `SELECT`, and how to avoid that.
 pub(crate) fn warnings(query: &Query, context: &Context) -> Vec<String> {
-    let blocks = binding::blocks(query, context, Purpose::Stream);
-    let graph = blocks.and_then(|blocks| build(blocks, context, Mode::Continuous));
-    graph.map(|graph| graph.warnings).unwrap_or_default()
+    let Ok(blocks) = binding::blocks(query, context, Purpose::Stream) else { return Vec::new() };
+    let mut warnings = blocks.surprises.clone();
+    warnings.extend(build(blocks, context, Mode::Continuous).map(|graph| graph.warnings).unwrap_or_default());
+    warnings
 }
 
 /// Plans a `SELECT` that runs once. `NOW()` is a constant in it.

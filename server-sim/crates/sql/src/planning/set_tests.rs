@@ -77,7 +77,10 @@ fn grouping_sets_give_the_groups_of_each_set() {
             "SELECT COUNT(*) FROM s GROUP BY GROUPING SETS ((a, b), (), ROLLUP ((b, a)))",
             "1, 1, 1, 1, 1, 1, 3, 3",
         ),
-        ("SELECT v / 5 AS n, COUNT(*) FROM s GROUP BY GROUPING SETS ((n), (n, b)) HAVING n > 3", "4 1, 4 1"),
+        (
+            "SELECT v / 5 AS n, COUNT(*) FROM s GROUP BY GROUPING SETS ((n), (n, b)) HAVING v / 5 > 3",
+            "4 1, 4 1",
+        ),
         ("SELECT DISTINCT b + 1 FROM s GROUP BY CUBE (a, b)", "2, 3, NULL"),
         (
             "SELECT b, RANK() OVER (PARTITION BY GROUPING(b) ORDER BY SUM(v)) FROM s GROUP BY ROLLUP (1)",

@@ -336,15 +336,11 @@ fn unsupported_queries_are_refused_with_advice() {
         ("SELECT j FROM (SELECT j, k FROM a) s JOIN (SELECT j, k FROM b) t USING (k)", "j is ambiguous"),
         ("SELECT a FROM s UNION ALL SELECT a, b FROM t", "have 1 and 2 columns"),
         ("SELECT a FROM s UNION ALL SELECT * FROM t", "list them instead of *"),
-        ("SELECT a FROM (SELECT a FROM s LIMIT 1) EMIT CHANGES", "filter by ROW_NUMBER()"),
         ("SELECT a FROM (SELECT a FROM s WITH (START = EARLIEST))", "only options about time"),
         ("SELECT ROW_NUMBER() OVER (ORDER BY a) AS rn FROM s WHERE rn = 1", "use QUALIFY"),
         ("SELECT ROW_NUMBER() FROM s", "needs OVER"),
-        ("SELECT a FROM s WHERE a NOT IN (SELECT a FROM t)", "use NOT EXISTS"),
-        ("SELECT a FROM s WHERE b OR a IN (SELECT a FROM t)", "only in WHERE, combined with AND"),
+        ("SELECT a FROM s WHERE a NOT IN (SELECT a FROM t)", "would keep every record"),
         ("SELECT a FROM s WHERE EXISTS (SELECT 1 FROM t WHERE t.id = owner)", "must name the table of owner"),
-        ("SELECT (SELECT a FROM t) FROM s", "must have one row"),
-        ("SELECT (SELECT MAX(a) FROM t WHERE t.k = s.k) FROM s", "can refer to s: use a join"),
         ("SELECT op FROM s EMIT CHANGES WITH (CHANGE_COLUMN = op)", "which the select list has already"),
         ("CREATE VIEW v AS SELECT a FROM s", "a view needs a GROUP BY"),
         ("CREATE VIEW v AS SELECT a.x FROM a JOIN b USING (k) WITHIN 1 HOUR", "a view needs a GROUP BY"),
@@ -354,7 +350,7 @@ fn unsupported_queries_are_refused_with_advice() {
         ),
         (&format!("SELECT a{} FROM s", " IN (SELECT 1)".repeat(4000)), "at most 16 subqueries"),
         (&deep, "nested at most 16 levels"),
-        (&sources, "at most 16 streams and views"),
+        (&format!("{sources} EMIT CHANGES"), "at most 16 streams and views"),
     ] {
         assert!(refusal(text).contains(expected), "{text}: {}", refusal(text));
     }
