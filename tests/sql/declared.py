@@ -141,13 +141,14 @@ class Pair:
             del rows[match]
         return f"{where}unexpected {json.dumps(rows[0])}" if rows else None
 
-    def compare_columns(self, template: str, expressions: list[str], as_view: bool = False) -> list[str]:
+    def compare_columns(self, template: str, expressions: list[str]) -> list[str]:
         """Compares expressions in batches, and singly in a batch that differs. `template` has `{}` for the columns."""
         problems = []
         for first in range(0, len(expressions), BATCH):
             batch = [f"{expression} AS c{index}" for index, expression in enumerate(expressions[first : first + BATCH])]
-            if problem := self.compare(template.format(", ".join(batch)), as_view):
-                singly = [self.compare(template.format(column), as_view) for column in batch]
+            problem = self.compare(template.format(", ".join(batch)))
+            if problem:
+                singly = [self.compare(template.format(column)) for column in batch]
                 problems += [found for found in singly if found] or [problem]
         return problems
 

@@ -4,30 +4,42 @@
 EXPRESSIONS = (
     """
 units / 2; units % 4; -7 / 2; units / 10 * 10; units / 2.0; serial / 2; serial + 1 = 9007199254740994; shop * units
-weight / 2; weight * 2 / 4; weight + price; ROUND(weight) / 2; FLOOR(price) / 5; ROUND(units) / 2; MOD(units, 3); DIV(units, 2) / 2
-price::TEXT; rate::TEXT; (price * units)::TEXT; (price * (1 - rate))::TEXT; ROUND(price / 3, 2)::TEXT; ROUND(units, 1)::TEXT
+weight / 2; weight * 2 / 4; weight + price; ROUND(weight) / 2; FLOOR(price) / 5; ROUND(units) / 2
+MOD(units, 3); DIV(units, 2) / 2
+price::TEXT; rate::TEXT; (price * units)::TEXT; (price * (1 - rate))::TEXT
+ROUND(price / 3, 2)::TEXT; ROUND(units, 1)::TEXT
 0.1 + 0.2 = 0.3; (0.06 - 0.01)::TEXT; 1e3 / 16; price BETWEEN 0.06 - 0.01 AND 0.06 + 0.01; weight = 2.5; price = 0.1
 CAST(2.7 AS INTEGER); CAST(price AS INTEGER); CAST(weight AS INT); CAST(rate AS SMALLINT); CAST(units AS NUMERIC) / 4
-CAST(weight + 0.1 AS NUMERIC)::TEXT; CAST(rate AS DECIMAL(5,2))::TEXT; NUMERIC '1.50' / 2; paid::INT; CAST(note AS VARCHAR(2))
+CAST(weight + 0.1 AS NUMERIC)::TEXT; CAST(rate AS DECIMAL(5,2))::TEXT; NUMERIC '1.50' / 2
+paid::INT; CAST(note AS VARCHAR(2))
 units = '2'; units IN ('2', '7', 11); units BETWEEN '0' AND '10'; price > '2.5'; paid = 't'; weight < '3'; '5' < units
 shop = ANY('{1,2}'); '3' = ANY(sizes); 'x' = ANY(tags); (shop, units) > ('2', '5'); NULLIF(units, '7') / 2
-at >= '2024-01-15 12:00'; at BETWEEN '2024-01-15' AND '2024-01-16'; seen < '2024-01-15 10:00+01'; sold = '2024-01-20'; sold < at
+at >= '2024-01-15 12:00'; at BETWEEN '2024-01-15' AND '2024-01-16'; seen < '2024-01-15 10:00+01'
+sold = '2024-01-20'; sold < at
 opens > '09:00'; wait > '1 hour'; token = '67e5504410b1426f9247bb680e5fe0c8'; token; note < 'a'; code = 'DE'
-COALESCE(units, '0') / 2; COALESCE(price, 1) / 2; COALESCE(units, 0.5) / 2; COALESCE(weight, units) / 2; COALESCE(sold, at)
+COALESCE(units, '0') / 2; COALESCE(price, 1) / 2; COALESCE(units, 0.5) / 2
+COALESCE(weight, units) / 2; COALESCE(sold, at)
 CASE WHEN paid THEN 1 ELSE price END / 2; CASE WHEN paid THEN units END / 2; CASE shop WHEN '1' THEN 'one' ELSE note END
-GREATEST(units, price) / 2; LEAST(units, 3) / 2; ABS(units) / 2; -units / 2; SIGN(price) / 2; POWER(shop, 2) / 2; LENGTH(note) / 2
+GREATEST(units, price) / 2; LEAST(units, 3) / 2; ABS(units) / 2; -units / 2; SIGN(price) / 2
+POWER(shop, 2) / 2; LENGTH(note) / 2
 LOG(100); LOG(shop); LOG(2, 8); LN(shop); SQRT(shop)
-tags[1]; tags[0]; sizes[3] / 2; sizes[2:3]; sizes[:2]; sizes[shop]; (STRING_TO_ARRAY('a,b', ','))[1]; (ARRAY[units, price])[1] / 2
-tags @> '{x}'; sizes = '{1,2,3}'; extra->'list'->>0; extra->>'n'; (extra->>'n')::INT / 2; extra @> '{"n": 3}'; (extra->'list')[0]
+tags[1]; tags[0]; sizes[3] / 2; sizes[2:3]; sizes[:2]; sizes[shop]
+(STRING_TO_ARRAY('a,b', ','))[1]; (ARRAY[units, price])[1] / 2
+tags @> '{x}'; sizes = '{1,2,3}'; extra->'list'->>0; extra->>'n'; (extra->>'n')::INT / 2
+extra @> '{"n": 3}'; (extra->'list')[0]
 tags || code; (tags || ARRAY['w'])[1]; sizes || '{1}'; (ARRAY_APPEND(sizes, 1))[1] / 2; NULLIF(units, 2.5) / 2
 at; seen; sold; opens; at AT TIME ZONE 'Europe/Berlin'; seen AT TIME ZONE 'Europe/Berlin'
 TIMESTAMP '2024-01-15 12:00' AT TIME ZONE 'Europe/Berlin'; at AT TIME ZONE 'UTC' AT TIME ZONE 'Asia/Tokyo'
 DATE_TRUNC('day', at) AT TIME ZONE 'Asia/Tokyo'; DATE_TRUNC('day', seen) AT TIME ZONE 'Asia/Tokyo'
-sold + 1; sold - shop; sold + INTERVAL '1' MONTH; sold - INTERVAL '90' DAY; (sold - DATE '2024-01-01') / 7; sold - '2024-01-01'
-sold + opens; at + '1 day'; (at - '2024-01-01')::TEXT; (seen - at)::TEXT; (wait * 2)::TEXT; (wait - INTERVAL '1 year 1 day')::TEXT
+sold + 1; sold - shop; sold + INTERVAL '1' MONTH; sold - INTERVAL '90' DAY
+(sold - DATE '2024-01-01') / 7; sold - '2024-01-01'
+sold + opens; at + '1 day'; (at - '2024-01-01')::TEXT; (seen - at)::TEXT; (wait * 2)::TEXT
+(wait - INTERVAL '1 year 1 day')::TEXT
 EXTRACT(YEAR FROM sold) / 10; EXTRACT(SECOND FROM at); EXTRACT(EPOCH FROM wait) / 60; DATE_PART('hour', at) / 5
-SUBSTRING(note FROM 2 FOR 2); SUBSTRING(code FROM 1 FOR 2) IN ('13', 'DE'); code || units; code || paid; 'at ' || at; note || price
-paid::TEXT; at::TEXT; seen::TEXT; sold::TEXT; opens::TEXT; '\\x00ff'::BYTEA::TEXT; 'ab'::BYTEA::TEXT; at::DATE; at::TIME::TEXT
+SUBSTRING(note FROM 2 FOR 2); SUBSTRING(code FROM 1 FOR 2) IN ('13', 'DE'); code || units
+code || paid; 'at ' || at; note || price
+paid::TEXT; at::TEXT; seen::TEXT; sold::TEXT; opens::TEXT; '\\x00ff'::BYTEA::TEXT
+'ab'::BYTEA::TEXT; at::DATE; at::TIME::TEXT
 """.strip()
     .replace("\n", "; ")
     .split("; ")
@@ -46,7 +58,8 @@ GROUPED = [
     "SELECT token, (ARRAY_AGG(id ORDER BY id))[1] / 2 AS a, SUM(units) FILTER (WHERE paid) / 2 AS b, "
     "PERCENTILE_DISC(0.5) WITHIN GROUP (ORDER BY units) / 2 AS c, MODE() WITHIN GROUP (ORDER BY price)::TEXT AS d "
     "FROM sales GROUP BY token",
-    "SELECT n, SUM(price)::TEXT AS total, SUM(n) / 2 AS half FROM (SELECT price, COUNT(*) AS n FROM sales GROUP BY price) AS g "
+    "SELECT n, SUM(price)::TEXT AS total, SUM(n) / 2 AS half FROM (SELECT price, COUNT(*) AS n "
+    "FROM sales GROUP BY price) AS g "
     "GROUP BY n",
 ]
 
@@ -55,7 +68,8 @@ QUERIES = [
     "SELECT id FROM sales WHERE at >= '2024-01-15 12:00' AND price BETWEEN 0.06 - 0.01 AND 0.06 + 0.01",
     "SELECT id FROM sales WHERE at IS NOT NULL ORDER BY at, id LIMIT 5",
     "SELECT price::TEXT AS p, weight / 2 AS half FROM (SELECT DISTINCT price, weight FROM sales) AS d",
-    "SELECT id, area / 2 AS a, (price * fee)::TEXT AS b, sold - opened AS c FROM sales JOIN shops ON sales.shop = shops.shop",
+    "SELECT id, area / 2 AS a, (price * fee)::TEXT AS b, sold - opened AS c "
+    "FROM sales JOIN shops ON sales.shop = shops.shop",
     "SELECT id, name FROM sales JOIN shops ON price = fee",
     "SELECT id, name FROM sales JOIN shops ON weight = area AND sold > opened",
     "SELECT name, COALESCE(SUM(units), 0) / 2 AS half FROM shops LEFT JOIN sales USING (shop) GROUP BY name",
@@ -66,7 +80,8 @@ QUERIES = [
     "SELECT x / 2 AS half FROM (SELECT units AS x FROM sales UNION SELECT shop FROM shops) AS u",
     "SELECT x::TEXT AS p FROM (SELECT price AS x FROM sales EXCEPT SELECT price FROM sales WHERE price > 100) AS e",
     "SELECT price::TEXT AS p, COUNT(*) / 2 AS half FROM sales GROUP BY ROLLUP (price)",
-    "SELECT x / 2 AS half, y::TEXT AS p FROM (SELECT weight AS x, price AS y FROM sales UNION SELECT weight, price FROM sales) AS u",
+    "SELECT x / 2 AS half, y::TEXT AS p FROM (SELECT weight AS x, price AS y "
+    "FROM sales UNION SELECT weight, price FROM sales) AS u",
     "SELECT id, size / 2 AS half FROM sales, UNNEST(sizes) AS u(size)",
     "SELECT id, LAG(units) OVER (ORDER BY id) / 2 AS a, SUM(serial) OVER (ORDER BY id) / 2 AS b, "
     "AVG(units) OVER (PARTITION BY shop) AS c, ROW_NUMBER() OVER (ORDER BY id) / 2 AS d FROM sales",
