@@ -29,6 +29,7 @@ REFUSALS = [
     "needs a GROUP BY",
     "would keep every record",
     "is looked up once",
+    "ON cannot use NOW()",
     "a stream does not end",
     "each new record can change",
 ]
@@ -162,7 +163,8 @@ def check_expiry_without_reads(server: Server) -> str | None:
     server.execute(f"CREATE VIEW recent_pings AS SELECT id FROM pings WHERE {condition}")
     server.execute("CREATE STREAM ping_changes AS SELECT id FROM recent_pings WITH (CHANGE_COLUMN = op)")
     server.execute("INSERT INTO pings (id) VALUES (7)")
-    rows = poll("the row to expire", lambda: rows if len(rows := server.rows("ping_changes")) > 1 else None)
+    poll("the row to expire", lambda: len(server.rows("ping_changes")) > 1 or None)
+    rows = server.rows("ping_changes")
     expected = [{"id": 7, "op": "insert"}, {"id": 7, "op": "delete"}]
     return None if rows == expected else f"the changes are {rows} instead of {expected}"
 

@@ -9,7 +9,7 @@ use crate::expressions::Expression;
 use crate::logical::operator_plans::{Frame, JoinKind, OverFunction, Role};
 use crate::logical::plan_version::PlanVersion;
 use crate::logical::query::{Block, Blocks, Rows, Table, WindowCall};
-use crate::logical::select::{Grouping, Item, Select, WINDOW};
+use crate::logical::select::{Grouping, Item, Select, SortKey, WINDOW};
 use crate::logical::upkeep::{Mark, Upkeep};
 use crate::operators::clock_filter::{can_follow_clock, is_volatile};
 use crate::operators::over::MAX_UPDATED_FRAME_ROWS;
@@ -113,7 +113,7 @@ pub(super) fn prepare(blocks: &mut Blocks, context: &Context, role: Role) {
         if block.is_joined() && !pins_rows {
             defer_clock_conditions(block, pins_tables, plan_version);
         }
-        mark_kept_tables(block, &tables, plan_version);
+        mark_kept_tables(block, &tables, pins_tables, plan_version);
     }
     if has_open_windows {
         all[last].keep = None;
@@ -147,7 +147,8 @@ fn defer_clock_conditions(block: &mut Block, pins_tables: bool, plan_version: &P
 }
 
 /// Replaces each condition on `NOW()` over a changing table whose rows an outer join keeps with a [`Mark`].
-fn mark_kept_tables(block: &mut Block, flows: &[Flow], plan_version: &PlanVersion) {
+fn mark_kept_tables(block: &mut Block, flows: &[Flow], pins_tables: bool, plan_version: &PlanVersion) {
+    let changes = |flow: Flow| !flow.is_append_only || flow.can_change && !pins_tables;
     let Block { select, tables, owners, .. } = block;
     for index in 1..tables.len() {
         let [left, right] = sides_of(tables, index);
@@ -165,7 +166,7 @@ fn mark_kept_tables(block: &mut Block, flows: &[Flow], plan_version: &PlanVersio
                 let is_whole = |side: &Range<usize>| {
                     side.contains(table) && !is_padded(tables, *table..table + 1, side.clone())
                 };
-                kept.iter().any(is_whole) && !flows[*table].is_append_only && !is_unnest(&tables[*table])
+                kept.iter().any(is_whole) && changes(flows[*table]) && !is_unnest(&tables[*table])
             };
             let table = only_table(condition, owners).filter(is_kept);
             let Some(table) = table.filter(|_| plan_version.allows(CLOCK_FEATURE)) else { continue };
@@ -255,12 +256,18 @@ fn output_flow(block: &Block, tables: &[Flow], default_grace: Option<i64>) -> Fl
         None => {}
     }
     flow.can_change |= has_clock_condition(having(select));
-    let is_descending =
-        block.calls.iter().any(|call| call.order.first().is_some_and(|key| key.is_descending));
-    let is_top = is_descending
+    // In order of arrival, the first rows stay the first.
+    let is_displacing = |key: &SortKey| {
+        key.is_descending
+            || !matches!(key.expression, Expression::Column(column) if select.columns.get(column) == Some(&Column::Time))
+    };
+    let is_top = block.calls.iter().any(|call| call.order.first().is_some_and(is_displacing))
         && !flow.has_windows
         && find_top(select, &block.calls, block.qualify.as_ref(), &[]).is_some();
-    flow.is_append_only &= !is_top && (select.limit.is_none() || select.order.is_empty());
+    let is_sliced = select.limit.is_some() || select.offset > 0;
+    let is_ranked =
+        is_sliced && !select.order.is_empty() || (1..select.order.len()).contains(&select.distinct_keys);
+    flow.is_append_only &= !is_top && !is_ranked;
     flow
 }
 

@@ -209,6 +209,9 @@ fn a_view_that_can_differ_from_its_select_says_so() {
         "SELECT k, COUNT(*) FROM s GROUP BY k WITH (TTL = INTERVAL 1 DAY)".into(),
         format!("SELECT COUNT(*) FROM TUMBLE(s, at, INTERVAL 1 HOUR) HAVING window_end > NOW() {keep}"),
         format!("SELECT COUNT(*) {within} WHERE s.at > NOW() - INTERVAL 1 DAY"),
+        "WITH l AS (SELECT DISTINCT ON (k) k, at FROM s ORDER BY k, at) \
+         SELECT a.k FROM l a FULL JOIN l b ON a.k = b.k AND b.at > NOW()"
+            .into(),
         "SELECT COUNT(*) FROM s JOIN (VALUES (1)) AS c(k) ON s.k = c.k".into(),
         "SELECT LAG(v) OVER (ORDER BY @time) AS previous FROM s".into(),
     ] {
