@@ -86,6 +86,7 @@ fn grouping_sets_give_the_groups_of_each_set() {
             "SELECT b, RANK() OVER (PARTITION BY GROUPING(b) ORDER BY SUM(v)) FROM s GROUP BY ROLLUP (1)",
             "1 1, 2 2, NULL 1",
         ),
+        ("SELECT a, (SELECT COUNT(*) FROM s) FROM none GROUP BY ROLLUP (a)", "NULL 3"),
         ("SELECT l.b, COUNT(*) FROM s l JOIN s r ON l.b = r.b GROUP BY ROLLUP (l.b)", "1 4, 2 1, NULL 5"),
         ("SELECT * FROM (SELECT b, SUM(v) FROM s GROUP BY ROLLUP (b)) WHERE b IS NULL", "NULL 35"),
         ("SELECT a, COUNT(*), SUM(a) FROM none GROUP BY ROLLUP (a)", "NULL 0 NULL"),
