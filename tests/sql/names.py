@@ -58,10 +58,12 @@ def outcome(server: Server, select: str) -> list[list[tuple[str, object]]] | str
 
 def problems(server: Server) -> Iterator[str]:
     for select, rows in RESULTS.items():
-        if (found := outcome(server, select)) != [list(row.items()) for row in rows]:
+        found = outcome(server, select)
+        if found != [list(row.items()) for row in rows]:
             yield f"{select}: {found}"
     for select, message in REFUSALS.items():
-        if message not in (found := outcome(server, select)):
+        found = outcome(server, select)
+        if message not in found:
             yield f"{select}: {found}"
 
     answer = server.read("SELECT w, (SELECT v FROM d WHERE d.k = s.k) AS v FROM s")
@@ -69,10 +71,14 @@ def problems(server: Server) -> Iterator[str]:
         yield f"a value with two rows: {answer}"
 
     # Each record of a stream is looked up once.
-    select = "SELECT w, (SELECT COUNT(*) FROM counts WHERE counts.k = s.k) AS n FROM s WHERE w NOT IN (SELECT Num FROM counts)"
+    select = (
+        "SELECT w, (SELECT COUNT(*) FROM counts WHERE counts.k = s.k) AS n FROM s "
+        "WHERE w NOT IN (SELECT Num FROM counts)"
+    )
     with server.push(f"{select} EMIT CHANGES") as rows:
         server.execute("INSERT INTO s (k, w) VALUES (1, 2), (1, 8), (9, NULL), (9, 9)")
-        if (first := [next(rows), next(rows)]) != [{"w": 8, "n": 1}, {"w": 9, "n": 0}]:
+        first = [next(rows), next(rows)]
+        if first != [{"w": 8, "n": 1}, {"w": 9, "n": 0}]:
             yield f"{select}: {first}"
 
 

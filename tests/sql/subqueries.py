@@ -51,7 +51,8 @@ def differences(server: Server, oracle: Postgres, statements: dict[str, str]) ->
             continue
         found, expected = comparable(answer.rows), comparable(oracle.read(select))
         if found != expected or answer.failures:
-            yield f"{select}: extra {list(found - expected)[:3]}, missing {list(expected - found)[:3]} {answer.failures}"
+            extra, missing = list(found - expected)[:3], list(expected - found)[:3]
+            yield f"{select}: extra {extra}, missing {missing} {answer.failures}"
 
 
 def refusals(server: Server, oracle: Postgres) -> Iterator[str]:

@@ -29,7 +29,8 @@ VALUES = [
 TESTS = [
     "SELECT t.id FROM t WHERE EXISTS (SELECT 1 FROM u WHERE u.k = t.k) OR t.v = 1",
     "SELECT t.id FROM t WHERE NOT (EXISTS (SELECT * FROM u WHERE u.w < t.v) AND t.k > 1)",
-    "SELECT t.id, EXISTS (SELECT 1 FROM u WHERE u.w > 4) AS a, NOT EXISTS (SELECT 1 FROM u WHERE u.k = t.v) AS b FROM t",
+    "SELECT t.id, EXISTS (SELECT 1 FROM u WHERE u.w > 4) AS a, NOT EXISTS (SELECT 1 FROM u "
+    "WHERE u.k = t.v) AS b FROM t",
     "SELECT t.id FROM t WHERE EXISTS (SELECT 1 FROM u JOIN t AS x ON x.v = u.w WHERE u.k = t.k)",
     "SELECT t.id FROM t WHERE NOT EXISTS (SELECT 1 FROM u, t AS x WHERE x.v = u.w AND u.k = t.k AND x.id <> t.id)",
     "SELECT t.id FROM t WHERE EXISTS (SELECT u.w FROM u WHERE u.k = t.k GROUP BY u.w HAVING COUNT(*) > 1)",
@@ -70,6 +71,7 @@ GROUPS = [
     "SELECT (SELECT COUNT(*) FROM u WHERE u.k = t.k) AS n, COUNT(*) AS m FROM t GROUP BY 1",
     "SELECT DISTINCT (SELECT MAX(u.w) FROM u WHERE u.k < t.k) AS n FROM t",
     "SELECT t.k, SUM(t.v) AS n FROM t WHERE t.v NOT IN (SELECT u.k FROM u WHERE u.k > 2) GROUP BY ROLLUP (t.k)",
+    "SELECT t.k, (SELECT COUNT(*) FROM u) AS n FROM t WHERE t.v > 100 GROUP BY ROLLUP (t.k)",
 ]
 
 NESTED = [
@@ -79,16 +81,21 @@ NESTED = [
     "SELECT t.id, (SELECT SUM((SELECT COUNT(*) FROM t AS x WHERE x.v = u.w AND x.k = t.k)) FROM u) AS n FROM t",
     "SELECT t.id, (SELECT COUNT(*) + (SELECT COUNT(*) FROM u AS y WHERE y.w = t.v) FROM u WHERE u.k = t.k) AS n FROM t",
     "SELECT t.id, (SELECT MAX(g.n) FROM (SELECT COUNT(*) AS n FROM u WHERE u.w > t.v GROUP BY u.k) AS g) AS n FROM t",
-    "SELECT t.id, (SELECT SUM(g.n) FROM (SELECT COUNT(*) AS n FROM u WHERE u.k = t.k UNION ALL SELECT 1) AS g) AS n FROM t",
-    "SELECT t.id FROM t WHERE t.v IN (SELECT u.w FROM u WHERE u.k = t.k EXCEPT SELECT x.k FROM t AS x WHERE x.id < t.id)",
-    "SELECT t.id, (WITH c AS (SELECT u.w FROM u WHERE u.k = t.k) SELECT COUNT(*) FROM c, c AS e WHERE c.w < e.w) AS n FROM t",
+    "SELECT t.id, (SELECT SUM(g.n) FROM (SELECT COUNT(*) AS n FROM u WHERE u.k = t.k UNION ALL "
+    "SELECT 1) AS g) AS n FROM t",
+    "SELECT t.id FROM t WHERE t.v IN (SELECT u.w FROM u WHERE u.k = t.k EXCEPT SELECT x.k FROM "
+    "t AS x WHERE x.id < t.id)",
+    "SELECT t.id, (WITH c AS (SELECT u.w FROM u WHERE u.k = t.k) SELECT COUNT(*) FROM c, c AS "
+    "e WHERE c.w < e.w) AS n FROM t",
     "SELECT t.id, (SELECT COUNT(x.id) FROM u LEFT JOIN t AS x ON x.v = u.w AND x.k = t.k) AS n FROM t",
     "SELECT t.id, (SELECT COUNT(*) FROM u FULL JOIN t AS x ON x.id = u.w WHERE COALESCE(x.k, u.k) < t.k) AS n FROM t",
-    "SELECT t.id, (SELECT MAX(r.n) FROM (SELECT RANK() OVER (ORDER BY u.w) AS n FROM u WHERE u.k = t.k) AS r) AS n FROM t",
+    "SELECT t.id, (SELECT MAX(r.n) FROM (SELECT RANK() OVER (ORDER BY u.w) AS n FROM u WHERE "
+    "u.k = t.k) AS r) AS n FROM t",
 ]
 
 JOINS = [
-    "SELECT t.id, u.id AS other, (SELECT COUNT(*) FROM t AS x WHERE x.v BETWEEN t.v AND u.w) AS n FROM t, u WHERE t.k = u.k",
+    "SELECT t.id, u.id AS other, (SELECT COUNT(*) FROM t AS x WHERE x.v BETWEEN t.v AND u.w) "
+    "AS n FROM t, u WHERE t.k = u.k",
     "SELECT t.id, (SELECT COUNT(*) FROM t AS x WHERE x.v > u.w OR u.w IS NULL) AS n FROM t LEFT JOIN u ON u.id = t.v",
     "SELECT t.id, u.id AS other FROM t JOIN u ON u.k = t.k AND u.w = (SELECT MAX(y.w) FROM u AS y WHERE y.k = u.k)",
     "SELECT t.id, u.s FROM t LEFT JOIN u ON u.id = (SELECT MIN(y.id) FROM u AS y WHERE y.k = t.k)",

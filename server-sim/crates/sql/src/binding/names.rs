@@ -4,7 +4,7 @@ use super::bound::Bound;
 use super::grouping::has_aggregate;
 use super::scope::{Aliases, Binder};
 use super::subqueries::placeholder::{OuterColumn, outer_column};
-use super::visible::{Frame, Scope, is_folded, window_bound};
+use super::visible::{Frame, Scope, Visible, is_folded, window_bound};
 use crate::logical::query::has_call;
 use crate::syntax::suggest::nearest;
 use crate::values::record::Column;
@@ -185,7 +185,13 @@ impl Binder<'_> {
         let Some(known) = self.qualifiers.as_ref().filter(|_| self.scope.table_named(name).is_none()) else {
             return Ok(true);
         };
-        if can_be_column && self.level_of_table(name).is_some() {
+        // If an inner and an outer table of this name both have an alias, the name means neither.
+        let is_meant = |level: usize| {
+            let has_name =
+                |table: &Visible| table.qualifiers.first().is_some_and(|own| own.eq_ignore_ascii_case(name));
+            !self.scope.hidden_names.contains_key(name) || self.outer[level].scope.tables.iter().any(has_name)
+        };
+        if can_be_column && self.level_of_table(name).is_some_and(is_meant) {
             return Ok(true);
         }
         let ident = Ident::new(name);

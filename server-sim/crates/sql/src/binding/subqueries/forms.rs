@@ -149,7 +149,10 @@ impl Binder<'_> {
             !["EXISTS", "IN", "ANY", "SOME", "ALL"].iter().any(|word| before.eq_ignore_ascii_case(word));
         let has_one_row =
             members(rows).iter().all(|block| blocks::has_at_most_one_row(&self.subqueries[*block]));
-        let has_better_plan = self.reads_only_tables || self.is_beside_aggregates(at, select);
+        // A grouping set can have a group without rows, which has no last row to take the value from.
+        let has_better_plan = self.reads_only_tables
+            || !select.grouping_sets.is_empty()
+            || self.is_beside_aggregates(at, select);
         is_value && has_one_row && !(has_better_plan && self.plan_version.allows(FEATURE))
     }
 
