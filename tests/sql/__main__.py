@@ -1,4 +1,4 @@
-"""Compares the server's SQL with DuckDB. Arguments select the tests whose names contain one of them."""
+"""Compares the server's SQL with DuckDB and PostgreSQL. Arguments select the tests whose names contain one of them."""
 
 from __future__ import annotations
 
@@ -11,12 +11,16 @@ from functools import partial
 from typing import Callable, Iterator
 
 import decimals
+import declared
 import duckdb
 import everyday
 import joins
 import manual
+import names
 import nexmark
+import subqueries
 import tutorial
+import view_equality
 from generated import Round
 from reference import Reference
 from server import Refused, Server, started
@@ -25,6 +29,7 @@ SUITE = "sql-duckdb"
 WORKERS = 2
 #: A round of joins takes as long as the other generated queries of several seeds.
 SEEDS_PER_JOIN_ROUND = 4
+SEEDS_PER_SUBQUERY_ROUND = 8
 
 
 def seeds() -> range:
@@ -47,10 +52,22 @@ def tests() -> Iterator[tuple[str, str, Callable[[Server, Reference], str | None
     """Yields the group and the name of each test, and a function that returns its problem."""
     yield "nexmark", "nexmark", lambda *_: nexmark.check()
     yield "tutorial", "the upstream tutorial", lambda server, _: tutorial.check(server)
+    yield "declared", "declared columns against PostgreSQL", lambda *_: declared.check(seeds()[:200])
+    yield "names", "names and subqueries without an oracle", lambda *_: names.check()
+    yield (
+        "views",
+        "rows of a view expire without reads",
+        lambda server, _: view_equality.check_expiry_without_reads(server),
+    )
+    for seed in seeds()[::SEEDS_PER_SUBQUERY_ROUND]:
+        for kind in ("declared streams", "undeclared streams", "views"):
+            name = f"subqueries over {kind} (HSTREAM_TEST_SEED={seed})"
+            yield "subqueries", name, lambda *_, seed=seed, kind=kind: subqueries.check(seed, kind)
     for page in manual.pages():
         yield "manual", f"the manual page {page.name}", lambda *_, page=page: manual.check(page)
     for seed in seeds()[::SEEDS_PER_JOIN_ROUND]:
         yield "joins", f"generated joins (HSTREAM_TEST_SEED={seed})", lambda *_, seed=seed: joins.check(seed)
+        yield "views", f"generated views (HSTREAM_TEST_SEED={seed})", lambda *_, seed=seed: view_equality.check(seed)
         name = f"generated decimals (HSTREAM_TEST_SEED={seed})"
         yield "decimals", name, lambda server, _, seed=seed: decimals.check(server, seed)
     for case in everyday.cases():

@@ -105,14 +105,8 @@ SELECT sensor_id, TOPK(humidity, 3) AS top FROM readings GROUP BY sensor_id EMIT
 -- duckdb: SELECT user_id, first(url) AS landing, last(url) AS leaving FROM events GROUP BY user_id
 SELECT user_id, FIRST_VALUE(url) AS landing, LAST_VALUE(url) AS leaving FROM events GROUP BY user_id;
 SELECT plan, LISTAGG(name, '|') AS names FROM users GROUP BY plan;
--- refused: ROLLUP and CUBE are not supported
--- listed: `ROLLUP`, `CUBE`, `GROUPING SETS`
 SELECT country, status, sum(amount) AS revenue FROM orders GROUP BY ROLLUP (country, status);
--- refused: ORDER BY is not supported in a continuous query
--- listed: `ORDER BY` or `DISTINCT ON` in a continuous query
-SELECT status, count(*) AS n FROM orders GROUP BY status ORDER BY n DESC;
--- refused: ORDER BY is not supported in a continuous query
--- listed: `ORDER BY` or `DISTINCT ON` in a continuous query
+SELECT status, count(*) AS n FROM orders GROUP BY status ORDER BY n DESC, status;
 SELECT customer_id, sum(amount) AS spent FROM orders GROUP BY customer_id ORDER BY spent DESC NULLS LAST LIMIT 3;
 
 -- Mixed

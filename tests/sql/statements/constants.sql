@@ -8,11 +8,7 @@ SELECT 7 / 2;
 SELECT 7 / 2.0;
 SELECT -7 % 3;
 SELECT 2 ^ 10;
--- differs: Number literals
--- ours: SELECT 0.1::double + 0.2::double
 SELECT 0.1 + 0.2;
--- differs: Number literals
--- ours: SELECT 1 = 0
 SELECT 0.1 + 0.2 = 0.3;
 SELECT 1e3 + .5;
 SELECT 19.99::numeric(10, 2) * 3;

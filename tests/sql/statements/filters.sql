@@ -73,8 +73,6 @@ SELECT id FROM events WHERE status_code / 100 = 2;
 SELECT id FROM events WHERE status_code::text LIKE '4%';
 SELECT id FROM orders WHERE created_at >= '2024-02-01';
 SELECT id FROM orders WHERE created_at >= '2024-01-01' AND created_at < '2024-02-01';
--- differs: Times in JSON
--- ours: SELECT id FROM orders WHERE strftime(created_at, '%Y-%m-%dT%H:%M:%SZ') > '2024-01-15 12:00:00'
 SELECT id FROM orders WHERE created_at > '2024-01-15 12:00:00';
 SELECT id FROM orders WHERE created_at BETWEEN '2024-01-01' AND '2024-03-01';
 SELECT id FROM orders WHERE created_at >= TIMESTAMP '2024-03-10 07:00:00';

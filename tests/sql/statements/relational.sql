@@ -10,8 +10,6 @@ SELECT c.customer_id, s.country FROM customer_totals c CROSS JOIN sales s;
 SELECT id FROM orders WHERE customer_id IN (SELECT id FROM users WHERE active);
 SELECT id FROM users u WHERE NOT EXISTS (SELECT 1 FROM orders o WHERE o.customer_id = u.id);
 SELECT id FROM orders WHERE amount > (SELECT avg(amount) FROM orders);
--- refused: ANY and ALL with a subquery are not supported
--- listed: `NOT IN`, `ANY` or `ALL` with a subquery
 SELECT id FROM orders WHERE customer_id = ANY (SELECT id FROM users);
 SELECT customer_id, revenue / (SELECT sum(revenue) FROM customer_totals) AS share FROM customer_totals;
 SELECT avg(n) FROM (SELECT customer_id, count(*) AS n FROM orders GROUP BY customer_id) t;
@@ -22,17 +20,11 @@ WITH paid AS (SELECT * FROM orders WHERE status = 'paid') SELECT count(*) FROM p
 WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 3) SELECT i FROM n;
 SELECT id FROM orders UNION ALL SELECT id FROM events;
 SELECT customer_id FROM orders UNION SELECT user_id FROM events;
--- refused: INTERSECT and EXCEPT are not supported
--- listed: `INTERSECT`, `EXCEPT`
 SELECT id FROM users EXCEPT SELECT customer_id FROM orders;
--- refused: INTERSECT and EXCEPT are not supported
--- listed: `INTERSECT`, `EXCEPT`
 SELECT id FROM users INTERSECT SELECT customer_id FROM orders;
 SELECT id, unnest(tags) AS tag FROM orders;
 SELECT id, tag FROM orders CROSS JOIN UNNEST(tags) AS t(tag);
 SELECT id, tag FROM orders, UNNEST(tags) AS t(tag);
--- refused: generate_series(…) is not supported
--- listed: Table functions in `FROM`
 SELECT * FROM generate_series(1, 3);
 SELECT id, row_number() OVER (PARTITION BY customer_id ORDER BY created_at) AS n FROM orders;
 SELECT id, temperature - lag(temperature) OVER (PARTITION BY sensor_id ORDER BY ts) AS change FROM readings;
@@ -87,11 +79,9 @@ SELECT u.name, t.revenue FROM users u JOIN customer_totals t ON t.customer_id = 
 SELECT o.id, o.amount / s.revenue AS share FROM orders o JOIN sales s USING (country, status) WHERE s.revenue > 0;
 SELECT o.id, c.name FROM orders o JOIN (VALUES ('DE', 'Germany'), ('FR', 'France')) AS c(code, name) ON c.code = o.country;
 SELECT o.id, o.shipping->>'city' AS city, u.name FROM orders o JOIN users u ON u.id = o.customer_id WHERE o.shipping->>'zip' = '10115';
--- refused: NATURAL JOIN is not supported
--- listed: `NATURAL JOIN`
+-- refused: NATURAL JOIN needs the columns of users
+-- listed: `NATURAL JOIN` with an undeclared stream
 SELECT id, name, amount FROM users NATURAL JOIN orders;
--- refused: LATERAL is supported only before UNNEST
--- listed: A correlated subquery other than `EXISTS`, `LATERAL (SELECT …)`
 SELECT u.id, latest.amount FROM users u, LATERAL (SELECT amount FROM orders o WHERE o.customer_id = u.id ORDER BY created_at DESC LIMIT 1) latest;
 
 -- Subqueries and WITH.
@@ -105,18 +95,10 @@ WITH totals AS (SELECT country, sum(quantity) AS units FROM orders GROUP BY 1) S
 WITH limits(low, high) AS (VALUES (10, 100)) SELECT id FROM orders, limits WHERE amount BETWEEN low AND high;
 WITH orders AS (SELECT id FROM orders WHERE id < 4) SELECT * FROM orders;
 WITH overall AS (SELECT avg(amount) AS mean FROM orders) SELECT id, amount - mean AS above FROM orders CROSS JOIN overall;
--- refused: NOT IN with a subquery is not supported
--- listed: `NOT IN`, `ANY` or `ALL` with a subquery
 SELECT id FROM users WHERE id NOT IN (SELECT customer_id FROM orders);
--- refused: NOT IN with a subquery is not supported
--- listed: `NOT IN`, `ANY` or `ALL` with a subquery
 SELECT id FROM users WHERE id NOT IN (SELECT customer_id FROM orders WHERE customer_id IS NOT NULL);
 SELECT id FROM users u WHERE EXISTS (SELECT 1 FROM orders o WHERE o.customer_id = u.id AND o.amount > 300);
--- refused: can refer to u
--- listed: A correlated subquery other than `EXISTS`, `LATERAL (SELECT …)`
 SELECT id, (SELECT count(*) FROM orders o WHERE o.customer_id = u.id) AS orders FROM users u;
--- refused: can refer to o
--- listed: A correlated subquery other than `EXISTS`, `LATERAL (SELECT …)`
 SELECT id FROM orders o WHERE amount = (SELECT max(amount) FROM orders p WHERE p.country = o.country);
 SELECT country FROM orders GROUP BY country HAVING sum(amount) > (SELECT sum(amount) / 4 FROM orders);
 -- differs: Names in a subquery
@@ -142,8 +124,6 @@ SELECT id, tag, n FROM orders, UNNEST(tags) WITH ORDINALITY AS t(tag, n);
 SELECT id, word FROM users, UNNEST(string_to_array(bio, ' ')) AS w(word) WHERE word <> '';
 SELECT n * n AS square FROM UNNEST([1, 2, 3]) AS t(n);
 SELECT u.name, t.tag FROM orders o CROSS JOIN UNNEST(o.tags) AS t(tag) JOIN users u ON u.id = o.customer_id;
--- refused: generate_series(…) is not supported
--- listed: Table functions in `FROM`
 SELECT n, count(o.id) AS orders FROM generate_series(1, 5) AS s(n) LEFT JOIN orders o ON o.quantity = s.n GROUP BY n;
 
 -- Window functions.
