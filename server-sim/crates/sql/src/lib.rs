@@ -128,14 +128,14 @@ impl Engine for Sql {
     }
 
     fn evaluate(&self, select: &Query, context: &Context) -> Result<Box<dyn RowSet>, SqlError> {
-        if binding::blocks(select, context, Purpose::Read)?.is_simple() {
-            return view_read::run(
-                binding::select(select, context, Purpose::Read)?,
-                None,
-                MAX_CONSTANT_BYTES,
-            );
-        }
-        stored_read::evaluate(stored_read::query(select, context, MAX_CONSTANT_BYTES)?, MAX_CONSTANT_BYTES)
+        let blocks = binding::blocks(select, context, Purpose::Read)?;
+        let rows = if blocks.is_simple() {
+            view_read::run(blocks.root.select, None, MAX_CONSTANT_BYTES)
+        } else {
+            let query = stored_read::query(select, context, MAX_CONSTANT_BYTES)?;
+            stored_read::evaluate(query, MAX_CONSTANT_BYTES)
+        };
+        Ok(execution::surprises::with_surprises(rows?, &blocks.surprises))
     }
 
     fn plan_finite(
