@@ -464,7 +464,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
   /**
    * Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
    * `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values. `params` has the values
-   * for the placeholders of an `INSERT … VALUES` or an `EXPLAIN`.
+   * for the placeholders of an `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`.
    *
    * Rejects with `InvalidArgumentError` if the server rejects the statement; `InternalError` if execution fails;
    * `UnimplementedError`; `OutcomeUnknownError`.

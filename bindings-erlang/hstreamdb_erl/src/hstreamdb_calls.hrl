@@ -1287,7 +1287,7 @@ execute_query(Client, Sql) -> execute_query(Client, Sql, #{}).
 
 %% @doc Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
 %% `{"$numberLong": "22"}'. For a `SELECT', use `query', which returns plain values. `params' has the values for the
-%% placeholders of an `INSERT … VALUES' or an `EXPLAIN'.
+%% placeholders of an `INSERT … VALUES', an `UPDATE', a `DELETE' or an `EXPLAIN'.
 %%
 %% Options: `params'.
 %%

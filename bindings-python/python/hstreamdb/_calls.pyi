@@ -573,7 +573,7 @@ class ClientCalls:
     ) -> Future[List[Dict[str, Any]]]:
         """Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
         `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values. `params` has the
-        values for the placeholders of an `INSERT … VALUES` or an `EXPLAIN`.
+        values for the placeholders of an `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`.
 
         Result: `List[Dict[str, Any]]`.
 
@@ -1600,7 +1600,7 @@ class SyncClientCalls:
     ) -> List[Dict[str, Any]]:
         """Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
         `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values. `params` has the
-        values for the placeholders of an `INSERT … VALUES` or an `EXPLAIN`.
+        values for the placeholders of an `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`.
 
         Result: `List[Dict[str, Any]]`.
 

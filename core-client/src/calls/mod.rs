@@ -518,7 +518,7 @@ calls! {
 
         /// Runs a statement and returns its rows, in which SQL numbers and times have type labels such as
         /// `{"$numberLong": "22"}`. For a `SELECT`, use `query`, which returns plain values. `params` has the values
-        /// for the placeholders of an `INSERT … VALUES` or an `EXPLAIN`.
+        /// for the placeholders of an `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`.
         execute_query(sql: String; params: Parameters) -> Vec<Row>,
         [InvalidArgument "if the server rejects the statement", Internal "if execution fails", Unimplemented, OutcomeUnknown],
         |client| client.execute_query_with(&sql, &params);

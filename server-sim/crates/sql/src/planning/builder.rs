@@ -2,7 +2,6 @@
 //!
 //! Stored state depends on the order in which the planner adds stateful stages. That order must never change.
 
-use super::copied_columns::ReadColumns;
 use super::edge::{Edge, WindowField, selected_windows};
 use crate::binding::MAX_SOURCES;
 use crate::expressions::Expression;
@@ -19,12 +18,15 @@ use crate::values::record::Column;
 use chrono::{DateTime, Utc};
 use hstream_query::engine::{Context, SqlError};
 use hstream_query::state_prefix;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 /// Maximum number of stages, counting those of copied views.
 const MAX_STAGES: usize = 1024;
 /// The same for a query that runs once.
 const MAX_FINITE_STAGES: usize = 2048;
+
+/// The names of the columns that are read. `None` stands for all.
+pub(crate) type ReadColumns = Option<BTreeSet<String>>;
 
 /// A condition that applies directly to the records of a source.
 #[derive(Debug)]

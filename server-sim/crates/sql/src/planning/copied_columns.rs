@@ -3,7 +3,7 @@
 //! A copy begins with the view's state, so it must keep the view's stages. It only selects fewer items. Stored rows lack the
 //! removed columns for good: a later release must not keep more columns in the same plan version.
 
-use super::builder::Builder;
+use super::builder::{Builder, ReadColumns};
 use super::edge::Edge;
 use crate::binding::{self, Purpose};
 use crate::expressions::Expression;
@@ -17,9 +17,6 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 const FEATURE: &str = "a copy of a view with only the needed columns";
-
-/// The names of the columns that are read. `None` stands for all.
-pub(crate) type ReadColumns = Option<BTreeSet<String>>;
 
 /// Returns the columns that a query reads from each source.
 pub(crate) fn read_columns(blocks: &mut Blocks) -> Vec<ReadColumns> {

@@ -20,8 +20,8 @@ mod upkeep;
 mod warnings;
 mod windowing;
 
-pub(crate) use builder::SourceFilter;
-pub(crate) use copied_columns::{ReadColumns, copied_columns, read_columns};
+pub(crate) use builder::{ReadColumns, SourceFilter};
+pub(crate) use copied_columns::{copied_columns, read_columns};
 pub(crate) use key::key_columns;
 pub(crate) use tables::is_pipeline;
 
