@@ -58,9 +58,20 @@ impl Scan {
         &self,
         records: &Records<'_>,
         results: &mut Results,
+        take: impl FnMut(&Evaluated<'_>, &mut Results) -> Result<(), SqlError>,
+    ) -> Result<(), SqlError> {
+        self.read_in_chunks(records, self.chunk_rows(), results, take)
+    }
+
+    /// Like [`Scan::read`], with another number of rows in a chunk.
+    pub(crate) fn read_in_chunks(
+        &self,
+        records: &Records<'_>,
+        chunk_rows: usize,
+        results: &mut Results,
         mut take: impl FnMut(&Evaluated<'_>, &mut Results) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
-        let (mut first, mut bytes, chunk_rows) = (0, 0, self.chunk_rows());
+        let (mut first, mut bytes) = (0, 0);
         for row in 0..records.len() {
             bytes += records.bytes(row);
             if row > first && (bytes >= MAX_CHUNK_BYTES || row - first == chunk_rows) {

@@ -2,7 +2,7 @@
 
 use super::limit::MemoryLimit;
 
-/// Adapts the allocator to a small limit. Call it before the process starts threads.
+/// Adapts the allocator to the limit. Call it before the process starts threads.
 pub fn configure_allocator(limit: MemoryLimit) {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     glibc::configure(limit);
@@ -27,8 +27,10 @@ mod glibc {
     const M_MMAP_THRESHOLD: c_int = -3;
     const M_ARENA_MAX: c_int = -8;
 
-    /// From this limit on, the allocator keeps its defaults.
+    /// From this limit on, the allocator keeps its default arenas.
     const LARGE_LIMIT: usize = 2 << 30;
+    /// From this limit on, an arena keeps the buffers of one step of a query for the next.
+    const AMPLE_LIMIT: usize = 8 << 30;
     /// The limit that pays for one arena.
     const BYTES_PER_ARENA: usize = 128 << 20;
 
@@ -40,6 +42,11 @@ mod glibc {
     }
 
     pub(super) fn configure(limit: MemoryLimit) {
+        if limit.bytes >= AMPLE_LIMIT {
+            // These are the largest values that glibc would choose. With smaller ones, each step faults its pages in again.
+            mallopt(M_MMAP_THRESHOLD, 32 << 20);
+            mallopt(M_TRIM_THRESHOLD, 64 << 20);
+        }
         if limit.bytes >= LARGE_LIMIT {
             return;
         }

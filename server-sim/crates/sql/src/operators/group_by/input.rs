@@ -19,7 +19,9 @@ use hstream_query::internal::in_parallel;
 /// Only one thread at a time changes the table, so further threads would mostly wait.
 const MAX_THREADS: usize = 4;
 /// With fewer chunks, waking a thread costs more than it saves.
-const MIN_CHUNKS_PER_THREAD: usize = 3;
+const MIN_CHUNKS_PER_THREAD: usize = 2;
+/// Threads take larger chunks than usual, because the table moves to the cache of another core with each.
+const PARALLEL_CHUNK_FACTOR: usize = 4;
 
 /// The reason under which values are counted that an aggregate rejects.
 pub(super) const LEFT_OUT: &str = "left out of an aggregate";
@@ -125,7 +127,8 @@ impl Input {
     ) -> Result<(), SqlError> {
         self.reader.scan.refresh_now();
         let (reader, mut rest) = (&self.reader, batches.iter().copied().collect());
-        let chunks = std::iter::repeat_with(|| take_front(&mut rest, reader.scan.chunk_rows()));
+        let chunk_rows = PARALLEL_CHUNK_FACTOR * reader.scan.chunk_rows();
+        let chunks = std::iter::repeat_with(|| take_front(&mut rest, chunk_rows));
         let chunks: Vec<_> = chunks.take_while(|chunk| !chunk.is_empty()).collect();
         let turns = Turns::new((table, windows, results, Ok(())));
         in_parallel(MAX_THREADS.min(chunks.len() / MIN_CHUNKS_PER_THREAD), || {
@@ -134,7 +137,7 @@ impl Input {
                 let mut task = turns.start();
                 let Some(batches) = chunks.get(task.number) else { return };
                 let records = reader.records(batches, &mut errors);
-                let added = reader.scan.read(&records, &mut errors, |evaluated, errors| {
+                let added = reader.scan.read_in_chunks(&records, chunk_rows, &mut errors, |evaluated, errors| {
                     let chunk = Chunk { records: &records, evaluated };
                     reader.read_keys(chunk, &mut rows, None, errors);
                     let (table, windows, ..) = task.state();
