@@ -18,6 +18,9 @@ use std::collections::BTreeSet;
 
 const FEATURE: &str = "a copy of a view with only the needed columns";
 
+/// The name of a view, and the columns of its copy. `None` stands for all.
+pub(crate) type CopiedView = (String, Option<Vec<String>>);
+
 /// Returns the columns that a query reads from each source.
 pub(crate) fn read_columns(blocks: &mut Blocks) -> Vec<ReadColumns> {
     let mut sources = vec![Some(BTreeSet::new()); blocks.root.select.query.sources.len()];
@@ -33,11 +36,8 @@ pub(crate) fn read_columns(blocks: &mut Blocks) -> Vec<ReadColumns> {
     sources
 }
 
-/// Returns each view that a continuous query names, with the columns of its copy. `None` stands for all.
-pub(crate) fn copied_columns(
-    query: &Query,
-    context: &Context,
-) -> Result<Vec<(String, Option<Vec<String>>)>, SqlError> {
+/// Returns each view that a continuous query names.
+pub(crate) fn copied_columns(query: &Query, context: &Context) -> Result<Vec<CopiedView>, SqlError> {
     let read = read_columns(&mut binding::blocks(query, context, Purpose::Stream)?);
     let mut copies = Vec::new();
     for ((name, source), read) in query.sources.iter().zip(&context.sources).zip(read) {

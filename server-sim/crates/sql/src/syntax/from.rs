@@ -160,8 +160,8 @@ impl Cursor<'_> {
         let at = self.at();
         let is_function = is_word(self.peek(1), "UNNEST")
             || (is_word(self.peek(1), SERIES) && *self.peek(2) == Token::LParen);
-        let is_lateral =
-            (is_function || *self.peek(1) == Token::LParen) && self.take_words(&["LATERAL"]) && !is_function;
+        let has_lateral = (is_function || *self.peek(1) == Token::LParen) && self.take_words(&["LATERAL"]);
+        let is_lateral = has_lateral && !is_function;
         let is_call = *self.peek(1) == Token::LParen;
         let is_series = is_call && self.is_standard() && is_word(self.peek(0), SERIES);
         let (rows, window) = if self.is_standard() && *self.peek(0) == Token::LParen {
