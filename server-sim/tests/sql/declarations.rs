@@ -283,3 +283,21 @@ mod embedded {
         assert!(created.starts_with("CREATE STREAM s (id INTEGER NOT NULL) WITH"), "{created}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn alter_and_describe_warn_about_a_misspelt_column() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    rows(&client, &["CREATE STREAM s;"]).await;
+    let times = json!({"Amount": 5, "a": "2026-01-01T10:00", "b": "2026-01-01 10:00+02", "c": "10:30"});
+    append(&client, "s", &[times]).await;
+    let proposal = &rows(&client, &["DESCRIBE s;"]).await[0]["description"]["proposedDeclaration"];
+    assert!(proposal.as_str().unwrap().ends_with("a TIMESTAMP, b TIMESTAMPTZ, c TIME);"), "{proposal}");
+    let expected =
+        "none of the 1 newest records has the column amuont; did you mean Amount, which is not declared?";
+    let altered = rows(&client, &["ALTER STREAM s ADD COLUMNS (amuont DECIMAL(12,2), note TEXT);"]).await;
+    assert_eq!(texts(&altered, "warning"), [expected]);
+    assert_eq!(rows(&client, &["DESCRIBE s;"]).await[0]["description"]["warning"], expected);
+    let corrected = rows(&client, &["ALTER STREAM s ADD COLUMN amount INT, DROP COLUMN amuont;"]).await;
+    assert_eq!(texts(&corrected, "warning"), [""; 0]);
+}

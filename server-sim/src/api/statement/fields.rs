@@ -10,7 +10,7 @@ use crate::records::content::Content;
 use crate::records::decoder::Unpacked;
 use crate::store::StoredBatch;
 use hstream_query::Engine;
-use hstream_query::internal::Schema;
+use hstream_query::internal::{Schema, SchemaColumn};
 use hstreamdb_proto::label::SqlValue;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -28,6 +28,11 @@ const MAX_SHARD_BYTES: usize = 256 * 1024;
 const MAX_RECORD_BYTES: usize = 1 << 20;
 /// Maximum distinct fields. Streams that use data as field names have no useful list.
 const MAX_FIELDS: usize = 1000;
+/// Limits of the search for misspelt columns: the absent columns, and the length of a field's name.
+const MAX_COMPARED_COLUMNS: usize = 20;
+const MAX_COMPARED_BYTES: usize = 64;
+/// Minimum similarity, from 0 to 1, of a misspelt name.
+const MIN_SIMILARITY: f64 = 0.6;
 
 /// The top-level fields of the sampled records.
 #[derive(Debug, Default)]
@@ -93,8 +98,47 @@ impl Sample {
         proposal::declaration(stream, &fields).filter(|_| fields.len() < MAX_FIELDS)
     }
 
-    /// Describes the records that do not fit the declared columns.
+    /// Describes where the records differ from the declared columns.
     pub(super) fn misfit_warning(&self) -> Option<String> {
+        let warnings: Vec<String> =
+            self.misfit_records().into_iter().chain(self.misspelt_columns()).collect();
+        (!warnings.is_empty()).then(|| warnings.join(". Also, "))
+    }
+
+    /// Describes the columns that no record has, if a similar field has no column. Other columns may be new or rare.
+    fn misspelt_columns(&self) -> Vec<String> {
+        let Some((schema, _)) = &self.declaration else { return Vec::new() };
+        let reads = |column: &SchemaColumn, field: &str| {
+            column.name == field || !column.is_quoted && column.name.eq_ignore_ascii_case(field)
+        };
+        let is_undeclared = |field: &&String| !schema.columns.iter().any(|column| reads(column, field));
+        let undeclared: Vec<&String> = self
+            .fields
+            .keys()
+            .filter(|field| field.len() <= MAX_COMPARED_BYTES)
+            .filter(is_undeclared)
+            .collect();
+        let absent =
+            schema.columns.iter().filter(|column| !self.fields.keys().any(|field| reads(column, field)));
+        let warning = |column: &SchemaColumn| {
+            let name = column.name.to_lowercase();
+            let rated = undeclared
+                .iter()
+                .map(|field| (strsim::normalized_damerau_levenshtein(&name, &field.to_lowercase()), field));
+            let (_, field) = rated
+                .filter(|(similarity, _)| *similarity >= MIN_SIMILARITY)
+                .max_by(|a, b| a.0.total_cmp(&b.0))?;
+            Some(format!(
+                "none of the {} newest records has the column {}; did you mean {field}, which is not declared?",
+                self.records,
+                column.spelling()
+            ))
+        };
+        // New columns are at the end.
+        absent.rev().take(MAX_COMPARED_COLUMNS).filter_map(warning).collect()
+    }
+
+    fn misfit_records(&self) -> Option<String> {
         let (count, why) = self.misfits.as_ref()?;
         Some(format!(
             "{count} of the {} newest records do not fit the declaration, and statements that read such a value leave its row out; \

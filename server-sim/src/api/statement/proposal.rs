@@ -8,6 +8,9 @@ use hstreamdb_proto::label::chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTi
 const MAX_EXACT_INTEGER: u64 = 1 << 53;
 /// Longest name that a statement can have, in characters.
 const MAX_NAME_CHARS: usize = 255;
+/// Timestamps up to their zone.
+const TIMESTAMP_FORMATS: [&str; 4] =
+    ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M"];
 
 /// The narrowest type that holds some values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -60,12 +63,14 @@ impl Scalar {
     /// Recognises the times of ISO 8601. The lengths exclude other strings that the parsers accept, such as `1-2-3`.
     fn of_text(text: &str) -> Scalar {
         let is_local = |format: &&str| NaiveDateTime::parse_from_str(text, format).is_ok();
+        let is_zoned = |format: &&str| DateTime::parse_from_str(text, &format!("{format}%#z")).is_ok();
+        let has_time = matches!(text.as_bytes().get(10..16), Some([b'T' | b' ', _, _, b':', _, _]));
         match text.len() {
             _ if DateTime::parse_from_rfc3339(text).is_ok() => Scalar::ZonedTimestamp,
-            19.. if ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f"].iter().any(is_local) => {
-                Scalar::Timestamp
-            }
+            _ if has_time && TIMESTAMP_FORMATS.iter().any(is_local) => Scalar::Timestamp,
+            _ if has_time && TIMESTAMP_FORMATS.iter().any(is_zoned) => Scalar::ZonedTimestamp,
             10 if NaiveDate::parse_from_str(text, "%Y-%m-%d").is_ok() => Scalar::Date,
+            5 if NaiveTime::parse_from_str(text, "%H:%M").is_ok() => Scalar::Time,
             8.. if NaiveTime::parse_from_str(text, "%H:%M:%S%.f").is_ok() => Scalar::Time,
             _ => Scalar::Text,
         }
@@ -157,7 +162,10 @@ mod tests {
             (json!(["2024-01-15", "2024-01-15T10:00:00.5+02:00"]), "TIMESTAMPTZ"),
             (json!(["2024-01-15 10:00:00", "2024-01-15T10:00:00"]), "TIMESTAMP"),
             (json!(["2024-01-15", {"$date": "2024-01-16"}]), "DATE"),
-            (json!(["10:00:00"]), "TIME"),
+            (json!(["2026-01-01T10:00", "2026-01-01 10:00"]), "TIMESTAMP"),
+            (json!(["2026-01-01T10:00Z", "2026-01-01 10:00+02:00", "2026-01-01 10:00:00+02"]), "TIMESTAMPTZ"),
+            (json!(["2026-01-01 10:00 or later"]), "TEXT"),
+            (json!(["10:00:00", "10:30"]), "TIME"),
             (json!(["10:00:00", "2024-01-15"]), "TEXT"),
             (json!(["1-2-3"]), "TEXT"),
             (json!(["7", 7]), "JSON"),

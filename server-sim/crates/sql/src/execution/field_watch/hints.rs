@@ -53,12 +53,23 @@ impl Candidates<'_> {
             return near;
         }
         if self.occurrences(field).any(|(_, after)| after.starts_with('.')) {
-            return format!("; it is not a table either: FROM names {}", self.qualifiers.join(", "));
+            return match self.qualifiers.contains(&field) {
+                true => format!(
+                    "; {field} is a table here, and a whole row is not a value: name one of its columns"
+                ),
+                false => format!("; it is not a table either: FROM names {}", self.qualifiers.join(", ")),
+            };
         }
         // One letter too many or too few makes a short name dissimilar.
         let is_near =
             |name: &&&str| name.len().abs_diff(field.len()) == 1 && strsim::levenshtein(name, field) == 1;
         self.fields.iter().find(is_near).map(|name| format!("; did you mean {name}?")).unwrap_or_default()
+    }
+
+    /// Like [`Candidates::hint`] for a declared column. The fields are those without a column.
+    pub(super) fn hint_for_column(&self, column: &str) -> String {
+        let near = nearest(column, self.fields.iter().copied());
+        near.strip_suffix('?').map(|near| format!("{near}, which is not declared?")).unwrap_or_default()
     }
 
     /// Returns the text before and after each occurrence of a word.

@@ -1,10 +1,12 @@
 //! Watches the records of a query for the fields that it names, because a misspelt name would silently be NULL.
 //!
-//! The watcher runs beside the operators. It stops reading a source once that has had all its fields.
+//! The watcher runs beside the operators. It stops reading a source once that has had all its fields. A declared column may be
+//! new or rare, so it counts as missing only if the leading records have a similar field without a column.
 
 mod hints;
 mod needs;
 mod operator;
+mod set_types;
 #[cfg(test)]
 mod tests;
 mod time_texts;
@@ -14,15 +16,18 @@ pub(crate) use operator::watched;
 pub(crate) use view::missing_in_view;
 
 use crate::binding::{self, Purpose};
+use crate::values::declared::DeclaredColumn;
 use crate::values::record::{Column, Columns, HIDDEN, Records};
 use crate::values::struct_codec;
 use hints::Candidates;
 use hstream_query::engine::{Context, Query, Rows, Source};
-use hstream_query::internal::{Coverage, Warning, Watcher};
+use hstream_query::internal::{Coverage, Schema, SchemaColumn, Warning, Watcher};
 use memchr::memmem::Finder;
 use needs::{Need, Needs};
 use serde::{Deserialize, Serialize};
+use set_types::SetTypes;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use time_texts::TimeTexts;
 
 const MISSING_FIELD: &str = "missing field";
@@ -54,7 +59,22 @@ struct Watched {
     /// The number of decoded records.
     records: usize,
     names: BTreeSet<String>,
+    schema: Option<Arc<Schema>>,
     has_ended: bool,
+}
+
+impl Watched {
+    /// The remembered fields that no column declares.
+    fn undeclared_names(&self) -> impl Iterator<Item = &str> {
+        let columns = self.schema.as_ref().map_or(&[][..], |schema| &schema.columns);
+        let reads = |column: &SchemaColumn, name: &str| {
+            column.name == name || !column.is_quoted && column.name.eq_ignore_ascii_case(name)
+        };
+        self.names
+            .iter()
+            .map(String::as_str)
+            .filter(move |name| !columns.iter().any(|column| reads(column, name)))
+    }
 }
 
 /// The stored form of a [`FieldWatch`]. A field is identified by the names of its sources and its own name.
@@ -76,6 +96,7 @@ pub(crate) struct FieldWatch {
     awaited: Vec<Awaited>,
     seen: Vec<Need>,
     orders: Vec<TimeTexts>,
+    sets: Vec<SetTypes>,
     /// Only a finite `SELECT` reports it here. `CREATE` reports that of a continuous query.
     surprise: Option<Warning>,
     is_stored: bool,
@@ -86,7 +107,8 @@ impl FieldWatch {
     pub(crate) fn new(query: &Query, context: &Context, purpose: Purpose) -> FieldWatch {
         let Ok(blocks) = binding::blocks(query, context, purpose) else { return FieldWatch::default() };
         let surprise = super::surprises::warning(&blocks.surprises);
-        let Needs { fields, orders, aliases, qualifiers } = Needs::of(blocks);
+        let Needs { fields, orders, matches, aliases, qualifiers } = Needs::of(blocks);
+        let schema_of = |source: usize| context.schemas.get(query.sources.get(source)?);
         let sources = (0..query.sources.len()).filter_map(|source| {
             let index = match context.sources.get(source) {
                 None => source,
@@ -94,7 +116,8 @@ impl FieldWatch {
                 // The rows of a view's copy do not arrive as records.
                 Some(_) => return None,
             };
-            Some((source, Watched { index, records: 0, names: BTreeSet::new(), has_ended: false }))
+            let schema = schema_of(source).cloned();
+            Some((source, Watched { index, records: 0, names: BTreeSet::new(), schema, has_ended: false }))
         });
         let sources: BTreeMap<usize, Watched> = sources.collect();
         let is_watched = |need: &Need| need.sources.iter().all(|source| sources.contains_key(source));
@@ -106,6 +129,13 @@ impl FieldWatch {
                 .into_iter()
                 .filter(|order| order.iter().all(is_watched))
                 .map(TimeTexts::new)
+                .collect(),
+            sets: matches
+                .into_iter()
+                .filter(|(_, needs)| needs.iter().all(|need| need.is_declared || is_watched(need)))
+                .map(|(operator, needs)| {
+                    SetTypes::new(operator, needs, |source| schema_of(source).map(|one| &**one))
+                })
                 .collect(),
             sources,
             aliases,
@@ -139,11 +169,16 @@ impl FieldWatch {
     /// `subject` names the records that lack a field, or suppresses its warning.
     fn describe(&self, subject: impl Fn(&Need, &str) -> Option<String>) -> Vec<Warning> {
         let missing = self.awaited.iter().filter_map(|Awaited { need, hint }| {
-            let hint = hint.as_deref()?;
+            let hint = hint.as_deref().filter(|hint| !need.is_declared || !hint.is_empty())?;
             let message = format!("{} had the field {}{hint}", subject(need, hint)?, need.field);
             Some(Warning { reason: MISSING_FIELD, message })
         });
-        missing.take(MAX_WARNINGS).chain(self.orders.iter().filter_map(TimeTexts::warning)).collect()
+        let orders = self.orders.iter().filter_map(TimeTexts::warning);
+        missing
+            .take(MAX_WARNINGS)
+            .chain(orders)
+            .chain(self.sets.iter().filter_map(SetTypes::warning))
+            .collect()
     }
 
     fn label(&self, need: &Need) -> String {
@@ -184,9 +219,8 @@ impl FieldWatch {
     fn search(&self, source: usize) -> Search {
         let sorted = self.orders.iter().filter(|order| order.is_open()).flat_map(|order| &order.fields);
         let needs = self.awaited.iter().map(|awaited| &awaited.need).chain(sorted);
-        Search::new(
-            needs.filter(|need| need.sources.contains(&source)).map(|need| need.field.clone()).collect(),
-        )
+        let needs = needs.chain(self.sets.iter().flat_map(SetTypes::open_fields));
+        Search::new(&needs.filter(|need| need.sources.contains(&source)).collect::<Vec<_>>())
     }
 
     /// Returns whether a field is no longer wanted.
@@ -206,11 +240,14 @@ impl FieldWatch {
             if is_naming && is_listable && watched.names.len() < MAX_NAMES && !watched.names.contains(name) {
                 watched.names.insert(name.to_owned());
             }
-            if !wanted.names.contains(name) {
+            if !wanted.has(name) {
                 continue;
             }
             found.insert(name);
-            let is_this = |need: &Need| need.field == name && need.sources.contains(&source);
+            let is_this = |need: &Need| need.accepts(source, name);
+            for set in &mut self.sets {
+                has_closed |= set.add(source, name, || struct_codec::read(value));
+            }
             for order in
                 self.orders.iter_mut().filter(|order| order.is_open() && order.fields.iter().any(is_this))
             {
@@ -219,16 +256,14 @@ impl FieldWatch {
             }
         }
         let has_found =
-            self.mark_seen(|need| need.sources.contains(&source) && found.contains(need.field.as_str()));
+            self.mark_seen(|Awaited { need, .. }| found.iter().any(|name| need.accepts(source, name)));
         has_found || has_closed
     }
 
     /// Stops awaiting some fields. Returns whether there were any.
-    fn mark_seen(&mut self, is_seen: impl Fn(&Need) -> bool) -> bool {
+    fn mark_seen(&mut self, is_seen: impl Fn(&Awaited) -> bool) -> bool {
         let before = self.seen.len();
-        self.seen.extend(
-            self.awaited.extract_if(.., |awaited| is_seen(&awaited.need)).map(|awaited| awaited.need),
-        );
+        self.seen.extend(self.awaited.extract_if(.., |awaited| is_seen(awaited)).map(|awaited| awaited.need));
         let has_changed = self.seen.len() > before;
         self.is_stored &= !has_changed;
         has_changed
@@ -239,27 +274,37 @@ impl FieldWatch {
         let has_records =
             |awaited: &&mut Awaited| awaited.need.sources.iter().any(|one| sources[one].records > 0);
         for (position, Awaited { need, hint }) in awaited.iter_mut().filter(has_records).enumerate() {
-            let own = need.sources.iter().flat_map(|source| &sources[source].names);
+            let own = need.sources.iter().flat_map(|source| sources[source].undeclared_names());
             let other = sources.iter().find(|(_, source)| source.names.contains(&need.field));
             let candidates = || Candidates {
                 text,
-                fields: own.map(String::as_str).collect(),
+                fields: own.collect(),
                 aliases: aliases.iter().map(String::as_str).collect(),
                 qualifiers: qualifiers.values().map(String::as_str).collect(),
                 other_source: other.and_then(|(source, _)| qualifiers.get(source)).map(String::as_str),
             };
-            let new = if position < MAX_WARNINGS { candidates().hint(&need.field) } else { String::new() };
+            let new = match need.is_declared {
+                _ if position >= MAX_WARNINGS => String::new(),
+                true => candidates().hint_for_column(&need.field),
+                false => candidates().hint(&need.field),
+            };
             // A hint from an earlier run may rest on names that this run has not seen.
             if hint.as_ref().is_none_or(|old| *old != new && !new.is_empty()) {
                 (*hint, *is_stored) = (Some(new), false);
             }
         }
+        let named = self.sources.iter().filter(|(_, source)| source.records >= MAX_NAMING_RECORDS);
+        let named: BTreeSet<usize> = named.map(|(source, _)| *source).collect();
+        self.mark_seen(|Awaited { need, hint }| {
+            need.is_declared && hint.as_deref() == Some("") && need.sources.is_subset(&named)
+        });
     }
 }
 
 impl Watcher for FieldWatch {
     fn observe(&mut self, batches: &[Rows<'_>]) {
-        if self.awaited.is_empty() && !self.orders.iter().any(TimeTexts::is_open) {
+        let has_open_set = self.sets.iter().any(|set| set.open_fields().next().is_some());
+        if self.awaited.is_empty() && !self.orders.iter().any(TimeTexts::is_open) && !has_open_set {
             return;
         }
         let mut has_named = false;
@@ -315,17 +360,33 @@ impl Watcher for FieldWatch {
 /// The fields to look for in the records of one source.
 struct Search {
     names: BTreeSet<String>,
+    /// Those that can be in another letter case.
+    caseless: Vec<String>,
     columns: Columns,
-    /// One for each name, unless there are too many.
+    /// One for each name, unless there are too many or their spelling is unknown.
     finders: Option<Vec<Finder<'static>>>,
 }
 
 impl Search {
-    fn new(names: BTreeSet<String>) -> Search {
-        let columns: Vec<Column> = names.iter().cloned().map(Column::Field).collect();
+    fn new(needs: &[&Need]) -> Search {
+        let names: BTreeSet<String> = needs.iter().map(|need| need.field.clone()).collect();
+        let caseless: Vec<String> =
+            needs.iter().filter(|need| need.ignores_case).map(|need| need.field.clone()).collect();
+        let any_case = |name: &String| DeclaredColumn {
+            name: name.clone(),
+            data_type: None,
+            not_null: false,
+            is_quoted: false,
+        };
+        let declared = caseless.iter().map(|name| Column::Declared(Arc::new(any_case(name))));
+        let columns: Vec<Column> = names.iter().cloned().map(Column::Field).chain(declared).collect();
         let finders = names.iter().map(|name| Finder::new(name).into_owned());
-        let finders = (names.len() <= MAX_SEARCHED_NAMES).then(|| finders.collect());
-        Search { columns: Columns::new(&columns, &vec![true; columns.len()]), names, finders }
+        let finders = (names.len() <= MAX_SEARCHED_NAMES && caseless.is_empty()).then(|| finders.collect());
+        Search { columns: Columns::new(&columns, &vec![true; columns.len()]), names, caseless, finders }
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.names.contains(name) || self.caseless.iter().any(|one| one.eq_ignore_ascii_case(name))
     }
 
     /// Whether a record contains one of the names. JSON text can also spell a name with escapes.

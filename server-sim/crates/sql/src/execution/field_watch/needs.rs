@@ -1,10 +1,11 @@
-//! Finds the fields that a query reads from records without declared columns.
+//! Finds the fields that a query reads from records, and those that it orders or matches.
 
 use crate::expressions::adapted::as_written;
-use crate::expressions::{Comparison, Expression, Operation};
-use crate::logical::operator_plans::JoinKind;
+use crate::expressions::{Comparison, Expression, Operation, aggregates};
+use crate::logical::operator_plans::{JoinKind, OverFunction};
 use crate::logical::query::{Block, Blocks, Rows, Table};
 use crate::logical::select::Item;
+use crate::values::Value;
 use crate::values::record::Column;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +15,17 @@ pub(super) struct Need {
     pub(super) field: String,
     /// Indexes into the sources of the query.
     pub(super) sources: BTreeSet<usize>,
+    /// Whether the field is a declared column of its only source.
+    pub(super) is_declared: bool,
+    pub(super) ignores_case: bool,
+}
+
+impl Need {
+    /// Whether a field of a source has the needed value.
+    pub(super) fn accepts(&self, source: usize, name: &str) -> bool {
+        (self.field == name || self.ignores_case && self.field.eq_ignore_ascii_case(name))
+            && self.sources.contains(&source)
+    }
 }
 
 /// The use that a query makes of its sources.
@@ -22,6 +34,8 @@ pub(super) struct Needs {
     pub(super) fields: BTreeSet<Need>,
     /// The fields that are sorted, alone, or ordered against each other, in pairs.
     pub(super) orders: BTreeSet<Vec<Need>>,
+    /// The corresponding columns of the members of an `INTERSECT` or an `EXCEPT`, with that word.
+    pub(super) matches: BTreeSet<(String, [Need; 2])>,
     /// The names of the result columns of all blocks.
     pub(super) aliases: BTreeSet<String>,
     /// A qualifier for each source.
@@ -38,6 +52,12 @@ impl Needs {
             let mut uses = Uses { block, columns: BTreeSet::new(), orders: sorted_columns(block) };
             expressions.iter().for_each(|expression| uses.add(expression));
             needs.fields.extend(uses.columns.iter().filter_map(|column| origins.need(block, *column)));
+            let of_streams = uses
+                .columns
+                .iter()
+                .filter(|one| matches!(origin(block, **one), Some((_, Column::Declared(_)))));
+            needs.fields.extend(of_streams.filter_map(|column| declared(block, *column)));
+            needs.matches.extend(origins.matches(block));
             let orders = uses.orders.iter();
             needs.orders.extend(
                 orders.filter_map(|order| order.iter().map(|one| origins.need(block, *one)).collect()),
@@ -69,15 +89,29 @@ fn plain_column(expression: &Expression) -> Option<usize> {
     if let Expression::Column(column) = as_written(expression) { Some(*column) } else { None }
 }
 
-/// The columns that `ORDER BY`, `MIN` and `MAX` read as they are.
+/// The inputs that an aggregate orders, without the condition of its `FILTER`.
+fn ordered_inputs<'e>(function: &aggregates::Function, inputs: &'e [Expression]) -> Vec<&'e Expression> {
+    let unfiltered = |input: &'e Expression| match input {
+        Expression::Call { operation: Operation::Case, arguments, .. } => match &arguments[..] {
+            [_, value, Expression::Constant(Value::Null)] => value,
+            _ => input,
+        },
+        _ => input,
+    };
+    inputs.get(function.ordered_inputs()).unwrap_or_default().iter().map(unfiltered).collect()
+}
+
+/// The columns that `ORDER BY` and aggregates such as `MAX` read as they are.
 fn sorted_columns(block: &Block) -> Vec<Vec<usize>> {
     let keys = block.select.order.iter().chain(block.calls.iter().flat_map(|call| &call.order));
-    let keys = keys.filter_map(|key| plain_column(&key.expression));
+    let over = block.calls.iter().flat_map(|call| match &call.function {
+        OverFunction::Aggregate { function, inputs, .. } => ordered_inputs(function, inputs),
+        _ => Vec::new(),
+    });
+    let keys = keys.map(|key| &key.expression).chain(over).filter_map(plain_column);
     let Some(grouping) = &block.select.grouping else { return keys.map(|column| vec![column]).collect() };
     let keys = keys.filter_map(|key| Some(&grouping.by.get(key)?.expression));
-    let extremes =
-        grouping.aggregates.iter().filter(|one| one.text.starts_with("MIN(") || one.text.starts_with("MAX("));
-    let inputs = extremes.filter_map(|aggregate| aggregate.inputs.first());
+    let inputs = grouping.aggregates.iter().flat_map(|one| ordered_inputs(&one.function, &one.inputs));
     keys.chain(inputs).filter_map(plain_column).map(|column| vec![column]).collect()
 }
 
@@ -101,6 +135,9 @@ impl Uses<'_> {
             {
                 self.orders.extend([left, right].into_iter().map(plain_column).collect::<Option<Vec<_>>>());
             }
+            (Operation::Function(function), _) if matches!(function.name, "GREATEST" | "LEAST") => {
+                self.orders.extend(arguments.iter().map(plain_column).collect::<Option<Vec<_>>>());
+            }
             _ => {}
         }
         arguments.iter().for_each(|argument| self.add(argument));
@@ -121,6 +158,29 @@ impl Uses<'_> {
     }
 }
 
+/// Returns the tables that can have a column of a block, and the column there.
+fn origin(block: &Block, column: usize) -> Option<(Vec<&Table>, &Column)> {
+    let is_listed = |table: &&Table| {
+        table.join.as_ref().is_none_or(|join| !matches!(join.kind, JoinKind::Semi | JoinKind::Anti))
+    };
+    Some(match block.owners.get(column) {
+        Some(Some((table, column))) => (vec![block.tables.get(*table)?], column),
+        _ => (block.tables.iter().filter(is_listed).collect(), block.select.columns.get(column)?),
+    })
+}
+
+/// Returns a column that its source lists.
+fn declared(block: &Block, column: usize) -> Option<Need> {
+    let (tables, column) = origin(block, column)?;
+    let field = column.name().to_owned();
+    let source = tables.iter().find_map(|table| match (&table.rows, &table.columns) {
+        (Rows::Source(source), Some(names)) if names.contains(&field) => Some(*source),
+        _ => None,
+    })?;
+    let ignores_case = matches!(column, Column::Declared(column) if !column.is_quoted);
+    Some(Need { field, sources: [source].into(), is_declared: true, ignores_case })
+}
+
 /// Follows a field through the subqueries that select `*`. `None` means that the statement itself supplies the field.
 struct Origins<'b> {
     blocks: &'b [Block],
@@ -130,16 +190,42 @@ struct Origins<'b> {
 
 impl Origins<'_> {
     fn need(&mut self, block: &Block, column: usize) -> Option<Need> {
-        let is_listed = |table: &&Table| {
-            table.join.as_ref().is_none_or(|join| !matches!(join.kind, JoinKind::Semi | JoinKind::Anti))
-        };
-        let (tables, column): (Vec<&Table>, _) = match block.owners.get(column) {
-            Some(Some((table, column))) => (vec![block.tables.get(*table)?], column),
-            _ => (block.tables.iter().filter(is_listed).collect(), block.select.columns.get(column)?),
-        };
+        let (tables, column) = origin(block, column)?;
         let Column::Field(field) = column else { return None };
         let sources = self.in_tables(&tables, field).filter(|sources| !sources.is_empty())?;
-        Some(Need { field: field.clone(), sources })
+        Some(Need { field: field.clone(), sources, is_declared: false, ignores_case: false })
+    }
+
+    /// Returns [`Needs::matches`] of a block. The binder names the `HAVING` of a set operation after its operator.
+    fn matches(&mut self, block: &Block) -> Vec<(String, [Need; 2])> {
+        let having = block.select.grouping.iter().flat_map(|grouping| &grouping.having);
+        let operator =
+            having.map(|(_, text)| text).find(|text| matches!(text.as_str(), "INTERSECT" | "EXCEPT"));
+        let (Some(operator), [Table { rows: Rows::Blocks(members), .. }]) = (operator, &block.tables[..])
+        else {
+            return Vec::new();
+        };
+        let columns: Vec<_> = members.iter().map(|member| self.selected(*member)).collect();
+        let Ok([first, second]) = <[_; 2]>::try_from(columns) else { return Vec::new() };
+        first
+            .into_iter()
+            .zip(second)
+            .filter_map(|(left, right)| Some((operator.clone(), [left?, right?])))
+            .collect()
+    }
+
+    /// For each item of a block, the field that it selects as it is.
+    fn selected(&mut self, index: usize) -> Vec<Option<Need>> {
+        let Some(block) = self.blocks.get(index) else { return Vec::new() };
+        let field = |item: &Item| {
+            let Item::Field(_, expression) = item else { return None };
+            let mut column = plain_column(expression)?;
+            if let Some(grouping) = &block.select.grouping {
+                column = plain_column(&grouping.by.get(column)?.expression)?;
+            }
+            self.need(block, column).or_else(|| declared(block, column))
+        };
+        block.select.items.iter().map(field).collect()
     }
 
     fn in_tables(&mut self, tables: &[&Table], field: &str) -> Option<BTreeSet<usize>> {

@@ -4,13 +4,14 @@ use crate::Sql;
 use crate::testing::{RAW, batch, object, operator, parsed, record};
 use bytes::Bytes;
 use hstream_query::Engine as _;
-use hstream_query::engine::{Context, Dialect, Operator, Rows, Statement};
-use hstream_query::internal::{Coverage, Warning};
+use hstream_query::engine::{Command, Context, Dialect, Operator, Rows, Statement};
+use hstream_query::internal::{CatalogCommand, Coverage, Warning};
 
 /// The records of the streams. Every other one is JSON text.
 fn records(stream: &str) -> Vec<Bytes> {
     let objects: Vec<String> = match stream {
         "t" => vec![r#"{"k":1,"v":1,"c":{"id":7},"note":null}"#.into(), r#"{"k":2,"v":3,"price":5}"#.into()],
+        "csv" => vec![r#"{"ID":null,"Amount":"5"}"#.into(), r#"{"ID":"2"}"#.into()],
         "u" => vec![r#"{"id":1}"#.into(), r#"{"id":2}"#.into()],
         "long" => (0..2000).map(|n| if n == 1998 { r#"{"r\u0061re":1}"#.into() } else { format!(r#"{{"n":{n}}}"#) }).collect(),
         "times" => vec![
@@ -31,8 +32,26 @@ fn messages(warnings: Vec<Warning>) -> Vec<String> {
 
 /// Runs a stored `SELECT`, and returns its warnings.
 fn warnings(text: &str) -> Vec<String> {
-    let Statement::Select { query: select, .. } = parsed(text).unwrap() else { panic!("{text}") };
-    let mut query = Sql.plan_finite(&select, &Context::new(Dialect::STANDARD), 64 << 20).unwrap();
+    warnings_in(text, &Context::new(Dialect::STANDARD))
+}
+
+/// Returns a context in which a stream has these columns.
+fn declaring(stream: &str, columns: &str) -> Context {
+    let mut context = Context::new(Dialect::STANDARD);
+    let Ok(Command::Catalog(CatalogCommand::CreateDeclaredStream { schema, .. })) =
+        Sql.parse(&format!("CREATE STREAM {stream} ({columns})"), &context)
+    else {
+        panic!("{columns}")
+    };
+    context.schemas.insert(stream.to_owned(), schema);
+    context
+}
+
+fn warnings_in(text: &str, context: &Context) -> Vec<String> {
+    let Ok(Command::Statement(Statement::Select { query: select, .. })) = Sql.parse(text, context) else {
+        panic!("{text}")
+    };
+    let mut query = Sql.plan_finite(&select, context, 64 << 20).unwrap();
     for (source, name) in select.sources.iter().enumerate() {
         for records in records(name).chunks(100) {
             if !query.is_finished() {
@@ -63,6 +82,10 @@ fn a_field_that_no_record_had_is_named_with_a_hint() {
             "no record of t had the field id; for a field of the object c, write c.id or c->'id'",
         ),
         ("SELECT x.v FROM t", "no record of t had the field x; it is not a table either: FROM names t"),
+        (
+            "SELECT o.v FROM t o WHERE o IS NOT NULL",
+            "no record of t had the field o; o is a table here, and a whole row is not a value: name one of its columns",
+        ),
         ("SELECT b.v FROM t a JOIN u b ON a.k = b.id", "no record of u had the field v; did you mean a.v?"),
         ("SELECT size FROM t JOIN u ON t.k = u.id", "no record of t or u had the field size"),
         ("SELECT K FROM (SELECT * FROM t)", "no record of t had the field K; did you mean k?"),
@@ -115,9 +138,53 @@ fn times_that_are_ordered_as_text_cause_a_warning_if_their_formats_differ() {
     for text in ["SELECT * FROM times ORDER BY at", "SELECT MAX(at) FROM times"] {
         assert_eq!(warnings(text), [expected], "{text}");
     }
+    for value in [
+        "MAX_BY(same, at)",
+        "MIN_BY(same, at) FILTER (WHERE same IS NOT NULL)",
+        "LAST(same ORDER BY at)",
+        "ARRAY_AGG(same ORDER BY local, at)",
+        "STRING_AGG(same, ',' ORDER BY at)",
+        "MAX(at) OVER ()",
+    ] {
+        assert_eq!(warnings(&format!("SELECT {value} FROM times")), [expected], "{value}");
+    }
+    assert_eq!(warnings("SELECT MAX_BY(at, same), FIRST(at), ARRAY_AGG(at) FROM times"), [""; 0]);
+    assert_eq!(warnings("SELECT GREATEST(same, local) FROM times").len(), 1);
     assert_eq!(warnings("SELECT * FROM times WHERE same < local").len(), 1);
     for order in ["same", "local", "CAST(at AS TIMESTAMP)"] {
         assert_eq!(warnings(&format!("SELECT at FROM times ORDER BY {order}")), [""; 0], "{order}");
+    }
+}
+
+#[test]
+fn a_declared_column_is_missing_only_beside_a_similar_undeclared_field() {
+    let context = declaring("csv", "id INT, amuont DECIMAL(12,2), note TEXT");
+    let expected = "no record of csv had the field amuont; did you mean Amount, which is not declared?";
+    for text in [
+        "SELECT SUM(amuont) FROM csv",
+        "SELECT * FROM csv",
+        "SELECT c.amuont FROM csv c JOIN u ON c.id = u.id",
+    ] {
+        assert_eq!(warnings_in(text, &context), [expected], "{text}");
+    }
+    assert_eq!(warnings_in("SELECT * FROM csv", &declaring("csv", "amount INT, amounts INT")), [""; 0]);
+    assert_eq!(warnings_in("SELECT * FROM long", &declaring("long", "RARE INT, other INT")), [""; 0]);
+    assert_eq!(warnings_in("SELECT * FROM long", &declaring("long", "\"N\" INT")).len(), 1);
+}
+
+#[test]
+fn a_set_operation_between_numbers_and_strings_causes_a_warning() {
+    let expected =
+        "compares the numbers in id with the strings in ID, which are never equal; write CAST(ID AS DECIMAL)";
+    for context in [Context::new(Dialect::STANDARD), declaring("u", "id BIGINT")] {
+        let found = |text: &str| warnings_in(text, &context);
+        assert_eq!(found("SELECT id FROM u EXCEPT SELECT ID FROM csv"), [format!("EXCEPT {expected}")]);
+        assert_eq!(
+            found("SELECT ID FROM csv INTERSECT ALL SELECT id FROM u"),
+            [format!("INTERSECT {expected}")]
+        );
+        assert_eq!(found("SELECT id FROM u EXCEPT SELECT CAST(ID AS DECIMAL) FROM csv"), [""; 0]);
+        assert_eq!(found("SELECT id FROM u EXCEPT SELECT k FROM t"), [""; 0]);
     }
 }
 

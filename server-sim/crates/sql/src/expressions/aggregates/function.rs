@@ -140,6 +140,15 @@ impl Function {
         identity
     }
 
+    /// The indexes of the inputs by whose order the function chooses or arranges values.
+    pub(crate) fn ordered_inputs(&self) -> std::ops::Range<usize> {
+        match self.kind {
+            Kind::Min | Kind::Max | Kind::Top(_) | Kind::Percentile(_) => 0..1,
+            Kind::MinBy | Kind::MaxBy => 1..2,
+            _ => self.inputs.values.saturating_sub(self.order.len())..self.inputs.values,
+        }
+    }
+
     /// Whether merging the states of consecutive rows gives their result, in a time that does not depend on their number.
     pub(crate) fn merges_cheaply(&self) -> bool {
         use Kind::{ApproximateCount, Average, Bits, Bivariate, Count, Max, Min, Sum, Variance};
