@@ -1,8 +1,9 @@
 //! Decides what becomes of the state of a query whose statement is replaced.
 
-use super::definition::Definition;
+use super::definition::{Definition, start_positions};
 use super::inputs::{Input, StreamInput};
 use super::manager::Queries;
+use super::report::GONE;
 use super::statement::{NewStatement, refused};
 use crate::error::Result;
 use hstream_query::Engine;
@@ -69,6 +70,12 @@ impl Queries {
         let compared = old.filter(|_| after.dialect() > Dialect::FIRST);
         let changes = compared.map(|old| engine.replacement(old, (&select, &context))).unwrap_or_default();
         let repeats = has_same_views && new.repeats(engine, before);
+        // Such a view is computed from the current rows of its tables, so a rebuild loses nothing.
+        let is_complete =
+            after.is_view && !after.has_first_plan() && new_inputs.iter().all(Input::is_of_tables);
+        if is_complete && has_same_views && self.has_lost_changes(before).await? {
+            return Ok(Continuation::Rebuild { keeps_start: false });
+        }
         if repeats && !changes.changes_types && before.has_first_plan() == after.has_first_plan() {
             return Ok(Continuation::Resume { notice: None });
         }
@@ -88,10 +95,12 @@ impl Queries {
             if would_be_false && self.can_rebuild(before, after).await? {
                 return Ok(Continuation::Rebuild { keeps_start: true });
             }
-            // Such a view is computed from the current rows of its tables, so it loses nothing.
-            let is_complete = after.is_view && !after.has_first_plan() && new_inputs.iter().all(is_of_tables);
             return Ok(match keeps_groups {
                 true => Continuation::Resume { notice: partial_counts(&changes, before.is_view) },
+                // A reset would keep the counts of dropped rows. It also knows which dead letters were written.
+                false if is_complete && after.dead_letters.is_none() => {
+                    Continuation::Rebuild { keeps_start: false }
+                }
                 false if changes_types => Continuation::Reset { notice: Some(TYPES_CHANGED.to_owned()) },
                 false if has_pipeline || !has_same_views => Continuation::Reset {
                     notice: ((was_pipeline || was_grouped) && !is_complete)
@@ -142,6 +151,21 @@ impl Queries {
             && self.is_untrimmed(&known).await?)
     }
 
+    /// Whether a query has skipped removed records, or will when it continues.
+    async fn has_lost_changes(&self, query: &Definition) -> Result<bool> {
+        // The live report is empty while the query restores its state.
+        let stored = self.context.catalog.read().report(&query.id).map(|report| (**report).clone());
+        let reports = [self.report_of(&query.id), stored.unwrap_or_default()];
+        let (log, starts) = (&self.context.records, start_positions(&query.sources));
+        log.catch_up(&Vec::from_iter(starts.keys().copied())).await?;
+        let is_behind = starts.iter().any(|(shard, (start, _))| {
+            let positions = reports.iter().flat_map(|report| &report.positions);
+            let next = positions.filter(|one| one.0 == *shard).fold(*start, |next, one| next.max(one.1));
+            log.trim_point(*shard).is_ok_and(|first| first > next)
+        });
+        Ok(is_behind || reports.iter().any(|report| report.dropped.contains_key(GONE)))
+    }
+
     /// Whether the sources still have every record from the query's start positions on.
     async fn is_untrimmed(&self, streams: &[&StreamInput]) -> Result<bool> {
         let log = &self.context.records;
@@ -178,11 +202,6 @@ fn known_streams<'a>(old: &'a [Input], new: &[Input]) -> Vec<&'a StreamInput> {
         .filter(|old| new.iter().any(|new| new.is_same_stream(old)))
         .filter_map(Input::as_stream)
         .collect()
-}
-
-/// Whether an input is a table, or a view that reads only tables.
-fn is_of_tables(input: &Input) -> bool {
-    input.as_view().is_some_and(|view| view.is_table || view.inputs.iter().all(is_of_tables))
 }
 
 /// Whether two statements name the same definitions of views, at the same indices.

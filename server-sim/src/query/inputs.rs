@@ -89,6 +89,11 @@ impl Input {
         }
     }
 
+    /// Whether this is a table, or a view that reads only tables.
+    pub fn is_of_tables(&self) -> bool {
+        self.as_view().is_some_and(|view| view.is_table || view.inputs.iter().all(Input::is_of_tables))
+    }
+
     /// Applies [`StreamInput::advance`] to this stream, or to the streams behind this view.
     pub fn advance(&mut self, positions: &Positions) {
         match self {

@@ -204,7 +204,8 @@ impl Queries {
     }
 
     async fn show(&self, definition: Arc<Definition>) -> QueryDetails {
-        let report = self.report_of(&definition.id);
+        let mut report = self.report_of(&definition.id);
+        report.warnings.extend(self.context.outdated_copies(&definition).filter(|_| definition.is_view));
         let journals = &self.context.journals;
         let measures = read_up_to(&definition, &report).map(|(shard, after)| journals.measure(shard, after));
         let measured = total_lag(join_all(measures).await);

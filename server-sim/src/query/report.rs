@@ -8,6 +8,9 @@ use hstreamdb_proto::api::TaskStatusPb;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// The reason for records that were removed before a query read them.
+pub(super) const GONE: &str = "gone";
+
 /// The status, counters and positions of a query.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]

@@ -3,6 +3,7 @@
 use super::definition::Definition;
 use super::inputs::is_same_select;
 use crate::error::{Class, ServerError};
+use crate::stream::StreamId;
 use hstream_query::Engine;
 use hstream_query::engine::{Command, Context, Dialect, Options, Query, SqlError, Statement};
 use std::time::Duration;
@@ -75,9 +76,20 @@ pub(super) fn name_taken(view: &Definition) -> ServerError {
 
 /// Returns the replication factor, retention in seconds and shard count of a new result stream.
 pub(super) fn made_as(options: &Options) -> (Option<u32>, u32, u32) {
-    let kept = options.duration.unwrap_or(DEFAULT_RETENTION).as_secs();
-    let kept = u32::try_from(kept.max(1)).unwrap_or(u32::MAX);
+    let kept = options.duration.unwrap_or(DEFAULT_RETENTION);
+    // Zero means unlimited, so a fraction of a second is rounded up.
+    let kept = u32::try_from(kept.as_secs().max(u64::from(!kept.is_zero()))).unwrap_or(u32::MAX);
     (options.replicate, kept, options.shards.unwrap_or(1))
+}
+
+impl Definition {
+    /// Returns the stream that the statement has created, if any, and the retention in seconds that it gave that stream.
+    pub fn created_stream(&self, engine: &dyn Engine) -> Option<(StreamId, u32)> {
+        match self.own_stream() {
+            Some(own) => Some((own.stream, made_as(&self.parse(engine).ok()?.1).1)),
+            None => Some((self.result.stream, self.result.made?.1)),
+        }
+    }
 }
 
 impl NewStatement {

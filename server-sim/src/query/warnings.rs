@@ -1,13 +1,17 @@
-//! Warnings that accompany a result: dropped rows, failed expressions, missing fields and a view that is not running.
+//! Warnings that accompany a result: dropped rows, failed expressions, missing fields, and a view that is not running or has
+//! outdated copies.
 
+use super::context::QueryContext;
 use super::definition::Definition;
+use super::inputs::{Input, flatten};
 use super::manager::Queries;
-use super::report::{self, Report};
+use super::report::{self, GONE, Report, Warning};
 use super::views::ViewRows;
 use hstream_query::QueryStats;
 use hstream_query::engine::RowSet;
 use hstreamdb_proto::api::TaskStatusPb;
 use hstreamdb_proto::extension::QueryWarning;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum characters of an error that a warning quotes. The error can contain a value of any size.
 const MAX_QUOTED_CHARS: usize = 300;
@@ -69,9 +73,18 @@ fn quoted(error: &str) -> String {
     }
 }
 
+/// Names a query as its users know it, such as `table t`.
+fn subject(query: &Definition) -> String {
+    match (query.is_table, query.is_view) {
+        (true, _) => format!("table {}", query.result.name),
+        (false, true) => format!("view {}", query.result.name),
+        (false, false) => format!("query {}", query.id),
+    }
+}
+
 /// Builds the warnings about the state of a view and the rows that it has dropped.
 pub(crate) fn about_view(view: &Definition, read: &ViewRows) -> Vec<QueryWarning> {
-    let subject = format!("view {}", view.result.name);
+    let subject = subject(view);
     let stopped = read.state.map(|state| {
         let reason = match state {
             TaskStatusPb::TaskPaused => "paused",
@@ -87,18 +100,93 @@ pub(crate) fn about_view(view: &Definition, read: &ViewRows) -> Vec<QueryWarning
         let message = format!("{subject} is {reason}{cause}, so its rows may be out of date; {remedy}");
         QueryWarning { reason: reason.to_owned(), rows: 0, message }
     });
-    let dropped =
-        read.dropped.iter().map(|(reason, lost)| dropped_rows(&subject, reason, lost.rows, &lost.why));
+    let dropped = read.dropped.iter().map(|(reason, lost)| {
+        let mut warning = dropped_rows(&subject, reason, lost.rows, &lost.why);
+        if reason == GONE && view.inputs().iter().all(Input::is_of_tables) {
+            warning.message.push_str("; CREATE OR REPLACE with the same SELECT rebuilds it from its tables");
+        }
+        warning
+    });
     stopped.into_iter().chain(dropped).collect()
+}
+
+/// A search for the outdated copies behind one query.
+struct Outdated<'a> {
+    context: &'a QueryContext,
+    /// The tables and views of which that query has copies. Its readers may not know of others.
+    copied: BTreeSet<&'a str>,
+    /// For each visited view, whether it must be replaced.
+    visited: BTreeMap<String, bool>,
+    /// The tables and views whose definitions differ from a copy.
+    changed: BTreeSet<String>,
+    /// The queries to replace. Each follows those that it reads.
+    order: Vec<String>,
+}
+
+impl Outdated<'_> {
+    /// Returns whether a query must be replaced.
+    fn visit(&mut self, query: &Definition) -> bool {
+        let own = subject(query);
+        if let Some(known) = self.visited.get(&own) {
+            return *known;
+        }
+        // Replacements can make the current definitions name each other in a cycle.
+        self.visited.insert(own.clone(), false);
+        let mut is_outdated = false;
+        for copy in query.copies() {
+            let current = self.context.catalog.read().view(&copy.name).cloned();
+            let Some(current) = current.filter(|_| self.copied.contains(copy.name.as_str())) else {
+                continue;
+            };
+            if self.visit(&current) {
+                is_outdated = true;
+            } else if self.context.change_of(copy).is_some() {
+                is_outdated = true;
+                self.changed.insert(subject(&current));
+            }
+        }
+        if is_outdated {
+            self.visited.insert(own.clone(), true);
+            self.order.push(own);
+        }
+        is_outdated
+    }
+}
+
+impl QueryContext {
+    /// Returns the warning for a query with a copy of an earlier definition of a table or a view, also behind other views.
+    pub(super) fn outdated_copies(&self, query: &Definition) -> Option<Warning> {
+        query.copies().next()?;
+        let inputs = query.inputs();
+        let copies = flatten(&inputs).into_iter().filter_map(Input::as_view);
+        let mut found = Outdated {
+            context: self,
+            copied: copies.map(|copy| copy.name.as_str()).collect(),
+            visited: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            order: Vec::new(),
+        };
+        found.visit(query).then(|| Warning {
+            reason: "outdated".to_owned(),
+            message: format!(
+                "{} has a copy of an earlier definition of {}, so it can differ from its SELECT; replace {} \
+                 (repeat the statement with CREATE OR REPLACE, or create it again)",
+                subject(query),
+                Vec::from_iter(found.changed).join(" and "),
+                found.order.join(", then "),
+            ),
+        })
+    }
 }
 
 impl Queries {
     /// Builds the warnings for a read of a view that this node serves.
     pub(crate) fn view_warnings(&self, view: &Definition, read: &ViewRows) -> Vec<QueryWarning> {
         let own = self.report_of(&view.id).warnings.into_iter();
-        let own = own
-            .map(|one| about_statement(&one.reason, format!("view {}: {}", view.result.name, one.message)));
-        about_view(view, read).into_iter().chain(own).collect()
+        let own = own.map(|one| about_statement(&one.reason, format!("{}: {}", subject(view), one.message)));
+        let outdated =
+            self.context.outdated_copies(view).map(|one| about_statement(&one.reason, one.message));
+        about_view(view, read).into_iter().chain(outdated).chain(own).collect()
     }
 
     /// Returns the reason why a query is stalled or has failed, without a call to the store.

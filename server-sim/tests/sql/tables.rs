@@ -1,6 +1,7 @@
 //! Tests of tables against real servers: statements, concurrent updates, kills, removed records and reads by key.
 
 use crate::lifecycle::{read, refusal, run, shown};
+use crate::schemas::warnings;
 use crate::{TIMEOUT, results, start};
 use hstream_testkit::{Port, eventually, sample};
 use hstreamdb::{Client, Offset, Parameters, Record, plain_row};
@@ -202,4 +203,143 @@ async fn a_query_fills_a_table_and_a_join_reads_it_by_key() {
         );
     }
     assert_eq!(select(&client, "SELECT COUNT(*) AS n FROM customers, counts", "[]").await, json!([{"n": 6}]));
+}
+
+/// Returns the warnings that come with the rows of a view.
+async fn read_warnings(client: &Client, view: &str) -> Vec<String> {
+    let mut rows = client.select(&format!("SELECT * FROM {view}"), &Parameters::default()).await.unwrap();
+    while rows.next().await.unwrap().is_some() {}
+    rows.warnings().iter().map(|warning| warning.message.clone()).collect()
+}
+
+#[track_caller]
+fn assert_warns(warnings: &[String], text: &str) {
+    assert!(matches!(warnings, [only] if only.contains(text)), "expected {text}: {warnings:?}");
+}
+
+const SUMMED: [&str; 3] = [
+    "CREATE TABLE t (id INT PRIMARY KEY, n INT)",
+    "INSERT INTO t VALUES (1, 10)",
+    "CREATE OR REPLACE VIEW v AS SELECT SUM(n)::INT AS n FROM t",
+];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_can_be_altered_at_once_after_a_restart() {
+    let (folder, port) = (TempDir::new().unwrap(), Port::keep());
+    let mut server = start(folder.path(), port.number());
+    let client = Client::connect(&server.url()).await.unwrap();
+    run(&client, &SUMMED[..2]).await;
+    // The supervisor starts these first, so that the statement arrives before the table runs.
+    for index in 0..40 {
+        run(&client, &[&format!("CREATE VIEW a{index} AS SELECT COUNT(*) AS n FROM t")]).await;
+    }
+    for column in ["a", "b"] {
+        server.kill().unwrap();
+        server = start(folder.path(), port.number());
+        let client = Client::connect(&server.url()).await.unwrap();
+        run(&client, &[&format!("ALTER TABLE t ADD COLUMN {column} INT")]).await;
+    }
+    assert_eq!(read(&client, "t").await.unwrap(), json!([{"id": 1, "n": 10, "a": null, "b": null}]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn views_warn_about_outdated_copies_until_they_are_replaced_in_order() {
+    let folder = TempDir::new().unwrap();
+    let server = start(folder.path(), 0);
+    let client = Client::connect(&server.url()).await.unwrap();
+    run(&client, &SUMMED).await;
+    assert_eq!(read_warnings(&client, "v").await, [""; 0]);
+    run(&client, &["ALTER TABLE t ADD COLUMN m INT"]).await;
+    assert_warns(
+        &read_warnings(&client, "v").await,
+        "view v has a copy of an earlier definition of table t,",
+    );
+    let (outer, order) = ("CREATE OR REPLACE VIEW w AS SELECT n FROM v", "replace view v, then view w (");
+    assert_warns(&warnings(&client, outer).await, order);
+    assert_warns(&read_warnings(&client, "w").await, order);
+    assert!(shown(&client, "w").await["warnings"][0].as_str().unwrap().contains(order));
+
+    run(&client, &["CREATE OR REPLACE VIEW v AS SELECT SUM(n * 10)::INT AS n FROM t"]).await;
+    assert_eq!(read_warnings(&client, "v").await, [""; 0]);
+    assert_warns(
+        &read_warnings(&client, "w").await,
+        "of view v, so it can differ from its SELECT; replace view w (",
+    );
+    assert_eq!(warnings(&client, outer).await, [""; 0]);
+    assert_eq!(read_warnings(&client, "w").await, [""; 0]);
+    assert_eq!(read(&client, "w").await.unwrap(), json!([{"n": 100}]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_same_select_rebuilds_a_view_only_if_it_has_lost_changes() {
+    let folder = TempDir::new().unwrap();
+    let server = start(folder.path(), 0);
+    let client = Client::connect(&server.url()).await.unwrap();
+    run(&client, &SUMMED).await;
+    for (n, is_resumed) in [(11, true), (12, false)] {
+        run(&client, &["PAUSE QUERY v", "UPDATE t SET n = n + 1 WHERE id = 1"]).await;
+        // The table has journalled the change once it is paused.
+        read(&client, "t").await.unwrap();
+        assert_warns(&warnings(&client, "PAUSE QUERY t").await, "table t loses the changes");
+        assert_warns(&read_warnings(&client, "t").await, "table t is paused");
+        client.trim_stream("t", Offset::Latest).await.unwrap();
+        run(&client, &["RESUME QUERY t"]).await;
+        if is_resumed {
+            run(&client, &["RESUME QUERY v"]).await;
+            assert_warns(&read_warnings(&client, "v").await, "the same SELECT rebuilds it");
+        }
+        run(&client, &[SUMMED[2]]).await;
+        assert_eq!(read(&client, "v").await.unwrap(), json!([{"n": n}]));
+        assert_eq!(read_warnings(&client, "v").await, [""; 0]);
+    }
+    run(&client, &["CREATE VIEW w AS SELECT n FROM v", SUMMED[2]]).await;
+    assert_eq!(read_warnings(&client, "w").await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn statements_warn_about_shared_names_and_kept_deletions() {
+    let folder = TempDir::new().unwrap();
+    let server = start(folder.path(), 0);
+    let client = Client::connect(&server.url()).await.unwrap();
+    run(&client, &SUMMED).await;
+    run(
+        &client,
+        &[
+            "CREATE STREAM s (id INT, n INT)",
+            "CREATE TABLE follower (id INT PRIMARY KEY) FROM s",
+            "CREATE TABLE mirror (id INT PRIMARY KEY, n INT) WITH (CHANGE_COLUMN = 'op')",
+        ],
+    )
+    .await;
+    for (sql, text) in [
+        ("CREATE VIEW s AS SELECT id, n FROM t", "s is both a stream and a view"),
+        ("CREATE VIEW u AS SELECT SUM(n) AS n FROM s", "s is both a stream and a view"),
+        ("CREATE STREAM v", "v is both a stream and a view"),
+        ("INSERT INTO mirror SELECT id, n FROM t", "stays in table mirror"),
+        ("CREATE TABLE IF NOT EXISTS t (id INT PRIMARY KEY)", "with other columns"),
+        ("CREATE TABLE IF NOT EXISTS u (id INT PRIMARY KEY)", "exists as a view"),
+    ] {
+        assert_warns(&warnings(&client, sql).await, text);
+    }
+    for sql in [
+        "INSERT INTO mirror SELECT id, n FROM t WITH (CHANGE_COLUMN = 'op')",
+        "CREATE TABLE IF NOT EXISTS t (id INT PRIMARY KEY, n INT)",
+    ] {
+        assert_eq!(warnings(&client, sql).await, [""; 0], "{sql}");
+    }
+    assert!(refusal(&client, "CREATE STREAM follower").await.contains("follower is a table"));
+    assert!(refusal(&client, "DROP QUERY t").await.contains("run DROP TABLE t"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_has_and_shows_the_retention_of_its_stream() {
+    let folder = TempDir::new().unwrap();
+    let server = start(folder.path(), 0);
+    let client = Client::connect(&server.url()).await.unwrap();
+    run(&client, &["CREATE TABLE t (id INT PRIMARY KEY) WITH (DURATION = UNLIMITED)"]).await;
+    assert_eq!(client.execute_query("SHOW CREATE TABLE t").await.unwrap().len(), 1);
+    assert_eq!(warnings(&client, "PAUSE QUERY t").await, [""; 0]);
+    let alter = "ALTER STREAM t SET (DURATION = INTERVAL 3 DAY, RETENTION_BYTES = 5000);";
+    run(&client, &[alter]).await;
+    assert_eq!(client.execute_query("SHOW CREATE TABLE t").await.unwrap()[1]["create_statement"], alter);
 }

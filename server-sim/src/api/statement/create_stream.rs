@@ -40,6 +40,7 @@ pub(super) async fn create_stream(
         shard_count: chosen.shard_count.unwrap_or(1),
         retention_bytes: retention_bytes.unwrap_or(0),
     };
+    let namesake = queries(node)?.check_stream_name(node.caller(), &name)?;
     if schema.is_some() {
         node.stream(Right::Manage, &name)?;
         queries(node)?.check_schema_nodes("a declaration of columns")?;
@@ -50,7 +51,8 @@ pub(super) async fn create_stream(
             if schema.is_some() {
                 created["columns"] = columns_json(schema.as_deref());
             }
-            Ok(vec![json!({"created_stream": created})])
+            let warning = namesake.map(|text| json!({"warning": text}));
+            Ok([json!({"created_stream": created})].into_iter().chain(warning).collect())
         }
         Err(error) if if_not_exists && error.class() == Some(Class::StreamExists) => {
             // The creation has checked the caller's rights and fetched the stream.

@@ -51,10 +51,7 @@ async fn of_stream(node: &Access, name: &str) -> Result<Vec<Value>> {
         return Ok(rows);
     }
     let columns = schema.map(|schema| format!(" {}", schema.column_list())).unwrap_or_default();
-    let size_limit = match streams.retention_bytes(&stream) {
-        0 => String::new(),
-        bytes => format!(", RETENTION_BYTES = {bytes}"),
-    };
+    let size_limit = size_limit(streams.retention_bytes(&stream));
     Ok(vec![statement(format!(
         "CREATE STREAM {}{columns} WITH (SHARDS = {}, REPLICATE = {}, DURATION = {}{size_limit});",
         quoted_name(name),
@@ -70,6 +67,22 @@ fn duration(secs: u32) -> String {
     if secs == 0 { "UNLIMITED".to_owned() } else { format!("INTERVAL {} {unit}", secs / length) }
 }
 
+fn size_limit(bytes: u64) -> String {
+    if bytes == 0 { String::new() } else { format!(", RETENTION_BYTES = {bytes}") }
+}
+
+/// Returns the statement that gives the stream of a table or a query its current retention, if that has changed.
+fn changed_retention(node: &Access, query: &Definition) -> Option<String> {
+    let (id, secs) = query.created_stream(&**queries(node).ok()?.context().engine().ok()?)?;
+    let streams = &node.as_server().streams;
+    let stream = streams.by_id(id).filter(|stream| !stream.archived)?;
+    let bytes = streams.retention_bytes(&stream);
+    ((stream.backlog_secs, bytes) != (secs, 0)).then(|| {
+        let (name, duration) = (quoted_name(&stream.name), duration(stream.backlog_secs));
+        format!("ALTER STREAM {name} SET (DURATION = {duration}{});", size_limit(bytes))
+    })
+}
+
 fn of_query(node: &Access, query: &Definition) -> Result<Vec<Value>> {
     let (queries, context) = (queries(node)?, query.context());
     let last = code(&query.sql).filter(|token| !token.is(";")).last();
@@ -80,6 +93,7 @@ fn of_query(node: &Access, query: &Definition) -> Result<Vec<Value>> {
     let is_default = context.dialect == queries.default_dialect().unwrap_or_else(|| queries.dialect());
     let dialect = if is_default { String::new() } else { format!(" WITH (DIALECT = {})", context.dialect.0) };
     let mut rows = vec![statement(format!("{sql}{dialect};"))];
+    rows.extend(changed_retention(node, query).map(statement));
     if !context.parameters.is_empty() {
         rows.push(
             json!({"warning": format!("the statement ran with the parameters {}", context.parameters)}),

@@ -42,10 +42,16 @@ pub(super) fn is_size_limit(setting: &Setting) -> bool {
     setting.name.eq_ignore_ascii_case("RETENTION_BYTES")
 }
 
+/// Whether an option is `DURATION = UNLIMITED`.
+pub(super) fn is_unlimited_time(setting: &Setting) -> bool {
+    setting.name.eq_ignore_ascii_case("DURATION")
+        && matches!(&setting.value.expr, Expr::Identifier(word) if word.value.eq_ignore_ascii_case("UNLIMITED"))
+}
+
 impl Binder<'_> {
-    pub(super) fn options(
+    pub(super) fn options<'s>(
         &mut self,
-        settings: &[Setting],
+        settings: impl IntoIterator<Item = &'s Setting>,
         mut query: Configurable<'_>,
     ) -> Result<Options, SqlError> {
         let mut options = Options::default();

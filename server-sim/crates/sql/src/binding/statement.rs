@@ -1,6 +1,6 @@
 //! Binds statements to the commands of the engine interface.
 
-use super::options::{Configurable, is_size_limit};
+use super::options::{Configurable, is_size_limit, is_unlimited_time};
 use super::purpose::Purpose;
 use super::scope::Binder;
 use crate::logical::query::{Blocks, VIEW_NEEDS_GROUPS};
@@ -189,10 +189,4 @@ impl Binder<'_> {
         }
         Ok(Value::object(fields).to_text().into_owned())
     }
-}
-
-/// Whether an option is `DURATION = UNLIMITED`.
-fn is_unlimited_time(setting: &Setting) -> bool {
-    setting.name.eq_ignore_ascii_case("DURATION")
-        && matches!(&setting.value.expr, Expr::Identifier(word) if word.value.eq_ignore_ascii_case("UNLIMITED"))
 }

@@ -9,7 +9,10 @@ const RIGHTS: &str = "GRANT and REVOKE are not supported: rights belong to token
 pub(super) const STATEMENTS: [(&str, &str); 12] = [
     ("VALUES", "VALUES is supported only in INSERT and in FROM (VALUES …)"),
     ("MERGE", "MERGE is not supported: INSERT into a table replaces the row with the same key"),
-    ("TRUNCATE", "TRUNCATE is not supported: use `hstream stream trim`"),
+    (
+        "TRUNCATE",
+        "TRUNCATE is not supported: drop a table and create it again; for a stream, use `hstream stream trim`",
+    ),
     ("ALTER", "ALTER is not supported, except for ALTER STREAM: CREATE OR REPLACE changes a query"),
     ("BEGIN", TRANSACTIONS),
     ("COMMIT", TRANSACTIONS),

@@ -1,7 +1,7 @@
 //! Binds `CREATE TABLE`.
 
 use super::row_expression::{is_volatile, over_table};
-use crate::binding::options::Configurable;
+use crate::binding::options::{Configurable, is_unlimited_time};
 use crate::binding::scope::Binder;
 use crate::expressions::Expression;
 use crate::logical::plan_version::PlanVersion;
@@ -17,6 +17,7 @@ use chrono::Utc;
 use hstream_query::engine::{Context, Dialect, Options, Query, SqlError};
 use hstream_query::internal::{Schema, SchemaKind};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The first three configure the table's own stream.
 const OPTIONS: [&str; 5] = ["SHARDS", "REPLICATE", "DURATION", "DEAD_LETTER_STREAM", "CHANGE_COLUMN"];
@@ -128,7 +129,14 @@ impl Binder<'_> {
             };
             return Err(self.error(*at, &message));
         }
-        let options = self.options(&table.options, Configurable::default())?;
+        let (unlimited, others): (Vec<&Setting>, Vec<&Setting>) =
+            table.options.iter().partition(|setting| is_unlimited_time(setting));
+        let mut options = self.options(others, Configurable::default())?;
+        for setting in unlimited {
+            if options.duration.replace(Duration::ZERO).is_some() {
+                return Err(self.error(setting.at, "DURATION is given twice"));
+            }
+        }
         self.check_stream_options(&table.options, &options)?;
         if let Some(name) = self.change_column.as_ref().filter(|name| schema.position(name, false).is_some())
         {
