@@ -14,7 +14,7 @@ from typing import Any, Iterator
 import postgres
 import server as servers
 from declared_expressions import Generator
-from declared_statements import EXPRESSIONS, GROUPED, QUERIES, REFUSED, STACKED
+from declared_statements import EXPRESSIONS, FAILING, GROUPED, QUERIES, REFUSED, STACKED
 from postgres import Postgres, PostgresError
 from server import Refused, Row, Server, poll
 
@@ -172,6 +172,9 @@ def everyday(pair: Pair) -> Iterator[str | None]:
         yield pair.compare(select)
     for select in GROUPED:
         yield pair.compare(select, as_view=True)
+    for select, message in FAILING:
+        failures = pair.server.read(select).failures
+        yield None if message in str(failures) and not pair.is_valid(select) else f"{select}\n      counted: {failures}"
     for select, message in REFUSED:
         if pair.is_valid(select):
             yield f"{select}\n      PostgreSQL accepts it"

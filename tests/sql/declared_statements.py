@@ -40,6 +40,11 @@ SUBSTRING(note FROM 2 FOR 2); SUBSTRING(code FROM 1 FOR 2) IN ('13', 'DE'); code
 code || paid; 'at ' || at; note || price
 paid::TEXT; at::TEXT; seen::TEXT; sold::TEXT; opens::TEXT; '\\x00ff'::BYTEA::TEXT
 'ab'::BYTEA::TEXT; at::DATE; at::TIME::TEXT
+(price * 0)::TEXT; (0.00 * units)::TEXT; (price * 0 + units)::TEXT; (price - price)::TEXT; (price * 0 % 3)::TEXT
+extra->'n' = '3'; extra->'n' IN ('1', '2'); '5' < extra->'n'; extra->'list'->0 = '"p"'; extra#>'{list}' = '["p", "q"]'
+TIMESTAMP '2026-03-29 02:30' AT TIME ZONE 'Europe/Berlin'; TIMESTAMP '2026-10-25 02:30' AT TIME ZONE 'Europe/Berlin'
+TIMESTAMP '2026-03-08 02:00' AT TIME ZONE 'America/New_York'; COALESCE(id, 1 / (id - id))
+TIMESTAMP '2026-11-01 01:00' AT TIME ZONE 'America/New_York'
 """.strip()
     .replace("\n", "; ")
     .split("; ")
@@ -85,6 +90,16 @@ QUERIES = [
     "SELECT id, size / 2 AS half FROM sales, UNNEST(sizes) AS u(size)",
     "SELECT id, LAG(units) OVER (ORDER BY id) / 2 AS a, SUM(serial) OVER (ORDER BY id) / 2 AS b, "
     "AVG(units) OVER (PARTITION BY shop) AS c, ROW_NUMBER() OVER (ORDER BY id) / 2 AS d FROM sales",
+    "SELECT g::DATE AS d, COUNT(seen) AS n "
+    "FROM GENERATE_SERIES(TIMESTAMP '2024-01-14', TIMESTAMP '2024-01-16', INTERVAL '1 day') AS g LEFT JOIN sales "
+    "ON seen >= g AT TIME ZONE 'America/New_York' AND seen < (g + INTERVAL '1 day') AT TIME ZONE 'America/New_York' "
+    "GROUP BY 1",
+    "SELECT id, g AT TIME ZONE 'Asia/Tokyo' AS t FROM sales, GENERATE_SERIES(at, at + '1 day', INTERVAL '1 day') AS g",
+    "SELECT g AT TIME ZONE 'Asia/Tokyo' AS t "
+    "FROM GENERATE_SERIES((SELECT MIN(at) FROM sales), DATE '2024-01-18', INTERVAL '1 day') AS g",
+    "SELECT g AT TIME ZONE 'Asia/Tokyo' AS t FROM GENERATE_SERIES(DATE '2024-01-17', DATE '2024-01-18', '1 day') AS g",
+    "SELECT shop, x AT TIME ZONE 'Asia/Tokyo' AS a, y AT TIME ZONE 'Asia/Tokyo' AS b, n / 2 AS c FROM shops, (VALUES "
+    "(TIMESTAMP '2024-01-15 12:00', TIMESTAMPTZ '2024-01-15 12:00Z', 7), (NULL, '2024-02-01', NULL)) AS v(x, y, n)",
 ]
 
 #: Statements that both refuse, and a part of our message.
@@ -103,6 +118,12 @@ REFUSED = [
     ("SELECT UPPER(units) FROM sales", "takes STRING"),
     ("SELECT CAST(70000 AS SMALLINT) FROM sales", "does not fit SMALLINT"),
     ("SELECT 2147483647 + 1 FROM sales", "out of range for INTEGER"),
+]
+
+#: Statements that fail in PostgreSQL, and a part of the failure that we count.
+FAILING = [
+    ("SELECT SUM(COALESCE(units * 1000000000, 0)) AS n FROM sales", "out of range"),
+    ("SELECT COALESCE((SELECT shop FROM shops), 0) AS n FROM shops", "rows instead of one"),
 ]
 
 #: The kind, the name and the SELECT of a continuous query, and a read of its result.

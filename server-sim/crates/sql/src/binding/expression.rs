@@ -6,7 +6,7 @@ use super::scope::Binder;
 use crate::expressions::functions::{self, Function};
 use crate::expressions::{Arithmetic, Comparison, Expression, MAX_LEVELS, Operation};
 use crate::syntax::{SUBQUERIES, ast::Located, position};
-use crate::values::declared::Scalar;
+use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
 use sqlparser::ast::{
@@ -78,13 +78,22 @@ impl Binder<'_> {
 
     /// The value of a constant expression.
     pub(super) fn evaluated(&mut self, value: &Located) -> Result<Value<'static>, SqlError> {
-        let expression = self.without_columns(value)?.expression.at(chrono::Utc::now());
+        self.evaluated_with_type(value).map(|(value, _)| value)
+    }
+
+    /// Like [`Binder::evaluated`], with the declared type of the expression.
+    pub(super) fn evaluated_with_type(
+        &mut self,
+        value: &Located,
+    ) -> Result<(Value<'static>, Option<ColumnType>), SqlError> {
+        let Bound { expression, types } = self.without_columns(value)?;
+        let expression = expression.at(chrono::Utc::now());
         // The value of a subquery is a column of a join.
         if !expression.columns().is_empty() {
             return Err(self.error(value.tokens.start, "a subquery is not supported here: give a constant"));
         }
         let result = expression.evaluate(&[]).map_err(|why| self.error(value.tokens.start, &why))?;
-        self.count_computed(value.tokens.start, &result).map(|()| result.into_owned())
+        self.count_computed(value.tokens.start, &result).map(|()| (result.into_owned(), types.declared()))
     }
 
     /// Binds the condition of `WHERE`, `HAVING` or `FILTER`.

@@ -55,7 +55,7 @@ fn name(operation: &Operation) -> String {
         Operation::OrNull => "TRY",
         Operation::Case => "CASE",
         Operation::CaseOf => "CASE OF",
-        Operation::Coalesce => "COALESCE",
+        Operation::Coalesce | Operation::StrictCoalesce => "COALESCE",
         Operation::Now => "NOW",
         Operation::Compare(Comparison::Equal) => "==",
         Operation::Compare(Comparison::NotEqual) => "<>",
@@ -68,6 +68,7 @@ fn name(operation: &Operation) -> String {
         Operation::Arithmetic(Arithmetic::Multiply) => "*",
         Operation::Arithmetic(Arithmetic::Divide) => "/",
         Operation::Arithmetic(Arithmetic::Remainder) => "%",
+        Operation::DecimalArithmetic(operator) => operator.symbol(),
         Operation::IntegerArithmetic(operator, Width::Integer) => {
             return format!("INT4 {}", operator.symbol());
         }

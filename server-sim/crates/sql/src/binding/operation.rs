@@ -31,9 +31,8 @@ impl Binder<'_> {
             Operation::Arithmetic(operator) => self.declared_arithmetic(at, operator, arguments),
             Operation::Function(function) => self.declared_function(at, function, arguments),
             Operation::Compare(_) => self.plain_call(at, operation, self.comparable(at, arguments)?),
-            Operation::Case | Operation::CaseOf | Operation::Coalesce | Operation::OrNull => {
-                self.choice(at, operation, arguments)
-            }
+            Operation::Coalesce => self.choice(at, Operation::StrictCoalesce, arguments),
+            Operation::Case | Operation::CaseOf | Operation::OrNull => self.choice(at, operation, arguments),
             _ => self.plain_call(at, operation, arguments),
         }
     }
@@ -88,7 +87,9 @@ impl Binder<'_> {
                 }
                 _ => (Operation::IntegerArithmetic(operator, Width::Integer), Some(Scalar::Integer)),
             },
-            (Some(Integer | Decimal), Some(Integer | Decimal)) => (operation, Some(Scalar::Numeric)),
+            (Some(Integer | Decimal), Some(Integer | Decimal)) => {
+                (Operation::DecimalArithmetic(operator), Some(Scalar::Numeric))
+            }
             (Some(Integer | Decimal | Float), Some(Integer | Decimal | Float)) => {
                 let float = |operand: Bound| match operand.types.only() {
                     Some(Decimal) => self.widened(at, operand, Scalar::Double.types()),

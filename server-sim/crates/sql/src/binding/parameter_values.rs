@@ -4,7 +4,7 @@ use crate::syntax::suggest::nearest;
 use crate::values::{Type, Value, json};
 use hstreamdb_proto::label::{self, Label};
 use serde_json::value::RawValue;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum size of a statement's parameter values, counting each use.
 const MAX_BYTES: usize = 4 << 20;
@@ -20,6 +20,8 @@ pub(super) struct ParameterValues {
     values: ByName,
     /// The parameters that have times without a zone, with those times as strings.
     wall_clock: ByName,
+    /// The parameters that were given as floats. `values` has a whole one as an integer.
+    floats: BTreeSet<String>,
     /// The number of positional values.
     positional: usize,
     /// The highest position that the statement uses.
@@ -41,8 +43,10 @@ impl ParameterValues {
             Some('[') => {
                 let values: Vec<&RawValue> = serde_json::from_str(text).map_err(invalid)?;
                 let (positional, numbers) = (values.len(), (1_usize..).map(|number| number.to_string()));
-                let values = decoded(numbers.zip(values).collect())?;
-                return Ok(ParameterValues { values, positional, ..ParameterValues::default() });
+                return Ok(ParameterValues {
+                    positional,
+                    ..ParameterValues::of(numbers.zip(values).collect())?
+                });
             }
             Some(_) => serde_json::from_str(text).map_err(invalid)?,
         };
@@ -53,7 +57,21 @@ impl ParameterValues {
                 positional = given.len();
             }
         }
-        Ok(ParameterValues { values: decoded(given)?, wall_clock, positional, ..ParameterValues::default() })
+        Ok(ParameterValues { wall_clock, positional, ..ParameterValues::of(given)? })
+    }
+
+    fn of(given: BTreeMap<String, &RawValue>) -> Result<ParameterValues, String> {
+        let floats =
+            given.iter().filter(|(_, json)| is_float(json.get())).map(|(name, _)| name.clone()).collect();
+        Ok(ParameterValues { values: decoded(given)?, floats, ..ParameterValues::default() })
+    }
+
+    /// The value of a parameter that was given as a float without a fraction.
+    pub(super) fn whole_float(&self, placeholder: &str) -> Option<f64> {
+        match self.get(placeholder)? {
+            Value::Integer(number) if self.floats.contains(name(placeholder)) => Some(*number as f64),
+            _ => None,
+        }
     }
 
     pub(super) fn get(&self, placeholder: &str) -> Option<&Value<'static>> {
@@ -93,6 +111,14 @@ impl ParameterValues {
 
 fn name(placeholder: &str) -> &str {
     placeholder.get(1..).unwrap_or_default()
+}
+
+/// Whether JSON is a labelled float, or a number such as `4.0`.
+fn is_float(json: &str) -> bool {
+    match json.strip_prefix('{') {
+        Some(object) => object.trim_start().get(1..).is_some_and(|key| key.starts_with(label::name::FLOAT)),
+        None => !json.starts_with(['"', '[']) && json.contains(['.', 'e', 'E']),
+    }
 }
 
 fn too_large() -> String {

@@ -14,7 +14,7 @@ use crate::values::{Type, Types, Value};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use hstream_query::engine::SqlError;
 use hstreamdb_proto::label::MAX_PLAIN_INTEGER;
-use sqlparser::ast::{self, Expr};
+use sqlparser::ast::{self, BinaryOperator, Expr};
 
 type Outcome = Result<Bound, SqlError>;
 
@@ -27,10 +27,26 @@ pub(super) struct Operand<'e> {
     has_wall_clock: bool,
 }
 
+impl Operand<'_> {
+    /// Reads a string literal as JSON, if it is valid JSON.
+    fn read_as_json(&mut self) {
+        if let Expr::Value(literal) = without_parentheses(self.expr)
+            && let ast::Value::SingleQuotedString(text) = &literal.value
+            && let Some(value) = Value::of_any_json(text).filter(|value| !value.is_null())
+        {
+            self.bound = Bound::constant(value).with_type(Scalar::Json);
+        }
+    }
+}
+
 impl Binder<'_> {
     /// Binds `$1`, `$name` or `:name`. The value becomes a constant, and is never parsed as SQL.
     pub(super) fn parameter(&mut self, at: usize, placeholder: &str) -> Outcome {
-        self.parameters.take(placeholder).map(Bound::constant).map_err(|why| self.bind_error(at, &why))
+        let value = self.parameters.take(placeholder).map_err(|why| self.bind_error(at, &why))?;
+        // Only PostgreSQL's rules tell 4.0 from 4.
+        let float =
+            self.parameters.whole_float(placeholder).filter(|_| self.is_postgres || self.has_declarations);
+        Ok(Bound::constant(float.map_or(value, Value::Float)))
     }
 
     /// The value with which a record stores `expr`, if that is a parameter with a time without a zone.
@@ -101,6 +117,9 @@ impl Binder<'_> {
         mut operands: Vec<Operand<'_>>,
         is_list: bool,
     ) -> Result<Vec<Bound>, SqlError> {
+        if !is_list && operands.iter().any(|operand| self.is_declared_json(operand)) {
+            operands.iter_mut().for_each(Operand::read_as_json);
+        }
         let is_given = |operand: &Operand<'_>| operand.has_wall_clock || placeholder(operand.expr).is_some();
         // `$1 = field`
         let position = usize::from(matches!(&operands[..], [first, _] if is_given(first) && !is_list));
@@ -148,6 +167,16 @@ impl Binder<'_> {
         Ok(arguments)
     }
 
+    /// Whether an operand has PostgreSQL's type `JSONB`. A field after a dot is a SQL value instead.
+    fn is_declared_json(&self, Operand { expr, bound, .. }: &Operand<'_>) -> bool {
+        let is_part = matches!(
+            without_parentheses(expr),
+            Expr::BinaryOp { op: BinaryOperator::Arrow | BinaryOperator::HashArrow, .. }
+        );
+        (is_part || bound.types.declared() == Some(Scalar::Json.into()))
+            && self.is_declared(&bound.expression)
+    }
+
     /// Binds an expression such as `$1 + INTERVAL 1 HOUR` again, with the wall-clock times of its parameters.
     fn with_wall_clock(&mut self, expr: &Expr) -> Result<Option<Bound>, SqlError> {
         // The comparisons within it are not bound a third time, so nesting does not multiply the work.
@@ -160,9 +189,12 @@ impl Binder<'_> {
     }
 }
 
+fn without_parentheses(expr: &Expr) -> &Expr {
+    if let Expr::Nested(inner) = expr { without_parentheses(inner) } else { expr }
+}
+
 fn placeholder(expr: &Expr) -> Option<&str> {
-    match expr {
-        Expr::Nested(inner) => placeholder(inner),
+    match without_parentheses(expr) {
         Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) => Some(name),
         _ => None,
     }

@@ -10,6 +10,7 @@ use crate::expressions::Expression;
 use crate::logical::query::{Block, Blocks, Rows, names};
 use crate::logical::select::Item;
 use crate::syntax::ast::{self, Emit, Located};
+use crate::values::declared::ColumnType;
 use crate::values::{Value, record};
 use hstream_query::engine::{Options, SqlError};
 use std::collections::HashSet;
@@ -85,7 +86,7 @@ impl Binder<'_> {
                 let defaults = [table.alias.as_deref().unwrap_or(function), "ordinality"].map(str::to_owned);
                 let columns =
                     self.renamed(table.at, &defaults[..1 + usize::from(*has_ordinal)], &table.columns)?;
-                Ok((Rows::Values(Vec::new()), Some(columns)))
+                Ok((Rows::Values(Vec::new(), Vec::new()), Some(columns)))
             }
         }
     }
@@ -250,12 +251,18 @@ impl Binder<'_> {
                 return Err(self.error(*at, &message));
             }
             for (column, value) in cells.iter_mut().zip(values) {
-                column.push(self.evaluated(value)?);
+                column.push(self.evaluated_with_type(value)?);
             }
         }
+        let mut types = Vec::new();
         for column in cells.iter_mut().filter(|_| self.is_postgres) {
-            let unified = self.unified(table.at, column.iter().cloned().map(Bound::constant).collect())?;
-            for (cell, Bound { expression, .. }) in column.iter_mut().zip(unified) {
+            let bounds = column.iter().map(|(value, declared)| {
+                let bound = Bound::constant(value.clone());
+                Bound { types: declared.map_or(bound.types, ColumnType::types), ..bound }
+            });
+            let unified = self.unified(table.at, bounds.collect())?;
+            types.push(common_types(unified.iter().map(|bound| bound.types)));
+            for ((cell, _), Bound { expression, .. }) in column.iter_mut().zip(unified) {
                 *cell = expression.evaluate(&[]).map_err(|why| self.bind_error(table.at, &why))?.into_owned();
             }
         }
@@ -263,12 +270,12 @@ impl Binder<'_> {
             let fields: Vec<_> = columns
                 .iter()
                 .zip(&cells)
-                .map(|(name, column)| (name.clone(), column[row].borrowed()))
+                .map(|(name, column)| (name.clone(), column[row].0.borrowed()))
                 .collect();
             record::of_members("", &fields)
                 .map(|row| row.record)
                 .map_err(|error| self.error(*at, &error.to_string()))
         });
-        Ok((Rows::Values(records.collect::<Result<_, _>>()?), Some(columns)))
+        Ok((Rows::Values(records.collect::<Result<_, _>>()?, types), Some(columns)))
     }
 }

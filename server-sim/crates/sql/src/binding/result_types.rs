@@ -3,7 +3,7 @@
 use super::bound::Bound;
 use super::coercion::{array_of, common_types, is_untyped, scalar_of};
 use super::scope::Binder;
-use crate::expressions::functions::{ARRAY, Function};
+use crate::expressions::functions::{ARRAY, AT_TIME_ZONE, Function};
 use crate::expressions::{Arithmetic, Expression, Operation};
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Types, Value};
@@ -34,8 +34,8 @@ impl Binder<'_> {
             }
             // A time without a zone is the wall-clock time there, and becomes an instant.
             ("TIMEZONE", _) if scalar(1) == Some(Scalar::Timestamp) => {
-                let arguments = of.into_iter().rev().chain([Bound::text("UTC")]).collect();
-                return Ok(self.scalar(at, "CONVERT_TZ", arguments)?.with_type(Scalar::TimestampTz));
+                let instant = self.plain_call(at, Operation::Function(&AT_TIME_ZONE), of)?;
+                return Ok(instant.with_type(Scalar::TimestampTz));
             }
             _ => {}
         }

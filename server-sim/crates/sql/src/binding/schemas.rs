@@ -8,9 +8,8 @@ use crate::logical::query::{FIRST_CALL, Rows};
 use crate::logical::select::WINDOW;
 use crate::syntax::ast;
 use crate::values::declared::{ColumnType, DeclaredColumn};
-use crate::values::record::{self, Column};
-use crate::values::{Type, Types, struct_codec};
-use bytes::Bytes;
+use crate::values::record::Column;
+use crate::values::{Type, Types};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::{Schema, SchemaColumn, SchemaKind};
 use std::sync::Arc;
@@ -161,10 +160,10 @@ impl Binder<'_> {
                     (known.types, known.is_declared) = (result.types, true);
                 }
             }
-            Rows::Values(records) if self.is_postgres => {
-                columns.iter_mut().for_each(|known| known.types = types_of_field(records, &known.name));
+            Rows::Values(_, types) => {
+                columns.iter_mut().zip(types).for_each(|(known, types)| known.types = *types);
             }
-            Rows::Values(_) | Rows::Unnest(..) => {}
+            Rows::Unnest(..) => {}
         }
         Ok(columns)
     }
@@ -199,18 +198,4 @@ impl Binder<'_> {
         let kind = if self.is_postgres { SchemaKind::DeclaredView } else { SchemaKind::View };
         Schema { kind, columns: names.iter().map(column).collect(), primary_key: Vec::new() }
     }
-}
-
-fn types_of_field(records: &[Bytes], name: &str) -> Types {
-    let fields = records
-        .iter()
-        .flat_map(|record| struct_codec::entries(record::fields_of(record)).map_while(|entry| entry));
-    let values = fields
-        .filter(|(field, _)| *field == name.as_bytes())
-        .filter_map(|(_, value)| struct_codec::read(value));
-    values
-        .filter(|value| !value.is_null())
-        .map(|value| Types::of(value.kind()))
-        .reduce(Types::or)
-        .unwrap_or(Types::ANY)
 }

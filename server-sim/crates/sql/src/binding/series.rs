@@ -2,10 +2,12 @@
 
 use super::bound::Bound;
 use super::call::plain_arguments;
+use super::coercion::scalar_of;
 use super::scope::Binder;
 use crate::expressions::{Expression, Operation};
 use crate::logical::series::BOUNDS;
 use crate::syntax::ast::Located;
+use crate::values::declared::Scalar;
 use crate::values::{Type, Types};
 use hstream_query::engine::SqlError;
 use sqlparser::ast::Expr;
@@ -35,6 +37,7 @@ impl Binder<'_> {
         } else if arguments.get(2).is_some_and(|step| !step.types.may_be(Type::Integer)) {
             match arguments.iter().any(|argument| Types::NUMBER.or(argument.types) == Types::NUMBER) {
                 true => Types::ANY,
+                false if lacks_zone(&arguments[..2]) => Scalar::Timestamp.types(),
                 false => Types::of(Type::Timestamp),
             }
         } else {
@@ -51,4 +54,10 @@ impl Binder<'_> {
         }
         Ok(Bound { expression, types })
     }
+}
+
+/// Whether a series between these bounds has a `TIMESTAMP`. As in PostgreSQL, two dates give a `TIMESTAMPTZ`.
+fn lacks_zone(bounds: &[Bound]) -> bool {
+    let has = |scalar| bounds.iter().any(|bound| scalar_of(bound.types) == Some(scalar));
+    has(Scalar::Timestamp) && !has(Scalar::TimestampTz)
 }

@@ -23,7 +23,9 @@ pub(crate) fn conformer(schema: &Schema) -> Result<Conformer, SqlError> {
         let records = Records::read(&batch, None, |_, why| refusal = Some(why));
         match refusal {
             Some(why) => Err(format!("the record is not a JSON object: {why}")),
-            None => record::write(out, "", |out| conform(&columns, records.fields(0), out)),
+            None => record::write(out, "", |out| {
+                conform(&columns, &records.exact_fields(0, columns.iter(), &[]), out)
+            }),
         }
     }))
 }

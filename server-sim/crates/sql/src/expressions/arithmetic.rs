@@ -92,6 +92,22 @@ impl Arithmetic {
         ))
     }
 
+    /// Applies the operator to declared decimals. As in PostgreSQL, the scale of an operand also counts if it is zero.
+    #[inline]
+    pub(crate) fn apply_to_decimals<'a>(self, left: &Value<'_>, right: &Value<'_>) -> Outcome<'a> {
+        let scale_of =
+            |value: &Value<'_>| if let Value::Decimal(number) = value { number.scale() } else { 0 };
+        let scale = match self {
+            Arithmetic::Divide => 0,
+            Arithmetic::Multiply => scale_of(left) + scale_of(right),
+            _ => scale_of(left).max(scale_of(right)),
+        };
+        Ok(match self.apply(left, right)? {
+            Value::Decimal(result) if result.scale() < scale => Value::Decimal(result.padded(scale)),
+            result => result,
+        })
+    }
+
     /// Returns `None` if an operand is not exact.
     #[inline(never)]
     fn of_decimals<'a>(self, left: &Value<'_>, right: &Value<'_>) -> Option<Outcome<'a>> {

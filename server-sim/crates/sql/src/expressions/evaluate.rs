@@ -1,6 +1,6 @@
 //! Evaluates an expression for one row, and folds its constant parts.
 
-use super::function_entry::{MAX_BYTES, Outcome, TOO_LONG};
+use super::function_entry::{MAX_BYTES, Outcome, SUBQUERY_VALUE, TOO_LONG};
 use super::tree::{Expression, Operation};
 use crate::values::Value;
 use chrono::{DateTime, SubsecRound as _, Utc};
@@ -34,6 +34,9 @@ impl Expression {
                     arithmetic.apply_to_integers(*width, left, right)
                 })
             }
+            (Operation::DecimalArithmetic(arithmetic), [left, right]) => {
+                Expression::binary(left, right, row, |left, right| arithmetic.apply_to_decimals(left, right))
+            }
             (Operation::And, _) => decide(false, arguments.iter().map(|argument| argument.truth(row))),
             (Operation::Or, _) => decide(true, arguments.iter().map(|argument| argument.truth(row))),
             (Operation::OrNull, [argument]) => Ok(argument.evaluate(row).unwrap_or(Value::Null)),
@@ -41,9 +44,14 @@ impl Expression {
                 Expression::case(arguments, row, |when| Ok(when.truth(row)? == Some(true)))
             }
             (Operation::CaseOf, [operand, branches @ ..]) => Expression::case_of(operand, branches, row),
-            (Operation::Coalesce, [others @ .., last]) => {
-                let mut values = others.iter().filter_map(|argument| argument.evaluate(row).ok());
-                values.find(|value| !value.is_null()).map_or_else(|| last.evaluate(row), Ok)
+            (Operation::Coalesce | Operation::StrictCoalesce, [others @ .., last]) => {
+                let catches = matches!(operation, Operation::Coalesce);
+                let mut outcomes = others.iter().map(|argument| argument.evaluate(row));
+                let first = outcomes.find(|outcome| match outcome {
+                    Ok(value) => !value.is_null(),
+                    Err(why) => !catches || why.starts_with(SUBQUERY_VALUE),
+                });
+                first.unwrap_or_else(|| last.evaluate(row))
             }
             _ => Expression::strict(operation, arguments, row),
         }

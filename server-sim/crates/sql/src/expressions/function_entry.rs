@@ -12,6 +12,9 @@ pub(crate) type Outcome<'a> = Result<Value<'a>, String>;
 pub(crate) const MAX_BYTES: usize = 4 << 20;
 pub(crate) const TOO_LONG: &str = "the result is too long";
 
+/// The name of the function that takes the value of a subquery. `COALESCE` never catches its failure.
+pub(crate) const SUBQUERY_VALUE: &str = "(SELECT …)";
+
 /// An implementation whose pattern, format, unit or zone is already compiled.
 pub(crate) type Kernel = Arc<dyn for<'a> Fn(&[Value<'a>]) -> Outcome<'a> + Send + Sync>;
 

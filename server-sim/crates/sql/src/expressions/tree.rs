@@ -36,6 +36,8 @@ pub(crate) enum Operation {
     Arithmetic(Arithmetic),
     /// Arithmetic on declared integers.
     IntegerArithmetic(Arithmetic, Width),
+    /// Arithmetic on declared decimals.
+    DecimalArithmetic(Arithmetic),
     Cast(Target),
     Function(&'static Function),
     /// A function whose constant arguments [`Expression::folded`] has compiled.
@@ -48,6 +50,8 @@ pub(crate) enum Operation {
     CaseOf,
     /// The first argument that neither is NULL nor fails.
     Coalesce,
+    /// The first argument that is not NULL. It fails if an argument before that one does.
+    StrictCoalesce,
     /// The current time, which [`Expression::at`] fills in.
     Now,
     /// The aggregate with this index. Grouped queries read its result as a column.

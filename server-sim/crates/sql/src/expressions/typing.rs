@@ -85,7 +85,7 @@ pub(crate) fn check(
             comparison(&EQUALITY, operand(0), operand(1))
         }
         (Operation::Compare(_), _) => comparison(&ORDER, operand(0), operand(1)),
-        (Operation::Arithmetic(operator), [left, right]) => {
+        (Operation::Arithmetic(operator) | Operation::DecimalArithmetic(operator), [left, right]) => {
             ARITHMETIC[*operator as usize].result(*left, *right).ok_or_else(|| {
                 format!("{} cannot be applied to {} and {}", operator.symbol(), left.names(), right.names())
             })
@@ -95,7 +95,9 @@ pub(crate) fn check(
         (Operation::CaseOf, [_, rest @ ..]) => {
             comparison(&EQUALITY, operand(0), operand(1)).map(|_| branches(rest))
         }
-        (Operation::Coalesce | Operation::OrNull, _) => Ok(union(types.iter().copied())),
+        (Operation::Coalesce | Operation::StrictCoalesce | Operation::OrNull, _) => {
+            Ok(union(types.iter().copied()))
+        }
         (Operation::Now, _) => Ok(Types::of(Type::Timestamp)),
         _ => {
             let Some(function) = operation.function() else { return Ok(Types::ANY) };

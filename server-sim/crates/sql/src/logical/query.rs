@@ -6,6 +6,7 @@ use crate::logical::operator_plans::{JoinKind, OverFunction, TimeOptions};
 use crate::logical::plan_version::PlanVersion;
 use crate::logical::select::{Grouping, Item, Select};
 use crate::logical::table::TablePlan;
+use crate::values::Types;
 use crate::values::record::Column;
 use bytes::Bytes;
 use hstream_query::internal::Release;
@@ -150,8 +151,8 @@ pub(crate) enum Rows {
     Source(usize),
     /// Indexes into [`Blocks::subqueries`]. Several are a `UNION ALL`.
     Blocks(Vec<usize>),
-    /// Encoded records.
-    Values(Vec<Bytes>),
+    /// Encoded records, and the types of the columns if the statement follows PostgreSQL.
+    Values(Vec<Bytes>, Vec<Types>),
     /// An array over the earlier tables, and its text. The columns are the element and its optional position.
     Unnest(Expression, String),
 }

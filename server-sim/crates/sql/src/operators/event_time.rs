@@ -4,19 +4,14 @@ use crate::expressions::window::MAX_TIME_MS;
 use crate::values::Value;
 use crate::values::decimal::Rounding;
 use crate::values::time;
-use chrono::NaiveDate;
 use hstreamdb_proto::parse::time::check;
-use std::ops::RangeInclusive;
-
-/// The day numbers of 1990 to 2059 in spreadsheets.
-const SPREADSHEET_DAYS: RangeInclusive<i64> = 32_874..=58_440;
 
 /// Converts a value to milliseconds since the Unix epoch.
 ///
 /// # Errors
 /// The value is not a valid time, or is a number that is evidently not in milliseconds.
 pub(crate) fn time_of(value: &Value<'_>) -> Result<i64, String> {
-    read(value, milliseconds)
+    read(value, time::checked_millis)
 }
 
 /// Like [`time_of`], but as in release bcdba41e, a number that looks like a date counts as milliseconds.
@@ -43,25 +38,6 @@ fn read(value: &Value<'_>, milliseconds: impl Fn(i64) -> Result<i64, String>) ->
     } else {
         Err(format!("there is no time {time}"))
     }
-}
-
-fn milliseconds(number: i64) -> Result<i64, String> {
-    let looks_like = match number {
-        _ if SPREADSHEET_DAYS.contains(&number) => "the day number of a spreadsheet",
-        19_000_101..=20_991_231 if is_date(number) => "a date written as YYYYMMDD",
-        19_000_101_000_000..=20_991_231_235_959 if is_date(number / 1_000_000) => {
-            "a time written as YYYYMMDDhhmmss"
-        }
-        _ => return check(number).map(|()| number),
-    };
-    Err(format!(
-        "{number} looks like {looks_like}, milliseconds since 1970 are expected: convert it to a TIMESTAMP"
-    ))
-}
-
-fn is_date(number: i64) -> bool {
-    NaiveDate::from_ymd_opt((number / 10_000) as i32, (number / 100 % 100) as u32, (number % 100) as u32)
-        .is_some()
 }
 
 #[cfg(test)]

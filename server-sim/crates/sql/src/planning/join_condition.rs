@@ -137,7 +137,12 @@ fn shifted(expression: &Expression) -> (&Expression, i128) {
         }
         _ => None,
     };
-    let Expression::Call { operation: Operation::Arithmetic(operator), arguments, .. } = expression else {
+    let Expression::Call {
+        operation: Operation::Arithmetic(operator) | Operation::DecimalArithmetic(operator),
+        arguments,
+        ..
+    } = expression
+    else {
         return (expression, 0);
     };
     let [left, right] = &arguments[..] else { return (expression, 0) };

@@ -202,7 +202,7 @@ fn is_updating(rows: &Rows, subqueries: &[bool], context: &Context) -> bool {
     match rows {
         Rows::Source(index) => matches!(context.sources.get(*index), Some(Source::View { .. })),
         Rows::Blocks(members) => members.iter().all(|member| subqueries.get(*member) == Some(&true)),
-        Rows::Values(_) | Rows::Unnest(..) => true,
+        Rows::Values(..) | Rows::Unnest(..) => true,
     }
 }
 

@@ -209,7 +209,7 @@ impl Builder<'_> {
     fn table(&mut self, rows: Rows, limits: &[ColumnLimit]) -> Result<Edge, SqlError> {
         match rows {
             Rows::Source(index) => self.source(index),
-            Rows::Values(records) => self.values(records),
+            Rows::Values(records, _) => self.values(records),
             Rows::Unnest(..) => self.values(Vec::new()),
             Rows::Blocks(blocks) if blocks.len() == 1 => self.subquery(blocks[0], limits),
             // A query of `WITH` may be read twice, and its UNION is then planned twice over the same members.

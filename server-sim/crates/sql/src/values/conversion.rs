@@ -4,6 +4,7 @@
 
 use super::decimal::{Decimal, MAX_SCALE};
 use super::number::finite;
+use super::time::checked_millis;
 use super::types::{ColumnType, Scalar, Type};
 use super::{Value, midnight, plausible_millis, time_text};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
@@ -12,6 +13,9 @@ use std::borrow::Cow;
 
 /// The positions of the hyphens in a UUID.
 const UUID_HYPHENS: [usize; 4] = [8, 13, 18, 23];
+
+/// December 31, 9999, which often stands for "no end". As microseconds, it would be a minute and a half in 1978.
+const LAST_DAY_MILLIS: std::ops::Range<f64> = 253_402_214_400_000.0..253_402_300_800_000.0;
 
 impl ColumnType {
     /// Whether a value is certain to need no conversion. NULL is not.
@@ -54,9 +58,12 @@ impl ColumnType {
         }
         self.converted(&value).ok_or_else(|| {
             let is_time = self.scalar.kind() == Type::Timestamp && self.levels == 0;
-            match value.to_float().filter(|_| is_time).and_then(|millis| plausible_millis(millis).err()) {
+            match value.to_float().filter(|_| is_time).and_then(|millis| of_millis(millis).err()) {
                 Some(_) => {
                     format!("{} does not fit {self}, which reads a number as milliseconds", value.shown())
+                }
+                None if string(&value) == Some("") => {
+                    format!("{} (STRING) does not fit {self}", value.to_json())
                 }
                 None => format!("{} does not fit {self}", value.shown()),
             }
@@ -196,8 +203,15 @@ fn instant(value: &Value<'_>) -> Option<DateTime<Utc>> {
         Value::Timestamp(time) => Some(*time),
         Value::Date(date) => Some(midnight(*date)),
         Value::Text(text) => time_text::timestamp(text),
-        _ => plausible_millis(value.to_float()?).ok(),
+        _ => of_millis(value.to_float()?).ok(),
     }
+}
+
+fn of_millis(millis: f64) -> Result<DateTime<Utc>, String> {
+    if !LAST_DAY_MILLIS.contains(&millis) {
+        checked_millis(millis as i64)?;
+    }
+    plausible_millis(millis)
 }
 
 fn is_canonical_uuid(text: &str) -> bool {
@@ -266,6 +280,7 @@ mod tests {
             ("BOOLEAN", r#""f""#, "FALSE"),
             ("TIMESTAMP", "1705312800500", "2024-01-15T10:00:00.500Z"),
             ("TIMESTAMPTZ", r#""2024-01-15T12:00:00+02:00""#, "2024-01-15T10:00:00Z"),
+            ("TIMESTAMP", "253402300799000", "9999-12-31T23:59:59Z"),
             ("DATE", r#""2024-01-15T00:00:00Z""#, "2024-01-15"),
             ("TIME", r#""10:30""#, "10:30:00"),
             ("INTERVAL", r#""90 minutes""#, "PT1H30M"),
@@ -294,6 +309,8 @@ mod tests {
             ("UUID", r#""üüüüüüüüüüüüüüüü""#),
             ("BOOLEAN", "2"),
             ("TIMESTAMP", "1705312800"),
+            ("TIMESTAMP", "1774692000000000"),
+            ("TIMESTAMPTZ", "20260328103000"),
             ("DATE", r#""2024-01-15T10:00:00Z""#),
             ("TIME", r#""2024-01-15T10:00:00Z""#),
             ("INT[]", "[1.5]"),
@@ -302,6 +319,7 @@ mod tests {
             assert!(convert(name, json).is_err(), "{name} {json}");
         }
         assert_eq!(convert("BIGINT", "2.5").unwrap_err(), "2.5 (FLOAT) does not fit BIGINT");
+        assert_eq!(convert("INT", "\"\"").unwrap_err(), "\"\" (STRING) does not fit INTEGER");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 pub(crate) use super::types::{ColumnType, Scalar};
 
-use super::{Value, struct_codec};
+use super::{Type, Types, Value, struct_codec};
 use hstream_query::internal::SchemaColumn;
 
 /// A column of a declared stream or a table.
@@ -28,8 +28,8 @@ impl DeclaredColumn {
     }
 
     /// The types of the column's values.
-    pub(crate) fn types(&self) -> super::Types {
-        self.data_type.map_or(super::Types::ANY, ColumnType::types)
+    pub(crate) fn types(&self) -> Types {
+        self.data_type.map_or(Types::ANY, ColumnType::types)
     }
 
     /// Converts a value to the column's type.
@@ -44,6 +44,35 @@ impl DeclaredColumn {
             Some(data_type) => data_type.convert(value).map_err(|why| format!("column {}: {why}", self.name)),
             None => Ok(value),
         }
+    }
+
+    /// Checks that `UPDATE` can assign a value of these types. As in PostgreSQL, a string needs a cast.
+    ///
+    /// # Errors
+    /// The column takes none of the types.
+    pub(crate) fn check_assignment(&self, types: Types) -> Result<(), String> {
+        let Some((data_type, to)) = self.data_type.zip(self.types().only()) else { return Ok(()) };
+        let fits = |from: Type| match (to, from) {
+            (Type::Text, _) if data_type.scalar == Scalar::Uuid => matches!(from, Type::Text | Type::Bytes),
+            (Type::Text, _) => !matches!(from, Type::Json | Type::Bytes),
+            (Type::Boolean, Type::Integer) | (Type::Date | Type::Timestamp, Type::Date | Type::Timestamp) => {
+                true
+            }
+            (Type::Integer | Type::Float | Type::Decimal | Type::Date | Type::Timestamp, _) => {
+                Types::NUMBER.may_be(from)
+            }
+            _ => from == to,
+        };
+        if types == Types::NULL || types.iter().any(fits) {
+            return Ok(());
+        }
+        Err(format!("column {} is {data_type}, but this value is {}: cast it", self.name, types.names()))
+    }
+
+    /// Whether the column needs all digits of a number, instead of the nearest float.
+    pub(crate) fn keeps_digits(&self) -> bool {
+        let kind = self.data_type.map(|data_type| data_type.scalar.kind());
+        matches!(kind, Some(Type::Integer | Type::Decimal | Type::Text))
     }
 
     /// Whether a field with this name can have the column's value.

@@ -6,6 +6,7 @@ use crate::values::{Value, quoted};
 use chrono::DateTime;
 use hstream_query::engine::{Output, Rows};
 use hstreamdb_proto::api::RecordId;
+use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -92,6 +93,8 @@ struct Row<'a> {
 enum Members<'a> {
     Stored(&'a [u8]),
     Converted(Range<usize>),
+    /// Converted from a text with a number that may have lost digits.
+    Rounded(Range<usize>),
 }
 
 impl<'a> Records<'a> {
@@ -148,8 +151,30 @@ impl<'a> Records<'a> {
     pub(crate) fn fields(&self, row: usize) -> &[u8] {
         match &self.rows[row].members {
             Members::Stored(members) => members,
-            Members::Converted(range) => &self.converted[range.clone()],
+            Members::Converted(range) | Members::Rounded(range) => &self.converted[range.clone()],
         }
+    }
+
+    /// Like [`Records::fields`], with all digits of the numbers that these columns read from JSON text. The columns can also
+    /// be in `parts`, which name objects.
+    pub(crate) fn exact_fields<'c>(
+        &self,
+        row: usize,
+        columns: impl Iterator<Item = &'c DeclaredColumn> + Clone,
+        parts: &[&str],
+    ) -> Cow<'_, [u8]> {
+        let (Row { batch, index, members, .. }, mut exact) = (&self.rows[row], Vec::new());
+        if let Members::Rounded(_) = members {
+            let json = fields_of(&batch.records[(index - batch.first) as usize]);
+            let is_exact = |name: &[u8]| {
+                columns.clone().any(|column| column.keeps_digits() && column.accepts_name(name))
+            };
+            struct_codec::write_exact_fields(&mut exact, json, &is_exact);
+            if !parts.is_empty() {
+                struct_codec::write_exact_parts(&mut exact, json, parts, &is_exact);
+            }
+        }
+        if exact.is_empty() { self.fields(row).into() } else { [self.fields(row), &exact].concat().into() }
     }
 
     /// Reads the columns of a row that a query names, into `values`.
@@ -193,10 +218,28 @@ impl<'a> Records<'a> {
     /// Gives the values of declared columns their types.
     #[inline(always)]
     fn convert<'v>(&'v self, row: usize, columns: &Columns, values: &mut [Value<'v>]) -> Result<(), Refusal> {
+        if !columns.declared.is_empty() && matches!(self.rows[row].members, Members::Rounded(_)) {
+            self.restore_digits(row, columns, values)?;
+        }
         for (column, index) in &columns.declared {
             let value = &mut values[*index];
             if !column.data_type.is_some_and(|data_type| data_type.holds(value)) {
                 self.convert_value(row, column, value)?;
+            }
+        }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn restore_digits(&self, row: usize, columns: &Columns, values: &mut [Value<'_>]) -> Result<(), Refusal> {
+        let exact = columns.declared.iter().filter(|(column, _)| column.keeps_digits());
+        if exact.clone().next().is_some()
+            && let Cow::Owned(fields) =
+                self.exact_fields(row, exact.clone().map(|(column, _)| &**column), &[])
+        {
+            for (column, index) in exact {
+                let value = column.read(struct_codec::entries(&fields).map_while(|entry| entry));
+                values[*index] = value.map_err(|why| (WRONG_TYPE, why))?.into_owned();
             }
         }
         Ok(())
@@ -334,8 +377,10 @@ fn members_of<'a>(
         return Ok((header, Members::Stored(payload)));
     }
     let start = converted.len();
-    struct_codec::write_wanted(converted, payload, is_wanted).map_err(|error| error.to_string())?;
-    Ok((header, Members::Converted(start..converted.len())))
+    let is_rounded =
+        struct_codec::write_wanted(converted, payload, is_wanted).map_err(|error| error.to_string())?;
+    let range = start..converted.len();
+    Ok((header, if is_rounded { Members::Rounded(range) } else { Members::Converted(range) }))
 }
 
 /// The key and the fields of a record that [`write`] has written.

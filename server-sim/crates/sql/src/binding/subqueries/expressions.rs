@@ -74,9 +74,11 @@ pub(super) fn needs_any(expression: &Expression, columns: &[Expression]) -> bool
     match expression {
         Expression::Call { operation, arguments, .. } => {
             let passes_null = match operation {
-                Operation::Compare(_) | Operation::Arithmetic(_) | Operation::Cast(_) | Operation::Not => {
-                    true
-                }
+                Operation::Compare(_)
+                | Operation::Arithmetic(_)
+                | Operation::DecimalArithmetic(_)
+                | Operation::Cast(_)
+                | Operation::Not => true,
                 other => other.function().is_some_and(|function| !function.takes_null),
             };
             passes_null && arguments.iter().any(|argument| needs_any(argument, columns))

@@ -1,6 +1,6 @@
 //! The functions that the joins of subqueries call. Statements cannot name them.
 
-use crate::expressions::function_entry::Function;
+use crate::expressions::function_entry::{Function, SUBQUERY_VALUE};
 use crate::state::state_codec;
 use crate::values::{Type, Types, Value};
 
@@ -16,7 +16,7 @@ pub(super) static ROW_KEY: Function =
 
 /// The value of a subquery, from its number of rows and the value of one of them.
 pub(super) static ONLY_ROW: Function =
-    Function::new("(SELECT …)", &[Types::ANY, Types::ANY], Types::ANY, |of| match of[0].as_integer() {
+    Function::new(SUBQUERY_VALUE, &[Types::ANY, Types::ANY], Types::ANY, |of| match of[0].as_integer() {
         Some(rows @ 2..) => Err(format!(
             "the subquery has {rows} rows instead of one: use an aggregate, a stricter condition or LIMIT 1"
         )),

@@ -1,7 +1,7 @@
 //! Binds `INSERT`, `UPDATE` and `DELETE` on a table to change records.
 
 use super::change_record::{Change, Deferred, change_record};
-use super::row_expression::{Clause, is_volatile, row_expression};
+use super::row_expression::{Clause, is_volatile, typed_row_expression};
 use crate::binding::purpose::Purpose;
 use crate::binding::scope::Binder;
 use crate::expressions::Expression;
@@ -11,7 +11,7 @@ use crate::logical::table::{TablePlan, write_id};
 use crate::syntax::ast::{self, Located};
 use crate::syntax::columns::ColumnName;
 use crate::syntax::table::{Action, InsertRows, Piece, RowText};
-use crate::values::Value;
+use crate::values::{Types, Value};
 use chrono::{DateTime, SubsecRound as _, Utc};
 use hstream_query::engine::{Command, Output, SqlError, Statement};
 use sqlparser::ast::Expr;
@@ -41,6 +41,7 @@ impl Parameters {
 /// A bound expression over a row, and the form in which a record stores it.
 struct Stored {
     expression: Expression,
+    types: Types,
     text: String,
     parameters: Parameters,
 }
@@ -290,6 +291,7 @@ impl Binder<'_> {
                 deferred.values.push((column, value.map_err(|why| self.bind_error(at, &why))?));
             } else {
                 self.check_repeatable(at, &stored.expression)?;
+                declared.check_assignment(stored.types).map_err(|why| self.bind_error(at, &why))?;
                 deferred.expressions.push((column, keep(stored)));
             }
         }
@@ -336,7 +338,8 @@ impl Binder<'_> {
                     let time = self.parameters.wall_clock(placeholder).map(Value::to_json);
                     let value = self.parameters.take(placeholder).map_err(|why| self.bind_error(at, &why))?;
                     parameters.wall_clock.extend(time.map(|time| (name.clone(), time)));
-                    parameters.values.insert(name, value.to_json());
+                    let is_float = self.parameters.whole_float(placeholder).is_some();
+                    parameters.values.insert(name, value.to_json() + if is_float { ".0" } else { "" });
                 }
                 Piece::Excluded(name) => {
                     let column = self.target_column(&table.name, &table.schema, name)?;
@@ -352,8 +355,8 @@ impl Binder<'_> {
             }
         }
         let (text, json) = (text.trim_end().to_owned(), parameters.to_json().unwrap_or_default());
-        let expression =
-            row_expression(table, clause, &text, &json).map_err(|why| self.bind_error(at, &why))?;
-        Ok(Stored { expression, text, parameters })
+        let (expression, types) =
+            typed_row_expression(table, clause, &text, &json).map_err(|why| self.bind_error(at, &why))?;
+        Ok(Stored { expression, types, text, parameters })
     }
 }

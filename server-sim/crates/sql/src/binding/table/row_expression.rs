@@ -9,7 +9,7 @@ use crate::logical::query::Blocks;
 use crate::logical::select::{Item, Select};
 use crate::logical::table::TablePlan;
 use crate::syntax::with_cursor;
-use crate::values::Value;
+use crate::values::{Types, Value};
 use hstream_query::engine::{Context, Dialect, SqlError};
 
 /// The place of an expression in its statement.
@@ -29,12 +29,22 @@ pub(crate) fn row_expression(
     text: &str,
     parameters: &str,
 ) -> Result<Expression, String> {
+    typed_row_expression(table, clause, text, parameters).map(|(expression, _)| expression)
+}
+
+/// Like [`row_expression`], with the types of an assigned value.
+pub(super) fn typed_row_expression(
+    table: &TablePlan,
+    clause: Clause,
+    text: &str,
+    parameters: &str,
+) -> Result<(Expression, Types), String> {
     // The name of the result column cannot be that of a declared column.
     let blocks = match clause {
-        Clause::Set => over_table(table, &format!("({text}\n) AS \"\t\""), "", parameters),
-        Clause::Where => over_table(table, "1 AS \"\t\"", &format!(" WHERE ({text}\n)"), parameters),
+        Clause::Set => typed_over_table(table, &format!("({text}\n) AS \"\t\""), "", parameters),
+        Clause::Where => typed_over_table(table, "1 AS \"\t\"", &format!(" WHERE ({text}\n)"), parameters),
     };
-    let blocks = blocks.map_err(|error| error.text)?;
+    let (blocks, types) = blocks.map_err(|error| error.text)?;
     let is_simple = blocks.is_simple();
     let Select { columns, mut items, filter, grouping, .. } = blocks.root.select;
     let mut expression = match (clause, items.pop(), filter) {
@@ -58,7 +68,7 @@ pub(crate) fn row_expression(
     });
     match unknown {
         Some(name) => Err(format!("{} has no column {name}", table.name)),
-        None => Ok(expression),
+        None => Ok((expression, types)),
     }
 }
 
@@ -69,13 +79,25 @@ pub(super) fn over_table(
     clauses: &str,
     parameters: &str,
 ) -> Result<Blocks, SqlError> {
+    typed_over_table(table, items, clauses, parameters).map(|(blocks, _)| blocks)
+}
+
+/// Like [`over_table`], with the types of the first item.
+fn typed_over_table(
+    table: &TablePlan,
+    items: &str,
+    clauses: &str,
+    parameters: &str,
+) -> Result<(Blocks, Types), SqlError> {
     let mut context = Context::new(Dialect::STANDARD).with_parameters(parameters);
     context.schemas.insert(table.name.clone(), table.schema.clone());
     let text = format!("SELECT {items} FROM \"{}\"{clauses}", table.name.replace('"', "\"\""));
     with_cursor(&text, context.dialect, |cursor, source| {
         let select = cursor.select()?;
         cursor.end()?;
-        Binder::new(source, &context)?.query(&select, Purpose::Read).map(|(blocks, _)| blocks)
+        let mut binder = Binder::new(source, &context)?;
+        let (blocks, _) = binder.query(&select, Purpose::Read)?;
+        Ok((blocks, binder.result.first().map_or(Types::ANY, |column| column.types)))
     })
 }
 

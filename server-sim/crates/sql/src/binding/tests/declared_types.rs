@@ -126,6 +126,48 @@ fn an_integer_that_overflows_fails_visibly() {
 }
 
 #[test]
+fn coalesce_catches_a_failure_only_without_declarations() {
+    let declared = step("SELECT COALESCE(id * id, 0) AS x FROM d", &context(), &[object(r#"{"id":100000}"#)]);
+    assert_eq!(values(&declared.results[0]), " NULL");
+    assert!(dropped(&declared)[0].2.contains("out of range"));
+    assert_eq!(
+        rows("SELECT COALESCE(id, 1 / big) AS x FROM d", &context(), &[r#"{"id":7,"big":0}"#]),
+        [" 7"]
+    );
+    assert_eq!(rows("SELECT COALESCE(1 / id, 5) AS x FROM s", &context(), &[r#"{"id":0}"#]), [" 5"]);
+}
+
+#[test]
+fn a_whole_float_parameter_does_not_divide_as_an_integer() {
+    let context = context().with_parameters(r#"[{"$numberDouble":"4.0"}, 4.0, 4]"#);
+    let select = "SELECT id / $1 = 0.5 AS x, id / $2 = 0.5 AS y, id / $3 AS z FROM d";
+    assert_eq!(rows(select, &context, &[r#"{"id":2}"#]), [" TRUE TRUE 0"]);
+}
+
+#[test]
+fn a_column_has_all_digits_of_a_number_in_json_text() {
+    for (data_type, json, expected) in [
+        ("DECIMAL(38,18)", r#"{"x":1.123456789012345678}"#, " 1.123456789012345678"),
+        ("NUMERIC", r#"{"\u00fc":1, "X": 12345678901234567.89}"#, " 12345678901234567.89"),
+        ("NUMERIC", r#"{"x":1e30}"#, " 1000000000000000000000000000000"),
+        ("NUMERIC", r#"{"x":1.123456789012345678,"x":2}"#, " 2"),
+        ("TEXT", r#"{"x":12345678901234567890123}"#, " 12345678901234567890123"),
+        ("TEXT[]", r#"{"x":[1, 1.00000000000000000001]}"#, r#" ["1","1.00000000000000000001"]"#),
+        ("JSON", r#"{"x":[0.30000000000000004]}"#, " [0.30000000000000004]"),
+        ("BIGINT", r#"{"x":12345678901234567.89}"#, "wrong type"),
+        ("NUMERIC", r#"{"x":1.1234567890123456789012345678901234567891}"#, "wrong type"),
+    ] {
+        let mut context = context();
+        let columns = vec![SchemaColumn { is_quoted: false, ..SchemaColumn::of_field("x", data_type) }];
+        let schema = Schema { kind: SchemaKind::Stream, columns, primary_key: Vec::new() };
+        context.schemas.insert("d".to_owned(), Arc::new(schema));
+        let step = step("SELECT x FROM d", &context, &[record(JSON, "k", json.as_bytes())]);
+        let found = step.results.first().map_or_else(|| dropped(&step)[0].0.to_owned(), values);
+        assert_eq!(found, expected, "{json}");
+    }
+}
+
+#[test]
 fn arithmetic_on_literals_is_exact_in_dialect_2() {
     let select = "SELECT d BETWEEN 0.06 - 0.01 AND 0.06 + 0.01 AS x, 0.1 * 3 = 0.3 AS y, -(0.3 / 0.1) AS z, 7 / 2 AS h FROM s";
     let mut stored = context();

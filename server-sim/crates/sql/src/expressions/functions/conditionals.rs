@@ -10,7 +10,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
         .variadic()
         .doc(
             "value, …",
-            "The first argument that is not NULL. An argument that fails counts as NULL, unless it is the last.",
+            "The first argument that is not NULL. Without declared columns, an argument that fails counts as NULL, unless it is the last.",
         )
         .example("COALESCE(NULL, 2, 3)", "2"),
     Function::new("GREATEST", &[ANY], ANY, |of| extreme(of, Ordering::Greater))
@@ -24,7 +24,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
         .example("IF(1 > 2, 'yes', 'no')", r#""no""#),
     Function::expanding("IFNULL", &[ANY, ANY], Expansion::Coalesce)
         .alias(&["NVL"])
-        .doc("a, b", "Returns `b` if `a` is NULL or fails, and `a` otherwise.")
+        .doc("a, b", "`COALESCE` of two arguments.")
         .example("IFNULL(NULL, 0)", "0"),
     Function::new("LEAST", &[ANY], ANY, |of| extreme(of, Ordering::Less))
         .variadic()

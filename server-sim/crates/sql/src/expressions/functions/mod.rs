@@ -41,6 +41,7 @@ pub(crate) use operators::{
 pub(crate) use parameters::{DIGITS_AS_DECIMAL, PARAMETER_FOR, decimal_of_digits, has_many_digits};
 pub(crate) use postgres_text::POSTGRES_TEXT;
 pub(crate) use regexps::{REGEX_IMATCH, REGEX_MATCH, SUBSTRING_MATCH};
+pub(crate) use time_conversions::AT_TIME_ZONE;
 
 use crate::expressions::aggregates;
 use crate::expressions::function_entry::{Body, Expansion};

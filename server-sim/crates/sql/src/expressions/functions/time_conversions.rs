@@ -154,6 +154,13 @@ pub(super) static FUNCTIONS: &[Function] = &[
     .example("UNIX_TIMESTAMP('1970-01-02')", "86400"),
 ];
 
+/// `time AT TIME ZONE zone` for a declared `TIMESTAMP`, which is a wall-clock time there. The zone comes first.
+pub(crate) static AT_TIME_ZONE: Function =
+    Function::compiling("AT TIME ZONE", &[TEXT, INSTANT], TIMESTAMP, &[0], |of| {
+        let zone = zone(of, 0)?;
+        kernel(move |of| Ok(Value::Timestamp(zone.to_later_utc(instant(&of[1])?.naive_utc()))))
+    });
+
 /// The optional zone at an index.
 fn zone(of: &[Value<'_>], index: usize) -> Result<Zone, String> {
     of.get(index).map_or(Ok(Zone::UTC), |name| time::zone(text(name)?))

@@ -89,7 +89,14 @@ impl Format {
             Syntax::Strftime => compiled.push(pattern, Style::default()),
             Syntax::Python => compiled.read_percents(pattern, PYTHON),
             Syntax::MySql => compiled.read_percents(pattern, MYSQL),
-            Syntax::Postgres => compiled.read_postgres(pattern),
+            Syntax::Postgres => match compiled.read_postgres(pattern) {
+                Err(Some(field)) => {
+                    return Err(format!(
+                        "the format has the field {field:.10}, which is not supported: use EXTRACT, or put text in double quotes"
+                    ));
+                }
+                read => read.ok(),
+            },
             Syntax::Java => compiled.read_java(pattern),
         };
         result.map(|()| compiled).ok_or_else(|| format.type_error("a time format"))
@@ -122,7 +129,8 @@ impl Format {
         self.push(&(strftime + rest), Style::default())
     }
 
-    fn read_postgres(&mut self, mut rest: &str) -> Option<()> {
+    /// The error has the field if one is not supported.
+    fn read_postgres<'p>(&mut self, mut rest: &'p str) -> Result<(), Option<&'p str>> {
         let starts = |rest: &str, token: &str| {
             rest.get(..token.len()).is_some_and(|start| start.eq_ignore_ascii_case(token))
         };
@@ -132,9 +140,9 @@ impl Format {
             let Some((token, strftime)) = POSTGRES.iter().find(|(token, _)| starts(rest, token)) else {
                 // PostgreSQL has more fields, which must not pass for text.
                 if rest.starts_with(['D', 'W', 'Y', 'J', 'I']) {
-                    return None;
+                    return Err(rest.split(|letter: char| !letter.is_ascii_alphabetic()).next());
                 }
-                rest = self.push_literal(rest, '"')?;
+                rest = self.push_literal(rest, '"').ok_or(None)?;
                 continue;
             };
             let (written, after) = rest.split_at(token.len());
@@ -149,10 +157,11 @@ impl Format {
             self.push(
                 &strftime.replace('%', if is_unpadded && is_padded_number { "%-" } else { "%" }),
                 Style { case, width },
-            )?;
+            )
+            .ok_or(None)?;
             rest = after;
         }
-        Some(())
+        Ok(())
     }
 
     fn read_java(&mut self, mut rest: &str) -> Option<()> {
@@ -279,6 +288,12 @@ fn lookup(tokens: Tokens, token: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_field_that_is_not_supported_is_named() {
+        let error = Format::new(&Value::text("Month DD, YYYY|WW|DDD"), Syntax::Postgres).unwrap_err();
+        assert!(error.starts_with("the format has the field WW, which"), "{error}");
+    }
 
     #[test]
     fn the_fast_path_writes_the_same_text_as_chrono() {

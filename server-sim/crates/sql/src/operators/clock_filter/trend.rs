@@ -63,10 +63,15 @@ impl Trend {
                 let keeps_order = [Type::Date, Type::Timestamp, Type::Integer, Type::Float, Type::Decimal];
                 Trend::of(value).filter(|_| keeps_order.contains(&target.to))
             }
-            (Operation::Arithmetic(operator) | Operation::IntegerArithmetic(operator, _), [left, right]) => {
-                Trend::of_arithmetic(*operator, left, right)
+            (
+                Operation::Arithmetic(operator)
+                | Operation::DecimalArithmetic(operator)
+                | Operation::IntegerArithmetic(operator, _),
+                [left, right],
+            ) => Trend::of_arithmetic(*operator, left, right),
+            (Operation::Coalesce | Operation::StrictCoalesce | Operation::OrNull, _) => {
+                Trend::of_all(arguments)
             }
-            (Operation::Coalesce | Operation::OrNull, _) => Trend::of_all(arguments),
             (Operation::Case, _) => {
                 let mut conditions = arguments.as_chunks().0.iter().map(|[when, _]| when);
                 Trend::of_all(arguments).filter(|_| !conditions.any(Expression::uses_now))
@@ -133,7 +138,7 @@ impl Trend {
             ("AGE", [end, start]) => Some(
                 difference(end, start)?.with(Some(Setbacks { period: QUARTER_HOUR, reach: Some(4 * DAY) })),
             ),
-            ("TIMEZONE", [_, time]) | ("CONVERT_TZ", [time, ..]) => {
+            ("TIMEZONE" | "AT TIME ZONE", [_, time]) | ("CONVERT_TZ", [time, ..]) => {
                 Some(only(time)?.with(Some(Setbacks::OF_ZONES)))
             }
             _ => None,

@@ -6,7 +6,7 @@ use super::change::{Action, Change, Fields};
 use super::clauses::{Clauses, FAILED_CHANGE};
 use super::current_rows::{CurrentRows, Lookup};
 use super::rows::{Row, StoredRows};
-use crate::logical::table::{TablePlan, partition_key, write_id};
+use crate::logical::table::{TablePlan, field, partition_key, write_id};
 use crate::operators::flow::{END, Input, Origin};
 use crate::operators::node::{MAX_OUTPUT_BYTES, Node, Outcome};
 use crate::operators::results::{NO_ROW, Refusal, refused, unreadable_state, write_field};
@@ -223,7 +223,9 @@ impl Node for Table {
         let (mut ids, mut changed, max_bytes) = (Vec::new(), Vec::new(), self.held_bytes() + MAX_STEP_GROWTH);
         for row in 0..records.len() {
             let origin = Origin { position: records.place(row), time_ms: records.time_ms(row) };
-            match self.apply(records.fields(row), origin.time_ms) {
+            let columns = self.plan.columns.iter().map(|column| &column.declared);
+            let fields = records.exact_fields(row, columns, &[field::KEY, field::VALUE]);
+            match self.apply(&fields, origin.time_ms) {
                 Ok(false) => {}
                 Ok(true) => {
                     ids.extend_from_slice(&self.id);

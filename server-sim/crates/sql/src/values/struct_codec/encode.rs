@@ -1,6 +1,6 @@
 //! Encodes values and JSON text as the fields of a Struct.
 
-use super::json_scanner::{Scanner, Token};
+use super::json_scanner::{MAX_SHORT_FRACTION, Scanner, Token, is_long_number};
 use super::wire::{begin_member, bytes, field_len, nested, text};
 use crate::values::Value;
 use crate::values::number::MAX_EXACT;
@@ -49,7 +49,7 @@ fn write_any_member(out: &mut Vec<u8>, name: &str, value: &Value<'_>) -> Result<
 }
 
 fn write_json(out: &mut Vec<u8>, json: &str) -> Result<(), serde_json::Error> {
-    let (start, mut scanner) = (out.len(), Scanner(json.as_bytes()));
+    let (start, mut scanner) = (out.len(), Scanner::new(json.as_bytes()));
     if write_scanned_tree(out, &mut scanner, 0, Form::Stored).is_some() {
         return Ok(());
     }
@@ -143,10 +143,11 @@ fn write_timestamp(out: &mut Vec<u8>, time: &DateTime<Utc>) -> Option<()> {
 /// # Errors
 /// The text is not a JSON object, or is nested too deeply. Nothing is written in that case.
 pub(crate) fn write_object_of_text(out: &mut Vec<u8>, json: &[u8]) -> Result<(), serde_json::Error> {
-    write_members(out, json, Form::Stored, &|_| true)
+    write_members(out, json, Form::Stored, &|_| true).map(drop)
 }
 
 /// Encodes only the wanted fields of a JSON object. The output is for in-process use and must not be stored.
+/// Returns whether a number may have lost digits.
 ///
 /// # Errors
 /// As [`write_object_of_text`].
@@ -154,7 +155,7 @@ pub(crate) fn write_wanted(
     out: &mut Vec<u8>,
     json: &[u8],
     is_wanted: &impl Fn(&[u8]) -> bool,
-) -> Result<(), serde_json::Error> {
+) -> Result<bool, serde_json::Error> {
     write_members(out, json, Form::Read, is_wanted)
 }
 
@@ -164,13 +165,13 @@ fn write_members(
     json: &[u8],
     form: Form,
     is_wanted: &impl Fn(&[u8]) -> bool,
-) -> Result<(), serde_json::Error> {
-    let (start, mut scanner) = (out.len(), Scanner(json));
+) -> Result<bool, serde_json::Error> {
+    let (start, mut scanner) = (out.len(), Scanner::new(json));
     if write_scanned_fields(out, &mut scanner, 0, form, is_wanted).and_then(|()| scanner.end()).is_some() {
-        return Ok(());
+        return Ok(scanner.has_long_number);
     }
     out.truncate(start);
-    write_parsed(out, json, form, is_wanted)
+    write_parsed(out, json, form, is_wanted).map(|()| true)
 }
 
 #[inline(always)]
@@ -200,10 +201,12 @@ fn write_scanned(out: &mut Vec<u8>, scanner: &mut Scanner<'_>, depth: usize, for
         Token::Boolean(value) => write_scalar(out, &Value::Boolean(value)),
         Token::Integer(value) => form.write_integer(out, value),
         Token::Fraction(text) => {
+            scanner.has_long_number |= text.len() > MAX_SHORT_FRACTION;
             form.write(out, &Value::of_number(std::str::from_utf8(text).ok()?.parse().ok()?))
         }
         Token::Text(text) => bytes(out, 3, text),
         Token::Rare(json) => {
+            scanner.has_long_number |= is_long_number(json);
             Tree { out, depth, form }.deserialize(&mut serde_json::Deserializer::from_str(json)).ok()?
         }
         Token::Object | Token::Array => write_scanned_tree(out, scanner, depth, form)?,

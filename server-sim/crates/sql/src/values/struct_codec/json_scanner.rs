@@ -7,6 +7,16 @@ use serde_json::value::RawValue;
 /// Integers with up to this many digits fit into an `i64`.
 const MAX_INTEGER_DIGITS: usize = 18;
 
+/// A double keeps the digits of a number with a point and at most this many characters.
+pub(super) const MAX_SHORT_FRACTION: usize = f64::DIGITS as usize + 1;
+
+/// Whether JSON is a number that may change as an integer or a double.
+pub(super) fn is_long_number(json: &str) -> bool {
+    json.starts_with(|first: char| first == '-' || first.is_ascii_digit())
+        && (json.len() > MAX_SHORT_FRACTION || json.contains(['e', 'E']))
+        && json.parse::<i64>().is_err()
+}
+
 /// A value, or the start of one.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Token<'a> {
@@ -25,10 +35,26 @@ pub(super) enum Token<'a> {
     Array,
 }
 
-/// The unread text. Methods return `None` if they refuse it.
-pub(super) struct Scanner<'a>(pub(super) &'a [u8]);
+/// Methods return `None` if they refuse the text.
+pub(super) struct Scanner<'a> {
+    unread: &'a [u8],
+    /// The reader of the tokens sets it if it has converted a number for which [`is_long_number`] holds.
+    pub(super) has_long_number: bool,
+}
 
 impl<'a> Scanner<'a> {
+    pub(super) fn new(json: &'a [u8]) -> Self {
+        Scanner { unread: json, has_long_number: false }
+    }
+
+    /// Reads a value, and returns its text.
+    pub(super) fn value_text(&mut self) -> Option<&'a [u8]> {
+        self.skip_spaces();
+        let start = self.unread;
+        self.skip_value()?;
+        start.get(..start.len() - self.unread.len())
+    }
+
     /// Reads an object. `each` receives the name of each field, and must read its value.
     #[inline(always)]
     pub(super) fn fields(&mut self, mut each: impl FnMut(&mut Self, &'a [u8]) -> Option<()>) -> Option<()> {
@@ -48,7 +74,7 @@ impl<'a> Scanner<'a> {
     /// Succeeds if only spaces remain.
     pub(super) fn end(&mut self) -> Option<()> {
         self.skip_spaces();
-        self.0.is_empty().then_some(())
+        self.unread.is_empty().then_some(())
     }
 
     #[inline(always)]
@@ -62,13 +88,13 @@ impl<'a> Scanner<'a> {
     #[inline(always)]
     pub(super) fn token(&mut self) -> Option<Token<'a>> {
         self.skip_spaces();
-        let start = self.0;
+        let start = self.unread;
         let (token, rest) = match start {
             [b'"', rest @ ..] => {
-                self.0 = rest;
-                (self.string().map(Token::Text), self.0)
+                self.unread = rest;
+                (self.string().map(Token::Text), self.unread)
             }
-            [b'-' | b'0'..=b'9', ..] => (self.number(), self.0),
+            [b'-' | b'0'..=b'9', ..] => (self.number(), self.unread),
             [b'n', b'u', b'l', b'l', rest @ ..] => (Some(Token::Null), rest),
             [b't', b'r', b'u', b'e', rest @ ..] => (Some(Token::Boolean(true)), rest),
             [b'f', b'a', b'l', b's', b'e', rest @ ..] => (Some(Token::Boolean(false)), rest),
@@ -76,7 +102,7 @@ impl<'a> Scanner<'a> {
             [b'[', ..] => return Some(Token::Array),
             _ => return None,
         };
-        self.0 = if token.is_some() { rest } else { start };
+        self.unread = if token.is_some() { rest } else { start };
         token.or_else(|| self.any_value().map(Token::Rare))
     }
 
@@ -96,67 +122,67 @@ impl<'a> Scanner<'a> {
 
     #[inline(always)]
     fn any_value(&mut self) -> Option<&'a str> {
-        let json = first_value(self.0)?;
-        self.0 = self.0.get(json.len()..)?;
+        let json = first_value(self.unread)?;
+        self.unread = self.unread.get(json.len()..)?;
         Some(json)
     }
 
     #[inline(always)]
     fn skip_spaces(&mut self) {
-        while let [b' ' | b'\n' | b'\r' | b'\t', rest @ ..] = self.0 {
-            self.0 = rest;
+        while let [b' ' | b'\n' | b'\r' | b'\t', rest @ ..] = self.unread {
+            self.unread = rest;
         }
     }
 
     #[inline(always)]
     fn expect(&mut self, byte: u8) -> Option<()> {
-        if self.0.first() != Some(&byte) {
+        if self.unread.first() != Some(&byte) {
             self.skip_spaces();
         }
-        self.0 = self.0.strip_prefix(&[byte])?;
+        self.unread = self.unread.strip_prefix(&[byte])?;
         Some(())
     }
 
     /// Reads a string after its opening quote, unless it has an escape.
     #[inline(always)]
     fn string(&mut self) -> Option<&'a [u8]> {
-        let (length, is_ascii) = plain_length(self.0);
-        let (text, [b'"', rest @ ..]) = self.0.split_at_checked(length)? else { return None };
-        self.0 = rest;
+        let (length, is_ascii) = plain_length(self.unread);
+        let (text, [b'"', rest @ ..]) = self.unread.split_at_checked(length)? else { return None };
+        self.unread = rest;
         (is_ascii || std::str::from_utf8(text).is_ok()).then_some(text)
     }
 
     /// Reads a number that has no exponent.
     #[inline(always)]
     fn number(&mut self) -> Option<Token<'a>> {
-        let start = self.0;
+        let start = self.unread;
         let unsigned = start.strip_prefix(b"-");
-        self.0 = unsigned.unwrap_or(start);
-        let has_zero = self.0.first() == Some(&b'0');
+        self.unread = unsigned.unwrap_or(start);
+        let has_zero = self.unread.first() == Some(&b'0');
         let (magnitude, digits) = self.digits();
         if digits == 0 || digits > MAX_INTEGER_DIGITS || (has_zero && digits > 1) {
             return None;
         }
-        let token = match self.0 {
+        let token = match self.unread {
             [b'.', rest @ ..] => {
-                self.0 = rest;
+                self.unread = rest;
                 Some(self.digits()).filter(|(_, digits)| *digits > 0)?;
-                Token::Fraction(start.get(..start.len() - self.0.len())?)
+                Token::Fraction(start.get(..start.len() - self.unread.len())?)
             }
             _ => Token::Integer(if unsigned.is_some() { -magnitude } else { magnitude }),
         };
-        (!matches!(self.0, [b'e' | b'E', ..])).then_some(token)
+        (!matches!(self.unread, [b'e' | b'E', ..])).then_some(token)
     }
 
     /// Reads digits. Returns their value, which may have overflowed, and their number.
     #[inline(always)]
     fn digits(&mut self) -> (i64, usize) {
-        let (mut value, before) = (0_i64, self.0.len());
-        while let [digit @ b'0'..=b'9', rest @ ..] = self.0 {
+        let (mut value, before) = (0_i64, self.unread.len());
+        while let [digit @ b'0'..=b'9', rest @ ..] = self.unread {
             value = value.wrapping_mul(10).wrapping_add(i64::from(digit - b'0'));
-            self.0 = rest;
+            self.unread = rest;
         }
-        (value, before - self.0.len())
+        (value, before - self.unread.len())
     }
 }
 

@@ -105,7 +105,7 @@ proptest! {
             };
             let is_wanted = |name: &[u8]| name != b"b";
             prop_assert_eq!(
-                outcome(&|out| write_wanted(out, &text, &is_wanted)),
+                outcome(&|out| write_wanted(out, &text, &is_wanted).map(drop)),
                 outcome(&|out| write_parsed(out, &text, Form::Read, &is_wanted))
             );
             prop_assert_eq!(

@@ -2,7 +2,7 @@
 
 use super::{Running, view_query};
 use crate::Sql;
-use crate::testing::shown;
+use crate::testing::{JSON, record, shown};
 use hstream_query::Engine as _;
 use hstream_query::engine::{Command, Context, Dialect, Statement};
 
@@ -61,6 +61,23 @@ fn insert_update_and_delete_change_rows_by_key() {
 }
 
 #[test]
+fn a_whole_float_parameter_stays_a_float_in_a_change() {
+    let mut table = Running::new(STOCK);
+    table.run("INSERT INTO t (id, n) VALUES (1, 2)", "");
+    table.run("UPDATE t SET price = n / $1 WHERE id = $2", r#"[{"$numberDouble":"4.0"}, 1.0]"#);
+    assert_eq!(table.rows(), "1 none 2 0.50");
+}
+
+#[test]
+fn a_table_keeps_the_digits_of_json_text() {
+    let mut table = Running::new("CREATE TABLE t (id INT PRIMARY KEY, x NUMERIC)");
+    let records =
+        [r#"{"id":1,"x":1.123456789012345678}"#, r#"{"key":{"id":2},"value":{"x":12345678901234567.89}}"#];
+    assert_eq!(table.feed(&records.map(|json| record(JSON, "k", json.as_bytes()))), [""; 0]);
+    assert_eq!(table.rows(), "1 1.123456789012345678; 2 12345678901234567.89");
+}
+
+#[test]
 fn a_key_of_several_columns_and_types_has_one_partition_key() {
     let mut table = Running::new("CREATE TABLE t (day DATE, size NUMERIC, n INT, PRIMARY KEY (day, size))");
     let insert = "INSERT INTO t VALUES ('2024-01-15', 1.50, 1), ('2024-01-15', 2, 1), ('2024-01-16', 2, 1)";
@@ -112,6 +129,8 @@ fn statements_that_a_table_cannot_run_are_refused_with_a_reason() {
         ("INSERT INTO t SELECT n FROM s", "lacks the column id"),
         ("INSERT INTO t SELECT id FROM s WITH (CHANGE_COLUMN = 'op')", "would take deletions as rows"),
         ("UPDATE t SET n = 'many' WHERE id = 1", "column n"),
+        ("UPDATE t SET price = name WHERE id = 1", "column price is DECIMAL(6,2), but this value is STRING"),
+        ("UPDATE t SET n = n > 1 WHERE id = 1", "column n is INTEGER, but this value is BOOLEAN"),
         ("UPDATE t SET name = NULL WHERE id = 1", "NOT NULL"),
         ("UPDATE t SET id = 2 WHERE id = 1", "primary key, which cannot change"),
         ("UPDATE t SET n = 1, N = 2 WHERE id = 1", "given twice"),
