@@ -139,6 +139,15 @@ pub fn exact_double(number: &str) -> Option<f64> {
     (double.is_finite() && Decimal::of(number) == Decimal::of(&format!("{double:e}"))).then_some(double)
 }
 
+/// Whether a number has at most `precision` digits when it is written with `scale` places, and no further places.
+pub fn fits_decimal(number: &str, precision: i16, scale: i16) -> bool {
+    let Decimal { digits, exponent, .. } = Decimal::of(number);
+    let zeros = usize::try_from(exponent.saturating_add(scale.into()));
+    let is_short =
+        |zeros: usize| i16::try_from(zeros.saturating_add(digits.len())).is_ok_and(|all| all <= precision);
+    digits.is_empty() || zeros.is_ok_and(is_short)
+}
+
 /// A normalised number: digits without leading or trailing zeros, times a power of ten.
 #[derive(Debug, PartialEq, Eq)]
 struct Decimal {

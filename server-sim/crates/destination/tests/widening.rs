@@ -46,6 +46,31 @@ fn postgres_columns_widen_only_when_needed_and_safe() {
     columns_of_the_user_never_change(&postgres);
     a_key_widens_only_if_its_rows_still_match(&postgres);
     integers_of_an_earlier_release_still_widen(&postgres);
+    a_wider_declaration_loses_no_part_of_a_value(&postgres);
+}
+
+fn a_wider_declaration_loses_no_part_of_a_value(postgres: &Postgres) {
+    let decimal = |digits: &str| json!({"type": "number", "hstream_type": format!("decimal({digits})")});
+    let date = json!({"type": "string", "format": "date"});
+    let times = ["2026-01-04 00:00:00+00", "2026-01-05 10:00:00+00"];
+    for (table, (narrow, first), (wide, second), expected) in [
+        ("places", (decimal("6,2"), json!(1.5)), (decimal("10,4"), json!(0.0049)), ["1.50", "0.0049"]),
+        ("digits", (decimal("3,2"), json!(1.5)), (decimal("9,2"), json!(1234.25)), ["1.50", "1234.25"]),
+        ("days", (date, json!("2026-01-04")), (time(), json!(TEN)), times),
+    ] {
+        let setup = setup(postgres, table);
+        assert_eq!(append(&setup, &narrow, 0, &[first]).code, Some(0));
+        assert_eq!(append(&setup, &wide, 1, &[second]).states(), [state(1)], "{table}");
+        assert_eq!(
+            postgres.query(&format!("SELECT v FROM {table} ORDER BY _hstream_record_id")).concat(),
+            expected
+        );
+    }
+    postgres.query("CREATE TABLE cents (v numeric(6,2)); CREATE TABLE doubles (v double precision)");
+    for (table, value) in [("cents", json!(1.2345)), ("doubles", json!(9007199254740993_u64))] {
+        let outcome = append(&setup(postgres, table), &decimal("30,4"), 0, &[value]);
+        assert!(outcome.failure().0.ends_with("TYPE numeric"), "{}", outcome.text);
+    }
 }
 
 fn a_later_value_makes_an_added_column_text(postgres: &Postgres) {

@@ -11,6 +11,9 @@ use std::collections::HashMap;
 /// The comment of an added column, up to its type.
 const COMMENT: &str = "Added by hstream-destination as ";
 
+/// The type of an instant.
+pub const TIMESTAMP: &str = "timestamp with time zone";
+
 /// The creator of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Creator {
@@ -74,7 +77,15 @@ impl Column {
 
     /// Whether the column may become `numeric`, which holds any number and supports the same operations.
     pub fn may_become_numeric(&self) -> bool {
-        self.sql_type == "bigint" && self.creator != Creator::User
+        match &*self.sql_type {
+            "bigint" => self.creator != Creator::User,
+            other => other.starts_with("numeric(") && self.creator == Creator::Destination,
+        }
+    }
+
+    /// Whether the column may become a [`TIMESTAMP`].
+    pub fn may_become_timestamp(&self) -> bool {
+        self.sql_type == "date" && self.creator == Creator::Destination
     }
 
     /// Whether the column may become `text`. The stored values of a key must then equal the text in later records,
@@ -88,7 +99,7 @@ impl Column {
         is_widenable && self.creator == Creator::Destination
     }
 
-    /// Changes the type to `numeric` or `text`, within the caller's transaction.
+    /// Changes the type to `numeric`, `text` or [`TIMESTAMP`], within the caller's transaction.
     pub fn widen(&mut self, client: &mut Client, table: &str, name: &str, to: &str) -> Result<()> {
         let doing = format!("make the column {name:?} of the table {table} {to}, which a value needs");
         let column = quoted(name);
@@ -96,6 +107,9 @@ impl Column {
         let conversion = match to {
             "text" => format!(
                 "SET LOCAL intervalstyle = iso_8601; ALTER TABLE {table} ALTER COLUMN {column} TYPE text USING to_json({column}) #>> '{{}}'"
+            ),
+            TIMESTAMP => format!(
+                "ALTER TABLE {table} ALTER COLUMN {column} TYPE {to} USING {column}::timestamp AT TIME ZONE 'UTC'"
             ),
             _ => format!("ALTER TABLE {table} ALTER COLUMN {column} TYPE {to}"),
         };
@@ -111,7 +125,7 @@ fn sql_type(kind: ColumnKind) -> String {
         ColumnKind::Boolean => "boolean",
         ColumnKind::Integer => "bigint",
         ColumnKind::Number => "numeric",
-        ColumnKind::Timestamp => "timestamp with time zone",
+        ColumnKind::Timestamp => TIMESTAMP,
         ColumnKind::LocalTimestamp => "timestamp without time zone",
         ColumnKind::Float => "double precision",
         ColumnKind::Date => "date",

@@ -13,7 +13,13 @@ pub enum ColumnType {
     /// Smaller integers. They are never widened, because this destination did not create them.
     Integer,
     Numeric,
+    /// `numeric` with a precision and a scale, to which the server would round.
+    Decimal(i16, i16),
+    /// `double precision` for a field that is declared as a decimal.
+    ExactDouble,
     Boolean,
+    /// `date` for a field that is declared as a timestamp. The server would drop the time of day.
+    Midnight,
     /// Dates and times.
     Time,
     /// `interval` and `double precision`. The server validates the value's text.
@@ -29,6 +35,8 @@ pub enum ColumnType {
 pub enum ConversionError {
     /// The number fits once the column is `numeric`.
     TooLarge,
+    /// The value fits once the column is a timestamp.
+    HasTime,
     /// The column is of another type.
     Type,
 }
@@ -38,16 +46,25 @@ impl ColumnType {
     pub fn of(sql: &str, kind: ColumnKind) -> ColumnType {
         match sql {
             "bytea" if kind == ColumnKind::Bytes => ColumnType::Bytes,
+            "double precision" if matches!(kind, ColumnKind::Decimal(..)) => ColumnType::ExactDouble,
+            "date" if matches!(kind, ColumnKind::Timestamp | ColumnKind::LocalTimestamp) => {
+                ColumnType::Midnight
+            }
             "interval" | "double precision" => ColumnType::Scalar,
             "json" | "jsonb" => ColumnType::Json,
             "bigint" => ColumnType::Bigint,
             "integer" | "smallint" => ColumnType::Integer,
             "boolean" => ColumnType::Boolean,
             "date" => ColumnType::Time,
-            _ if sql.starts_with("numeric") => ColumnType::Numeric,
+            _ if sql.starts_with("numeric") => ColumnType::decimal(sql).unwrap_or(ColumnType::Numeric),
             _ if sql.starts_with("time") => ColumnType::Time,
             _ => ColumnType::Other,
         }
+    }
+
+    fn decimal(sql: &str) -> Option<ColumnType> {
+        let (precision, scale) = sql.strip_prefix("numeric(")?.strip_suffix(')')?.split_once(',')?;
+        Some(ColumnType::Decimal(precision.parse().ok()?, scale.parse().ok()?))
     }
 
     /// Appends a value, given as JSON text, to a row. `replaced` counts characters that the server
@@ -79,6 +96,8 @@ impl ColumnType {
         let first = value.as_bytes().first().copied().unwrap_or_default();
         let text = if first == b'"' { json::text(value, replaced) } else { json::storable(value, replaced) };
         let number = || text.parse::<f64>().is_ok();
+        // NaN and the infinities have none.
+        let has_digits = || text.bytes().any(|byte| byte.is_ascii_digit());
         let integer = || match text.parse::<i64>() {
             Ok(_) => Some(Cow::Borrowed(&*text)),
             Err(_) => json::integer(&text).filter(|integer| integer.parse::<i64>().is_ok()),
@@ -89,17 +108,33 @@ impl ColumnType {
                 None if self == ColumnType::Bigint && number() => return Err(ConversionError::TooLarge),
                 None => return Err(ConversionError::Type),
             },
-            ColumnType::Numeric if !number() => return Err(ConversionError::Type),
+            ColumnType::Numeric | ColumnType::Decimal(..) if !number() => return Err(ConversionError::Type),
+            ColumnType::Decimal(precision, scale)
+                if has_digits() && !json::fits_decimal(&text, precision, scale) =>
+            {
+                return Err(ConversionError::TooLarge);
+            }
+            ColumnType::ExactDouble if number() && has_digits() && json::exact_double(&text).is_none() => {
+                return Err(ConversionError::TooLarge);
+            }
             ColumnType::Boolean if !matches!(&*text, "true" | "false") => return Err(ConversionError::Type),
             // Reject "now", "tomorrow" and plain numbers, which the server would accept as dates.
-            ColumnType::Time if first != b'"' || !text.starts_with(|first: char| first.is_ascii_digit()) => {
+            ColumnType::Time | ColumnType::Midnight
+                if first != b'"' || !text.starts_with(|first: char| first.is_ascii_digit()) =>
+            {
                 return Err(ConversionError::Type);
             }
+            ColumnType::Midnight if has_time_of_day(&text) => return Err(ConversionError::HasTime),
             _ => Cow::Borrowed(&*text),
         };
         escape(row, &text);
         Ok(())
     }
+}
+
+/// Whether a date is followed by a time or an offset that is not zero.
+fn has_time_of_day(text: &str) -> bool {
+    text.split_once(['T', ' ']).is_some_and(|(_, time)| time.bytes().any(|byte| matches!(byte, b'1'..=b'9')))
 }
 
 fn escape(row: &mut Vec<u8>, text: &str) {
@@ -154,6 +189,13 @@ mod tests {
         assert_eq!(push("bigint", r#""17""#), row("17"));
         assert_eq!(push("bigint", r#""seventeen""#), Err(ConversionError::Type));
         assert_eq!(push("numeric(10,2)", "true"), Err(ConversionError::Type));
+        for fitting in ["9999.99", "-0.10000", "0", "0e9", "12345e-2", "1e3"] {
+            assert_eq!(push("numeric(6,2)", fitting), row(fitting));
+        }
+        for other in ["1.2345", "0.0049", "10000", "1e4", "1e-3"] {
+            assert_eq!(push("numeric(6,2)", other), Err(ConversionError::TooLarge), "{other}");
+        }
+        assert_eq!(push("numeric(6,2)", r#""NaN""#), row("NaN"));
         let mut row = Vec::new();
         ColumnType::Other.push(&mut row, None, &mut 0).unwrap();
         assert_eq!(row, b"\\N");
@@ -231,7 +273,7 @@ mod tests {
                         prop_assert!(text.parse() == Ok(integer) || text.parse() == Ok(integer as f64), "{}", text);
                     }
                     Err(ConversionError::TooLarge) => prop_assert!(to == ColumnType::Bigint && text.parse::<f64>().is_ok()),
-                    Err(ConversionError::Type) => prop_assert!(text.parse::<i64>().is_err()),
+                    Err(ConversionError::Type | ConversionError::HasTime) => prop_assert!(text.parse::<i64>().is_err()),
                 }
             }
             // If the column accepts the value, its text is unchanged.

@@ -1,7 +1,7 @@
 //! The PostgreSQL table of one stream: adds columns for new fields, and upserts rows.
 
 use super::{
-    column::Column,
+    column::{Column, TIMESTAMP},
     error::{ErrorContext as _, of_call},
     route::{Identity, Layout, Route},
     rows::{ColumnType, ConversionError},
@@ -249,6 +249,9 @@ impl Table {
             let (wider, may_widen) = match misfit {
                 ConversionError::TooLarge => {
                     ("numeric", self.stored(column).is_some_and(Column::may_become_numeric))
+                }
+                ConversionError::HasTime => {
+                    (TIMESTAMP, self.stored(column).is_some_and(Column::may_become_timestamp))
                 }
                 ConversionError::Type => ("text", self.may_become_text(column)),
             };
