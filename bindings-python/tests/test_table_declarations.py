@@ -51,6 +51,38 @@ class DeclaredTables(TableCase):
         self.assertEqual(self.pa.table(self.reader()).to_pylist(), expected)
         self.assertEqual(self.select().to_pylist(), expected)
 
+    def declare(self, columns):
+        self.client.execute_query(f"ALTER STREAM {self.stream} ADD COLUMNS ({columns})")
+
+    def test_the_values_give_the_scale_of_a_decimal_and_the_months_of_an_interval(self):
+        self.declare("third DECIMAL, huge DECIMAL[], plain DECIMAL, term INTERVAL, pause INTERVAL")
+        third, huge = "0." + "3" * 28, "9" * 30
+        self.store(
+            {"id": 1, "third": 5, "term": "P1D", "pause": "PT1H", "plain": 0.5},
+            {"id": 2, "THIRD": {"$numberDecimal": third}, "huge": [1, huge], "term": {"$interval": "P1M"}},
+        )
+        pa, table = self.pa, self.pa.table(self.reader())
+        decimals = [pa.decimal128(38, 28), pa.list_(pa.decimal128(38, 8)), pa.decimal128(38, 18)]
+        self.assertEqual(table.schema.types[-5:], [*decimals, pa.month_day_nano_interval(), pa.duration("us")])
+        self.assertEqual(table["third"].to_pylist(), [5, Decimal(third)])
+        self.assertEqual(table["huge"].to_pylist(), [None, [1, Decimal(huge)]])
+        self.assertEqual([tuple(term) for term in table["term"].to_pylist()], [(0, 1, 0), (1, 0, 0)])
+
+    def test_a_reader_takes_the_other_spellings_of_bytes_and_times(self):
+        self.declare("raw BYTEA")
+        times = ["2026-01-05 10:00:00 UTC", "2026-01-05 11:00:00 +0100 UTC", "Mon, 05 Jan 2026 10:00:00 GMT"]
+        self.store(*({"id": 1, "at": at, "raw": raw} for at, raw in zip(times, ["AP8=", "\\x00ff", "\\x00FF"])))
+        expected = [{"at": datetime(2026, 1, 5, 10, tzinfo=timezone.utc), "raw": b"\x00\xff"}] * 3
+        self.assertEqual(self.pa.table(self.reader()).select(["at", "raw"]).to_pylist(), expected)
+        self.assertEqual(self.select("at, raw").to_pylist(), expected)
+
+    def test_a_larger_sample_is_not_proposed_for_decimals_that_no_column_holds(self):
+        self.declare("x DECIMAL, y DECIMAL")
+        self.store({"id": 1, "x": 1, "y": 3}, {"id": 2, "x": 999999999999, "y": 1})
+        with self.assertRaisesRegex(Exception, "ROUND the column in SQL") as raised:
+            self.select("x / y AS q")
+        self.assertNotIn("infer_records", str(raised.exception))
+
     def test_a_record_that_does_not_fit_ends_the_read(self):
         for record, says in [({"id": 1, "price": "cheap"}, "price"), ({"id": 2.5}, "id"), ({}, "not nullable")]:
             (stored,) = self.store(record)

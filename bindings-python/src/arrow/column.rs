@@ -317,8 +317,9 @@ impl Column {
     fn push_next(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Mismatch> {
         let value = cursor.value();
         self.push(value, cursor).or_else(|mismatch| {
-            let coerced = self.declared.as_ref().and_then(|column_type| declared::coerce(column_type, value));
-            match coerced.map(|coerced| self.push(declared::value_of(&coerced), cursor)) {
+            let Some(column_type) = self.declared.clone() else { return Err(mismatch) };
+            let coerced = declared::coerce(&column_type, value);
+            match coerced.map(|coerced| self.push(declared::value_of(&column_type, &coerced), cursor)) {
                 Some(Ok(())) => Ok(()),
                 _ => Err(mismatch),
             }
@@ -472,9 +473,15 @@ const OTHER_LENGTH: Refusal = Refusal::Value("has another length");
 #[cold]
 fn refused(field: &FieldRef, value: Value<'_>, refusal: Refusal) -> Mismatch {
     let column = field.extension_type_name().map_or_else(|| field.data_type().to_string(), str::to_owned);
-    Mismatch::new(match refusal {
+    let is_decimal = matches!(value, Value::Decimal(_)) && !field.data_type().is_floating();
+    // A larger sample only adds places, so it leaves even less room for the whole part.
+    let is_too_large = match (field.data_type(), fixed_width::digit_counts(value)) {
+        (DataType::Decimal128(_, scale), Some((_, places))) => is_decimal && places <= i64::from(*scale),
+        _ => false,
+    };
+    let mismatch = Mismatch::new(match refusal {
         Refusal::Type => format!("the column is {column}, but the value is {}", value.noun()),
-        fixed_width::INEXACT if matches!(value, Value::Decimal(_)) && !field.data_type().is_floating() => {
+        fixed_width::INEXACT if is_decimal => {
             format!(
                 "the column is {column}, but the value is a decimal that does not fit exactly; \
              call as_table with a schema that has a float column for it, or ROUND the column in SQL"
@@ -483,7 +490,8 @@ fn refused(field: &FieldRef, value: Value<'_>, refusal: Refusal) -> Mismatch {
         Refusal::Value(reason) => {
             format!("the column is {column}, but the value is {} that {reason}", value.noun())
         }
-    })
+    });
+    if is_too_large { mismatch.without_advice() } else { mismatch }
 }
 
 /// Returns the position of a value in a dictionary, and adds the value if it is new.

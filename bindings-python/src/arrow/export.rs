@@ -150,11 +150,16 @@ impl TableExport {
         };
         if !declared.is_empty() {
             let options = TableOptions { ignore_extra: true, ..options };
-            let advice = "; the stream declares this column; client.select skips such records with a warning";
-            return Ok((
-                layout(&schema, options.of_layout(true))?.of_declaration(declared),
-                advice.to_owned(),
-            ));
+            let mut advice =
+                "; the stream declares this column; client.select converts on the server, which reads more \
+                              spellings, and skips a record that still does not fit with a warning"
+                    .to_owned();
+            if records > 0 {
+                advice += &format!(
+                    "; the first {records} records gave the Arrow types of INTERVAL and of DECIMAL without a scale (infer_records)"
+                );
+            }
+            return Ok((layout(&schema, options.of_layout(true))?.of_declaration(declared), advice));
         }
         let advice = format!(
             "; the schema was inferred from the first {records} records; call as_table with a schema or a larger infer_records"

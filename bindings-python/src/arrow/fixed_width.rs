@@ -169,6 +169,21 @@ fn digits_of(text: &str) -> Result<(i128, impl Iterator<Item = i128>, i64), Refu
     Ok((sign, digits.map(|digit| i128::from(digit - b'0')), exponent - places))
 }
 
+/// Returns the digits that a number needs before and after the point.
+pub fn digit_counts(value: Value<'_>) -> Option<(i64, i64)> {
+    let count = |text: &str| {
+        let (_, digits, exponent) = digits_of(text).ok()?;
+        let digits = i64::try_from(digits.skip_while(|digit| *digit == 0).count()).ok()?;
+        Some(((digits + exponent).max(0), (-exponent).max(0)))
+    };
+    match value {
+        Value::Decimal(text) | Value::Text(text) | Value::Float(_, Some(text)) => count(text),
+        Value::Integer(number) => count(&number.to_string()),
+        Value::Float(number, None) => count(&format!("{number:e}")),
+        _ => None,
+    }
+}
+
 /// Returns the number of a text in units of `10^-scale`.
 fn scaled(text: &str, scale: i8) -> Result<i128, Refusal> {
     let (sign, mut digits, exponent) = digits_of(text)?;

@@ -64,7 +64,7 @@ impl Inference {
         let with_declared_type =
             |field: Field| match self.declared.iter().find(|column| column.name == *field.name()) {
                 Some(column) if !declared::is_open(&column.column_type) || field.data_type().is_null() => {
-                    declared::field(column).with_nullable(true)
+                    declared::field(column)
                 }
                 _ => field,
             };

@@ -7,8 +7,9 @@
 
 use super::{
     chunk::{Chunk, Layout, LayoutOptions},
-    declared,
+    declared::Extents,
     inference::Inference,
+    mismatch::Mismatch,
     source::{ConvertedPrefix, Origin, Source},
     tokens::RecordDecoder,
     waiting::Failure,
@@ -17,7 +18,7 @@ use arrow_array::RecordBatch;
 use arrow_schema::{DataType, Field, Schema};
 use hstreamdb::{
     ReceivedBatch,
-    bindings::{BatchContent, declared::DeclaredColumn},
+    bindings::{BatchContent, Token, declared::DeclaredColumn},
 };
 use pyo3::prelude::*;
 use std::time::{Duration, Instant};
@@ -54,23 +55,28 @@ impl FromPyObject<'_, '_> for SampleSize {
 pub struct Inferred {
     pub schema: Schema,
     pub records: usize,
-    /// The columns of a declared stream. They give the schema, and no records were examined.
+    /// The columns of a declared stream. They give the schema, apart from the [`Extents`] of their values.
     pub declared: Vec<DeclaredColumn>,
 }
 
-/// Infers the schema. The records stay in the source.
-pub fn infer(source: &mut Source, size: SampleSize, options: LayoutOptions) -> Result<Inferred, Failure> {
-    let declared = source.declared_columns()?;
-    if matches!(source.origin, Origin::Reader { .. }) && !declared.is_empty() {
-        let schema = Schema::new(declared.iter().map(declared::field).collect::<Vec<_>>());
-        return Ok(Inferred { schema, records: 0, declared });
+impl SampleSize {
+    /// The maximum records and bytes.
+    fn limits(self) -> (usize, usize) {
+        match self {
+            SampleSize::Adaptive => (DEFAULT_SAMPLE_RECORDS, MAX_SAMPLE_BYTES),
+            SampleSize::Records(records) => (records, MAX_SAMPLE_BYTES),
+            SampleSize::All => (usize::MAX, usize::MAX),
+        }
     }
-    let (max_records, max_bytes) = match size {
-        SampleSize::Adaptive => (DEFAULT_SAMPLE_RECORDS, MAX_SAMPLE_BYTES),
-        SampleSize::Records(records) => (records, MAX_SAMPLE_BYTES),
-        SampleSize::All => (usize::MAX, usize::MAX),
-    };
-    let (mut inference, mut decoder) = (Inference::new(declared), RecordDecoder::default());
+}
+
+/// Passes the records of the sample to `add`, and returns their number.
+fn examine(
+    source: &mut Source,
+    size: SampleSize,
+    mut add: impl FnMut(&[Token<'_>]) -> Result<(), Mismatch>,
+) -> Result<usize, Failure> {
+    let ((max_records, max_bytes), mut decoder) = (size.limits(), RecordDecoder::default());
     let (mut batches, mut records, mut bytes) = (0, 0, 0);
     while records < max_records
         && bytes < max_bytes
@@ -84,13 +90,31 @@ pub fn infer(source: &mut Source, size: SampleSize, options: LayoutOptions) -> R
             let mut advice = "";
             let decoded = decoder.decode(record.kind(), payload, |tokens| {
                 advice = "; call as_table with a schema";
-                inference.add(tokens)
+                add(tokens)
             });
             decoded.map_err(|mismatch| source.origin.mismatch(*id, records, &mismatch, advice))?;
             records += 1;
         }
         (batches, bytes) = (batches + 1, bytes + content.bytes().len());
     }
+    Ok(records)
+}
+
+/// Infers the schema. The records stay in the source.
+pub fn infer(source: &mut Source, size: SampleSize, options: LayoutOptions) -> Result<Inferred, Failure> {
+    let declared = source.declared_columns()?;
+    if matches!(source.origin, Origin::Reader { .. }) && !declared.is_empty() {
+        let (mut extents, mut records) = (Extents::new(&declared), 0);
+        if extents.needs_records() {
+            records = examine(source, size, |tokens| {
+                extents.add(tokens);
+                Ok(())
+            })?;
+        }
+        return Ok(Inferred { schema: extents.schema(), records, declared });
+    }
+    let mut inference = Inference::new(declared);
+    let records = examine(source, size, |tokens| inference.add(tokens))?;
     let columns = source.columns();
     let mut fields = inference.fields(&columns);
     if records == 0 && fields.is_empty() {
@@ -99,7 +123,7 @@ pub fn infer(source: &mut Source, size: SampleSize, options: LayoutOptions) -> R
     }
     let schema = Schema::new(fields);
     if size == SampleSize::Adaptive
-        && records == max_records
+        && records == DEFAULT_SAMPLE_RECORDS
         && let Ok(layout) = Layout::new(&schema, options)
         && let Ok(chunk) = Chunk::new(&layout)
     {

@@ -48,6 +48,7 @@ impl Origin {
             Origin::Reader { .. } => format!("record {id}"),
             Origin::Query(_) => format!("row {row}"),
         };
+        let advice = if mismatch.takes_advice() { advice } else { "" };
         self.error(ErrorKind::Codec, format!("{record}: {mismatch}{advice}"))
     }
 
