@@ -100,3 +100,12 @@ fn rows_of_an_open_pipe_are_stored_and_later_cells_must_fit() {
     assert_eq!(json!(column(&cluster, "amount")), json!([7, 12.5, 1234]));
     assert_eq!(json!(column(&cluster, "late")), json!([null, 1, 3]));
 }
+
+#[test]
+fn a_rounded_fraction_is_noted_once() {
+    let cluster = Cluster::start(&[("s", 1)]);
+    let (code, _, notes) =
+        cluster.with_input(&PIPED, b"k,x\na,1.123456789012345678\nb,12345678901234567.89\n");
+    assert_eq!((code, notes.matches("is rounded to").count()), (Some(0), 1), "{notes}");
+    assert!(notes.contains("in line 2") && notes.contains("--types x=text keeps them"), "{notes}");
+}

@@ -7,6 +7,9 @@ use serde_json::Number;
 /// Thousands separators that go with either decimal mark: apostrophes, and spaces of several widths.
 const GROUP_SEPARATORS: [char; 6] = ['\'', '\u{2019}', ' ', '\u{a0}', '\u{202f}', '\u{2009}'];
 
+/// The exact value of a double has at most this many significant digits.
+const MAX_DOUBLE_DIGITS: usize = 767;
+
 /// The character between the whole part of a number and its fraction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum DecimalMark {
@@ -128,6 +131,21 @@ impl<'a> Numeral<'a> {
         let is_zero = is_whole && whole.is_empty();
         text.parse().ok().filter(|number: &Number| is_zero || number.as_f64() != Some(0.0))
     }
+
+    /// Whether its double loses written digits. The 17 digits with which programs print a double lose nothing.
+    pub fn is_rounded_by(&self, double: f64) -> bool {
+        if self.whole.len() + self.fraction.len() <= f64::DIGITS as usize {
+            return false;
+        }
+        let significant = |text: &str| {
+            let digits: String =
+                text.chars().take_while(|one| *one != 'e').filter(char::is_ascii_digit).collect();
+            digits.trim_matches('0').to_owned()
+        };
+        let written = significant(&[self.whole, self.fraction].concat());
+        let places = written.len().saturating_sub(1).min(MAX_DOUBLE_DIGITS);
+        [format!("{double:e}"), format!("{double:.places$e}")].iter().all(|text| significant(text) != written)
+    }
 }
 
 fn is_digits(text: &str) -> bool {
@@ -171,6 +189,25 @@ mod tests {
             ("1,234E+3", "1234.0", Some(Comma)),
         ] {
             assert_eq!(read(cell, None), Some((value.to_owned(), mark)), "{cell}");
+        }
+    }
+
+    #[test]
+    fn digits_that_a_double_loses_are_noticed() {
+        for (cell, is_rounded) in [
+            ("1.123456789012345678", true),
+            ("12,345,678,901,234,567.89", true),
+            ("0.10000000000000001", false),
+            ("0.30000000000000004", false),
+            ("19.900000000000000000", false),
+            ("0.000000000000000000", false),
+        ] {
+            let numeral = Numeral::parse(cell, Point).unwrap();
+            assert_eq!(
+                numeral.is_rounded_by(numeral.value().unwrap().as_f64().unwrap()),
+                is_rounded,
+                "{cell}"
+            );
         }
     }
 

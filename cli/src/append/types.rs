@@ -80,6 +80,7 @@ pub(super) struct Column {
     fallback: Fallback,
     profile: Profile,
     has_noted_missing: bool,
+    has_noted_rounding: bool,
 }
 
 impl Column {
@@ -94,6 +95,7 @@ impl Column {
             fallback: Fallback::default(),
             profile: Profile::new(&name),
             has_noted_missing: false,
+            has_noted_rounding: false,
             name,
         }
     }
@@ -210,6 +212,15 @@ impl Column {
             Reading::Number(numeral, mark) => {
                 let number = numeral.value().ok_or_else(|| self.conversion_error("a double cannot hold"))?;
                 self.mark = self.mark.or(mark);
+                if !self.has_noted_rounding
+                    && number.as_f64().is_some_and(|double| numeral.is_rounded_by(double))
+                {
+                    self.has_noted_rounding = true;
+                    let (name, cell, option) = (&self.name, Example::new(line, cell), self.option("text"));
+                    notes.push(format!(
+                        "column {name:?}: {cell} has more digits than a double, and is rounded to {number}; {option} keeps them"
+                    ));
+                }
                 Ok(number.into())
             }
             Reading::Ambiguous if self.assume_mark(&Example::new(line, cell), notes) => {
