@@ -66,11 +66,10 @@ fn a_wider_declaration_loses_no_part_of_a_value(postgres: &Postgres) {
             expected
         );
     }
-    postgres.query("CREATE TABLE cents (v numeric(6,2)); CREATE TABLE doubles (v double precision)");
-    for (table, value) in [("cents", json!(1.2345)), ("doubles", json!(9007199254740993_u64))] {
-        let outcome = append(&setup(postgres, table), &decimal("30,4"), 0, &[value]);
-        assert!(outcome.failure().0.ends_with("TYPE numeric"), "{}", outcome.text);
-    }
+    // The user's own column rounds, as in an INSERT.
+    postgres.query("CREATE TABLE cents (v numeric(6,2))");
+    assert_eq!(append(&setup(postgres, "cents"), &decimal("30,4"), 0, &[json!(1.2345)]).code, Some(0));
+    assert_eq!(postgres.query("SELECT v FROM cents").concat(), ["1.23"]);
 }
 
 fn a_later_value_makes_an_added_column_text(postgres: &Postgres) {

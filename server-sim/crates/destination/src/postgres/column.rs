@@ -83,6 +83,11 @@ impl Column {
         }
     }
 
+    /// Whether this destination chose the type.
+    pub fn is_added(&self) -> bool {
+        self.creator == Creator::Destination
+    }
+
     /// Whether the column may become a [`TIMESTAMP`].
     pub fn may_become_timestamp(&self) -> bool {
         self.sql_type == "date" && self.creator == Creator::Destination

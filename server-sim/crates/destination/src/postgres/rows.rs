@@ -62,6 +62,16 @@ impl ColumnType {
         }
     }
 
+    /// Lets the server round, as a user who chose the column's type expects.
+    pub fn rounding(self) -> ColumnType {
+        match self {
+            ColumnType::Decimal(..) => ColumnType::Numeric,
+            ColumnType::ExactDouble => ColumnType::Scalar,
+            ColumnType::Midnight => ColumnType::Time,
+            other => other,
+        }
+    }
+
     fn decimal(sql: &str) -> Option<ColumnType> {
         let (precision, scale) = sql.strip_prefix("numeric(")?.strip_suffix(')')?.split_once(',')?;
         Some(ColumnType::Decimal(precision.parse().ok()?, scale.parse().ok()?))

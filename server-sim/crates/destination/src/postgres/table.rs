@@ -150,7 +150,7 @@ impl Table {
             if SYSTEM_COLUMNS.contains(&&*name) || self.columns.names().contains(&name) {
                 name = with_checksum(field, MAX_NAME);
             }
-            let Column { sql_type, .. } = self.existing.entry(name.clone()).or_insert_with(|| {
+            let column = self.existing.entry(name.clone()).or_insert_with(|| {
                 // Bytewise comparison of ids is several times faster than a locale's collation.
                 let collation = if field == RECORD_ID { " COLLATE \"C\"" } else { "" };
                 let new = Column::new(if field == RECORD_ID { ColumnKind::Text } else { *kind });
@@ -158,7 +158,9 @@ impl Table {
                 comments += &new.comment(&self.sql, &name);
                 new
             });
-            self.types.push((sql_type.clone(), ColumnType::of(sql_type, *kind)));
+            let exact = ColumnType::of(&column.sql_type, *kind);
+            self.types
+                .push((column.sql_type.clone(), if column.is_added() { exact } else { exact.rounding() }));
             self.kinds.push(*kind);
             self.columns.add(field, name);
         }
