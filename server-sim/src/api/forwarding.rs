@@ -124,7 +124,7 @@ async fn send_to<Q, R: Message, F: Future<Output = Outcome<R>>>(
     Ok(response)
 }
 
-fn is_wrong_server(status: &Status) -> bool {
+pub(super) fn is_wrong_server(status: &Status) -> bool {
     status.code() == Code::FailedPrecondition
         && ErrorBody::parse(status.message()).is_some_and(|body| body.code() == Some(ErrorCode::WrongServer))
 }

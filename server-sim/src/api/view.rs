@@ -66,7 +66,8 @@ pub(super) async fn delete(
 
 /// Deletes a view that this node serves. With `runs`, its query may still be running.
 pub(super) async fn delete_here(node: &Access, id: String, runs: bool) -> Result<()> {
-    run_detached(node, async move |node| node.query(&id).await?.delete_view(&id, runs).await).await
+    run_detached(node, async move |node| node.query(&id).await?.delete_view(node.caller(), &id, runs).await)
+        .await
 }
 
 /// Returns the peer that serves a query, or `None` if this node does.

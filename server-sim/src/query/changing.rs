@@ -2,6 +2,7 @@
 
 use super::definition::Definition;
 use super::manager::{Queries, STOP_GRACE};
+use crate::auth::Principal;
 use crate::error::{Class, Result, ServerError};
 use crate::task::{Activity, DesiredState, TaskHandle as _};
 
@@ -119,7 +120,12 @@ impl Queries {
     pub async fn delete(&self, id: &str) -> Result<()> {
         let definition = self.manager.find(id).await?;
         if definition.is_view {
-            return Err(ServerError::new(Class::FoundAssociatedView, id));
+            let name = &definition.result.name;
+            let detail = match definition.is_table {
+                true => format!("{name} is a table; run DROP TABLE {name}"),
+                false => id.to_owned(),
+            };
+            return Err(ServerError::new(Class::FoundAssociatedView, detail));
         }
         self.delete_if(id, false).await
     }
@@ -128,12 +134,17 @@ impl Queries {
     ///
     /// # Errors
     /// As [`Queries::delete`]; `FAILED_PRECONDITION` while a stored query reads the view.
-    pub async fn delete_view(&self, id: &str, runs: bool) -> Result<()> {
-        self.delete_if(id, runs).await
+    pub async fn delete_view(&self, caller: &Principal, id: &str, runs: bool) -> Result<()> {
+        self.delete_for(caller, id, runs).await
     }
 
     /// Deletes a query. With `runs`, it may still be running.
     pub(super) async fn delete_if(&self, id: &str, runs: bool) -> Result<()> {
+        self.delete_for(&Principal::anonymous(), id, runs).await
+    }
+
+    /// An error names only the readers that `caller` may list.
+    async fn delete_for(&self, caller: &Principal, id: &str, runs: bool) -> Result<()> {
         self.manager.find(id).await?;
         let query = self.manager.entry(id);
         {
@@ -147,7 +158,7 @@ impl Queries {
                 return Err(ServerError::new(Class::QueryNotTerminated, id));
             }
             if definition.is_view {
-                self.check_unread(&definition).await?;
+                self.check_unread(caller, &definition).await?;
                 self.check_unsubscribed(&definition).await?;
             }
             // Once this is written, the query is deleted even if this node fails.

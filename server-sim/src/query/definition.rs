@@ -1,7 +1,7 @@
 //! The stored definition of a query: its statement, sources, outputs and desired state.
 
 use super::inputs::{
-    Input, SecondPlan, StreamInput, ViewCopy, context_sources, parse_stored, protected_names,
+    Input, SecondPlan, StreamInput, ViewCopy, context_sources, flatten, parse_stored, protected_names,
 };
 use super::release::StoredRelease;
 use crate::store::{FIRST_LSN, Lsn, ShardId, StoreError};
@@ -294,6 +294,17 @@ impl Definition {
     /// Returns the views that the statement names.
     pub(super) fn copies(&self) -> impl Iterator<Item = &ViewCopy> {
         self.inputs.iter().filter_map(Input::as_view)
+    }
+
+    /// Like [`Definition::copies`], with the views behind them.
+    pub(super) fn all_copies(&self) -> impl Iterator<Item = &ViewCopy> {
+        flatten(&self.inputs).into_iter().filter_map(Input::as_view)
+    }
+
+    /// Whether the query, or a view behind it, has taken columns from a declaration.
+    pub(super) fn uses_declarations(&self) -> bool {
+        let plans = self.all_copies().flat_map(|copy| &copy.second_plan).chain(&self.second_plan);
+        plans.flat_map(|plan| plan.schemas.values()).any(|schema| schema.is_declared())
     }
 
     /// Returns the definition of this view for a query that reads it.

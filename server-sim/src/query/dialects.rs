@@ -9,6 +9,7 @@
 
 use super::definition::Definition;
 use super::manager::Queries;
+use super::rights::check_changed_name;
 use super::schemas::KnownNames;
 use super::statement::{NewQuery, NewStatement, invalid_sql};
 use crate::auth::Principal;
@@ -85,7 +86,7 @@ impl Queries {
     /// Parses a statement that a client has sent to this node.
     ///
     /// # Errors
-    /// [`Class::InvalidQuerySql`]; `UNIMPLEMENTED` if the node has no engine.
+    /// [`Class::InvalidQuerySql`], [`Class::PermissionDenied`]; `UNIMPLEMENTED` if the node has no engine.
     pub async fn parse(
         &self,
         caller: &Principal,
@@ -112,6 +113,10 @@ impl Queries {
             if current != known {
                 parsed = self.parse_with(sql, &current);
             }
+        }
+        if parsed.is_err() {
+            // The parser does not know a table that the caller may not see, so its error would mislead.
+            check_changed_name(caller, sql.text, sql.namespace)?;
         }
         parsed.map(|(command, choice)| (command, choice.context))
     }

@@ -19,7 +19,7 @@
 //! | `sources` | the deletion of source streams |
 //! | `creating`, `replacing`, `changing` | create, replace, pause, resume, terminate and delete |
 //! | `continuation`, `advice` | the state of a replaced query; the warnings of `CREATE` |
-//! | `tables` | create, alter and drop tables |
+//! | `tables`, `table_readers` | create, alter and drop tables; protects the copies with earlier columns |
 //! | `holds` | stops several views at the same records, for one `SELECT` |
 //! | `views`, `stopped_views` | reads of views; the cached state of views that do not run |
 //! | `scan`, `scan_memory` | `SELECT` over stored records; the memory budget for it |
@@ -67,6 +67,7 @@ mod sources;
 mod statement;
 mod stopped_views;
 mod supervision;
+mod table_readers;
 mod tables;
 mod temporary;
 mod transient;

@@ -180,9 +180,9 @@ impl Queries {
         let mut resolved = Resolved::default();
         for name in &query.sources {
             match self.view_as_source(name).filter(|_| context.dialect > Dialect::FIRST) {
-                Some(view) => {
-                    resolved.inputs.push(view.check_see(caller).map(|()| Input::View(view.to_copy()))?)
-                }
+                Some(view) => resolved
+                    .inputs
+                    .push(view.check_see_columns(caller).map(|()| Input::View(view.to_copy()))?),
                 None => {
                     resolved.inputs.push(Input::Stream(StreamInput { name: name.clone(), start: Vec::new() }))
                 }

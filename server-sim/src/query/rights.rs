@@ -3,6 +3,28 @@
 use super::definition::Definition;
 use crate::auth::{Principal, Right, Tokens};
 use crate::error::Result;
+use hstreamdb_proto::parse::sql::code;
+
+/// The first words of the statements that the parser understands only if it knows their table, and the right that each needs.
+const TABLE_STATEMENTS: [(&[&str], Right); 4] = [
+    (&["INSERT", "INTO"], Right::Write),
+    (&["UPDATE"], Right::Write),
+    (&["DELETE", "FROM"], Right::Write),
+    (&["ALTER", "TABLE"], Right::Manage),
+];
+
+/// Checks the right to the name that a statement changes, whether or not the name exists and the statement is valid.
+///
+/// # Errors
+/// [`Class::PermissionDenied`](crate::error::Class::PermissionDenied).
+pub(super) fn check_changed_name(caller: &Principal, sql: &str, namespace: &str) -> Result<()> {
+    let changed = TABLE_STATEMENTS.into_iter().find_map(|(words, right)| {
+        let mut tokens = code(sql);
+        let is_this = words.iter().all(|word| tokens.next().is_some_and(|token| token.is(word)));
+        Some((right, tokens.next().filter(|_| is_this)?.name()?))
+    });
+    changed.map_or(Ok(()), |(right, name)| caller.check(right, &format!("{namespace}{name}")))
+}
 
 /// Each check fails with [`Class::PermissionDenied`](crate::error::Class::PermissionDenied).
 impl Definition {
@@ -28,9 +50,20 @@ impl Definition {
         self.check_sources(caller, Right::Describe)
     }
 
+    /// Checks that a caller may see the columns and the plan. They can have declared columns that the statement does not name.
+    pub fn check_see_columns(&self, caller: &Principal) -> Result<()> {
+        self.check_see(caller)?;
+        if self.uses_declarations() { self.check_sources(caller, Right::Describe) } else { Ok(()) }
+    }
+
     /// Checks that a caller may see values that come from the sources: the rows of a view or a push query, or why a row was dropped.
     pub fn check_read(&self, caller: &Principal) -> Result<()> {
         self.check_sources(caller, Right::Read)
+    }
+
+    /// Checks that a caller may read all fields of the records behind this query, including those that a table leaves out.
+    pub(super) fn check_read_records(&self, caller: &Principal) -> Result<()> {
+        self.sources.iter().try_for_each(|source| caller.check(Right::Read, &source.name))
     }
 
     fn check_sources(&self, caller: &Principal, right: Right) -> Result<()> {
@@ -43,9 +76,11 @@ impl Definition {
         if !self.is_table {
             self.check_read(caller)?;
         } else if self.own_stream().is_none() {
-            self.sources.iter().try_for_each(|changes| caller.check(Right::Read, &changes.name))?;
+            self.check_read_records(caller)?;
         }
         if let Some(stream) = &self.dead_letters {
+            // A dead letter is the whole record, also of a stream behind a table.
+            self.check_read_records(caller)?;
             caller.check(Right::Write, &stream.name)?;
         }
         if self.is_view || self.is_push() {

@@ -58,7 +58,7 @@ impl Queries {
             let view =
                 views.get(word.as_str()).filter(|view| view.is_table || words.is_read || stream.is_none());
             let schema = match (view, stream) {
-                (Some(view), _) => view.check_see(caller).and_then(|()| self.schema_of(view)).ok()?,
+                (Some(view), _) => view.check_see_columns(caller).and_then(|()| self.schema_of(view)).ok()?,
                 (None, stream) => self
                     .declaration_of(&*stream.filter(|one| caller.check(Right::Describe, &one.name).is_ok())?),
             };

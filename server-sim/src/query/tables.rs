@@ -5,7 +5,6 @@
 
 use super::definition::Definition;
 use super::dialects::SqlText;
-use super::inputs::{Input, flatten};
 use super::manager::{Queries, STOP_GRACE};
 use super::resolving::Resolved;
 use super::statement::{NewStatement, made_as, name_taken, refused};
@@ -170,6 +169,8 @@ impl Queries {
         let TableChange { name, statement, previous, dropped } = change;
         let table = self.view(&name).await?;
         table.check_change(caller)?;
+        // After a restart or a move, the supervisor needs the turn to start the table.
+        self.catch_up_with_changes(caller, &table).await?;
         let query = self.manager.entry(&table.id);
         let _turn = query.turn.lock().await;
         let claim = self.manager.claim(&table.id).await?;
@@ -181,9 +182,17 @@ impl Queries {
         let mut after = (*before).clone();
         after.sql = statement;
         self.check_plan(&mut after)?;
+        // A new column publishes a further field of the followed stream.
+        if before.own_stream().is_none() && self.adds_columns(&before, &after)? {
+            before.check_read_records(caller)?;
+        }
         self.context.catalog.catch_up().await?;
         if let Some(column) = dropped.first() {
-            self.check_uncopied(&name, column)?;
+            self.check_uncopied(caller, &name, column)?;
+        }
+        if query.view_reads().is_none() {
+            let text = format!("table {name} has stopped while it was being altered; try again");
+            return Err(ServerError::new(Class::ServerNotAvailable, text));
         }
         self.catch_up_with_changes(caller, &before).await?;
         query.end(STOP_GRACE).await;
@@ -197,27 +206,15 @@ impl Queries {
         let after = change.await?;
         self.manager.start(&query, claim, self.report_of(&after.id).task, after.intent.revision);
         tracing::info!(table = name, "the columns of a table were changed");
-        Ok(Vec::from_iter(self.outdated_readers(&after)))
+        Ok(Vec::from_iter(self.outdated_readers(caller, &after)))
     }
 
-    /// Refuses to drop a column while a stored query has a copy of the table, which would keep the column and its constraints.
-    fn check_uncopied(&self, table: &str, column: &str) -> Result<()> {
-        let catalog = self.context.catalog.read();
-        let has_copy = |query: &&Arc<Definition>| {
-            let inputs = query.inputs();
-            flatten(&inputs)
-                .into_iter()
-                .filter_map(Input::as_view)
-                .any(|copy| copy.is_table && copy.name == table)
+    /// Whether a new definition of a table has a column that the previous one lacks.
+    fn adds_columns(&self, before: &Definition, after: &Definition) -> Result<bool> {
+        let (Some(old), Some(new)) = (self.schema_of(before)?, self.schema_of(after)?) else {
+            return Ok(true);
         };
-        let mut readers =
-            catalog.definitions().filter(|one| !one.is_push() && !one.is_deleted()).filter(has_copy);
-        let Some(reader) = readers.next() else { return Ok(()) };
-        let text = format!(
-            "column {column} cannot be dropped while query {} reads table {table}; drop the readers of the table first",
-            reader.id
-        );
-        Err(ServerError::plain(Code::FailedPrecondition, text))
+        Ok(new.columns.iter().any(|column| old.position(&column.name, true).is_none()))
     }
 
     /// Waits until a table has applied all earlier changes, so that none of them is read with other columns.

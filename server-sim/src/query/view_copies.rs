@@ -10,11 +10,13 @@ use super::inputs::{Input, ViewCopy, flatten};
 use super::manager::Queries;
 use super::resolving::Resolved;
 use super::statement::refused;
+use crate::auth::Principal;
 use crate::error::{Class, Result, ServerError};
 use crate::store::{Lsn, ShardId};
 use crate::task::DesiredState;
 use hstream_query::{Failure, ViewState};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::Code;
@@ -78,10 +80,11 @@ impl Queries {
     }
 
     /// Refuses to drop a view that a stored query reads. A terminated query has released its views.
-    pub(super) async fn check_unread(&self, view: &Definition) -> Result<()> {
+    pub(super) async fn check_unread(&self, caller: &Principal, view: &Definition) -> Result<()> {
         self.context.catalog.catch_up().await?;
         let name = &view.result.name;
-        let Some(readers) = self.readers_of(name, |reader, _| !reader.terminated) else { return Ok(()) };
+        let readers = self.readers_of(name, |reader, _| !reader.terminated);
+        let Some(readers) = query_list(caller, &readers) else { return Ok(()) };
         let (noun, kind) = if view.is_table { ("table", "TABLE") } else { ("view", "VIEW") };
         let text = format!(
             "{noun} {name} is read by {readers}; run TERMINATE QUERY or DROP VIEW for each reader first, or use DROP {kind} {name} CASCADE"
@@ -90,32 +93,44 @@ impl Queries {
     }
 
     /// Returns the warning for a replaced view whose readers keep an earlier definition.
-    pub(super) fn outdated_readers(&self, view: &Definition) -> Option<String> {
+    pub(super) fn outdated_readers(&self, caller: &Principal, view: &Definition) -> Option<String> {
         let (name, current) = (&view.result.name, view.is_view.then(|| view.to_copy())?);
         let engine = self.context.engine.as_deref()?;
-        let readers = self.readers_of(name, |_, copy| !copy.is_same(&current, engine))?;
+        let readers = query_list(caller, &self.readers_of(name, |_, copy| !copy.is_same(&current, engine)))?;
+        let noun = if view.is_table { "table" } else { "view" };
         Some(format!(
-            "the previous definition of view {name} is still used by {readers}; replace each reader, or create it again"
+            "the previous definition of {noun} {name} is still used by {readers}; replace each reader, or create it again"
         ))
     }
 
-    /// Lists the stored queries that name a view and pass `is_listed`, as a phrase.
-    fn readers_of(&self, view: &str, is_listed: impl Fn(&Definition, &ViewCopy) -> bool) -> Option<String> {
+    /// Lists the stored queries that name a view and pass `is_listed`.
+    fn readers_of(
+        &self,
+        view: &str,
+        is_listed: impl Fn(&Definition, &ViewCopy) -> bool,
+    ) -> Vec<Arc<Definition>> {
         let catalog = self.context.catalog.read();
         let readers = catalog.definitions().filter(|one| {
             !one.is_push()
                 && !one.is_deleted()
                 && one.copies().any(|copy| copy.name == view && is_listed(one, copy))
         });
-        let names: Vec<&str> = readers.map(|one| one.id.as_str()).collect();
-        match names.split_at_checked(MAX_LISTED_QUERIES) {
-            Some((listed, rest @ [_, ..])) => {
-                Some(format!("queries {} and {} more", listed.join(", "), rest.len()))
-            }
-            _ if names.len() > 1 => Some(format!("queries {}", names.join(", "))),
-            _ => names.first().map(|name| format!("query {name}")),
-        }
+        readers.cloned().collect()
     }
+}
+
+/// Returns a phrase for some queries, or `None` if there are none. It has only the names that the caller may list.
+pub(super) fn query_list(caller: &Principal, queries: &[Arc<Definition>]) -> Option<String> {
+    let visible = queries.iter().filter(|query| query.check_see(caller).is_ok());
+    let names: Vec<&str> = visible.take(MAX_LISTED_QUERIES).map(|query| query.id.as_str()).collect();
+    Some(match (&names[..], queries.len() - names.len()) {
+        ([], 0) => return None,
+        ([], 1) => "a query that this token cannot list".to_owned(),
+        ([], _) => "queries that this token cannot list".to_owned(),
+        ([name], 0) => format!("query {name}"),
+        (names, 0) => format!("queries {}", names.join(", ")),
+        (names, more) => format!("queries {} and {more} more", names.join(", ")),
+    })
 }
 
 impl QueryContext {

@@ -82,11 +82,14 @@ impl Queries {
             loop {
                 let rows = match self.stopped_state(&definition).await? {
                     Some(state) => self.read_stopped(&definition, state, read).await?,
-                    None => tokio::select! {
-                        biased;
-                        rows = self.read_running(&definition, read) => rows?,
-                        () = self.stall_on_full_disk(&definition) => None,
-                    },
+                    None => {
+                        self.check_table_may_run(&definition)?;
+                        tokio::select! {
+                            biased;
+                            rows = self.read_running(&definition, read) => rows?,
+                            () = self.stall_on_full_disk(&definition) => None,
+                        }
+                    }
                 };
                 if let Some(rows) = rows {
                     return Ok(rows);
@@ -108,6 +111,19 @@ impl Queries {
             timeout(VIEW_READ_TIMEOUT, attempts).await.map_err(|_| self.not_ready(view, &definition))??;
         *self.view_reads.lock().entry(definition.id.clone()).or_default() += 1;
         Ok(rows)
+    }
+
+    /// Refuses a table whose token has lost a right. Its readers need other rights, so they would wait for it in vain.
+    fn check_table_may_run(&self, view: &Definition) -> Result<()> {
+        if !view.is_table {
+            return Ok(());
+        }
+        view.check_maker(&self.context.tokens).map_err(|why| {
+            ServerError::plain(
+                Code::FailedPrecondition,
+                format!("table {} has stopped: {why}", view.result.name),
+            )
+        })
     }
 
     /// Returns the state of a view whose query does not run, or `None` if it runs or is about to.

@@ -50,3 +50,28 @@ async fn each_node_sees_a_change_of_columns_at_once_and_tables_survive_their_nod
     rows(&nodes[1], "CREATE STREAM t;").await.unwrap();
     cluster.shutdown().await;
 }
+
+#[tokio::test]
+async fn the_losers_of_a_concurrent_create_learn_that_the_name_exists() {
+    let cluster = cluster(3).await;
+    let nodes = wires(&cluster).await;
+    for node in &nodes {
+        let create = async || rows(node, "CREATE TABLE IF NOT EXISTS t (id BIGINT PRIMARY KEY);").await.ok();
+        eventually("all nodes have published their release", DEADLINE, create).await;
+    }
+    for (sql, winners) in [
+        ("CREATE TABLE a (id BIGINT PRIMARY KEY);", 1),
+        ("CREATE TABLE IF NOT EXISTS b (id BIGINT PRIMARY KEY);", 3),
+        ("CREATE VIEW c AS SELECT id FROM t;", 1),
+        ("CREATE VIEW IF NOT EXISTS d AS SELECT id FROM t;", 3),
+        ("CREATE STREAM e AS SELECT id FROM t;", 1),
+    ] {
+        let outcomes = futures::future::join_all(nodes.iter().map(|node| rows(node, sql))).await;
+        let errors: Vec<String> = outcomes.into_iter().filter_map(Result::err).collect();
+        assert_eq!(errors.len(), nodes.len() - winners, "{errors:?}");
+        assert!(errors.iter().all(|error| error.to_lowercase().contains("exist")), "{errors:?}");
+    }
+    rows(&nodes[1], "INSERT INTO a VALUES (1);").await.unwrap();
+    assert_eq!(rows(&nodes[2], "SELECT id FROM a").await, Ok(json!([{"id": 1}])));
+    cluster.shutdown().await;
+}

@@ -21,6 +21,7 @@ mod scans;
 mod schemas;
 mod statement_rights;
 mod table_lifecycle;
+mod table_rights;
 mod tables;
 mod views_as_sources;
 mod with_tokens;

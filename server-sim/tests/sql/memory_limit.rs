@@ -398,3 +398,13 @@ async fn two_million_groups_never_end_the_server() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_small_limit_does_not_shorten_the_series_that_a_select_can_aggregate() {
+    let folder = TempDir::new().unwrap();
+    let server = Server::start(&folder, Cap::Flag(256), &[]).await;
+    // Wide rows take as many steps as a long series, in less time.
+    let sql = "SELECT COUNT(t) = 8000 AS is_whole FROM (VALUES (REPEAT('x', 16000))) w(t), GENERATE_SERIES(1, LENGTH(t) / 2)";
+    let rows = server.select(sql).await;
+    assert_eq!(rows.unwrap(), json!([{"is_whole": true}]));
+}

@@ -19,7 +19,7 @@ const TABLE: [&str; 2] = [
     "INSERT INTO t (id, n) VALUES (1, 10), (2, 20), (1, 11);",
 ];
 
-async fn expect_refusal(client: &Client, sql: &str, text: &str) {
+pub(crate) async fn expect_refusal(client: &Client, sql: &str, text: &str) {
     let refused = refusal(client, sql).await;
     assert!(refused.contains(text), "{sql}: {refused}");
 }
@@ -88,7 +88,7 @@ async fn an_altered_table_keeps_its_rows_across_a_kill() {
         .await;
     run(&client, &["INSERT INTO t (id, n, note) VALUES (3, 30, 'x');"]).await;
     assert_eq!(read(&client, "v").await.unwrap(), json!([{"c": 3}]));
-    expect_refusal(&client, "ALTER TABLE t DROP COLUMN n;", "while query v reads table t").await;
+    expect_refusal(&client, "ALTER TABLE t DROP COLUMN n;", "while table t is read by query v").await;
     run(&client, &["DROP VIEW v;", "PAUSE QUERY t;"]).await;
     expect_refusal(&client, "ALTER TABLE t DROP COLUMN n;", "RESUME QUERY t").await;
     run(&client, &["RESUME QUERY t;", "ALTER TABLE t DROP COLUMN n;", "ALTER TABLE t ADD COLUMN n TEXT;"])
@@ -98,6 +98,48 @@ async fn an_altered_table_keeps_its_rows_across_a_kill() {
     let counts =
         select(&client, "SELECT COUNT(*) AS ids, COUNT(note) AS notes, COUNT(n) AS old FROM t").await;
     assert_eq!(counts, json!([{"ids": 3, "notes": 1, "old": 0}]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_that_needs_a_new_column_is_refused_until_the_readers_are_replaced() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    let views = [
+        "CREATE OR REPLACE VIEW v AS SELECT id, n FROM t;",
+        "CREATE OR REPLACE VIEW w AS SELECT MAX(n) AS top FROM v;",
+    ];
+    run(&client, &TABLE).await;
+    run(&client, &views).await;
+    run(&client, &["CREATE VIEW ended AS SELECT id FROM t;", "TERMINATE QUERY ended;"]).await;
+    run(&client, &["ALTER TABLE t ADD COLUMN m BIGINT DEFAULT 5;"]).await;
+    let changes = [
+        "UPDATE t SET n = t.n + m WHERE id IN (1, 2);",
+        "INSERT INTO t (id) VALUES (2) ON CONFLICT (id) DO UPDATE SET n = t.n + t.m;",
+        "INSERT INTO t (id) VALUES (2) ON CONFLICT (id) DO UPDATE SET n = 0 WHERE t.m = 0;",
+        "UPDATE t SET n = 0 WHERE id = 2 AND m = 0;",
+        "UPDATE t SET n = 0, m = 1 / (n - n) WHERE id = 2;",
+        "DELETE FROM t WHERE id = 1 AND m = 6;",
+    ];
+    for sql in changes {
+        expect_refusal(&client, sql, "added (m) after table t was copied by queries v, w, so nothing").await;
+    }
+    let harmless = [
+        "UPDATE t SET m = 3 + 3, n = n * 1 WHERE id = 1 AND n > 0;",
+        "INSERT INTO t VALUES (3, 0, 7), (4, 0, 0);",
+        "INSERT INTO t VALUES (3, 0, 9) ON CONFLICT (id) DO UPDATE SET n = EXCLUDED.m;",
+        "DELETE FROM t WHERE id = 4;",
+    ];
+    run(&client, &harmless).await;
+    let rows = json!([{"id": 1, "n": 11}, {"id": 2, "n": 20}, {"id": 3, "n": 9}]);
+    assert_eq!(read(&client, "v").await.unwrap(), rows);
+    run(&client, &views[..1]).await;
+    expect_refusal(&client, changes[0], "copied by query w,").await;
+    run(&client, &views[1..]).await;
+    run(&client, &changes).await;
+    let rows = json!([{"id": 2, "n": 30}, {"id": 3, "n": 9}]);
+    assert_eq!(select(&client, "SELECT id, n FROM t ORDER BY id").await, rows);
+    assert_eq!(read(&client, "v").await.unwrap(), rows);
+    assert_eq!(read(&client, "w").await.unwrap(), json!([{"top": 30}]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

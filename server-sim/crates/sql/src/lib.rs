@@ -37,7 +37,9 @@ use expressions::functions;
 use hstream_query::engine::{
     Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError,
 };
-use hstream_query::internal::{Conformer, Release, Replacement, Schema, TableInfo, ViewFetch, Words};
+use hstream_query::internal::{
+    Conformer, Release, Replacement, Schema, SchemaKind, TableInfo, ViewFetch, Words,
+};
 use logical::query::VIEW_NEEDS_GROUPS;
 use logical::select::Select;
 use operators::group_by::{self, GroupBy};
@@ -189,7 +191,10 @@ impl Engine for Sql {
     }
 
     fn check_record(&self, schema: &Schema, record: &bytes::Bytes) -> Result<(), String> {
-        binding::check_record(schema, record)
+        match schema.kind {
+            SchemaKind::Table => operators::materialize::check_change(schema, record),
+            _ => binding::check_record(schema, record),
+        }
     }
 
     fn conformer(&self, schema: &Schema) -> Result<Conformer, SqlError> {

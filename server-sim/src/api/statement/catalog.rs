@@ -122,6 +122,9 @@ pub(super) fn describe_select(node: &Access, query: &Query, context: &Context) -
 
 fn describe_query(node: &Access, definition: &Definition, kind: &str, name: &str) -> Result<Value> {
     let queries = queries(node)?;
+    if definition.check_see_columns(node.caller()).is_err() {
+        return Ok(json!({"kind": kind, "name": name, "columns": []}));
+    }
     let columns = queries.columns_of(definition)?.into_iter();
     let columns: Value =
         columns.map(|(name, expression)| json!({"name": name, "expression": expression})).collect();

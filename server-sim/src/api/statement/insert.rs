@@ -44,6 +44,7 @@ pub(super) async fn insert(
         let checked = rows.iter().try_for_each(|row| engine.check_record(&schema, &row.record));
         checked.map_err(|why| ServerError::new(Class::InvalidQuerySql, why))?;
     }
+    queries(node)?.check_copies_can_apply(node.caller(), name, rows)?;
     let max_bytes = node.config.max_record_size as usize;
     let mut by_shard: BTreeMap<ShardId, Vec<RowBatch>> = BTreeMap::new();
     for (position, Output { key, record }) in rows.iter().enumerate() {

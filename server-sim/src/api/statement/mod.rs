@@ -14,7 +14,8 @@ mod show_create;
 
 use super::audit::Entry;
 use super::encoded_rows::{EncodedRows, decoded};
-use super::forwarded_identity::default_dialect;
+use super::forwarded_identity::{default_dialect, is_forwarded};
+use super::forwarding::is_wrong_server;
 use super::peer::{Peer, forward_as_client};
 use super::query::{create_named, queries};
 use super::select::{ReadOrigin, Selection, Streams, whole_result};
@@ -36,11 +37,15 @@ use hstreamdb_proto::extension::ExecuteWithParametersRequest;
 use hstreamdb_proto::management::AlterStreamRequest;
 use prost::Message as _;
 use serde_json::{Value, json};
-use tokio::time::timeout_at;
+use std::time::Duration;
+use tokio::time::{sleep, timeout_at};
 use tonic::{Request, Response, Status};
 
 /// Name of the single field of each row that a `SELECT` returns, as on upstream servers.
 const VIEW_ROW: &str = "SELECTVIEW";
+/// Maximum attempts to create a query whose name has an owner that this node does not know yet, and the delay between them.
+const MAX_CREATE_ATTEMPTS: u32 = 20;
+const CREATE_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) async fn execute(
     node: &Access,
@@ -115,12 +120,7 @@ async fn execute_parsed(
         }
         command => {
             match elsewhere(node, &command, SqlText::parsed_as(&sql, &context)).await.map_err(status)? {
-                Some(to) => {
-                    let forwarded = forward_as_client(&to, request, |mut client, request| async move {
-                        client.execute_query(request).await
-                    });
-                    return Ok(forwarded.await?.map(|response| EncodedRows::of(&response.result_set)));
-                }
+                Some(to) => return forward(&to, request).await,
                 None => match command {
                     Command::Statement(Statement::CreateConnector {
                         name,
@@ -133,12 +133,69 @@ async fn execute_parsed(
                         let request = wire::CreateConnectorRequest { name, r#type, target, config };
                         return create_connector(node, request, if_not_exists).await;
                     }
-                    command => run(node, command, sql, &context).await?,
+                    command => match created_query(&command).filter(|_| !is_forwarded(request.metadata())) {
+                        Some(id) => match create_unless_claimed(node, &command, id, &sql, &context).await? {
+                            Creation::Done(rows) => rows,
+                            Creation::ClaimedBy(to) => return forward(&to, request).await,
+                        },
+                        None => run(node, command, sql, &context).await?,
+                    },
                 },
             }
         }
     };
     Ok(Response::new(EncodedRows::of(&rows.into_iter().filter_map(structure).collect::<Vec<_>>())))
+}
+
+async fn forward(to: &Peer, request: Request<wire::CommandQuery>) -> Result<Response<EncodedRows>, Status> {
+    let forwarded =
+        forward_as_client(
+            to,
+            request,
+            |mut client, request| async move { client.execute_query(request).await },
+        );
+    Ok(forwarded.await?.map(|response| EncodedRows::of(&response.result_set)))
+}
+
+/// Returns the name that a statement gives to its new query, unless that name is taken.
+fn created_query(command: &Command) -> Option<&str> {
+    let (Command::Statement(statement) | Command::IfNotExists(statement)) = command else { return None };
+    match statement {
+        Statement::CreateStreamAs { name, .. }
+        | Statement::CreateView { name, .. }
+        | Statement::InsertSelect { stream: name, .. } => Some(name),
+        _ => None,
+    }
+}
+
+enum Creation {
+    Done(Vec<Value>),
+    ClaimedBy(Peer),
+}
+
+/// Creates a query on this node, unless another node has claimed its name in a concurrent or an interrupted statement.
+async fn create_unless_claimed(
+    node: &Access,
+    command: &Command,
+    id: &str,
+    sql: &str,
+    context: &Context,
+) -> Result<Creation, Status> {
+    let mut attempts = 1;
+    loop {
+        match run(node, command.clone(), sql.to_owned(), context).await {
+            Err(refusal) if is_wrong_server(&refusal) && attempts < MAX_CREATE_ATTEMPTS => attempts += 1,
+            rows => return rows.map(Creation::Done),
+        }
+        // This node may not have seen the claim yet, or the other statement may have failed and released it.
+        if node.ownership.is_elsewhere(Owned::Query, id)
+            && let Some(to) =
+                other_owner(node, Owned::Query, id, SqlText::parsed_as(sql, context)).await.map_err(status)?
+        {
+            return Ok(Creation::ClaimedBy(to));
+        }
+        sleep(CREATE_RETRY_DELAY).await;
+    }
 }
 
 /// Creates a connector. The response keeps the metadata of the node that has the program, for the audit log.
@@ -212,7 +269,12 @@ async fn elsewhere(node: &Access, command: &Command, text: SqlText<'_>) -> Resul
         },
         _ => return Ok(None),
     };
-    let owner = placement::owner(node, kind, &id).await?;
+    other_owner(node, kind, &id, text).await
+}
+
+/// Returns the peer that owns a resource and can run the statement, or `None` if this node owns it.
+async fn other_owner(node: &Access, kind: Owned, id: &str, text: SqlText<'_>) -> Result<Option<Peer>> {
+    let owner = placement::owner(node, kind, id).await?;
     if owner != node.me() {
         queries(node)?.check_forwarding(node.caller(), owner, text)?;
     }
@@ -299,13 +361,14 @@ async fn create_if_missing(
     let created = match run_statement(node, statement.clone(), text.clone(), context).await {
         // A concurrent statement has taken the query's name. A second attempt finds its result, if that has the same name.
         Err(error) if error.class() == Some(Class::QueryExists) => {
-            run_statement(node, statement, text, context).await
+            run_statement(node, statement.clone(), text, context).await
         }
         created => created,
     };
     match created {
         Err(error) if matches!(error.class(), Some(Class::StreamExists | Class::ViewExists)) => {
-            Ok(Vec::new())
+            let warning = queries(node)?.other_table(node.caller(), &statement, context);
+            Ok(Vec::from_iter(warning.map(|text| json!({"warning": text}))))
         }
         created => created,
     }
@@ -365,7 +428,10 @@ async fn run_statement(
         Statement::Resume(Kind::Connector, name) => {
             done(connector::resume(node, wire::ResumeConnectorRequest { name }).await)
         }
-        Statement::Pause(_, id) => done(query::pause(node, wire::PauseQueryRequest { id }).await),
+        Statement::Pause(_, id) => {
+            query::pause(node, wire::PauseQueryRequest { id: id.clone() }).await?;
+            Ok(Vec::from_iter(queries(node)?.pause_warning(&id).map(|text| json!({"warning": text}))))
+        }
         Statement::Resume(_, id) => done(query::resume(node, wire::ResumeQueryRequest { id }).await),
         Statement::Explain(query) => {
             let (plan, warnings) = queries(node)?.explain(node.caller(), &text, &query, context).await?;

@@ -5,9 +5,16 @@ use crate::execution::view_read::memory_error;
 use crate::operators::results::refused;
 use bytes::Bytes;
 use hstream_query::engine::{FiniteQuery, RowSet, SqlError};
+use hstream_query::internal::scaled;
 
 /// Bounds the work, which the caller cannot cancel. A join of a few short lists can have billions of rows.
 const MAX_STEPS: usize = 32;
+
+/// Returns the number of steps for that work. A memory limit makes each step smaller.
+fn max_steps() -> usize {
+    const FULL_BYTES: usize = 1 << 20;
+    (MAX_STEPS * FULL_BYTES).div_ceil(scaled(FULL_BYTES).max(1))
+}
 
 #[derive(Debug)]
 struct ConstantRows {
@@ -24,7 +31,7 @@ pub(crate) fn evaluate(
     max_bytes: usize,
 ) -> Result<Box<dyn RowSet>, SqlError> {
     let mut result = ConstantRows { columns: Vec::new(), rows: RowQueue::default() };
-    for _ in 0..MAX_STEPS {
+    for _ in 0..max_steps() {
         result.rows.extend(query.next_page(usize::MAX)?.unwrap_or_default());
         if let Some((_, _, why)) = query.failures().first() {
             return Err(refused(why));
@@ -37,7 +44,9 @@ pub(crate) fn evaluate(
             return Ok(Box::new(result));
         }
     }
-    Err(refused("this SELECT reads no stream and computes too many rows: join fewer or shorter lists"))
+    Err(refused(
+        "this SELECT computes too many rows for one that reads no stream, table or view: use shorter series or lists, or join fewer of them",
+    ))
 }
 
 impl RowSet for ConstantRows {

@@ -1,12 +1,15 @@
 //! Binds and applies the clauses of an `UPDATE` or a `DELETE`, as a change record has them.
 
-use super::change::{Fields, fields_of, find, object};
+use super::change::{Action, Change, Fields, fields_of, find, object};
 use crate::binding::table::{Clause, is_volatile, row_expression};
 use crate::expressions::Expression;
-use crate::logical::table::{TablePlan, field};
+use crate::logical::table::{TableColumn, TablePlan, field};
 use crate::operators::results::{Refusal, WHERE_FAILED};
-use crate::values::record::WRONG_TYPE;
+use crate::values::declared::DeclaredColumn;
+use crate::values::record::{self, WRONG_TYPE};
 use crate::values::{Value, struct_codec};
+use hstream_query::internal::Schema;
+use std::sync::Arc;
 
 /// The reason for a change that the table cannot apply.
 pub(super) const FAILED_CHANGE: &str = "change failed";
@@ -103,6 +106,37 @@ impl Clauses {
             .map_err(|why| (FAILED_CHANGE, format!("column {}: {why}", declared.name)))?;
         declared.fit(value).map_err(|why| (WRONG_TYPE, why))
     }
+}
+
+/// Checks that a table with these columns can evaluate all expressions in the record of a statement.
+///
+/// # Errors
+/// They read or compute another column.
+pub(crate) fn check_change(schema: &Schema, record: &[u8]) -> Result<(), String> {
+    let column = |column| {
+        DeclaredColumn::new(column).map(|declared| TableColumn { declared, default: None, is_kept: true })
+    };
+    let table = TablePlan {
+        // Stored clauses have no qualifiers, so any name serves.
+        name: "table".to_owned(),
+        schema: Arc::new(schema.clone()),
+        columns: schema.columns.iter().map(column).collect::<Result<_, _>>()?,
+        key: schema.primary_key.iter().filter_map(|name| schema.position(name, true)).collect(),
+        follows: None,
+        change_column: None,
+    };
+    // Every copy drops a malformed record alike.
+    let Ok(Action::Update { clauses, .. } | Action::Delete { clauses }) =
+        Change::parse(&table, record::fields_of(record)).map(|change| change.action)
+    else {
+        return Ok(());
+    };
+    // If such an assignment failed, only the tables that have its column would drop the change.
+    for (name, _) in members(&fields_of(clauses)?, field::SET)? {
+        let name = String::from_utf8_lossy(name);
+        schema.position(&name, false).ok_or_else(|| format!("the table has no column {name}"))?;
+    }
+    Clauses::bind(&table, clauses).map(drop)
 }
 
 fn members<'r>(fields: &Fields<'r>, name: &str) -> Result<Fields<'r>, String> {

@@ -11,6 +11,7 @@ mod rows;
 mod table;
 mod view;
 
+pub(crate) use clauses::check_change;
 pub(crate) use narrowing::narrowed;
 pub(crate) use row_table::RowTable;
 
