@@ -178,7 +178,8 @@ async fn query_protects_its_source_and_aborts_if_a_stream_is_deleted() {
     let drop_it =
         |name: &str, force| DeleteStreamRequest { stream_name: name.into(), force, ignore_non_exist: false };
     let refused = refusal(client.delete_stream(drop_it("rows", false)).await).1.unwrap();
-    assert_eq!((refused.0, refused.2), (202, json!("query q reads it; run TERMINATE QUERY q first")));
+    let advice = "query q reads it; run TERMINATE QUERY q first, or use DROP STREAM … CASCADE";
+    assert_eq!((refused.0, refused.2), (202, json!(advice)));
 
     client.delete_stream(drop_it("numbered", false)).await.unwrap();
     append(client, shard, "a1").await;

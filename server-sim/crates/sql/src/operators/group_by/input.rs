@@ -137,12 +137,13 @@ impl Input {
                 let mut task = turns.start();
                 let Some(batches) = chunks.get(task.number) else { return };
                 let records = reader.records(batches, &mut errors);
-                let added = reader.scan.read_in_chunks(&records, chunk_rows, &mut errors, |evaluated, errors| {
-                    let chunk = Chunk { records: &records, evaluated };
-                    reader.read_keys(chunk, &mut rows, None, errors);
-                    let (table, windows, ..) = task.state();
-                    reader.aggregate(chunk, &rows, (table, windows), errors, &|_| Ok(()))
-                });
+                let added =
+                    reader.scan.read_in_chunks(&records, chunk_rows, &mut errors, |evaluated, errors| {
+                        let chunk = Chunk { records: &records, evaluated };
+                        reader.read_keys(chunk, &mut rows, None, errors);
+                        let (table, windows, ..) = task.state();
+                        reader.aggregate(chunk, &rows, (table, windows), errors, &|_| Ok(()))
+                    });
                 let (_, _, results, outcome) = task.state();
                 results.take_errors(&mut errors);
                 *outcome = std::mem::replace(outcome, Ok(())).and(added);
