@@ -500,6 +500,24 @@ async fn openapi_document_describes_every_operation() {
         }
     }
     assert!(paths.contains_key("/v1/subscriptions/{subscription}/fetch"));
+    let mut with_empty_array = Vec::new();
+    for (path, item) in paths {
+        let forms = &item["post"]["requestBody"]["content"]["application/json"]["schema"]["oneOf"];
+        if forms.as_array().into_iter().flatten().any(|form| form["maxItems"] == 0) {
+            with_empty_array.push(path.as_str());
+        }
+    }
+    with_empty_array.sort_unstable();
+    assert_eq!(
+        with_empty_array,
+        [
+            "/v1/lower-replicas",
+            "/v1/raise-replicas",
+            "/v1/streams/{stream}/lower-replicas",
+            "/v1/streams/{stream}/raise-replicas",
+            "/v1/subscriptions/{subscription}/fetch",
+        ]
+    );
     let references = document.to_string();
     // Generated clients check names against these patterns, and Python and others do not support Unicode classes.
     assert!(!references.contains(r"\p{"), "a pattern has a class of Unicode");

@@ -6,9 +6,9 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use utoipa::OpenApi;
-use utoipa::openapi::schema::Type;
+use utoipa::openapi::schema::{ArrayBuilder, Schema, Type};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
-use utoipa::openapi::{Content, ObjectBuilder, Ref, RefOr, ResponseBuilder};
+use utoipa::openapi::{Content, ObjectBuilder, Ref, RefOr, Required, ResponseBuilder};
 use utoipa_axum::router::OpenApiRouter;
 
 /// The rule for resource names. It is not a pattern, because that would need `\p`, which Python and other
@@ -44,6 +44,17 @@ pub(super) fn described(calls: OpenApiRouter<HttpContext>) -> (Router<HttpContex
     (router, Document(finished(document).into()))
 }
 
+/// Adds `[]` to the forms of an optional body, which is a choice between `null` and an object. Every other
+/// body needs a field, so `[]` is not valid there.
+fn allow_empty_array(content: &mut RefOr<Content>) {
+    if let RefOr::T(content) = content
+        && let Some(RefOr::T(Schema::OneOf(forms))) = &mut content.schema
+    {
+        let empty = ArrayBuilder::new().items(ObjectBuilder::new()).max_items(Some(0));
+        forms.items.push(empty.description(Some("The same as `{}`. PHP and Lua encode it this way.")).into());
+    }
+}
+
 /// Adds what all operations share (name rules, the error response and authentication) and serialises the
 /// document.
 fn finished(mut document: utoipa::openapi::OpenApi) -> Vec<u8> {
@@ -64,6 +75,11 @@ fn finished(mut document: utoipa::openapi::OpenApi) -> Vec<u8> {
                     let name = name.min_length(Some(1)).max_length(Some(MAX_NAME_LEN));
                     parameter.schema = Some(name.into());
                 }
+            }
+            if let Some(RefOr::T(body)) = &mut operation.request_body
+                && body.required != Some(Required::True)
+            {
+                body.content.values_mut().for_each(allow_empty_array);
             }
             operation.responses.responses.entry("default".to_owned()).or_insert_with(problem);
         }
