@@ -791,9 +791,11 @@ hrecord_decode(Payload) -> hstreamdb_hrecord:decode(Payload, plain).
 -spec start_client(map() | [{atom(), term()}]) -> {ok, hstreamdb_client:t()} | {error, term()}.
 start_client(Options) -> hstreamdb_client:start(hstreamdb_client:to_map(Options)).
 
+%% @doc Like {@link start_client/1}, with a name.
 -spec start_client(hstreamdb_client:name(), map() | [{atom(), term()}]) -> {ok, hstreamdb_client:t()} | {error, term()}.
 start_client(Name, Options) -> hstreamdb_client:start(Name, hstreamdb_client:to_map(Options)).
 
+%% @equiv hstreamdb_client:stop(Client)
 -spec stop_client(hstreamdb_client:t() | hstreamdb_client:name()) -> ok.
 stop_client(Client) -> hstreamdb_client:stop(Client).
 
@@ -814,6 +816,7 @@ start_producer(Client, Name, Options) ->
         {error, _} = Error -> Error
     end.
 
+%% @doc Stops a producer from {@link start_producer/2}.
 -spec stop_producer(hstreamdb_names:name()) -> ok.
 stop_producer(Name) -> hstreamdb_published:stop_producer(Name).
 
@@ -881,9 +884,11 @@ append_flush(Name, Record, RecordMs, TimeoutMs) -> append_flush(Name, Record, mi
 -spec start_client_manager(hstreamdb_client:t()) -> hstreamdb_client:t().
 start_client_manager(Client) -> Client.
 
+%% @doc Like {@link start_client_manager/1}. The options have no effect.
 -spec start_client_manager(hstreamdb_client:t(), map()) -> hstreamdb_client:t().
 start_client_manager(Client, _Options) -> Client.
 
+%% @doc Does nothing. The client keeps running.
 -spec stop_client_manager(hstreamdb_client:t()) -> ok.
 stop_client_manager(_Manager) -> ok.
 
@@ -891,9 +896,11 @@ stop_client_manager(_Manager) -> ok.
 -spec start_key_manager(hstreamdb_client:t(), text()) -> hstreamdb_auto_key_mgr:t().
 start_key_manager(Client, Stream) -> start_key_manager(Client, Stream, #{}).
 
+%% @doc Like {@link start_key_manager/2}. The options have no effect.
 -spec start_key_manager(hstreamdb_client:t(), text(), map()) -> hstreamdb_auto_key_mgr:t().
 start_key_manager(Client, Stream, Options) -> hstreamdb_auto_key_mgr:start(Client, Stream, Options).
 
+%% @doc Does nothing, because a key manager holds no resources.
 -spec stop_key_manager(hstreamdb_auto_key_mgr:t()) -> ok.
 stop_key_manager(_Manager) -> ok.
 
@@ -901,6 +908,7 @@ stop_key_manager(_Manager) -> ok.
 -spec start_reader(term(), map() | [{atom(), term()}]) -> ok | {error, term()}.
 start_reader(Name, Options) -> hstreamdb_published:start_reader(Name, Options).
 
+%% @doc Stops a reader from {@link start_reader/2}.
 -spec stop_reader(term()) -> ok.
 stop_reader(Name) -> hstreamdb_published:stop_reader(Name).
 

@@ -7,6 +7,7 @@
 
 -type t() :: #{client := hstreamdb_client:t(), stream := hstreamdb:text()}.
 
+%% @equiv start(Client, Stream, #{})
 -spec start(hstreamdb_client:t(), hstreamdb:text()) -> t().
 start(Client, Stream) -> start(Client, Stream, #{}).
 
@@ -14,9 +15,11 @@ start(Client, Stream) -> start(Client, Stream, #{}).
 -spec start(hstreamdb_client:t(), hstreamdb:text(), map()) -> t().
 start(Client, Stream, _Options) -> #{client => Client, stream => Stream}.
 
+%% @doc Does nothing, because a manager holds no resources.
 -spec stop(t()) -> ok.
 stop(_Manager) -> ok.
 
+%% @doc Returns the id of the shard that stores the key's records.
 -spec choose_shard(t(), hstreamdb:key()) -> {ok, integer(), t()} | {error, term()}.
 choose_shard(#{client := Client, stream := Stream} = Manager, Key) ->
     Arguments = [{stream, hstreamdb_term:text(Stream)}, {key, hstreamdb_term:key(Key)}],

@@ -55,9 +55,11 @@
 -define(CLOSE_MS, 30000).
 -define(READ_MS, 60000).
 
+%% @doc Like {@link start/2}, with a generated name.
 -spec start(options()) -> {ok, t()} | {error, term()}.
 start(Options) -> connected(create(Options)).
 
+%% @doc Connects a client. It stops when the calling process exits, unless `reap_channel' is `false'.
 -spec start(name(), options()) -> {ok, t()} | {error, term()}.
 start(Name, Options) -> connected(create(Name, Options)).
 
@@ -82,9 +84,11 @@ open(Options) ->
     {Url, Core} = core_options(Options),
     hstreamdb_core:connect(Url, Core).
 
+%% @doc Like {@link create/2}, with a generated name.
 -spec create(options()) -> {ok, t()} | {error, term()}.
 create(Options) -> create("hstreamdb-client-" ++ integer_to_list(erlang:unique_integer([positive])), Options).
 
+%% @doc Returns a client that is not connected yet. Connect it with {@link connect/1}.
 -spec create(name(), options()) -> {ok, t()} | {error, term()}.
 create(Name, #{url := _} = Options) -> {ok, #{name => Name, options => hidden(Options)}};
 create(_Name, Options) -> {error, {no_url, hidden(Options)}}.
@@ -104,6 +108,7 @@ hidden(Name, Value) ->
 
 shown(Options) -> maps:map(fun(_Name, Value) -> hstreamdb_secret:show(Value) end, Options).
 
+%% @doc Connects a client from {@link create/2}.
 -spec connect(t()) -> ok | {error, term()}.
 connect(#{name := Name, options := Options}) ->
     case start(Name, Options) of
@@ -111,6 +116,7 @@ connect(#{name := Name, options := Options}) ->
         {error, _} = Error -> Error
     end.
 
+%% @equiv connect(Client, Host, Port, #{})
 -spec connect(t(), hstreamdb:text(), inet:port_number()) -> {ok, t()} | {error, term()}.
 connect(Client, Host, Port) -> connect(Client, Host, Port, #{}).
 
@@ -123,9 +129,11 @@ connect(Client, Host, Port, RpcOptions) ->
     Merged = maps:merge(maps:get(rpc_options, Options, #{}), RpcOptions),
     start(Options#{url := unicode:characters_to_binary(Other), rpc_options => Merged}).
 
+%% @doc Opens new connections for later calls. This is rarely needed, because a client reconnects by itself.
 -spec reconnect(t()) -> ok | {error, term()}.
 reconnect(Client) -> result(manage(Client, reconnect, [], #{})).
 
+%% @doc Closes a client, and waits at most 30 s for that. It also returns `ok' if the client is not running.
 -spec stop(t() | name()) -> ok.
 stop(Client) ->
     case find(Client) of
@@ -152,15 +160,19 @@ handle(Client) ->
         error -> error(badarg)
     end.
 
+%% @doc Returns the client's name.
 -spec name(t()) -> name().
 name(#{name := Name}) -> Name.
 
+%% @doc Returns the client's options, including its password.
 -spec options(t()) -> options().
 options(#{options := Options}) -> shown(Options).
 
+%% @doc Returns the option `metadata', or an empty map.
 -spec metadata(t()) -> map().
 metadata(Client) -> maps:get(metadata, options(Client), #{}).
 
+%% @doc Checks that a node responds.
 -spec echo(t()) -> ok | {error, term()}.
 echo(Client) ->
     case manage(Client, echo, [{message, <<"ping">>}], #{}) of
@@ -168,6 +180,7 @@ echo(Client) ->
         {error, Error} -> {error, error_reason(Error)}
     end.
 
+%% @doc Creates a stream. With `Replicas' of 1, the server chooses the number of replicas.
 -spec create_stream(t(), stream(), pos_integer(), non_neg_integer(), pos_integer()) -> ok | {error, term()}.
 create_stream(Client, Name, Replicas, BacklogSecs, Shards) ->
     Options = #{backlog_duration_secs => BacklogSecs, shard_count => Shards},
@@ -183,14 +196,17 @@ create_stream(Client, Name, Replicas, BacklogSecs, Shards) ->
         {error, _} = Error -> result(Error)
     end.
 
+%% @equiv delete_stream(Client, Name, true, true)
 -spec delete_stream(t(), stream()) -> ok | {error, term()}.
 delete_stream(Client, Name) -> delete_stream(Client, Name, true, true).
 
+%% @doc Deletes a stream. `Force' is needed if it has subscriptions.
 -spec delete_stream(t(), stream(), boolean(), boolean()) -> ok | {error, term()}.
 delete_stream(Client, Name, IgnoreMissing, Force) ->
     Options = #{ignore_missing => IgnoreMissing, force => Force},
     result(manage(Client, delete_stream, [{name, hstreamdb_term:text(Name)}], Options)).
 
+%% @doc Returns the shards of a stream, each with its range of key hashes.
 -spec list_shards(t(), stream()) -> {ok, [map()]} | {error, term()}.
 list_shards(Client, Stream) ->
     Shard = fun(#{id := Id, start := Start, 'end' := End}) ->
@@ -204,6 +220,7 @@ list_shards(Client, Stream) ->
     Listed = manage(Client, list_shards, [{stream, hstreamdb_term:text(Stream)}], #{}),
     result(Listed, fun(Shards) -> lists:map(Shard, Shards) end).
 
+%% @doc Returns the host and port of the node that owns a shard.
 -spec lookup_shard(t(), integer()) -> {ok, {binary(), inet:port_number()}} | {error, term()}.
 lookup_shard(Client, ShardId) -> result(manage(Client, lookup_shard, [{shard_id, ShardId}], #{}), fun address/1).
 
@@ -214,6 +231,7 @@ lookup_resource(Client, Type, Id) ->
     Arguments = [{kind, hstreamdb_term:text(Kind)}, {id, hstreamdb_term:text(Id)}],
     result(manage(Client, lookup_resource, Arguments, #{}), fun address/1).
 
+%% @doc Returns the host and port of the node that owns a key.
 -spec lookup_key(t(), stream()) -> {ok, {binary(), inet:port_number()}} | {error, term()}.
 lookup_key(Client, Key) -> result(manage(Client, lookup_key, [{key, hstreamdb_term:text(Key)}], #{}), fun address/1).
 
@@ -235,9 +253,11 @@ append(Client, #{stream_name := Stream, records := Records} = Request, _Options)
     Appended = hstreamdb_core:append_many(handle(Client), Stream, Keyed, Compression),
     result(Appended, fun(Ids) -> #{recordIds => lists:map(fun id_to_map/1, Ids)} end).
 
+%% @doc Like {@link trim/4}, with a timeout of 5 s.
 -spec trim(t(), stream(), [hrecord_id()]) -> {ok, #{integer() => binary()}} | {error, term()}.
 trim(Client, Stream, Ids) -> trim(Client, Stream, Ids, ?GRPC_TIMEOUT_MS).
 
+%% @doc Trims each shard before the oldest of its records in `Ids', and returns that id for each shard.
 -spec trim(t(), stream(), [hrecord_id()], pos_integer()) -> {ok, #{integer() => binary()}} | {error, term()}.
 trim(Client, Stream, Ids, TimeoutMs) ->
     Arguments = [{stream, hstreamdb_term:text(Stream)}, {ids, lists:map(fun id_from_map/1, Ids)}],

@@ -170,12 +170,15 @@ register_in(_Name) ->
 warn_unregistered(Name) ->
     ?LOG_WARNING("~0tp is taken, or its registry is not running; send messages to {via, hstreamdb_names, Name} instead", [Name]).
 
+%% @doc Registers a process under a name. Returns `no' if the name is taken.
 -spec register_name(name(), pid()) -> yes | no.
 register_name(Name, Process) -> gen_server:call(?MODULE, {register, Name, Process}).
 
+%% @doc Removes a name.
 -spec unregister_name(name()) -> ok.
 unregister_name(Name) -> gen_server:call(?MODULE, {unregister, Name}).
 
+%% @doc Returns the live process with this name, or `undefined'.
 -spec whereis_name(name()) -> pid() | undefined.
 whereis_name(Name) ->
     case lookup(Name) of
@@ -189,6 +192,7 @@ whereis_name(Name) ->
             undefined
     end.
 
+%% @doc Sends a message to the process with this name. Exits with `badarg' if there is none.
 -spec send(name(), term()) -> pid().
 send(Name, Message) ->
     case whereis_name(Name) of
