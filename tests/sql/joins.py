@@ -10,7 +10,7 @@ from random import Random
 
 from join_statements import DISORDER_SECONDS, STREAMS, VIEW_SOURCE, VIEWS, Statement, statements
 from reference import Expected, Reference
-from server import Refused, Row, Server, started
+from server import Refused, Row, Server, poll, started
 
 BATCHES = 36
 KILLS = 2
@@ -118,14 +118,13 @@ class JoinRound:
         self.next_id += 1
         return {"id": self.next_id - 1, "k": key, "v": value, "ts": timestamp(self.seconds - behind)}
 
-    def _advance_watermarks(self, call: int) -> None:
-        """Appends a row to every shard, hours after the other rows.
+    def _advance_watermarks(self, hours: int) -> None:
+        """Appends rows to every shard, hours after the other rows.
 
         Only the results of a join advance the watermark of the next join. The rows therefore pass every condition, and
-        each pair of calls has the same key and time, so that the rows of each shard find stored partners.
+        are appended twice, so that those of each shard find stored partners. A shard without results would be idle.
         """
-        hours = 1 + call // 2
-        for stream in STREAMS:
+        for stream in [*STREAMS, *STREAMS]:
             records = []
             for key in PARTITION_KEYS:
                 self.closing_id -= 1
@@ -156,11 +155,11 @@ class JoinRound:
             for query in self.running
         }
         waiting, deadline = self.running, time.monotonic() + SETTLE_SECONDS
-        for call in itertools.count():
+        for hours in itertools.count(1):
             if not waiting or time.monotonic() > deadline:
                 break
-            self._advance_watermarks(call)
-            time.sleep(0.3)
+            self._advance_watermarks(hours)
+            poll("the queries to catch up", lambda: all(map(self._has_caught_up, self.running)) or None)
             waiting = [query for query in waiting if not self._is_settled(query, expected[query.name])]
         # A result that was correct may have got further rows since.
         for query in self.running:
@@ -168,11 +167,13 @@ class JoinRound:
             problems = [self._mismatch(query, expected[query.name]), status["trouble"], *status["rowsDropped"]]
             self.problems += [f"{query.text}\n      {problem}" for problem in problems if problem]
 
-    def _is_settled(self, query: Query, expected: Expected) -> bool:
+    def _has_caught_up(self, query: Query) -> bool:
         status = self.server.describe_query(query.name)["settings"]
-        if status["status"] == "TASK_ABORTED":
-            return True
-        return status["rowsBehind"] == 0 and self._mismatch(query, expected) is None
+        return status["status"] == "TASK_ABORTED" or status["rowsBehind"] == 0
+
+    def _is_settled(self, query: Query, expected: Expected) -> bool:
+        is_aborted = self.server.describe_query(query.name)["settings"]["status"] == "TASK_ABORTED"
+        return is_aborted or self._mismatch(query, expected) is None
 
     def _mismatch(self, query: Query, expected: Expected) -> str | None:
         if query.is_view:
