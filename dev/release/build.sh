@@ -20,7 +20,6 @@ built=${CARGO_TARGET_DIR:-$PWD/target}/$target/release
 free_threaded=${CARGO_TARGET_DIR:-$PWD/target}/free-threaded
 root=$PWD
 dist=$root/dist
-server_crates=(server-sim server-sim/crates/{store,jetstream,records,cluster,streams,task,connectors,query,sql})
 licences=(LICENSE server-sim/packages/LICENSE-THIRD-PARTY)
 scratch=$(mktemp -d)
 trap 'jobs -p | xargs kill 2>/dev/null || true; rm -rf "$scratch"' EXIT
@@ -125,7 +124,7 @@ make_wheel() {
 }
 
 make_sdist() {
-    dev/release/sources.py "$scratch/sdist" proto core-client bindings-python
+    dev/release/sources.py "$scratch/sdist" bindings-python
     SOURCE_DATE_EPOCH=$time .setup/py/bin/maturin sdist -m "$scratch/sdist/bindings-python/Cargo.toml" -o "$dist"
 }
 
@@ -150,7 +149,7 @@ make_server() {
 
 # dist/crates is the source for `cargo publish`. Until then, other projects can use it as a path dependency.
 make_crates() {
-    dev/release/sources.py "$dist/crates" proto core-client "${server_crates[@]}" cli
+    dev/release/sources.py "$dist/crates" server-sim cli
     (
         cd "$dist/crates"
         # dev/release/test.sh and `cargo publish` verify that the crates compile.

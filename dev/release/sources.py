@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""Copies crates to a folder as a standalone workspace: sources.py FOLDER proto core-client
+"""Copies crates and their dependencies in this repository to a standalone workspace: sources.py FOLDER server-sim cli
 
 The copies are for registries and source packages. They omit the tests, which need other crates, and dev/workspace-hack,
 which only speeds up builds in the repository.
 """
 
+import json
 import re
 import shutil
 import subprocess
@@ -19,7 +20,7 @@ NOT_SHIPPED = re.compile(r"(tests|benches|examples|crates|packages)/|[^/]*\.sh$"
 
 
 def main(folder, *crates):
-    folder = Path(folder)
+    folder, crates = Path(folder), with_dependencies(crates)
     shutil.rmtree(folder, ignore_errors=True)
     for crate in crates:
         for file in files(crate):
@@ -32,6 +33,21 @@ def main(folder, *crates):
     # The versions that the repository is tested with.
     shutil.copyfile(ROOT / "Cargo.lock", folder / "Cargo.lock")
     subprocess.run(["cargo", "update", "--quiet", "--offline", "--workspace"], cwd=folder, check=True)
+
+
+def with_dependencies(crates):
+    """Returns the folders of these crates and of all crates that they need, dependencies first."""
+    command = ["cargo", "metadata", "--locked", "--no-deps", "--format-version", "1"]
+    packages = json.loads(subprocess.run(command, cwd=ROOT, check=True, capture_output=True).stdout)["packages"]
+    dependencies = {Path(package["manifest_path"]).parent: package["dependencies"] for package in packages}
+
+    def needed(folder):
+        for dependency in dependencies[folder]:
+            if "path" in dependency and dependency["kind"] != "dev" and dependency["name"] != "workspace-hack":
+                yield from needed(Path(dependency["path"]))
+        yield folder.relative_to(ROOT).as_posix()
+
+    return list(dict.fromkeys(folder for crate in crates for folder in needed(ROOT / crate)))
 
 
 def files(crate):

@@ -1,6 +1,8 @@
 """Packs stand-in binaries with the real scripts and opens the packages. test.sh checks those of a release."""
 
+import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -85,13 +87,25 @@ class Packages(unittest.TestCase):
             self.assertIn(b'{<<"app">>,<<"hstreamdb_erl">>}', files["metadata.config"])
 
     def test_source_packages_have_links(self):
-        sources.main(self.scratch / "sources", "proto", "core-client", "bindings-python")
+        sources.main(self.scratch / "sources", "bindings-python")
         manifest = self.scratch / "sources/bindings-python/Cargo.toml"
         run(".setup/py/bin/maturin", "sdist", "-m", manifest, "-o", self.dist)
         self.check(1)
         client = self.scratch / "sources/core-client"
         self.assertIn(f'\nrepository = "{ADDRESS}"\n', (client / "Cargo.toml").read_text(encoding="utf-8"))
         self.assertNotIn("](../", (client / "README.md").read_text(encoding="utf-8"))
+
+    def test_the_release_steps_publish_every_crate_after_its_dependencies(self):
+        sources.main(self.scratch / "crates", "server-sim", "cli")
+        command = ["cargo", "metadata", "--offline", "--no-deps", "--format-version", "1"]
+        metadata = subprocess.run(command, cwd=self.scratch / "crates", check=True, capture_output=True).stdout
+        packages = json.loads(metadata)["packages"]
+        page = (ROOT / "docs/development/releasing.md").read_text()
+        order = " ".join(re.findall(r"for crate in (.*); do", page)).split()
+        self.assertCountEqual(order, [package["name"] for package in packages])
+        for package in packages:
+            needed = {dependency["name"] for dependency in package["dependencies"] if "path" in dependency}
+            self.assertLessEqual(needed, set(order[: order.index(package["name"])]), package["name"])
 
 
 class Images(unittest.TestCase):
