@@ -78,6 +78,7 @@ pub async fn check(
 ///
 /// # Errors
 /// As [`check`].
+#[doc(hidden)]
 pub async fn check_with_catalog(
     launcher: &Launcher,
     program: &Program,

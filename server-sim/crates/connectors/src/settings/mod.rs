@@ -356,6 +356,7 @@ impl Settings {
     }
 
     /// Returns whether a source may write records to a stream.
+    #[doc(hidden)]
     pub fn writes(&self, stream: &str) -> bool {
         self.stream.as_ref().map_or_else(|| stream.starts_with(&self.prefix), |own| own == stream)
     }

@@ -139,6 +139,7 @@ impl Rights {
     }
 
     /// Returns whether the included connectors may be used. Their streams need rights of their own.
+    #[doc(hidden)]
     pub fn allow_connectors(&self) -> bool {
         self.connectors
     }
