@@ -361,44 +361,6 @@ async fn stalled_http_reads_wait_for_memory() {
     assert_eq!(response.split_once("\r\n\r\n").unwrap().1.lines().count(), 50);
 }
 
-/// Takes minutes in a debug build, so it runs only in `make test-all`.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_million_groups_never_end_the_server() {
-    const GROUPS: u64 = 2_000_000;
-    const GROUPING: &str = "SELECT u, t, COUNT(*) AS n FROM big GROUP BY u, t";
-    if !sample::some_or_all(false, true) {
-        return println!("skipped: it takes minutes; make test-all runs it");
-    }
-    let (folder, top) = (TempDir::new().unwrap(), format!("{GROUPING} ORDER BY n DESC LIMIT 3"));
-    let server = Server::create(&folder, Cap::None).await;
-    server.run(&format!("CREATE VIEW v AS {GROUPING}")).await;
-    server.append(0..GROUPS, 100).await;
-    server.wait_for_groups(GROUPS).await;
-    let before = server.mebibytes("RssAnon:");
-    assert_eq!(server.select(&top).await.unwrap().as_array().unwrap().len(), 3);
-    server.wait_for_release(before + 256).await;
-    server.process.kill().unwrap();
-
-    for mib in [768, 256] {
-        let server = Server::start(&folder, Cap::Data(mib), &[]).await;
-        // The view may or may not fit in the larger limit.
-        let is_settled = async || {
-            let is_read = server.select("SELECT n FROM v WHERE u = 0").await.is_ok();
-            (is_read || server.query_of("v").await.1 == TaskState::Aborted).then_some(())
-        };
-        eventually("the view is restored or has failed", 3 * TIMEOUT, is_settled).await;
-        if let Err(error) = server.select(&top).await {
-            assert!(error.to_string().contains(SHORTAGE), "{error}");
-        }
-        server.assert_serves().await;
-        if mib == 256 {
-            server.run("DROP VIEW v").await;
-            server.assert_refused(&top).await;
-            server.wait_for_release(64).await;
-        }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_small_limit_does_not_shorten_the_series_that_a_select_can_aggregate() {
     let folder = TempDir::new().unwrap();
@@ -407,4 +369,46 @@ async fn a_small_limit_does_not_shorten_the_series_that_a_select_can_aggregate()
     let sql = "SELECT COUNT(t) = 8000 AS is_whole FROM (VALUES (REPEAT('x', 16000))) w(t), GENERATE_SERIES(1, LENGTH(t) / 2)";
     let rows = server.select(sql).await;
     assert_eq!(rows.unwrap(), json!([{"is_whole": true}]));
+}
+
+mod alone {
+    use super::*;
+
+    /// Takes minutes in a debug build, so it runs only in `make test-all`.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn two_million_groups_never_end_the_server() {
+        const GROUPS: u64 = 2_000_000;
+        const GROUPING: &str = "SELECT u, t, COUNT(*) AS n FROM big GROUP BY u, t";
+        if !sample::some_or_all(false, true) {
+            return println!("skipped: it takes minutes; make test-all runs it");
+        }
+        let (folder, top) = (TempDir::new().unwrap(), format!("{GROUPING} ORDER BY n DESC LIMIT 3"));
+        let server = Server::create(&folder, Cap::None).await;
+        server.run(&format!("CREATE VIEW v AS {GROUPING}")).await;
+        server.append(0..GROUPS, 100).await;
+        server.wait_for_groups(GROUPS).await;
+        let before = server.mebibytes("RssAnon:");
+        assert_eq!(server.select(&top).await.unwrap().as_array().unwrap().len(), 3);
+        server.wait_for_release(before + 256).await;
+        server.process.kill().unwrap();
+
+        for mib in [768, 256] {
+            let server = Server::start(&folder, Cap::Data(mib), &[]).await;
+            // The view may or may not fit in the larger limit.
+            let is_settled = async || {
+                let is_read = server.select("SELECT n FROM v WHERE u = 0").await.is_ok();
+                (is_read || server.query_of("v").await.1 == TaskState::Aborted).then_some(())
+            };
+            eventually("the view is restored or has failed", 3 * TIMEOUT, is_settled).await;
+            if let Err(error) = server.select(&top).await {
+                assert!(error.to_string().contains(SHORTAGE), "{error}");
+            }
+            server.assert_serves().await;
+            if mib == 256 {
+                server.run("DROP VIEW v").await;
+                server.assert_refused(&top).await;
+                server.wait_for_release(64).await;
+            }
+        }
+    }
 }
