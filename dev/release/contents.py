@@ -69,9 +69,10 @@ def licence_faults(files):
 
 
 def connector_faults(files):
-    for path in map(PurePosixPath, files):
+    programs = {PurePosixPath(path) for path, data in files.items() if data.startswith(COMPILED)}
+    for path in sorted(programs):
         if path.name == "hstream-server":
-            yield from (f"{path} comes without {name}" for name in CONNECTORS if str(path.with_name(name)) not in files)
+            yield from (f"{path} comes without {name}" for name in CONNECTORS if path.with_name(name) not in programs)
 
 
 def link_faults(files):
