@@ -14,7 +14,7 @@ if [ "$(uname -s)" != Linux ]; then
 fi
 
 # Each part is a function part_NAME below. It can run alone, and should take at most 20 minutes on two cores.
-all_parts=(client server sql jetstream connectors gossip python free_threaded node erlang conformance http kubernetes platforms api upgrade quickstarts installs release)
+all_parts=(client server sql sql_engine sql_comparison jetstream connectors gossip python free_threaded node erlang conformance http kubernetes platforms api upgrade readme quickstarts installs release)
 parts=("$@")
 [ "${1:-}" != all ] || parts=("${all_parts[@]}")
 for part in "${parts[@]}"; do
@@ -150,7 +150,7 @@ sampled() {
 }
 
 client_packages='package(/^hstreamdb/) | package(hstream-cli)'
-sql_tests='package(hstream-query) | package(hstream-sql) | binary(sql)'
+sql_tests='package(hstream-query) | binary(sql)'
 
 part_client() {
     build
@@ -160,12 +160,21 @@ part_client() {
 
 part_server() {
     build
-    suite server dev/rust-tests.sh server -E "not ($client_packages | $sql_tests | package(hstream-jetstream))"
+    suite server dev/rust-tests.sh server -E "not ($client_packages | $sql_tests | package(hstream-sql) | package(hstream-jetstream))"
 }
 
 part_sql() {
     build
     suite sql dev/rust-tests.sh sql -E "$sql_tests"
+}
+
+# With all their cases, the property tests take longer than the optimisation of this crate and its parser.
+part_sql_engine() {
+    suite sql-engine dev/rust-tests.sh sql-engine -p hstream-sql \
+        --config profile.dev.package.hstream-sql.opt-level=1 --config profile.dev.package.sqlparser.opt-level=1
+}
+
+part_sql_comparison() {
     suite sql-duckdb tests/sql/test.sh
 }
 
@@ -247,12 +256,13 @@ part_upgrade() {
     suite upgrade dev/upgrade.sh
 }
 
-# These three follow the manual in a new clone, which writes to this target directory.
+# These four follow the manual in a new clone, which writes to this target directory.
 manual() {
     suite "$1" python3 dev/manual "$1"
     is_built=""
 }
 
+part_readme() { manual readme; }
 part_quickstarts() { manual quickstarts; }
 part_installs() { manual installs; }
 part_release() {

@@ -24,8 +24,8 @@ from reader import Reader
 
 #: Each group is a part of `make test-all`.
 GROUPS = {
+    "readme": ["README.md"],
     "quickstarts": [
-        "README.md",
         "docs/getting-started/python.md",
         "docs/getting-started/node.md",
         "docs/getting-started/rust.md",
