@@ -10,7 +10,7 @@ from random import Random
 
 from join_statements import DISORDER_SECONDS, STREAMS, VIEW_SOURCE, VIEWS, Statement, statements
 from reference import Expected, Reference
-from server import Refused, Row, Server, poll, started
+from server import Refused, Row, Server, started
 
 BATCHES = 36
 KILLS = 2
@@ -159,7 +159,8 @@ class JoinRound:
             if not waiting or time.monotonic() > deadline:
                 break
             self._advance_watermarks(hours)
-            poll("the queries to catch up", lambda: all(map(self._has_caught_up, self.running)) or None)
+            while time.monotonic() <= deadline and not all(map(self._has_caught_up, self.running)):
+                time.sleep(0.01)
             waiting = [query for query in waiting if not self._is_settled(query, expected[query.name])]
         # A result that was correct may have got further rows since.
         for query in self.running:
