@@ -350,6 +350,7 @@ impl Deliveries {
     fn merge_with_started(&mut self, ids: &[RecordId], now: Instant) -> Ranges {
         let (mut known, mut merged) = (Ranges::default(), Vec::new());
         let Some(&RecordId { shard_id, batch_id, .. }) = ids.first() else { return known };
+        let timeout = self.pulled_timeout();
         for (key, job) in self.started.of_batch(shard_id, batch_id) {
             if job.handler.as_ref().is_some_and(|handler| handler.signal.is_timed_out()) {
                 // The handler blocks its worker. Its attempt has failed, and its late outcome must not end the next one.
@@ -359,7 +360,8 @@ impl Deliveries {
                 continue;
             }
             // Pulled records return to the application after their ack timeout, but not merely after a restart.
-            let continues = job.handler.is_some() || (self.lease.is_some() && job.call != self.calls);
+            let continues = job.handler.is_some()
+                || (self.lease.is_some() && job.call != self.calls && !job.has_expired(timeout, now));
             for id in ids {
                 if continues && job.open.contains(id.batch_index) {
                     known.insert(id.batch_index, id.batch_index);

@@ -90,6 +90,11 @@ pub(super) struct Started {
 }
 
 impl Started {
+    /// Returns whether the ack timeout of pulled records has ended, so that the server may deliver them again.
+    pub fn has_expired(&self, ack_timeout: Duration, now: Instant) -> bool {
+        !self.is_offered && now >= self.since + self.max_extension && now >= self.extended_at + ack_timeout
+    }
+
     pub fn runs(&self, key: JobKey) -> impl Iterator<Item = Run> + Clone {
         self.open.iter().map(move |(first, last)| Run {
             shard_id: key.shard,

@@ -142,6 +142,12 @@ struct Running {
     signal: Arc<CallSignal>,
 }
 
+fn pull(session: &mut Session) -> Vec<RecordId> {
+    let Take::Ready(taken) = session.deliveries.pull(usize::MAX, session.now) else { return Vec::new() };
+    session.deliveries.pulled(taken.key, session.now);
+    taken.ids().to_vec()
+}
+
 fn records(running: &[Running]) -> Vec<Short> {
     running.iter().flat_map(|one| one.taken.ids()).map(|id| (id.batch_id, id.batch_index)).collect()
 }
@@ -393,13 +399,6 @@ fn a_handler_that_blocks_beyond_its_time_limit_uses_one_attempt() {
 
 #[test]
 fn after_a_crash_under_strict_order_a_pulled_record_returns_after_its_outcome_or_timeout() {
-    let pull = |session: &mut Session| match session.deliveries.pull(usize::MAX, session.now) {
-        Take::Ready(taken) => {
-            session.deliveries.pulled(taken.key, session.now);
-            taken.ids().to_vec()
-        }
-        _ => Vec::new(),
-    };
     let mut session = Session::new(true);
     session.receive(1, "ab");
     assert_eq!(pull(&mut session).len(), 2);
@@ -411,4 +410,19 @@ fn after_a_crash_under_strict_order_a_pulled_record_returns_after_its_outcome_or
     assert_eq!([pull(&mut session), pull(&mut session)], [vec![id((1, 1))], vec![]]);
     session.wait(70);
     assert_eq!((pull(&mut session), session.acknowledged()), (vec![id((1, 0))], vec![]));
+}
+
+#[test]
+fn a_pulled_record_of_an_earlier_session_returns_after_its_ack_timeout() {
+    let mut session = Session::new(false);
+    session.receive(1, "ab");
+    assert_eq!(pull(&mut session).len(), 2);
+    session.wait(2);
+    session.connect();
+    // A shared subscription can send a part of a batch.
+    session.receive(1, "a");
+    assert_eq!(pull(&mut session), []);
+    session.wait(60);
+    session.receive(1, "a");
+    assert_eq!(pull(&mut session), [id((1, 0))]);
 }

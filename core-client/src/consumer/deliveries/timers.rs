@@ -105,17 +105,22 @@ impl Deliveries {
         }
     }
 
+    /// How long pulled records are remembered after their last extension.
+    pub(super) fn pulled_timeout(&self) -> Duration {
+        self.ack_timeout.unwrap_or(DEFAULT_ACK_TIMEOUT)
+    }
+
     /// Extends the deadlines of pulled records if the consumer is set to, and forgets those whose deadline has passed.
     fn extend_pulled(&mut self, now: Instant) {
         let (interval, can_extend) = (self.extension_interval(), self.can_extend());
-        let timeout = self.ack_timeout.unwrap_or(DEFAULT_ACK_TIMEOUT);
+        let timeout = self.pulled_timeout();
         self.started.pulled.retain(|key, job| {
             let is_extended = now < job.since + job.max_extension;
             if is_extended && can_extend && !job.is_offered && now >= job.extended_at + interval {
                 job.extended_at = now;
                 self.reports.push(Kind::Plain(Directive::Extend), job.runs(*key), None);
             }
-            job.is_offered || is_extended || now < job.extended_at + timeout
+            !job.has_expired(timeout, now)
         });
         for (key, _) in self.started.void.extract_if(.., |_, until| *until <= now) {
             self.wakes.all_takers |= self.buffer.resume(key);
@@ -126,7 +131,7 @@ impl Deliveries {
 
     /// Notes which pulled records the application has, before their deliveries become void.
     pub(super) fn remember_pulled(&mut self) {
-        let timeout = self.ack_timeout.unwrap_or(DEFAULT_ACK_TIMEOUT);
+        let timeout = self.pulled_timeout();
         for (key, job) in self.started.pulled.iter().filter(|(_, job)| !job.is_offered) {
             let until = (job.extended_at + timeout).max(job.since + job.max_extension);
             for batch_index in job.open.iter().flat_map(|(first, last)| first..=last) {
