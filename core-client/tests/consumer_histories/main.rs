@@ -20,9 +20,10 @@ use server::Server;
 
 #[test]
 fn simulated_histories_hold() {
-    seeds::simulate(
-        seeds::selected().unwrap_or_else(|| (0..2700).step_by(sample::some_or_all(45, 1)).collect()),
-    );
+    // The sample includes the seeds that have found a fault.
+    let sampled =
+        (0..2700).filter(|seed| seed % sample::some_or_all(45, 1) == 0 || [1696, 2576].contains(seed));
+    seeds::simulate(seeds::selected().unwrap_or_else(|| sampled.collect()));
 }
 
 #[tokio::test]

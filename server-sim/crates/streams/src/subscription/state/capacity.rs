@@ -26,11 +26,17 @@ impl State {
         }
     }
 
-    /// Returns an idle consumer of a shared subscription, or else the next one in turn that has room.
+    /// Returns the idle consumers that hold no record.
+    pub(super) fn idle_without_records(&self) -> impl Iterator<Item = &ConsumerId> {
+        self.idle.iter().filter(|id| self.shares.holds_nothing(**id))
+    }
+
+    /// Returns an idle consumer of a shared subscription, preferably one without records, or else the next one in turn
+    /// that has room.
     pub(super) fn next_sharing_consumer(&self) -> Option<(ConsumerId, Room)> {
         let later = self.consumers.range((Bound::Excluded(self.last_served), Bound::Unbounded));
         let in_turn = later.chain(self.consumers.range(..=self.last_served)).map(|(id, _)| id);
-        self.idle.iter().chain(in_turn).find_map(|id| self.with_room(*id))
+        self.idle_without_records().chain(&self.idle).chain(in_turn).find_map(|id| self.with_room(*id))
     }
 
     /// Returns a consumer and its capacity, limited by its share of the window.

@@ -68,7 +68,11 @@ impl State {
         }
         if self.recall_at <= now {
             self.recall_at = now + RECALL_INTERVAL;
-            self.shards.keys().for_each(|id| self.recall(*id, |holder| !self.idle.contains(&holder)));
+            // The unstarted records of an idle consumer wait for their keys. Only a consumer without records is sure to
+            // start them; between others they would move back and forth.
+            let recalls_all = self.idle_without_records().next().is_some();
+            let selects = |holder| recalls_all || !self.idle.contains(&holder);
+            self.shards.keys().for_each(|id| self.recall(*id, selects));
         }
         Some(self.recall_at)
     }

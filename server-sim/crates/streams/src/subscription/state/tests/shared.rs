@@ -52,6 +52,27 @@ fn unstarted_records_are_recalled_for_an_idle_consumer() {
 }
 
 #[test]
+fn records_of_an_idle_consumer_are_recalled_only_for_one_without_records() {
+    let mut sim = Sim::limited(1, 1).with(SHARED);
+    sim.append(1, 3);
+    let first = sim.attach_leased("first");
+    sim.receive(first);
+    sim.start(first, &(1, 1, vec![0]));
+    sim.send(first, &[Directive::Ready.entry()]);
+    assert_eq!(sim.receive_all(first), (vec![], vec![]));
+    let second = sim.attach_leased("second");
+    sim.send(second, &[Directive::Ready.entry()]);
+    sim.now += RECALL_INTERVAL;
+    assert_eq!(sim.receive_all(first), (vec![], vec![Directive::Revoked]));
+    sim.say(first, Directive::Returned, &(1, 1, vec![1, 2]));
+    assert_eq!(sim.receive(second), [(1, 1, vec![1, 2])]);
+    sim.start(second, &(1, 1, vec![1]));
+    sim.send(second, &[Directive::Ready.entry()]);
+    sim.now += RECALL_INTERVAL;
+    assert_eq!([sim.receive_all(first), sim.receive_all(second)], [(vec![], vec![]), (vec![], vec![])]);
+}
+
+#[test]
 fn a_lost_consumer_delays_only_its_own_records() {
     let mut sim = Sim::limited(0, 1).with(SHARED);
     let (lost, other) = (sim.attach_leased("lost"), sim.attach_leased("other"));
