@@ -3,7 +3,7 @@
 use super::connection_info::{ConnectionInfo, Transport};
 use super::context::HttpContext;
 use super::router::router;
-use super::socket::WatchedSocket;
+use super::socket::{HANDSHAKE_TIMEOUT, WatchedSocket};
 use super::upload::Upload;
 use crate::limits::LogThrottle;
 use crate::net::{Listener, Socket};
@@ -29,8 +29,6 @@ use tower::ServiceExt as _;
 
 /// Maximum open connections. Further connections are closed immediately.
 const MAX_CONNECTIONS: usize = 1024;
-/// Timeout for each of: the first byte, the TLS handshake, and the headers of a request.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between HTTP/2 keep-alive pings to an idle peer.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 /// Time that running requests get to finish when the node stops.

@@ -1,5 +1,5 @@
-//! A socket wrapper that disconnects clients that stop reading, and adds a message to the HTTP library's own
-//! error responses.
+//! A socket wrapper that disconnects clients that never begin a request or stop reading, and adds a message to the
+//! HTTP library's own error responses.
 
 use super::problem::Problem;
 use axum::http::StatusCode;
@@ -12,6 +12,10 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
+/// Timeout for each of: the first bytes, the TLS handshake, and the headers of a request.
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The HTTP library starts no timer until the first bytes either complete this or differ from it.
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// A client that reads nothing for this long is disconnected, because its pending response holds memory.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// After an error response, the rest of the request is drained for this long. Closing earlier could discard
@@ -30,10 +34,12 @@ const BARE_RESPONSES: [(&[u8], StatusCode, &str); 3] = [
 ];
 const WITHOUT_TEXT: &[u8] = b"\r\ncontent-length: 0\r\n";
 
-/// A socket with a write timeout that replaces bodiless error responses.
+/// A socket with timeouts that replaces bodiless error responses.
 #[derive(Debug)]
 pub(super) struct WatchedSocket<S> {
     inner: S,
+    /// The rest of the preface and its deadline, while the HTTP version is unknown.
+    preface: Option<(&'static [u8], Pin<Box<Sleep>>)>,
     /// Runs while writes are blocked.
     stall: Option<Pin<Box<Sleep>>>,
     /// The unsent part of an error response. Nothing is sent after it.
@@ -43,7 +49,8 @@ pub(super) struct WatchedSocket<S> {
 
 impl<S> WatchedSocket<S> {
     pub(super) fn new(inner: S) -> WatchedSocket<S> {
-        WatchedSocket { inner, stall: None, refusal: None, linger: None }
+        let preface = Some((HTTP2_PREFACE, Box::pin(sleep(HANDSHAKE_TIMEOUT))));
+        WatchedSocket { inner, preface, stall: None, refusal: None, linger: None }
     }
 
     /// Passes on the outcome of a write, or fails if writes have been blocked for too long.
@@ -77,7 +84,18 @@ impl<S: AsyncRead + Unpin> AsyncRead for WatchedSocket<S> {
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_read(context, into)
+        let (this, before) = (&mut *self, into.filled().len());
+        let outcome = Pin::new(&mut this.inner).poll_read(context, into);
+        let Some((rest, deadline)) = &mut this.preface else { return outcome };
+        if outcome.is_pending() {
+            ready!(deadline.as_mut().poll(context));
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
+        match rest.strip_prefix(into.filled().get(before..).unwrap_or_default()) {
+            Some(left) if !left.is_empty() => *rest = left,
+            _ => this.preface = None,
+        }
+        outcome
     }
 }
 
@@ -159,6 +177,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for WatchedSocket<S> {
 mod tests {
     use super::*;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
+
+    #[tokio::test(start_paused = true)]
+    async fn reads_time_out_only_while_the_http_version_is_unknown() {
+        for (sent, times_out) in
+            [(&b""[..], true), (b"PRI * ", true), (b"PRI /", false), (HTTP2_PREFACE, false)]
+        {
+            let (mut client, server) = duplex(64);
+            let mut socket = WatchedSocket::new(server);
+            client.write_all(sent).await.unwrap();
+            for _ in sent {
+                socket.read_u8().await.unwrap();
+            }
+            let next = tokio::time::timeout(2 * HANDSHAKE_TIMEOUT, socket.read_u8()).await;
+            let error = next.ok().map(|read| read.unwrap_err().kind());
+            assert_eq!(error, times_out.then_some(io::ErrorKind::TimedOut), "{sent:?}");
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn stalled_client_times_out_and_slow_client_does_not() {

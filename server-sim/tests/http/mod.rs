@@ -22,6 +22,7 @@ pub use request::{Answer, Blocks, ask};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::time::Duration;
+use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 
 /// The status of a plain `GET`.
@@ -57,6 +58,16 @@ async fn only_probes_are_served_without_a_token() {
     }
     node.shutdown(Duration::from_secs(5)).await;
     assert!(TcpStream::connect(address).await.is_err(), "the port is closed");
+}
+
+#[tokio::test]
+async fn a_connection_that_sends_nothing_is_closed() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = start_node(with_http(dir.path())).await.unwrap();
+    let mut silent = TcpStream::connect(node.http_address().unwrap()).await.unwrap();
+    let read = tokio::time::timeout(Duration::from_secs(60), silent.read(&mut [0])).await;
+    assert_eq!(read.unwrap().unwrap(), 0);
+    node.shutdown(Duration::from_secs(5)).await;
 }
 
 #[tokio::test]
