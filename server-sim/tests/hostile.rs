@@ -246,6 +246,9 @@ async fn oversized_requests_are_refused_without_affecting_other_calls() {
     }
     let (code, body) = refusal(node.client.echo(EchoRequest { msg: "x".repeat(5 << 20) }).await);
     assert_eq!((code, &*body.unwrap().1), (Code::ResourceExhausted, "ResourceExhausted"));
+    let first = StreamingFetchRequest { subscription_id: "x".repeat(5 << 20), ..Default::default() };
+    let (code, body) = refusal(node.client.streaming_fetch(tokio_stream::iter([first])).await);
+    assert_eq!((code, &*body.unwrap().1), (Code::ResourceExhausted, "ResourceExhausted"));
     let long_name = StreamingFetchRequest {
         subscription_id: "sub".into(),
         consumer_name: "c".repeat(1025),

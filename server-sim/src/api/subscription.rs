@@ -240,6 +240,10 @@ pub(super) async fn first_of<T>(requests: &mut (impl Stream<Item = Result<T, Sta
         Ok(None) => {
             Err(ServerError::new(Class::StreamReadClose, "the call was closed before its first message"))
         }
+        // The node's own limit on requests. The message is already in its wire format.
+        Ok(Some(Err(status))) if status.code() == tonic::Code::ResourceExhausted => {
+            Err(ServerError::plain(status.code(), status.message()))
+        }
         Ok(Some(Err(status))) => Err(ServerError::new(Class::StreamReadError, status.message())),
         Err(_) => {
             let text = format!("no message arrived within {FIRST_MESSAGE_TIMEOUT:?}");
