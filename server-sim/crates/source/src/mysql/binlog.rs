@@ -212,9 +212,10 @@ fn interruption(error: &Error, address: &str, account: &str) -> Interruption {
             )));
         }
         if refusal.code == 1236 && MISSING_POSITION.iter().any(|part| message.contains(part)) {
+            // The rest is advice for replicas and GTID sets. It would push our remedy out of the connector's status.
+            let cause = refusal.message.split(". ").next().unwrap_or_default();
             return Interruption::Gap(format!(
-                "the binlog of {address} no longer has the saved position ({})",
-                refusal.message
+                "the binlog of {address} no longer has the saved position ({cause})"
             ));
         }
     }

@@ -67,6 +67,7 @@ fn assert_is_lost(connector: &mut Connector, server: &Server, reason: &str) {
     let failed = connector.read_to_end().unwrap_err();
     assert!(failed.kind == "config_error" && failed.message.contains(reason), "{failed:?}");
     assert!(failed.message.contains("on_lost_position"));
+    assert!(failed.message.len() <= 500, "a connector's status would cut the remedy: {failed:?}");
     assert!(connector.status().unwrap()["warning"].as_str().unwrap().contains(reason));
     connector.config["on_lost_position"] = json!("snapshot");
     let mut run = connector.start();
