@@ -14,7 +14,7 @@ if [ "$(uname -s)" != Linux ]; then
 fi
 
 # Each part is a function part_NAME below. It can run alone, and should take at most 20 minutes on two cores.
-all_parts=(client server sql sql_engine sql_comparison jetstream connectors gossip python free_threaded node erlang conformance http kubernetes platforms api upgrade readme quickstarts installs release)
+all_parts=(client consumer_simulation server sql sql_engine sql_comparison jetstream connectors gossip python free_threaded node erlang conformance http kubernetes platforms api upgrade readme quickstarts installs release)
 parts=("$@")
 [ "${1:-}" != all ] || parts=("${all_parts[@]}")
 for part in "${parts[@]}"; do
@@ -150,12 +150,18 @@ sampled() {
 }
 
 client_packages='package(/^hstreamdb/) | package(hstream-cli)'
+consumer_simulation='binary(consumer_histories) & test(=simulated_histories_hold)'
 sql_tests='package(hstream-query) | binary(sql)'
 
 part_client() {
     build
-    suite client env HSTREAM_HISTORY_ROUNDS="$(size 10 50)" dev/rust-tests.sh client -E "$client_packages"
+    suite client env HSTREAM_HISTORY_ROUNDS="$(size 10 50)" dev/rust-tests.sh client -E "($client_packages) - ($consumer_simulation)"
     suite doctests cargo test -q --locked --doc
+}
+
+part_consumer_simulation() {
+    build
+    suite consumer-simulation dev/rust-tests.sh consumer-simulation -E "$consumer_simulation"
 }
 
 part_server() {
