@@ -44,8 +44,11 @@ async fn the_blocking_record_holds_back_the_most_also_after_a_restart() {
     assert_eq!(receive(&consumer, 3).await, [ids[0], ids[1], ids[5]]);
     consumer.ack(&ids[5..]).unwrap();
     consumer.nack(&ids[..2], Some(HOUR)).unwrap();
-    let running =
-        status_with(&client, |status| (status.delayed_records, status.in_flight_records) == (2, 0)).await;
+    // A record that is acknowledged while the status is computed counts as waiting.
+    let is_settled = |status: &SubscriptionStatus| {
+        (status.delayed_records, status.in_flight_records, status.waiting_records) == (2, 0, 0)
+    };
+    let running = status_with(&client, is_settled).await;
     assert_eq!(running.reasons, ["key_blocked", "delayed"]);
     consumer.stop(WAIT_TIMEOUT).await.unwrap();
     node.stop().await;

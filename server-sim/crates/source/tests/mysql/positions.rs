@@ -50,6 +50,8 @@ fn every_key_ends_on_its_newest_row_after_kills(flavour: Flavour) {
         if round % 4 == 3 {
             server.crash();
             assert_eq!(run.end().unwrap_err().kind, "transient_error");
+            // Not earlier: a source that is between two sessions would not notice the crash.
+            server.start_again();
         } else if round == 5 {
             drop(run);
             connector.store.reset("u");

@@ -152,9 +152,12 @@ impl Server {
         });
     }
 
-    /// Kills the server, and starts it again.
+    /// Kills the server.
     pub fn crash(&mut self) {
         self.process.wait().unwrap();
+    }
+
+    pub fn start_again(&mut self) {
         self.process = spawn(self.flavour, self.port, &self.options, self.folder.path());
         self.wait_until_ready();
     }
