@@ -454,7 +454,10 @@ async fn connector_calls_work_through_every_node() {
             builder = builder.host_mapping(format!("127.0.0.1:{}", node.options.port), &to);
         }
         let client = builder.connect().await.unwrap();
-        let config = json!({"config": {"notes": cluster.notes.folder("c")}}).to_string();
+        // A finite source could complete before the pause, and would keep that state.
+        let mut own = endless();
+        own["notes"] = json!(cluster.notes.folder("c"));
+        let config = json!({"config": own}).to_string();
         client.create_connector("c", ConnectorKind::Source, TARGET, &config).await.unwrap();
         client.test_connector("c").await.unwrap();
         let streams = client.list_connector_streams("c").await.unwrap();
