@@ -27,7 +27,7 @@ mod store;
 pub use faults::Fault;
 pub use link::{Ending, Flow, Link, LinkStats, Way};
 pub use nginx::Nginx;
-pub use poll::{Checked, eventually, eventually_blocking, eventually_mut};
+pub use poll::{Checked, HANG_TIMEOUT, eventually, eventually_blocking, eventually_mut};
 pub use port::{Port, free_port};
 pub use postgres::Postgres;
 pub use reaper::hold as end_with_this_process;

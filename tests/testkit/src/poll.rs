@@ -3,6 +3,9 @@
 use std::{fmt::Display, future::Future, time::Duration};
 use tokio::time::{Instant, sleep};
 
+/// The only upper bound on time that a test on the real clock may use. It detects a hang, and says nothing about speed.
+pub const HANG_TIMEOUT: Duration = Duration::from_secs(120);
+
 /// The pause between checks doubles from this value up to [`MAX_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const MAX_PAUSE: Duration = Duration::from_millis(10);

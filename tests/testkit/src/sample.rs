@@ -1,6 +1,6 @@
-//! Samples the cases of large tests.
+//! Seeds random tests, and samples the cases of large ones.
 //!
-//! By default each run tries a different sample. With `HSTREAM_TEST_ALL` set, as in `make test-all`, it tries all cases.
+//! The [`seed`] chooses the sample. With `HSTREAM_TEST_ALL` set, as in `make test-all`, it tries all cases.
 
 use proptest::test_runner::{Config as ProptestConfig, RngSeed};
 use std::fmt::Debug;
@@ -10,20 +10,28 @@ fn all() -> bool {
     std::env::var_os("HSTREAM_TEST_ALL").is_some_and(|value| !value.is_empty() && value != "0")
 }
 
-/// Returns every `step`-th of `cases`, from a random offset below `step`. The offset is printed, so a failing test shows it.
+/// Returns `HSTREAM_TEST_SEED`, or 1 if it is not set. Every random input of a test derives from it.
+///
+/// # Panics
+/// If the variable is not a number.
+pub fn seed() -> u64 {
+    std::env::var("HSTREAM_TEST_SEED").map_or(1, |seed| seed.parse().expect("HSTREAM_TEST_SEED is a number"))
+}
+
+/// Returns every `step`-th of `cases`, from an offset below `step` that depends on the [`seed`].
 pub fn every<T>(step: usize, cases: Range<T>) -> impl Iterator<Item = T>
 where
     Range<T>: Iterator<Item = T> + Debug,
 {
-    let (step, first) = if all() { (1, 0) } else { (step, rand::random_range(0..step)) };
+    let (step, first) = if all() { (1, 0) } else { (step, seed() as usize % step) };
     println!("one in {step} of {cases:?} is tried, from the one after the first {first}");
     cases.skip(first).step_by(step)
 }
 
-/// A proptest configuration with a fixed seed, for input from peers and disks. `HSTREAM_TEST_ALL` adds more cases.
+/// A proptest configuration with the [`seed`], for input from peers and disks. `HSTREAM_TEST_ALL` adds more cases.
 pub fn seeded() -> ProptestConfig {
     ProptestConfig {
-        rng_seed: RngSeed::Fixed(1),
+        rng_seed: RngSeed::Fixed(seed()),
         failure_persistence: None,
         ..ProptestConfig::with_cases(some_or_all(128, 4096))
     }
