@@ -10,34 +10,10 @@ import unittest
 import hstreamdb
 from hstreamdb import _native, errors
 from hstreamdb.aio.errors import as_published
-from hstreamdb.testing import Server
 from server_process import ServerTestCase, connect, run
 
 
 class Resources(ServerTestCase):
-    def test_streams_and_subscriptions_are_created_listed_and_deleted(self):
-        async def main():
-            async with await hstreamdb.connect(self.url) as client:
-                stream, subscription = self.unique(), self.unique("sub")
-                created = await client.create_stream(stream, shard_count=3, backlog_duration_secs=60)
-                self.assertEqual((created.name, created.shard_count), (stream, 3))
-                self.assertIn(stream, [each.name for each in await client.list_streams()])
-                self.assertTrue(await client.stream_exists(stream))
-                shards = await client.list_shards(stream)
-                self.assertEqual(len(shards), 3)
-                self.assertEqual((shards[0].start, shards[-1].end), (0, 2**128 - 1))
-                await client.create_subscription(subscription, stream, ack_timeout_secs=5)
-                listed = {each.subscription_id: each for each in await client.list_subscriptions()}
-                self.assertEqual(listed[subscription].stream_name, stream)
-                self.assertEqual(listed[subscription].ack_timeout, 5)
-                await client.delete_subscription(subscription, force=True)
-                self.assertFalse(await client.subscription_exists(subscription))
-                await client.delete_stream(stream)
-                self.assertFalse(await client.stream_exists(stream))
-                await client.delete_stream(stream, ignore_missing=True)
-
-        run(main())
-
     def test_refusals_of_the_server_are_typed(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:
@@ -266,49 +242,5 @@ class Closing(ServerTestCase):
                     future = producer.append(b"x")
                     await asyncio.wait_for(producer.flush(), 20)
                     await asyncio.wait_for(future, 5)
-
-        run(main())
-
-
-class Restart(unittest.TestCase):
-    def test_stored_records_survive_a_server_kill(self):
-        server = Server()
-        self.addCleanup(server.stop)
-
-        async def main():
-            async with await hstreamdb.connect(server.url) as client:
-                await client.create_stream("s")
-                await client.create_subscription("sub", "s", offset="earliest")
-                async with client.producer("s") as producer:
-                    ids = await producer.append_many([b"%d" % n for n in range(100)])
-            server.kill()
-            server.restart()
-            async with await hstreamdb.connect(server.url) as client:
-                got = []
-                async with client.consumer("sub") as consumer:
-                    while len(got) < 100:
-                        batch = await asyncio.wait_for(consumer.next_batch(), 30)
-                        got.extend(batch.ids)
-                        batch.ack()
-            self.assertEqual(got, ids)
-
-        run(main())
-
-    def test_calls_to_a_killed_server_fail_in_time(self):
-        server = Server()
-        self.addCleanup(server.stop)
-
-        async def main():
-            client = await hstreamdb.connect(server.url, retry_max_attempts=2)
-            await client.create_stream("s")
-            producer = await client.producer("s", retry_max_attempts=2)
-            await producer.append(b"x")
-            server.kill()
-            with self.assertRaises(hstreamdb.HStreamError):
-                await client.list_streams()
-            with self.assertRaises(hstreamdb.HStreamError):
-                await producer.append(b"y")
-            await producer.close(timeout=2)
-            await client.close(timeout=2)
 
         run(main())

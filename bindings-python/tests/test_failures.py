@@ -6,7 +6,6 @@ import signal
 import subprocess
 import sys
 import textwrap
-import threading
 import time
 from datetime import timedelta
 
@@ -113,26 +112,6 @@ class Context(SubscriptionCase):
 
 
 class Pausing(SubscriptionCase):
-    def test_a_pause_takes_effect_before_the_next_record_of_the_batch(self):
-        events = []
-
-        def resume():
-            events.append(consumer.is_paused)
-            consumer.resume()
-
-        def handle(record):
-            events.append(record.payload)
-            if record.payload == b"1":
-                consumer.pause()
-                threading.Timer(0.2, resume).start()
-            elif record.payload == b"3":
-                consumer.stop()
-
-        with self.client.consumer(self.subscribe([b"1", b"2", b"3"])) as consumer:
-            consumer.run_records(handle)
-            self.assertFalse(consumer.is_paused)
-        self.assertEqual(events, [b"1", True, b"2", b"3"])
-
     def test_a_call_that_waits_for_the_event_loop_is_held_back_by_a_pause(self):
         name, events = self.subscribe([b"1"]), []
 

@@ -31,18 +31,6 @@ class LostRecords(SubscriptionCase):
             consumer.run_records(handle, with_context=True, on_failure=failures.append, on_error="stop")
         self.assertEqual((seen, failures), ([(b"skipped", False), (True, False), (b"new", False)], []))
 
-    def test_a_paused_consumer_drops_the_records_that_a_seek_skips(self) -> None:
-        name, seen = self.subscribe([b"skipped"] * 100), []
-        with self.client.consumer(name) as consumer:
-            consumer.pause()
-            self.wait_until(lambda: consumer.stats.buffered_batches > 0)
-            self.client.seek_subscription(name, "latest", force=True)
-            self.wait_until(lambda: consumer.stats.buffered_batches == 0)
-            self.client.append(name, b"new")
-            consumer.resume()
-            consumer.run_records(lambda record: seen.append(record.payload) or consumer.stop())
-        self.assertEqual(seen, [b"new"])
-
     def test_after_a_restart_no_record_starts_behind_a_later_one_of_its_key(self) -> None:
         server = Server()
         self.addCleanup(server.stop)

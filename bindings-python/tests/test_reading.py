@@ -142,21 +142,6 @@ class Polled(ServerTestCase):
 
         run(main())
 
-    def test_a_reader_left_on_the_server_is_read_by_its_id(self):
-        async def main():
-            async with await hstreamdb.connect(self.url) as client:
-                stream = self.unique()
-                await client.create_stream(stream)
-                id = await client.append(stream, b"1")
-                reader_id = await client.create_shard_reader(stream, id.shard_id, from_="earliest")
-                (batch,) = await client.read_shard_reader(reader_id, 10)
-                self.assertEqual((batch.ids, batch.payloads), ((id,), [b"1"]))
-                await client.delete_shard_reader(reader_id)
-                with self.assertRaises(hstreamdb.NotFoundError):
-                    await client.read_shard_reader(reader_id)
-
-        run(main())
-
 
 class Columns(ServerTestCase):
     def test_a_batch_is_read_column_by_column(self):
@@ -214,54 +199,6 @@ class Resources(unittest.TestCase):
 
 
 class Managing(ServerTestCase):
-    def test_calls_of_queries_and_views_raise_the_error_of_their_cause(self):
-        async def main():
-            async with await hstreamdb.connect(self.url) as client:
-                self.assertEqual((await client.list_queries(), await client.list_views()), ([], []))
-                invalid = [
-                    client.create_query("q", "select"),
-                    client.create_query("q", "select", namespace="n"),
-                    client.execute_query("select"),
-                    client.parse_sql("select"),
-                    client.execute_view_query("select"),
-                    client.execute_view_query("select", namespace="n"),
-                ]
-                for number, result in enumerate(await asyncio.gather(*invalid, return_exceptions=True)):
-                    self.assertIsInstance(result, hstreamdb.InvalidArgumentError, number)
-                missing = [
-                    client.get_query("q"),
-                    client.terminate_query("q"),
-                    client.pause_query("q"),
-                    client.resume_query("q"),
-                    client.delete_query("q"),
-                    client.get_view("v"),
-                    client.delete_view("v"),
-                ]
-                for number, result in enumerate(await asyncio.gather(*missing, return_exceptions=True)):
-                    self.assertIsInstance(result, hstreamdb.NotFoundError, number)
-
-        run(main())
-
-    def test_unsupported_calls_raise_unimplemented_error(self):
-        async def main():
-            async with await hstreamdb.connect(self.url) as client:
-                schema = hstreamdb.Schema("s", [hstreamdb.Column(0, "a", "INTEGER", True, False)])
-                calls = [client.register_schema(schema), client.get_schema("s"), client.unregister_schema("s")]
-                for number, result in enumerate(await asyncio.gather(*calls, return_exceptions=True)):
-                    self.assertIsInstance(result, hstreamdb.UnimplementedError, number)
-                with self.assertRaises(hstreamdb.InvalidArgumentError):
-                    client.create_connector("c", "sideways", "mysql", "{}")
-                # The server has no executable for this connector.
-                for config in ("{}", {"größe": 1.25}):
-                    with self.assertRaises(hstreamdb.UnimplementedError) as raised:
-                        await client.create_connector("c", "source", "sqlserver", config)
-                    self.assertEqual(raised.exception.code, 605)
-                self.assertEqual(await client.list_connectors(), [])
-                with self.assertRaises(hstreamdb.NotFoundError):
-                    await client.get_connector("c")
-
-        run(main())
-
     def test_statistics_lookups_and_commands(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:

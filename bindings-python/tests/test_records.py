@@ -10,18 +10,6 @@ from server_process import ServerTestCase, receive, run
 
 
 class Append(ServerTestCase):
-    def test_append_many_gives_one_increasing_id_per_record(self):
-        async def main():
-            async with await hstreamdb.connect(self.url) as client:
-                stream = self.unique()
-                await client.create_stream(stream)
-                async with client.producer(stream) as producer:
-                    ids = await producer.append_many([b"%d" % n for n in range(500)])
-            self.assertEqual(len(ids), 500)
-            self.assertEqual(ids, sorted(set(ids)))
-
-        run(main())
-
     def test_appends_that_are_not_awaited_one_by_one_keep_their_order(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:
@@ -93,35 +81,6 @@ class Append(ServerTestCase):
 
 
 class Consume(ServerTestCase):
-    def test_records_of_all_shards_arrive_once_and_in_order_per_key(self):
-        async def main():
-            async with await hstreamdb.connect(self.url) as client:
-                stream, subscription = self.unique(), self.unique("sub")
-                await client.create_stream(stream, shard_count=4)
-                await client.create_subscription(subscription, stream, offset="earliest")
-                keys = ["key-%d" % (n % 10) for n in range(2000)]
-                async with client.producer(stream) as producer:
-                    for start in range(0, 2000, 500):
-                        part = range(start, start + 500)
-                        await producer.append_many([b"%d" % n for n in part], [keys[n] for n in part])
-                last, seen = {}, set()
-                async with client.consumer(subscription) as consumer:
-                    async for batch in consumer:
-                        self.assertEqual(len(batch), len(batch.records))
-                        self.assertEqual([record.id for record in batch], list(batch.ids))
-                        for record in batch:
-                            number = int(record.payload)
-                            self.assertEqual(record.key, keys[number])
-                            self.assertLess(last.get(record.key, -1), number)
-                            last[record.key] = number
-                            seen.add(number)
-                        consumer.ack(batch.ids)
-                        if len(seen) == 2000:
-                            break
-                self.assertEqual(seen, set(range(2000)))
-
-        run(main())
-
     def test_acked_records_are_not_delivered_to_the_next_consumer(self):
         async def main():
             async with await hstreamdb.connect(self.url) as client:

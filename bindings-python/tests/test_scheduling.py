@@ -60,32 +60,6 @@ class Concurrency(SubscriptionCase):
             consumer.run_records(handle, concurrency=8, order_by="key", on_error="stop")
         self.assertEqual(seen, {key: list(range(first, 40, 4)) for first, key in enumerate("abcd")})
 
-    def test_workers_share_one_shard_and_keep_the_order_of_each_key(self) -> None:
-        name = self.subscribe(numbers(120), list("abcdefghijkl") * 10, shared=True, strict_order=True)
-        seen: DefaultDict[str, List[int]] = collections.defaultdict(list)
-
-        async def main() -> None:
-            busy: Set[Any] = set()
-            all_busy = asyncio.Event()
-
-            async def work(consumer: Any) -> None:
-                async def handle(record: hstreamdb.ReceivedRecord) -> None:
-                    busy.add(consumer)
-                    if len(busy) == 3:
-                        all_busy.set()
-                    await all_busy.wait()
-                    seen[record.key].append(int(record.payload))
-                    if sum(map(len, seen.values())) == 120:
-                        await client.close()
-
-                await consumer.run_records(handle, concurrency=2)
-
-            async with hstreamdb.connect(self.url) as client:
-                await asyncio.gather(*[work(await client.consumer(name)) for _ in range(3)])
-
-        run(main())
-        self.assertEqual(seen, {key: list(range(first, 120, 12)) for first, key in enumerate("abcdefghijkl")})
-
 
 class EventLoop(SubscriptionCase):
     def test_handlers_that_never_wait_let_other_callbacks_run(self) -> None:

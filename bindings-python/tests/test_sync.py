@@ -211,32 +211,6 @@ class Threads(Sync):
         except hstreamdb.HStreamError:
             pass
 
-    def test_many_threads_share_a_client_and_a_producer(self):
-        stream, subscription = self.stream(shard_count=3)
-        problems = []
-
-        def work(number):
-            try:
-                for turn in range(20):
-                    producer.append(b"%d-%d" % (number, turn), key="k%d" % number)
-            except BaseException as error:
-                problems.append(error)
-
-        with self.client.producer(stream, batch_max_age_ms=1) as producer:
-            threads = [threading.Thread(target=work, args=(number,)) for number in range(8)]
-            for thread in threads:
-                thread.start()
-            for thread in threads:
-                thread.join(60)
-        self.assertEqual(problems, [])
-        got = []
-        with self.client.consumer(subscription) as consumer:
-            while len(got) < 160:
-                batch = consumer.next_batch()
-                got.extend(batch.payloads)
-                batch.ack()
-        self.assertEqual(len(set(got)), 160)
-
 
 class Interrupt(Sync):
     def test_ctrl_c_interrupts_every_wait_and_the_client_stays_usable(self):

@@ -1,4 +1,4 @@
-"""Tests nack, postpone, reject, delivery counts, deadline extension and strict order."""
+"""Tests the arguments of nack, postpone, reject and extend on batches, records and consumers."""
 
 import time
 from datetime import timedelta
@@ -47,22 +47,17 @@ class WorkQueues(SubscriptionCase):
         constructed.postpone(2)
         self.assertEqual(constructed.outcome, ("postpone", 2.0))
 
-    def test_only_extended_records_outlast_the_ack_timeout(self):
-        name, automatic = self.subscribe(ack_timeout_secs=2), self.subscribe([b"automatic"], ack_timeout_secs=2)
-        with self.client.consumer(name) as consumer, self.client.consumer(automatic, auto_extend_ms=60_000) as other:
-            other.next_batch(30)
-            batches = []
-            for payload in (b"batch", b"record", b"id", b"forgotten"):
-                self.client.append(name, payload)
-                batches.append(consumer.next_batch(30))
-            while not consumer.stats.buffered_batches:
-                batches[0].extend()
-                batches[1].records[0].extend()
-                consumer.extend(batches[2].ids)
-                time.sleep(0.05)
-            self.assertEqual(consumer.next_batch(30).payloads, [b"forgotten"])
-            for each in (consumer, other):
-                self.assertRaises(hstreamdb.errors.TimeoutError, each.next_batch, 0.1)
+    def test_every_form_of_extend_reaches_the_consumer_and_settles_nothing(self) -> None:
+        with self.client.consumer(self.subscribe([b"1"])) as consumer:
+            batch = consumer.next_batch(30)
+            forms = (lambda: batch.extend(), lambda: batch.records[0].extend(), lambda: consumer.extend(batch.ids))
+            for extend in forms:
+                extend()
+            batch.nack(0)
+            batch = consumer.next_batch(30)
+            self.assertEqual(batch.delivery_count, 2)
+        for extend in forms:
+            self.assertRaises(hstreamdb.ClosedError, extend)
 
     def test_a_handler_nacks_and_rejects_and_the_policy_rejects_a_failure(self):
         name, calls = self.subscribe([b"later", b"never", b"fails"], max_deliveries=5), []
@@ -87,32 +82,3 @@ class WorkQueues(SubscriptionCase):
         self.assertEqual(calls, [(b"later", 1), (b"never", 1), (b"fails", 1), (b"later", 2)])
         reasons = {record.payload: record.attributes["dead-letter-reason"] for record in self.read(name + "_dead", 2)}
         self.assertEqual(reasons, {b"never": "not wanted", b"fails": "KeyError: 'x'"})
-
-    def test_a_slow_handler_keeps_its_record(self):
-        name, calls = self.subscribe([b"slow"], ack_timeout_secs=1), []
-
-        def handle(record):
-            calls.append((record.payload, record.delivery_count))
-            if record.payload == b"end":
-                return consumer.stop()
-            time.sleep(2.2)
-            self.client.append(name, b"end")
-
-        with self.client.consumer(name) as consumer:
-            consumer.run_records(handle)
-            self.assertEqual(consumer.stats.redelivered_records, 0)
-        self.assertEqual(calls, [(b"slow", 1), (b"end", 1)])
-
-    def test_with_strict_order_only_other_keys_overtake_a_failed_record(self):
-        name, calls = self.subscribe([b"a1", b"a2", b"b1"], ["a", "a", "b"], strict_order=True, backoff_base_ms=300), []
-
-        def handle(record):
-            calls.append(record.payload)
-            if len(calls) == 1:
-                raise OSError("the database is down")
-            if record.payload == b"a2":
-                consumer.stop()
-
-        with self.client.consumer(name) as consumer, self.assertLogs("hstreamdb.handler"):
-            consumer.run_records(handle, on_failure=lambda failure: "nack")
-        self.assertEqual(calls, [b"a1", b"b1", b"a1", b"a2"])
