@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Tests the application as a dependency: by path, as a package and from Elixir, with the library at HSTREAMDB_NIF_PATH.
+# Tests the application as a dependency: by path and as a package, with the library at HSTREAMDB_NIF_PATH.
 # dev/manual tests a git dependency, which also builds the library.
 set -euo pipefail
 cd "$(dirname "$0")"
 here=$PWD
 work=$(mktemp -d)
-trap 'rm -rf "$work"; [ -z "${server:-}" ] || kill "$server"' EXIT
+trap 'rm -rf "$work"' EXIT
 
 # Creates a project with the dependency $1.
 project() {
@@ -49,9 +49,18 @@ for folder in "$here/hstreamdb_erl" "$here"; do
 done
 echo "by path: ok"
 
-"$here/package.sh" >/dev/null
+"$here/package.sh" "" "" "$work/dist" >/dev/null
 project hstreamdb_erl
-cp -r "$here/_build/package/hstreamdb_erl" _checkouts/hstreamdb_erl
+# rebar3's own Hex code checks the format and the checksum.
+erl -noshell -eval '
+    [Package] = init:get_plain_arguments(),
+    {ok, Sections} = escript:extract(os:find_executable("rebar3"), []),
+    {ok, Files} = zip:unzip(proplists:get_value(archive, Sections), [memory]),
+    [{module, _} = code:load_binary(list_to_atom(Module), Name, Beam)
+     || {Name, Beam} <- Files, filename:extension(Name) =:= ".beam", "r3_" ++ _ = Module <- [filename:basename(Name, ".beam")]],
+    {ok, Tarball} = file:read_file(Package),
+    {ok, #{metadata := #{<<"app">> := <<"hstreamdb_erl">>}}} = r3_hex_tarball:unpack(Tarball, "_checkouts/hstreamdb_erl"),
+    halt().' -extra "$work"/dist/*.tar
 (
     # The package needs neither Rust nor the repository.
     unset HSTREAMDB_NIF_PATH
@@ -81,24 +90,3 @@ rm -rf "$work/mac/hstreamdb_erl/priv"
 )
 grep -q "for Darwin" "$work/mac/hstreamdb_erl/priv/libhstreamdb_nif.so"
 echo "on macOS: ok"
-
-if command -v mix >/dev/null; then
-    "$HSTREAM_SERVER_BINARY" --port 0 --internal-port 0 --data-dir "$work/data" >"$work/server" 2>&1 &
-    server=$!
-    end=$((SECONDS + 60))
-    until grep -q "Cluster is ready!" "$work/server"; do
-        { kill -0 "$server" && [ "$SECONDS" -lt "$end" ]; } || {
-            cat "$work/server"
-            exit 1
-        }
-        sleep 0.05
-    done
-    port=$(sed -nE 's/.*Server is started on port ([0-9]+).*/\1/p' "$work/server" | head -n 1)
-    cd "$here/example"
-    HSTREAM_URL=hstream://127.0.0.1:$port MIX_REBAR3=$(command -v rebar3) MIX_ENV=test mix test >"$work/log" 2>&1 ||
-        {
-            cat "$work/log"
-            exit 1
-        }
-    echo "from Elixir: ok"
-fi

@@ -9,8 +9,10 @@ folder=${3:-$(dirname "$0")/_build/package}
 mkdir -p "$folder"
 folder=$(realpath "$folder")
 cd "$(dirname "$0")"
-# `make setup` installs rebar3 here. Its code writes the package.
-PATH=$PATH:$(cd .. && pwd)/.setup/bin
+if ! erl -noshell -eval 'halt(case code:which(crypto) of non_existing -> 1; _ -> 0 end).'; then
+    echo "package.sh: Erlang's application crypto is missing; on Debian and Ubuntu install it with: apt-get install erlang-crypto" >&2
+    exit 1
+fi
 version=$(sed -nE 's/.*\{vsn, "(.*)"\}.*/\1/p' hstreamdb_erl/src/hstreamdb_erl.app.src)
 staging=_build/package/hstreamdb_erl
 rm -rf "$staging"

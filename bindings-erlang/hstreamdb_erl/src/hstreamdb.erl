@@ -120,6 +120,9 @@
     read_stream_key/3,
     read_stream_key/4
 ]).
+%% OTP 29 has a built-in type of the same name.
+-compile({nowarn_redefined_builtin_type, {record, 0}}).
+
 -export_type([
     client/0,
     producer/0,
