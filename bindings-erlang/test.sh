@@ -1,64 +1,74 @@
 #!/usr/bin/env bash
-# Builds the NIF and runs the tests. The last line is `erlang: N passed, N failed`. HSTREAM_TEST_ALL adds the slow
-# checks: many random runs, dialyzer, and use as a dependency.
+# Runs the tests that install.sh has compiled. The last line is `erlang: N passed, N failed, N skipped`.
+#
+#   test.sh                     the modules in test/, and the order service
+#   test.sh system              the modules in test/system/
+#   test.sh MODULE...           only these modules
+#   HSTREAM_TEST_ALL=1 test.sh  all modules with more seeds, use as a dependency, and Dialyzer
 set -uo pipefail
 cd "$(dirname "$0")" || exit 1
 root=$(cd .. && pwd)
-if [ -z "${HSTREAM_SERVER_BINARY:-}" ]; then
-    "$root/dev/build.sh" -q -p hstream-server || exit 1
-    export HSTREAM_SERVER_BINARY="$root/target/debug/hstream-server"
-fi
-export PATH="$PATH:$root/.setup/bin" HSTREAMDB_PROFILE=${HSTREAMDB_PROFILE:-dev}
-out=$(mktemp)
-trap 'rm -f "$out"' EXIT
-passed=0
-failed=0
+export HSTREAM_SERVER_BINARY=${HSTREAM_SERVER_BINARY:-${CARGO_TARGET_DIR:-$root/target}/debug/hstream-server}
+export ERL_LIBS=$PWD/_build/default/lib ERL_CRASH_DUMP_SECONDS=0
+# Idle schedulers would spin, and take the CPU from the other tests.
+export ERL_FLAGS="+sbwt none +sbwtdcpu none +sbwtdio none ${ERL_FLAGS:-}"
+logs=$(mktemp -d)
+trap 'rm -rf "$logs"' EXIT
+passed=0 failed=0 skipped=0
 
-# One check that either passes or fails.
+# check TITLE COMMAND...: one test that passes if the command succeeds.
 check() {
     local title=$1
     shift
-    if "$@" >"$out" 2>&1; then
+    if "$@" >"$logs/check" 2>&1; then
         passed=$((passed + 1))
         echo "$title: ok"
     else
         failed=$((failed + 1))
-        cat "$out"
+        cat "$logs/check"
         echo "$title: failed"
     fi
 }
 
-# Prints the last number that a pattern matches in the output.
-number() {
-    sed -nE "s/.*$1.*/\\1/p" "$out" | tail -n 1
+# eunit JOBS MODULE...: runs each module in its own VM, because tests change the logger and restart the application.
+eunit() {
+    local jobs=$1 module good bad omitted
+    shift
+    # shellcheck disable=SC2016
+    basename -s .erl "$@" | xargs -P "$jobs" -n 1 sh -c \
+        'erl -noinput -pa _build/tests -run hstreamdb_test_runner main "$1" "$0/$1.counts" >"$0/$1" 2>&1' "$logs"
+    for module in $(basename -s .erl "$@"); do
+        # A VM that crashes writes no counts.
+        read -r good bad omitted 2>/dev/null <"$logs/$module.counts" || good=0 bad=1 omitted=0
+        [ "$bad" = 0 ] || cat "$logs/$module"
+        echo "$module: $good of $((good + bad + omitted)) ok"
+        passed=$((passed + good)) failed=$((failed + bad)) skipped=$((skipped + omitted))
+    done
 }
 
-# Runs a suite that reports its own counts.
-tests() {
-    "$@" 2>&1 | tee "$out"
-    local status=${PIPESTATUS[0]} good bad
-    good=$(number 'Passed:? ([0-9]+)')
-    good=${good:-$(number 'All ([0-9]+) tests passed')}
-    bad=$(number 'Failed:? ([0-9]+)')
-    [ "$status" = 0 ] || [ "${bad:-0}" -gt 0 ] || bad=1
-    passed=$((passed + ${good:-0}))
-    failed=$((failed + ${bad:-0}))
+# Runs a command that uses rebar3, with the native library that install.sh has built.
+with_rebar3() {
+    env -u ERL_LIBS PATH="$root/.setup/bin:$PATH" HSTREAMDB_NIF_PATH="${HSTREAMDB_NIF_PATH:-$PWD/hstreamdb_erl/priv}" "$@"
 }
 
-check "warnings and cross references" rebar3 as strict xref
-# The same build as users run. The conformance tests use its output.
-check "the application" rebar3 compile
-tests rebar3 eunit --verbose
-if [ -n "${HSTREAM_TEST_TIMES:-}" ]; then
-    # Parses `module: -function- (title)...[0.018 s] ok`. Failed tests and those under a millisecond have no time.
-    sed -nE 's/^ *[a-z_]+: (.*)\.\.\.\[([0-9.]+) s\] ok$/\2\terlang\t\1/p; s/^ *[a-z_]+: (.*)\.\.\.(ok|\*failed\*)$/0.000\terlang\t\1/p' "$out" |
-        sed -E 's/\t-[^(]* \((.*)\)$/\t\1/' >>"$HSTREAM_TEST_TIMES"
-fi
-tests rebar3 ct
-check "the order service" env ERL_LIBS="$PWD/_build/default/lib" escript "$root/examples/erlang/orders_test.escript"
-check "reference" rebar3 edoc
-# Reuses the library that was built for the tests.
-check "as a dependency" env HSTREAMDB_NIF_PATH="${HSTREAMDB_NIF_PATH:-$PWD/hstreamdb_erl/priv}" ./dependency.sh
-[ -z "${HSTREAM_TEST_ALL:-}" ] || check "types" rebar3 dialyzer
-echo "erlang: $passed passed, $failed failed"
+case ${1:-} in
+'')
+    eunit "$(nproc)" test/*_tests.erl
+    check "the order service" escript "$root/examples/erlang/orders_test.escript"
+    if [ -n "${HSTREAM_TEST_ALL:-}" ]; then
+        eunit 1 test/system/*_tests.erl
+        check "as a dependency" with_rebar3 ./dependency.sh
+        if command -v mix >/dev/null; then
+            check "from Elixir" with_rebar3 example/test.sh
+        else
+            skipped=$((skipped + 1))
+            echo "from Elixir: skipped, because mix is not installed"
+        fi
+        check "types" with_rebar3 REBAR_BASE_DIR=_build/dialyzer rebar3 dialyzer
+    fi
+    ;;
+system) eunit 1 test/system/*_tests.erl ;;
+*) eunit "$(nproc)" "$@" ;;
+esac
+echo "erlang: $passed passed, $failed failed, $skipped skipped"
 [ "$failed" = 0 ] && [ "$passed" -gt 0 ]

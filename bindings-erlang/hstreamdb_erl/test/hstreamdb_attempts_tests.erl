@@ -4,10 +4,9 @@
 -behaviour(hstreamdb_consumer).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -export([init/1, handle_records/2]).
-
--define(WAIT_MS, 20000).
 
 init(Function) -> {ok, Function}.
 
@@ -31,7 +30,7 @@ attempts_test_() ->
         fun(Server) ->
             Url = hstreamdb_server:url(Server),
             [
-                {timeout, 60, {spawn, {Name, fun() -> Test(Url) end}}}
+                {timeout, ?TEST_SECS, {spawn, {Name, fun() -> Test(Url) end}}}
              || {Name, Test} <- [
                     {"no batch reaches a handler after it has closed or unsubscribed", fun leaving/1},
                     {"a handler that crashes on one batch loses only that one", fun(U) -> crashes(U, 1, handler) end},
@@ -64,7 +63,7 @@ dead_letters(Client, Dead) ->
     read_rest(Reader).
 
 read_rest(Reader) ->
-    case hstreamdb:read(Reader, ?WAIT_MS) of
+    case hstreamdb:read(Reader, ?HANG_MS) of
         {ok, Records} -> numbers(#{records => Records}) ++ read_rest(Reader);
         eof -> []
     end.
@@ -97,7 +96,7 @@ take_messages(Function) ->
 ended(Process) ->
     receive
         {'EXIT', Process, Reason} -> Reason
-    after ?WAIT_MS -> error(still_running)
+    after ?HANG_MS -> error(still_running)
     end.
 
 handled() ->
@@ -149,7 +148,7 @@ left_in_mailbox(Url) ->
             {hstreamdb_records, Consumer, Batch} ->
                 ?assertEqual([Number], numbers(Batch)),
                 ok = hstreamdb:ack_batch(Batch)
-        after ?WAIT_MS -> error(no_batch)
+        after ?HANG_MS -> error(no_batch)
         end,
         hstreamdb_server:eventually(fun() ->
             [] =/= [Left || {hstreamdb_records, From, Left} <- hstreamdb_reply:mailbox(), From =:= Consumer]

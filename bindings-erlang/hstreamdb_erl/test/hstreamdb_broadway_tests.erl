@@ -2,6 +2,7 @@
 -module(hstreamdb_broadway_tests).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -import(hstreamdb_queue, [new/2, append/2, finish/1, dead_letters/2]).
 
@@ -38,7 +39,7 @@ demand(Count, State) ->
 step(State) ->
     receive
         Message -> hstreamdb_broadway:handle_info(Message, State)
-    after 20000 -> error(no_message)
+    after ?HANG_MS -> error(no_message)
     end.
 
 take(Count, State) when Count =< 0 ->
@@ -88,14 +89,16 @@ invalid(Url) ->
     ?assertMatch([{_, <<"decode value: field \"n\"", _/binary>>}], dead_letters(Queue, 1)),
     stop(Queue, State).
 
+%% The marker is delivered later with the same ack timeout, and is not extended.
 extended(Url) ->
-    Queue = new(Url, #{ack_timeout_secs => 2}),
-    append(Queue, [<<"slow">>]),
+    [Queue, #{client := Client, name := Name} = Marked] = [new(Url, #{ack_timeout_secs => 3}) || _ <- [1, 2]],
+    [append(Each, [<<"slow">>]) || Each <- [Queue, Marked]],
     {Messages, State} = take(1, start(Queue, [], 5)),
-    receive
-        {hstreamdb_records, _, _} -> error(redelivered)
-    after 3000 -> ack(Messages)
-    end,
+    {ok, Marker} = hstreamdb:subscribe(Client, Name, #{active => 2}),
+    [receive {hstreamdb_records, From, _} -> ?assertEqual(Marker, From) end || _ <- [1, 2]],
+    hstreamdb_queue:assert_quiet(hstreamdb_records),
+    ack(Messages),
+    finish(Marked),
     stop(Queue, State).
 
 drained(Url) ->
@@ -154,7 +157,7 @@ delayed(Url) ->
     append(Queue, [<<Letter>> || Letter <- "abc"]),
     {[A, B, C], Running} = take(3, start(Queue, [{options, [{lease_ms, 0}]}], 100)),
     Begun = erlang:monotonic_time(millisecond),
-    ack([failed(A, {failed, x}, {postpone, 60000}), failed(B, {failed, x}, reject)]),
+    ack([failed(A, {failed, x}, {postpone, ?NEVER_MS}), failed(B, {failed, x}, reject)]),
     Fail = fun(Count, {Message, State}) ->
         ack([Message#{status := {failed, x}}]),
         {[Again], Next} = take(1, State),

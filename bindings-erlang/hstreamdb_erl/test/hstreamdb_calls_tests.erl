@@ -3,6 +3,7 @@
 
 -include_lib("eunit/include/eunit.hrl").
 -include("hstreamdb.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 calls_test_() ->
     {setup,
@@ -17,13 +18,13 @@ calls_test_() ->
         end,
         fun({_, Client}) ->
             [
-                {timeout, 30, {Name, fun() -> Test(Client) end}}
+                {timeout, ?TEST_SECS, {Name, fun() -> Test(Client) end}}
              || {Name, Test} <- [
                     {"older functions keep their return values", fun older_functions/1},
                     {"resource descriptions are maps with atom keys", fun descriptions/1},
                     {"text arguments are accepted in every form", fun texts/1},
                     {"a query, a view and their rows", fun queries/1},
-                    {"statistics and nodes", fun statistics/1},
+                    {"statistics and nodes", fun stats/1},
                     {"wrong arguments are refused by name", fun refused/1},
                     {"a call has a timeout of its own", fun own_timeout/1},
                     {"unsupported terms are invalid arguments", fun strange_terms/1}
@@ -76,7 +77,7 @@ queries(Client) ->
     {ok, [_ | _]} = hstreamdb:list_queries(Client),
     {ok, [_ | _]} = hstreamdb:list_views(Client).
 
-statistics(Client) ->
+stats(Client) ->
     {ok, #{nodes := [#{address := Node, state := running}]}} = hstreamdb:describe_cluster(Client),
     ?assertMatch([#{address := Node}], hstreamdb:nodes(Client)),
     Stream = hstreamdb_server:unique("counted"),
@@ -102,7 +103,7 @@ refused(Client) ->
     ].
 
 own_timeout(Client) ->
-    ?assertEqual({ok, <<"x">>}, hstreamdb:echo(Client, "x", #{total_timeout_ms => 5000})),
+    ?assertEqual({ok, <<"x">>}, hstreamdb:echo(Client, "x", #{total_timeout_ms => ?HANG_MS})),
     ?assertMatch({error, #{kind := invalid_argument}}, hstreamdb:echo(Client, "x", #{total_timeout_ms => soon})).
 
 strange_terms(Client) ->

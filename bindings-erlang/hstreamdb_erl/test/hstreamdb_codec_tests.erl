@@ -4,6 +4,7 @@
 -behaviour(hstreamdb_codec).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -import(hstreamdb_queue, [new/2, append/2, start/3, finish/1, await/1, dead_letters/2]).
 
@@ -175,7 +176,7 @@ handled(Url) ->
     {ok, #{acknowledged := 2}} = hstreamdb:close_producer(Producer),
     Test = self(),
     %% A retry of the invalid record would outlast the test.
-    Handling = #{on_error => reject, retries => 1, retry_base_ms => 100000, retry_max_ms => 100000},
+    Handling = #{on_error => reject, retries => 1, retry_base_ms => ?NEVER_MS, retry_max_ms => ?NEVER_MS},
     start(Queue, #{options => #{codec => ?ORDER}, handler => Handling}, fun(#{value := Order, attributes := Attributes}) ->
         Test ! {call, {Order, Attributes}},
         ok

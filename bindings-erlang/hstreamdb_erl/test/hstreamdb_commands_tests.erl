@@ -2,30 +2,16 @@
 -module(hstreamdb_commands_tests).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
--export([run_with_faults/2, seeds/3]).
+-export([run_with_faults/2]).
 
--define(WAIT_MS, 20000).
 -define(COMMANDS, 60).
 
-%% The seeds to run. HSTREAM_TEST_SEED repeats a run; HSTREAM_TEST_ALL and HSTREAM_TEST_FULL add more seeds.
-seeds(Few, More, Many) ->
-    Set = [os:getenv("HSTREAM_TEST_" ++ Name) || Name <- ["SEED", "FULL", "ALL"]],
-    Number =
-        case Set of
-            [false, false, false] -> Few;
-            [false, false, _] -> More;
-            _ -> Many
-        end,
-    case Set of
-        [false | _] -> [rand:uniform(1 bsl 30) || _ <- lists:seq(1, Number)];
-        [Seed | _] -> [list_to_integer(Seed)]
-    end.
-
 commands_test_() ->
-    Seeds = seeds(5, 40, 200),
+    Seeds = hstreamdb_test_runner:seeds(5, 40, 200),
     {setup, fun hstreamdb_server:start/0, fun hstreamdb_server:stop/1, fun(Server) ->
-        [{timeout, 20, {"seed " ++ integer_to_list(Seed), fun() -> run(Server, Seed) end}} || Seed <- Seeds]
+        [{timeout, ?TEST_SECS, {"seed " ++ integer_to_list(Seed), fun() -> run(Server, Seed) end}} || Seed <- Seeds]
     end}.
 
 run(Server, Seed) -> run(Server, Seed, 9).
@@ -140,7 +126,7 @@ forget(Consumer) ->
     receive
         {hstreamdb_closed, Consumer, normal} -> ok;
         {hstreamdb_records, Consumer, _} -> forget(Consumer)
-    after ?WAIT_MS -> error(not_closed)
+    after ?HANG_MS -> error(not_closed)
     end.
 
 settle(#{receipts := Receipts, producer := Producer} = Model) ->
@@ -165,7 +151,7 @@ check(#{client := Client, name := Name, appended := Appended, acked := Acked, ki
     forget(Consumer).
 
 read_all(Reader) ->
-    case hstreamdb:read(Reader, ?WAIT_MS) of
+    case hstreamdb:read(Reader, ?HANG_MS) of
         {ok, Records} -> [{Key, Payload} || #{key := Key, payload := Payload} <- Records] ++ read_all(Reader);
         eof -> []
     end.
@@ -178,5 +164,5 @@ receive_all(Consumer, Missing, Received) ->
             ok = hstreamdb:ack_batch(Batch),
             Payloads = [{Key, Payload} || #{key := Key, payload := Payload} <- Records],
             receive_all(Consumer, Missing -- Payloads, Payloads ++ Received)
-    after ?WAIT_MS -> error({missing, Missing})
+    after ?HANG_MS -> error({missing, Missing})
     end.

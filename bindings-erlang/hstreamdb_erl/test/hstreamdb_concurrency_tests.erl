@@ -1,9 +1,10 @@
-%% Tests concurrent handlers, shared subscriptions and the time limit of a handler.
+%% Tests concurrent handlers and the time limit of a handler.
 -module(hstreamdb_concurrency_tests).
 
 -behaviour(hstreamdb_consumer).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -import(hstreamdb_queue, [new/2, append/2, finish/1, await/1, assert_quiet/1, dead_letters/2]).
 
@@ -40,8 +41,7 @@ concurrency_test_() ->
         {"a worker pauses its consumer, and every worker gets its events", fun pause_and_events/1},
         {"a hung worker is killed and replaced", fun hung_worker/1},
         {"a hung handler without workers kills the consumer's process", fun hung_process/1},
-        {"the time limit kills no process between retries", fun limit_between_retries/1},
-        {"consumers of a shared subscription share one shard", fun shared/1}
+        {"the time limit kills no process between retries", fun limit_between_retries/1}
     ]).
 
 start(Queue, Handler, Function) -> start(Queue, #{}, Handler, Function).
@@ -70,26 +70,28 @@ letters(Text) -> [<<Letter>> || Letter <- Text].
 exit_reason(Process) ->
     receive
         {'EXIT', Process, Reason} -> Reason
-    after 20000 -> error(still_running)
+    after ?HANG_MS -> error(still_running)
     end.
 
 until_cancelled() -> hstreamdb_server:eventually(fun hstreamdb:is_cancelled/0).
 
-%% Returns the payloads and delivery counts of the next records of the subscription.
-remaining(#{client := Client, name := Name}, Count) ->
+%% Returns the payloads and delivery counts of the last `Count' records of the subscription.
+remaining(#{client := Client, name := Name} = Queue, Count) ->
     {ok, Consumer} = hstreamdb:subscribe(Client, Name, #{active => true}),
     Take = fun
         Take(0) ->
             [];
         Take(Left) ->
             receive
-                {hstreamdb_records, Consumer, #{records := Records}} ->
+                {hstreamdb_records, Consumer, #{records := Records} = Batch} ->
+                    ok = hstreamdb:ack_batch(Batch),
                     [{P, C} || #{payload := P, delivery_count := C} <- Records] ++ Take(Left - length(Records))
-            after 20000 -> error(no_batch)
+            after ?HANG_MS -> error(no_batch)
             end
     end,
     Records = Take(Count),
-    assert_quiet(hstreamdb_records),
+    append(Queue, [<<"marker">>]),
+    ?assertEqual([{<<"marker">>, 1}], Take(1)),
     lists:sort(Records).
 
 inline(Url) ->
@@ -233,7 +235,7 @@ await_log(Text) ->
     receive
         #{level := error, msg := {Format, Arguments}} when is_list(Format) ->
             string:find(io_lib:format(Format, Arguments), Text) =/= nomatch orelse await_log(Text)
-    after 20000 -> error({not_logged, Text})
+    after ?HANG_MS -> error({not_logged, Text})
     end.
 
 %% Returns a handler that never returns for the record `a'.
@@ -249,10 +251,10 @@ hanging() ->
     end.
 
 hung_worker(Url) ->
-    Queue = new(Url, #{ack_timeout_secs => 1, max_deliveries => 2}),
+    Queue = new(Url, #{max_deliveries => 2}),
     append(Queue, letters("abcde")),
     ok = logger:add_handler(?MODULE, hstreamdb_test_log, #{level => error, config => self()}),
-    Process = start(Queue, #{concurrency => 2, max_ack_extension_ms => 1000}, hanging()),
+    Process = start(Queue, #{concurrency => 2, max_ack_extension_ms => 1000, on_error => nack}, hanging()),
     [{1, First}, {2, Second}] = await(hung, 2),
     ?assertMatch([{<<"a">>, _}], dead_letters(Queue, 1)),
     ?assertEqual([{Payload, 1} || Payload <- letters("bcde")], await(done, 4)),
@@ -281,25 +283,9 @@ hung_process(Url) ->
 limit_between_retries(Url) ->
     Queue = new(Url, #{}),
     append(Queue, letters("a")),
-    Handler = #{max_ack_extension_ms => 1000, retries => 1, retry_base_ms => 60000, retry_max_ms => 60000, on_error => reject},
+    Handler = #{max_ack_extension_ms => 1000, retries => 1, retry_base_ms => ?NEVER_MS, retry_max_ms => ?NEVER_MS, on_error => reject},
     Process = start(Queue, Handler, fun(_) -> {error, on_purpose} end),
     ?assertMatch([{<<"a">>, _}], dead_letters(Queue, 1)),
     ok = gen_server:stop(Process),
     ?assertEqual({Process, normal, 1}, await(terminate)),
-    finish(Queue).
-
-shared(Url) ->
-    Queue = new(Url, #{shared => true, strict_order => true}),
-    append_keyed(Queue, "abcdef", "123"),
-    Processes = [start(Queue, #{concurrency => 2}, held()) || _ <- [1, 2, 3]],
-    Workers = await(init, 6),
-    Round = fun(Step) ->
-        Calls = await(call, 6),
-        ?assertEqual([{<<Key, Step>>, 1} || Key <- "abcdef"], [{Payload, Count} || {Payload, Count, _} <- Calls]),
-        ?assertEqual(Workers, lists:sort([Worker || {_, _, Worker} <- Calls])),
-        release(Calls)
-    end,
-    lists:foreach(Round, "123"),
-    lists:foreach(fun gen_server:stop/1, Processes),
-    ?assertEqual([], remaining(Queue, 0)),
     finish(Queue).

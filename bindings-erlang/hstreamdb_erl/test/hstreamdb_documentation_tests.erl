@@ -2,12 +2,13 @@
 -module(hstreamdb_documentation_tests).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -export([root/0]).
 
 quickstart_test_() ->
     {setup, fun hstreamdb_server:start/0, fun hstreamdb_server:stop/1, fun(Server) ->
-        {timeout, 60, {"the quick start runs twice", fun() -> quickstart(hstreamdb_server:url(Server)) end}}
+        {timeout, ?TEST_SECS, {"the quick start runs twice", fun() -> quickstart(hstreamdb_server:url(Server)) end}}
     end}.
 
 quickstart(Url) ->

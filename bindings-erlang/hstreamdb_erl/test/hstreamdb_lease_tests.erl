@@ -2,6 +2,7 @@
 -module(hstreamdb_lease_tests).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -import(hstreamdb_queue, [new/2, append/2, start/3, finish/1, await/1, assert_quiet/1]).
 
@@ -35,7 +36,7 @@ subscribe(#{client := Client, name := Name}, Options) ->
 next_batch(Consumer) ->
     receive
         {hstreamdb_records, Consumer, Batch} -> Batch
-    after 20000 -> error(no_batch)
+    after ?HANG_MS -> error(no_batch)
     end.
 
 %% Receives exactly `Count' records.
@@ -86,14 +87,11 @@ postponing(Url) ->
     finish(Queue).
 
 extending(Url) ->
-    Hold = fun(Options) ->
-        Queue = new(Url, #{ack_timeout_secs => 2}),
-        append(Queue, [<<"a">>]),
-        Consumer = subscribe(Queue, Options#{active => {records, 10}}),
-        {Queue, Consumer, next_batch(Consumer)}
-    end,
-    [{_, ById, #{records := [#{id := Id}]}}, {_, _, Batch}, _, {_, Unextended, _}] =
-        Held = lists:map(Hold, [#{}, #{}, #{auto_extend_ms => 60000}, #{}]),
+    Queues = [new(Url, #{ack_timeout_secs => 3}) || _ <- [1, 2, 3]],
+    [append(Queue, [<<"a">>]) || Queue <- Queues],
+    %% The last record is the marker: it is not extended, and has the latest deadline.
+    [{ById, #{records := [#{id := Id}]}}, {_, Batch}, {Unextended, _}] =
+        [{Consumer, next_batch(Consumer)} || Queue <- Queues, Consumer <- [subscribe(Queue, #{active => {records, 10}})]],
     Extend = fun() ->
         ok = hstreamdb:extend(ById, [Id]),
         ok = hstreamdb:extend_batch(Batch),
@@ -104,7 +102,7 @@ extending(Url) ->
     end,
     hstreamdb_server:eventually(Extend),
     assert_quiet(hstreamdb_records),
-    [finish(Queue) || {Queue, _, _} <- Held].
+    [finish(Queue) || Queue <- Queues].
 
 suspects(Url) ->
     Queue = new(Url, #{max_deliveries => 2}),
@@ -112,7 +110,7 @@ suspects(Url) ->
     First = subscribe(Queue, #{active => true}),
     _ = take(First, 30),
     {ok, _} = hstreamdb:unsubscribe(First),
-    Consumer = subscribe(Queue, #{active => {records, 30}, auto_extend_ms => 60000}),
+    Consumer = subscribe(Queue, #{active => {records, 30}, auto_extend_ms => ?NEVER_MS}),
     Batcher = fun
         Batcher(0) ->
             [];
@@ -176,7 +174,7 @@ lapse(Server) ->
 restart({Port, _, Url} = Server) ->
     Queue = new(Url, #{}),
     append(Queue, numbers(1, 1000)),
-    Consumer = subscribe(Queue, #{active => {records, 10}}),
+    Consumer = subscribe(Queue, #{active => {records, 10}, lease_ms => ?HANG_MS}),
     First = ack(Consumer, take(Consumer, 10)),
     ok = hstreamdb:set_active(Consumer, {records, 20}),
     Before = First ++ work(Consumer, 40),
@@ -185,7 +183,8 @@ restart({Port, _, Url} = Server) ->
         {Port, {exit_status, _}} -> put(server, hstreamdb_server:restart(Server))
     end,
     ?assertEqual(numbers(1, 1000), Before ++ work(Consumer, 1000 - length(Before))),
-    assert_quiet(hstreamdb_records),
+    append(Queue, [<<"marker">>]),
+    ?assertEqual([<<"marker">>], work(Consumer, 1)),
     finish(Queue).
 
 %% Acknowledges at least `Count' records, and renews the demand for each.

@@ -4,6 +4,7 @@
 -behaviour(hstreamdb_consumer).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -import(hstreamdb_queue, [new/2, append/2, finish/1, await/1]).
 
@@ -51,10 +52,10 @@ callbacks(Url, Concurrency) ->
     Process ! tick,
     [tick = await(info) || _ <- Each],
     gen_server:cast(Process, {add, 5}),
-    ?assertEqual({own_answer, 5}, gen_server:call(Process, is_paused)),
-    ?assertEqual({ok, true}, gen_server:call(Process, pause)),
+    ?assertEqual({own_answer, 5}, gen_server:call(Process, is_paused, ?HANG_MS)),
+    ?assertEqual({ok, true}, gen_server:call(Process, pause, ?HANG_MS)),
     ?assert(hstreamdb:is_paused(Process)),
-    ?assertEqual(stopping, gen_server:call(Process, stop)),
+    ?assertEqual(stopping, gen_server:call(Process, stop, ?HANG_MS)),
     receive
         {'EXIT', Process, Reason} -> ?assertEqual({shutdown, asked}, Reason)
     end,

@@ -2,6 +2,7 @@
 -module(hstreamdb_model_tests).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -import(hstreamdb_queue, [new/2, finish/1, read/3]).
 
@@ -9,7 +10,7 @@
 -define(CREATED, #{'__struct__' => 'Elixir.Shop.Created', id => integer}).
 -define(REFUNDED, #{'__struct__' => 'Elixir.Shop.Refunded', id => integer}).
 
-seeds() -> hstreamdb_commands_tests:seeds(1, 5, 50).
+seeds() -> hstreamdb_test_runner:seeds(1, 5, 50).
 
 record(Value, Codec) -> maps:without([value, decoded], hstreamdb_testing:record(Value, #{codec => Codec})).
 
@@ -27,7 +28,7 @@ generated_models_test_() ->
         Outcomes = [round_trip(hstreamdb_models:record_type(), Null) || _ <- lists:seq(1, 300), Null <- [undefined, nil]],
         ?assert(length([ok || accepted <- Outcomes]) > 500)
     end,
-    [{timeout, 60, {"a schema reads back what it accepts, seed " ++ integer_to_list(Seed), fun() -> Run(Seed) end}} || Seed <- seeds()].
+    [{timeout, ?TEST_SECS, {"a schema reads back what it accepts, seed " ++ integer_to_list(Seed), fun() -> Run(Seed) end}} || Seed <- seeds()].
 
 round_trip(Schema, Null) ->
     Codec = maps:get(Null, #{undefined => Schema, nil => {elixir, Schema}}),
@@ -58,20 +59,20 @@ values_keep_their_type_test() ->
 
 event_types_test() ->
     Union = {union, [?CREATED, ?REFUNDED]},
-    Refunded = (?REFUNDED)#{id := 7},
+    Refunded = maps:merge(?REFUNDED, #{id => 7}),
     ?assertEqual(#{<<"id">> => 7, <<"type">> => <<"Refunded">>}, stored(Refunded, Union)),
     ?assertEqual({ok, Refunded}, read_as(#{id => 7, type => 'Refunded'}, structured, Union)),
     assert_refused("\"type\" must be one of Created, Refunded", read_as(#{id => 7, type => 'Shipped'}, structured, Union)),
     assert_refused("field \"id\"", hstreamdb_codec:encode(Union, Refunded#{id := none})),
-    Typed = {union, [(?CREATED)#{type => string}, ?REFUNDED]},
+    Typed = {union, [maps:merge(?CREATED, #{type => string}), ?REFUNDED]},
     ?assertEqual(#{<<"id">> => 7, <<"$type">> => <<"Refunded">>}, stored(Refunded, Typed)),
     %% Without the field, the member that drops the fewest fields wins.
-    Wider = {union, [?CREATED, (?REFUNDED)#{reason => string}]},
+    Wider = {union, [?CREATED, maps:merge(?REFUNDED, #{reason => string})]},
     ?assertEqual({ok, Refunded#{reason => <<"late">>}}, read_as(#{id => 7, reason => late}, structured, Wider)),
     Nested = #{events => [Union]},
     ?assertEqual(
         #{<<"events">> => [#{<<"id">> => 7}, #{<<"id">> => 7, <<"type">> => <<"Refunded">>}]},
-        stored(#{events => [(?CREATED)#{id := 7}, Refunded]}, Nested)
+        stored(#{events => [maps:merge(?CREATED, #{id => 7}), Refunded]}, Nested)
     ),
     Own = {union, [#{event => {enum, [created]}}, #{event => {enum, [refunded]}, sum => decimal}]},
     ?assertEqual(#{<<"event">> => <<"created">>}, stored(#{event => created}, Own)),
@@ -86,8 +87,8 @@ lost_values_are_refused_test() ->
             {integer, <<"7">>, "expected"},
             {date, ?AT, "expected"},
             {'Elixir.Time', {time, {0, 0, 1.0e-9}}, "expected"},
-            {?CREATED, (?REFUNDED)#{id := 7}, "would be read back as a struct"},
-            {#{id => integer}, (?CREATED)#{id := 7}, "would be read back as a map"},
+            {?CREATED, maps:merge(?REFUNDED, #{id => 7}), "would be read back as a struct"},
+            {#{id => integer}, maps:merge(?CREATED, #{id => 7}), "would be read back as a map"},
             {any, [paid], "an atom"},
             {any, #{name => 1}, "the key name"},
             {any, #{<<"$date">> => <<"x">>}, "a type label"},
@@ -112,7 +113,7 @@ readers_are_lenient_test() ->
     ].
 
 elixir_values_on_request_test() ->
-    rand:seed(exsss, 1),
+    rand:seed(exsss, hd(seeds())),
     Types = ['Elixir.DateTime', 'Elixir.Date', 'Elixir.Time', 'Elixir.Decimal', interval],
     Value = #{<<"all">> => [nil | [hstreamdb_models:value(Type, nil) || Type <- Types]], <<"fine">> => {time, {0, 0, 1.0e-9}}},
     ?assertEqual({ok, Value}, read_as(Value, {elixir, structured}, {elixir, structured})).
@@ -206,7 +207,7 @@ keywords(Url) ->
 
 nested_struct(Url) ->
     #{client := Client, name := Name} = Queue = new(Url, #{}),
-    Events = [(?CREATED)#{id := 7}],
+    Events = [maps:merge(?CREATED, #{id => 7})],
     {ok, _} = hstreamdb:append_many(Client, Name, [{"", #{events => Events}}], #{codec => #{events => [?CREATED]}}),
     ?assertMatch({ok, [_]}, hstreamdb:select_all(Client, ["SELECT 1 AS n FROM `", Name, "` WHERE events = $1"], [Events])),
     finish(Queue).

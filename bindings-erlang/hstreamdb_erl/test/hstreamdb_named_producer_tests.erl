@@ -2,6 +2,7 @@
 -module(hstreamdb_named_producer_tests).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -import(hstreamdb_queue, [new/3, finish/1, read/3]).
 
@@ -72,7 +73,7 @@ refused(Url) ->
     ?assertMatch({error, #{missing_sequence := 3}}, append(Name, 4)),
     {ok, _} = append(Name, 3),
     %% A record that is too large is not waited for.
-    {error, _} = hstreamdb:append_with_sequence(Name, "k", rand:bytes(3000000), 4),
+    {error, _} = hstreamdb:append_with_sequence(Name, "k", binary:copy(<<0>>, 3000000), 4),
     kill(Process),
     start(Queue, #{}),
     {ok, _} = append(Name, 5),
@@ -85,7 +86,7 @@ refused(Url) ->
 failed(_SharedUrl) ->
     Server = hstreamdb_server:start(),
     #{name := Name} = Queue = new(hstreamdb_server:url(Server), #{}, #{}),
-    Process = start(Queue, #{delivery_timeout_ms => 2000}),
+    Process = start(Queue, #{retry_max_attempts => 1, request_timeout_ms => ?NEVER_MS}),
     {ok, _} = append(Name, 1),
     hstreamdb_server:signal(Server, "KILL"),
     {error, _} = append(Name, 2),
@@ -104,7 +105,7 @@ failed(_SharedUrl) ->
 
 killed(Url) ->
     #{name := Name} = Queue = new(Url, #{}, #{}),
-    Process = start(Queue, #{batch_max_age_ms => 60000}),
+    Process = start(Queue, #{batch_max_age_ms => ?NEVER_MS}),
     {ok, Receipt} = submit(Name, 1),
     kill(Process),
     start(Queue, #{}),

@@ -3,13 +3,13 @@
 
 -include_lib("eunit/include/eunit.hrl").
 -include("hstreamdb.hrl").
+-include("hstreamdb_deadlines.hrl").
 
--define(WAIT_MS, 20000).
 -define(assertReceive(Pattern),
     (fun() ->
         receive
             Pattern = Got__ -> Got__
-        after ?WAIT_MS -> error({missing, ??Pattern, process_info(self(), messages)})
+        after ?HANG_MS -> error({missing, ??Pattern, process_info(self(), messages)})
         end
     end)()
 ).
@@ -29,7 +29,7 @@ otp_test_() ->
         end,
         fun(Server) ->
             [
-                {timeout, 60, {spawn, {Name, fun() -> Test(Server) end}}}
+                {timeout, ?TEST_SECS, {spawn, {Name, fun() -> Test(Server) end}}}
              || {Name, Test} <- [
                     {"a supervisor holds a client and a producer", fun supervised_producer/1},
                     {"calls to a producer that is not open fail after its timeout", fun not_open/1},
@@ -117,7 +117,7 @@ crash_of_one(Server) ->
         Now = hstreamdb_names:whereis({db, Name}),
         is_pid(Now) andalso Now =/= Connection
     end),
-    hstreamdb_server:eventually(fun() -> ok =:= catch element(1, hstreamdb:append(Other, "k", "x")) end),
+    hstreamdb_server:eventually(fun() -> element(1, hstreamdb:append(Other, "k", "x")) end),
     ?assertEqual(Neighbour, hstreamdb_names:whereis_name(Other)),
     stop(Supervisor),
     ok = hstreamdb:close(Client).
@@ -298,7 +298,7 @@ providers(Server) ->
     ?assertReceive(asked),
     ok = hstreamdb:close(Client),
     {error, #{message := Message}} = hstreamdb:connect(["hstream://db.test:", Port], #{
-        connect_timeout_ms => 500, name_resolver => fun(_) -> error(unknown_host) end
+        name_resolver => fun(_) -> error(unknown_host) end
     }),
     ?assertMatch({match, _}, re:run(Message, "unknown_host")).
 
@@ -306,18 +306,18 @@ positions(Server) ->
     {Client, Name} = fresh(Server),
     [{ok, _} = hstreamdb:append_many(Client, Name, [{"k", integer_to_list(N)}]) || N <- [1, 2, 3]],
     {ok, Reader} = hstreamdb:stream_reader(Client, Name, #{until => latest}),
-    {ok, [#{payload := <<"1">>}]} = hstreamdb:read(Reader, ?WAIT_MS),
+    {ok, [#{payload := <<"1">>}]} = hstreamdb:read(Reader, ?HANG_MS),
     #{position := Position, gap_count := 0, gaps := []} = hstreamdb:reader_info(Reader),
     {ok, Next} = hstreamdb:stream_reader(Client, Name, #{from => Position}),
-    {ok, [#{payload := <<"2">>}]} = hstreamdb:read(Next, ?WAIT_MS),
-    {ok, [#{payload := <<"3">>, id := Third}]} = hstreamdb:read(Next, ?WAIT_MS),
+    {ok, [#{payload := <<"2">>}]} = hstreamdb:read(Next, ?HANG_MS),
+    {ok, [#{payload := <<"3">>, id := Third}]} = hstreamdb:read(Next, ?HANG_MS),
     ok = hstreamdb:close_reader(Reader),
     %% A reader positioned before the trim point sees a gap, which the core also logs.
     ok = hstreamdb:trim_shard(Client, Name, Third#record_id.shard_id, Third),
     ok = logger:add_handler(listening, hstreamdb_test_log, #{config => self()}),
     ok = logger:set_primary_config(level, warning),
     {ok, Late} = hstreamdb:stream_reader(Client, Name, #{from => Position}),
-    {ok, [#{payload := <<"3">>}]} = hstreamdb:read(Late, ?WAIT_MS),
+    {ok, [#{payload := <<"3">>}]} = hstreamdb:read(Late, ?HANG_MS),
     ?assertMatch(#{gap_count := 1, gaps := [#{kind := _, first_batch_id := _}]}, hstreamdb:reader_info(Late)),
     #{meta := Meta} = ?assertReceive(#{msg := {"~ts", [<<"records are missing", _/binary>>]}}),
     ?assertMatch(#{domain := [hstreamdb], target := <<"hstreamdb::", _/binary>>}, Meta),
@@ -338,7 +338,7 @@ polled(Server) ->
     ok = hstreamdb:close_reader(Reader),
     %% A server-side reader, which any process can poll by its id.
     {ok, Made} = hstreamdb:create_shard_reader(Client, Name, Shard, #{from => earliest}),
-    ?assertMatch({ok, [[#{payload := <<"x">>}]]}, hstreamdb:read_shard_reader(Client, Made, 1, 1000)),
+    ?assertMatch({ok, [[#{payload := <<"x">>}]]}, hstreamdb:read_shard_reader(Client, Made, 1, ?HANG_MS)),
     ok = hstreamdb:delete_shard_reader(Client, Made),
     ok = hstreamdb:close(Client).
 
@@ -348,7 +348,7 @@ structured(Server) ->
     Fields = #{<<"a">> => 1, <<"b">> => [true, undefined, <<"x">>], <<"c">> => #{<<"d">> => 0.5}},
     {ok, _} = hstreamdb:append_many(Producer, [{"k", Fields}, {"k", "raw", #{unit => "m"}}]),
     {ok, Reader} = hstreamdb:single_shard_reader(Client, Name, #{}),
-    {ok, [First, Second]} = hstreamdb:read(Reader, ?WAIT_MS),
+    {ok, [First, Second]} = hstreamdb:read(Reader, ?HANG_MS),
     #{kind := hrecord, payload := Payload} = First,
     ?assertEqual({ok, Fields}, hstreamdb:hrecord_decode(Payload)),
     ?assertEqual({ok, Payload}, hstreamdb:hrecord_encode(Fields)),
@@ -376,7 +376,7 @@ read_all(Client, Stream) ->
     read_rest(Reader).
 
 read_rest(Reader) ->
-    case hstreamdb:read(Reader, ?WAIT_MS) of
+    case hstreamdb:read(Reader, ?HANG_MS) of
         {ok, Records} -> [Payload || #{payload := Payload} <- Records] ++ read_rest(Reader);
         eof -> []
     end.

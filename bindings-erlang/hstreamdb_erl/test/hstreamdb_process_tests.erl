@@ -2,6 +2,7 @@
 -module(hstreamdb_process_tests).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -import(hstreamdb_queue, [new/2, append/2, finish/1, await/1, read/3]).
 
@@ -39,7 +40,7 @@ names(Url) ->
         begin
             Process = start(Queue, #{name => Name}),
             Process ! rest,
-            ?assertEqual(Process, gen_server:call(Address, who)),
+            ?assertEqual(Process, gen_server:call(Address, who, ?HANG_MS)),
             ?assertMatch({ok, _}, hstreamdb:consumer_info(Name))
         end
      || {Name, Address} <- [{audit, audit}, {{local, a}, a}, {{global, b}, {global, b}}, {{via, global, c}, {global, c}}]
@@ -58,7 +59,7 @@ crashed(Url) ->
     [Worker ! crash || Worker <- Workers],
     receive
         {'EXIT', Process, Reason} -> ?assertMatch({on_purpose, _}, Reason)
-    after 20000 -> error(still_running)
+    after ?HANG_MS -> error(still_running)
     end,
     start(Queue, #{}),
     ?assertEqual([<<"a">>, <<"b">>], lists:sort([await(handled), await(handled)])),
@@ -71,12 +72,12 @@ close_ms(Url) ->
     #{client := Client, name := Name} = Queue = new(Url, #{}),
     [
         begin
-            Options = #{name => Name, client => Client, stream => Name, close_ms => CloseMs, options => #{batch_max_age_ms => 60000}},
+            Options = #{name => Name, client => Client, stream => Name, close_ms => CloseMs, options => #{batch_max_age_ms => ?NEVER_MS}},
             {ok, Process} = hstreamdb_producer:start_link(Options),
             {ok, _} = hstreamdb:append_async(Name, {"k", "x"}),
             ok = gen_server:stop(Process)
         end
-     || CloseMs <- [infinity, <<"15000">>, 15000.0, -1, soon]
+     || CloseMs <- [infinity, integer_to_binary(?HANG_MS), float(?HANG_MS), -1, soon]
     ],
     ?assertEqual(5, length(read(Queue, Name, 5))),
     finish(Queue).

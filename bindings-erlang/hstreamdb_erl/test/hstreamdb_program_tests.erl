@@ -5,13 +5,11 @@
 -behaviour(supervisor).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -import(hstreamdb_queue, [new/2, append/2, finish/1]).
 
 -export([main/1, start/2, stop/1, init/1]).
-
-%% Shorter than the time for which a shutdown waits.
--define(WAIT_MS, 20000).
 
 program_test_() ->
     hstreamdb_queue:suite([
@@ -44,7 +42,7 @@ terminated(Url, Kind) ->
     {ok, Consumer} = hstreamdb:subscribe(Client, Name, #{active => once}),
     receive
         {hstreamdb_records, Consumer, #{records := Records}} -> ?assertMatch([#{payload := <<"2">>, delivery_count := 1}], Records)
-    after ?WAIT_MS -> error(no_batch)
+    after ?HANG_MS -> error(no_batch)
     end,
     finish(Queue).
 
@@ -57,7 +55,7 @@ await_output(Port, Pattern, Output) ->
     re:run(Output, Pattern, [dotall]) =/= nomatch orelse
         receive
             {Port, {data, More}} -> await_output(Port, Pattern, <<Output/binary, More/binary>>)
-        after ?WAIT_MS -> error({not_printed, Pattern, Output, terminate(Port)})
+        after ?HANG_MS -> error({not_printed, Pattern, Output, terminate(Port)})
         end.
 
 terminate(Port) ->
@@ -65,7 +63,7 @@ terminate(Port) ->
     _ = os:cmd("kill -TERM " ++ integer_to_list(Pid)),
     receive
         {Port, {exit_status, Status}} -> Status
-    after ?WAIT_MS -> error(still_running)
+    after ?HANG_MS -> error(still_running)
     end.
 
 %% The program.
@@ -88,10 +86,10 @@ run(supervised, Queue) ->
     ok = application:load({application, program, [{applications, [hstreamdb_erl]}, {mod, {?MODULE, Queue}}]}),
     {ok, _} = application:ensure_all_started(program);
 run(process, Queue) ->
-    hstreamdb:stop_on_signal(hstreamdb_queue:start(Queue, #{}, fun work/1));
+    hstreamdb:stop_on_signal(hstreamdb_queue:start(Queue, #{close_ms => ?NEVER_MS}, fun work/1), ?NEVER_MS);
 run(messages, #{client := Client, name := Name}) ->
     {ok, Consumer} = hstreamdb:subscribe(Client, Name, #{active => {records, 1}}),
-    ok = hstreamdb:stop_on_signal(Consumer),
+    ok = hstreamdb:stop_on_signal(Consumer, ?NEVER_MS),
     own(Consumer).
 
 own(Consumer) ->
@@ -119,5 +117,5 @@ start(_Type, Queue) -> supervisor:start_link(?MODULE, Queue).
 stop(_State) -> ok.
 
 init(#{client := Client, name := Name}) ->
-    Options = #{client => Client, subscription => Name, module => hstreamdb_queue, argument => fun work/1},
+    Options = #{client => Client, subscription => Name, module => hstreamdb_queue, argument => fun work/1, close_ms => ?NEVER_MS},
     {ok, {#{}, [hstreamdb_consumer:child_spec(Options)]}}.

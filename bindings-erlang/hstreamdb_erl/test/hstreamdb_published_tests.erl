@@ -3,10 +3,10 @@
 
 -include_lib("eunit/include/eunit.hrl").
 -include_lib("hstreamdb_erl/include/hstreamdb_client.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -export([on_flush_result/2]).
 
--define(WAIT_MS, 20000).
 -define(DAY, 86400).
 
 published_test_() ->
@@ -21,7 +21,7 @@ published_test_() ->
         end,
         fun(Server) ->
             [
-                {timeout, 60, {Name, fun() -> Test(Server) end}}
+                {timeout, ?TEST_SECS, {Name, fun() -> Test(Server) end}}
              || {Name, Test} <- [
                     {"the calls of the EMQX bridge", fun bridge/1},
                     {"clients", fun clients/1},
@@ -37,7 +37,7 @@ url(Server) ->
     <<"hstream://", Hosts/binary>> = hstreamdb_server:url(Server),
     "http://" ++ binary_to_list(Hosts).
 
-options(Server) -> #{url => url(Server), rpc_options => #{pool_size => 1, gun_opts => #{retry => 0, transport_opts => [inet, {nodelay, true}]}}, grpc_timeout => 30000}.
+options(Server) -> #{url => url(Server), rpc_options => #{pool_size => 1, gun_opts => #{retry => 0, transport_opts => [inet, {nodelay, true}]}}, grpc_timeout => ?HANG_MS}.
 
 stream(Server) ->
     Name = hstreamdb_server:unique("published"),
@@ -64,7 +64,7 @@ bridge(Server) ->
             interval => 100, callback => {?MODULE, on_flush_result, [Self]}, max_records => 10, max_batches => 500
         },
         buffer_pool_size => 8,
-        writer_options => #{grpc_timeout => 10000},
+        writer_options => #{grpc_timeout => ?HANG_MS},
         writer_pool_size => 8,
         client_options => ClientOptions
     },
@@ -88,7 +88,7 @@ results(_Stream, 0) -> [];
 results(Stream, Left) ->
     receive
         {flushed, Stream, #{shardId := _, batchId := _, batchIndex := _} = Id} -> [Id | results(Stream, Left - 1)]
-    after ?WAIT_MS -> error({missing, Left})
+    after ?HANG_MS -> error({missing, Left})
     end.
 
 clients(Server) ->
@@ -128,8 +128,8 @@ producers(Server) ->
     {Client, Stream} = stream(Server),
     {ok, old} = hstreamdb:start_producer(Client, old, [{stream, Stream}, {interval, 50}, {max_records, 10}, {pool_size, 4}]),
     {ok, #{}} = hstreamdb:append_sync(old, hstreamdb:to_record("k", raw, <<"x">>)),
-    {ok, #{}} = hstreamdb:append_sync(old, hstreamdb:to_record("k", json, <<"{\"a\": 1}">>), 10000),
-    {error, _} = hstreamdb:append_sync(old, hstreamdb:to_record("k", json, <<"no json">>), 10000),
+    {ok, #{}} = hstreamdb:append_sync(old, hstreamdb:to_record("k", json, <<"{\"a\": 1}">>), ?HANG_MS),
+    {error, _} = hstreamdb:append_sync(old, hstreamdb:to_record("k", json, <<"no json">>), ?HANG_MS),
     ok = hstreamdb:append(old, "k", raw, <<"y">>),
     ok = hstreamdb:append_async(old, "k", raw, <<"z">>),
     ok = hstreamdb:flush(old),
@@ -159,7 +159,7 @@ early_records(Server) ->
     {Client, Stream} = stream(Server),
     %% The cluster is unreachable when the producer starts.
     hstreamdb_server:signal(Server, "STOP"),
-    Options = #{stream => Stream, client_options => (options(Server))#{grpc_timeout => 500}, buffer_options => #{interval => 10}},
+    Options = #{stream => Stream, client_options => options(Server), buffer_options => #{interval => 10}},
     ok = hstreamdb:start_producer(early, Options),
     [ok = hstreamdb:append(early, "k", raw, integer_to_binary(N)) || N <- lists:seq(1, 50)],
     hstreamdb_server:signal(Server, "CONT"),
@@ -176,7 +176,7 @@ early_records(Server) ->
     ok = hstreamdb:stop_producer(lost),
     receive
         {{flush, Stream, 1}, {error, terminating}} -> ok
-    after ?WAIT_MS -> error(not_told)
+    after ?HANG_MS -> error(not_told)
     end.
 
 readers(Server) ->

@@ -2,6 +2,7 @@
 -module(hstreamdb_query_tests).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -define(NOON, {{2026, 1, 2}, {12, 0, 0}}).
 
@@ -17,7 +18,7 @@ query_test_() ->
         {"every read returns the error until the query is closed", fun repeated_error/1}
     ],
     {setup, fun hstreamdb_server:start/0, fun hstreamdb_server:stop/1, fun({_, _, Url}) ->
-        [{timeout, 60, {Title, fun() -> with_client(Url, Test) end}} || {Title, Test} <- Tests]
+        [{timeout, ?TEST_SECS, {Title, fun() -> with_client(Url, Test) end}} || {Title, Test} <- Tests]
     end}.
 
 with_client(Url, Test) ->
@@ -119,7 +120,7 @@ killed(Client) ->
     Process = spawn(fun() ->
         {ok, Rows} = hstreamdb:query(Client, "SELECT * FROM killed"),
         Test ! started,
-        hstreamdb:read_rows(Rows, 3600000)
+        hstreamdb:read_rows(Rows, ?NEVER_MS)
     end),
     receive
         started -> hstreamdb_server:eventually(fun() -> process_info(Process, status) =:= {status, waiting} end)

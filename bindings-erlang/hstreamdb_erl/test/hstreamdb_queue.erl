@@ -3,10 +3,10 @@
 
 -behaviour(hstreamdb_consumer).
 
+-include("hstreamdb_deadlines.hrl").
+
 -export([suite/1, new/2, new/3, append/2, start/3, finish/1, await/1, assert_quiet/1, read/3, dead_letters/2]).
 -export([init/1, handle_record/2]).
-
--define(WAIT_MS, 20000).
 
 init(Function) -> {ok, Function}.
 
@@ -31,7 +31,7 @@ suite(Tests) ->
         logger:update_handler_config(default, level, all)
     end,
     {setup, Start, Stop, fun({_, _, Url}) ->
-        [{timeout, 60, {spawn, {Title, fun() -> Test(Url) end}}} || {Title, Test} <- Tests]
+        [{timeout, ?TEST_SECS, {spawn, {Title, fun() -> Test(Url) end}}} || {Title, Test} <- Tests]
     end}.
 
 new(Url, Settings) -> new(Url, #{}, Settings).
@@ -61,7 +61,7 @@ finish(#{client := Client}) -> ok = hstreamdb:close(Client).
 await(Tag) ->
     receive
         {Tag, Content} -> Content
-    after ?WAIT_MS -> error({missing, Tag})
+    after ?HANG_MS -> error({missing, Tag})
     end.
 
 %% Fails if a message with the tag arrives soon.
@@ -81,7 +81,7 @@ read(#{client := Client}, Stream, Count) ->
 read(_Reader, Count) when Count =< 0 ->
     [];
 read(Reader, Count) ->
-    {ok, Records} = hstreamdb:read(Reader, ?WAIT_MS),
+    {ok, Records} = hstreamdb:read(Reader, ?HANG_MS),
     Records ++ read(Reader, Count - length(Records)).
 
 %% Returns the payloads and reasons of the dead letters, ordered by payload.

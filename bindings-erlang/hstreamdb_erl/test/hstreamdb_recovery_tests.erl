@@ -2,6 +2,7 @@
 -module(hstreamdb_recovery_tests).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -import(hstreamdb_queue, [new/2, append/2, finish/1, await/1, read/3]).
 -import(hstreamdb_server, [eventually/1]).
@@ -29,7 +30,7 @@ tree(Url, Stream) ->
 exit_reason(Process) ->
     receive
         {'EXIT', Process, Reason} -> Reason
-    after 20000 -> error(still_running)
+    after ?HANG_MS -> error(still_running)
     end.
 
 warning(Pattern) ->
@@ -37,7 +38,7 @@ warning(Pattern) ->
         #{level := warning, msg := _} = Event ->
             Line = logger_formatter:format(Event, #{template => [msg]}),
             re:run(Line, Pattern, [unicode]) =/= nomatch orelse warning(Pattern)
-    after 20000 -> error({no_warning, Pattern})
+    after ?HANG_MS -> error({no_warning, Pattern})
     end.
 
 at_once(Url) ->
@@ -95,7 +96,8 @@ not_ready(Url) ->
 
 cancelled(Url) ->
     #{client := Client} = Queue = new(Url, #{}),
-    {ok, Producer} = hstreamdb_producer:start_link(#{name => absent, client => Client, stream => "missing"}),
+    Options = #{name => absent, client => Client, stream => "missing", options => #{delivery_timeout_ms => ?NEVER_MS}},
+    {ok, Producer} = hstreamdb_producer:start_link(Options),
     append(Queue, [<<"a">>]),
     Test = self(),
     Process = hstreamdb_queue:start(Queue, #{}, fun(_Record) ->
@@ -140,7 +142,7 @@ ignored(Url) ->
 upstream(Url) ->
     #{client := Client} = Queue = new(Url, #{}),
     Stream = hstreamdb_server:unique("later"),
-    Options = #{stream => Stream, client_options => #{url => binary_to_list(Url)}, buffer_options => #{interval => 3600000}},
+    Options = #{stream => Stream, client_options => #{url => binary_to_list(Url)}, buffer_options => #{interval => ?NEVER_MS}},
     ok = hstreamdb:start_producer(later, Options),
     Record = hstreamdb:to_record("k", raw, "x"),
     ?assertEqual({error, timeout}, hstreamdb:append_flush(later, Record, 50)),

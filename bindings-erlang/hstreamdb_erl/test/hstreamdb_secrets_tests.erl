@@ -2,11 +2,11 @@
 -module(hstreamdb_secrets_tests).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -export([init/1, handle_records/2]).
 
 -define(SECRET, "hunter2").
--define(WAIT_MS, 20000).
 
 secrets_test_() ->
     {setup,
@@ -24,7 +24,7 @@ secrets_test_() ->
         end,
         fun(Server) ->
             [
-                {timeout, 60, {spawn, {Name, fun() -> quiet(fun() -> Test(Server) end) end}}}
+                {timeout, ?TEST_SECS, {spawn, {Name, fun() -> quiet(fun() -> Test(Server) end) end}}}
              || {Name, Test} <- [
                     {"failures in a supervision tree log no secret", fun tree/1},
                     {"a crashing handler logs no secret", fun handler/1},
@@ -56,7 +56,7 @@ events() ->
     receive
         #{msg := {string, "the end"}} -> [];
         #{msg := _} = Event -> [Event | events()]
-    after ?WAIT_MS -> error(no_end)
+    after ?HANG_MS -> error(no_end)
     end.
 
 printed(Term) -> unicode:characters_to_list(io_lib:format("~tp", [Term])).
@@ -70,7 +70,7 @@ seen(Event) ->
 reported(Kind) ->
     receive
         #{msg := {report, #{label := {supervisor, Kind}}}} = Event -> seen(Event)
-    after ?WAIT_MS -> error({no_report, Kind})
+    after ?HANG_MS -> error({no_report, Kind})
     end.
 
 options() -> #{username => "me", password => ?SECRET}.
@@ -174,13 +174,13 @@ wrong_line() ->
     receive
         #{level := error, msg := {_, _}, meta := #{name := wrong}} = Event ->
             unicode:characters_to_list(logger_formatter:format(seen(Event), #{}))
-    after ?WAIT_MS -> error(not_logged)
+    after ?HANG_MS -> error(not_logged)
     end.
 
 token_functions(Server) ->
     Url = hstreamdb_server:url(Server),
     [
-        {error, #{kind := _}} = hstreamdb:connect(Url, #{token_provider => Provider, connect_timeout_ms => 500})
+        {error, #{kind := _}} = hstreamdb:connect(Url, #{token_provider => Provider})
      || Provider <- [
             fun() -> {?SECRET, "3600"} end,
             fun() -> <<?SECRET, 255>> end,

@@ -1,10 +1,10 @@
 %% Runs the server binary in HSTREAM_SERVER_BINARY for tests.
 -module(hstreamdb_server).
 
+-include("hstreamdb_deadlines.hrl").
+
 -export([start/0, start/1, stop/1, signal/2, pause/2, restart/1, url/1]).
 -export([silent/0, unique/1, eventually/1]).
-
--define(WAIT_MS, 20000).
 
 %% `{Port, Directory, Url}'.
 start() -> start("").
@@ -44,17 +44,25 @@ await_port(Port, Url, Last) ->
             end;
         {Port, {exit_status, Status}} ->
             error({server_ended, Status, Last})
-    after ?WAIT_MS -> error(server_not_ready)
+    after ?HANG_MS -> error(server_not_ready)
     end.
 
 stop({Port, Directory, _} = Server) ->
     signal(Server, "KILL"),
-    catch port_close(Port),
+    close(Port),
     os:cmd("rm -rf " ++ Directory).
+
+%% The port closes by itself when the server has exited.
+close(Port) ->
+    try
+        port_close(Port)
+    catch
+        error:badarg -> true
+    end.
 
 %% Restarts a killed server with the same port and data.
 restart({Port, Directory, Url}) ->
-    catch port_close(Port),
+    close(Port),
     [_, Number] = string:split(Url, ":", trailing),
     run_again(Directory, binary_to_list(Number), 20).
 
@@ -97,16 +105,17 @@ silent() ->
 unique(Prefix) -> Prefix ++ "-" ++ integer_to_list(erlang:unique_integer([positive])).
 
 %% Retries until the call returns `true' or `ok'.
-eventually(Call) -> eventually(Call, ?WAIT_MS).
+eventually(Call) -> eventually(Call, erlang:monotonic_time(millisecond) + ?HANG_MS).
 
-eventually(Call, LeftMs) ->
+eventually(Call, DeadlineMs) ->
+    IsLate = erlang:monotonic_time(millisecond) > DeadlineMs,
     case Call() of
         Done when Done =:= true; Done =:= ok ->
             ok;
-        Other when LeftMs =< 0 ->
+        Other when IsLate ->
             error({never, Other});
         _ ->
             receive
-            after 20 -> eventually(Call, LeftMs - 20)
+            after 20 -> eventually(Call, DeadlineMs)
             end
     end.

@@ -2,13 +2,11 @@
 -module(hstreamdb_structured_tests).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
--define(WAIT_MS, 20000).
 -define(RECORDS, 100).
 
-seed() ->
-    Seed = list_to_integer(os:getenv("HSTREAM_TEST_SEED", "1")),
-    rand:seed(exsss, Seed).
+seed() -> rand:seed(exsss, hd(hstreamdb_test_runner:seeds(1, 1, 1))).
 
 pick(Choices) -> lists:nth(rand:uniform(length(Choices)), Choices).
 
@@ -45,7 +43,7 @@ encode_generally(Value) -> hstreamdb:hrecord_encode(#{1 => 0, value => Value}).
 encode_directly(Value) -> hstreamdb:hrecord_encode(#{'1' => 0, value => Value}).
 
 both_conversions_agree_test_() ->
-    {timeout, 60, fun() ->
+    {timeout, ?TEST_SECS, fun() ->
         seed(),
         [
             begin
@@ -97,8 +95,8 @@ server_test_() ->
     {setup, fun hstreamdb_server:start/0, fun hstreamdb_server:stop/1, fun(Server) ->
         {ok, Client} = hstreamdb:connect(hstreamdb_server:url(Server)),
         [
-            {timeout, 60, {"maps and binaries share a call", fun() -> mixed(Client) end}},
-            {timeout, 60, {"the cost per record stays low", fun() -> costs(Client) end}}
+            {timeout, ?TEST_SECS, {"maps and binaries share a call", fun() -> mixed(Client) end}},
+            {timeout, ?TEST_SECS, {"the cost per record stays low", fun() -> costs(Client) end}}
         ]
     end}.
 
@@ -111,7 +109,7 @@ open(Client, Stream) ->
 read(_Reader, 0) ->
     [];
 read(Reader, Count) ->
-    {ok, Records} = hstreamdb:read(Reader, ?WAIT_MS),
+    {ok, Records} = hstreamdb:read(Reader, ?HANG_MS),
     Records ++ read(Reader, Count - length(Records)).
 
 mixed(Client) ->

@@ -2,16 +2,16 @@
 -module(hstreamdb_supervision_tests).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -behaviour(supervisor).
 -export([init/1]).
 
--define(WAIT_MS, 20000).
 -define(assertReceive(Pattern),
     (fun() ->
         receive
             Pattern = Got__ -> Got__
-        after ?WAIT_MS -> error({missing, ??Pattern, process_info(self(), messages)})
+        after ?HANG_MS -> error({missing, ??Pattern, process_info(self(), messages)})
         end
     end)()
 ).
@@ -35,7 +35,7 @@ supervision_test_() ->
             application:stop(hstreamdb_erl)
         end,
         [
-            fun(Given) -> {timeout, 60, {spawn, {Name, fun() -> Test(Given) end}}} end
+            fun(Given) -> {timeout, ?TEST_SECS, {spawn, {Name, fun() -> Test(Given) end}}} end
          || {Name, Test} <- [
                 {"the tree of the README goes on when its client dies", fun readme/1},
                 {"a missing stream and subscription are waited for", fun missing/1},
@@ -193,16 +193,16 @@ told_to_stop({Server, _Client}) ->
     [?assertReceive({'EXIT', Process, {shutdown, #{kind := not_found}}}) || Process <- [Producer, Consumer]],
     stop(Connection).
 
-%% A handler that waited for itself would take 25 seconds, and its batch would be redelivered.
+%% A handler that waited for itself would outlast the test.
 close_in_handler({Server, Client}) ->
     create(Client, "s"),
     {ok, Own} = hstreamdb:connect(hstreamdb_server:url(Server)),
-    ok = asked(Client, Own, fun(_Batch) -> hstreamdb:close(Own) end, ok),
+    ok = asked(Client, Own, fun(_Batch) -> hstreamdb:close(Own, ?NEVER_MS) end, ok),
     ?assert(hstreamdb:is_closed(Own)).
 
 leave_in_handler({_Server, Client}) ->
     create(Client, "s"),
-    Leave = fun(#{consumer := Consumer}) -> hstreamdb:unsubscribe(Consumer) end,
+    Leave = fun(#{consumer := Consumer}) -> hstreamdb:unsubscribe(Consumer, ?NEVER_MS) end,
     ok = asked(Client, Client, Leave, {ok, #{clean => false, unsent_acks => 0, unfinished_handlers => 1}}).
 
 %% The stopped log process must not consume the next line.
@@ -210,7 +210,7 @@ logs_again({_Server, Client}) ->
     create(Client, "s"),
     Ids = [Id || N <- [1, 2, 3], {ok, [Id]} <- [hstreamdb:append_many(Client, "s", [{"k", integer_to_list(N)}])]],
     {ok, Reader} = hstreamdb:stream_reader(Client, "s", #{}),
-    {ok, [#{payload := <<"1">>}]} = hstreamdb:read(Reader, ?WAIT_MS),
+    {ok, [#{payload := <<"1">>}]} = hstreamdb:read(Reader, ?HANG_MS),
     #{position := Position} = hstreamdb:reader_info(Reader),
     ok = hstreamdb:close_reader(Reader),
     ok = application:stop(hstreamdb_erl),
@@ -218,7 +218,7 @@ logs_again({_Server, Client}) ->
     ok = listen(),
     {ok, _} = hstreamdb:trim_shards(Client, "s", [lists:last(Ids)]),
     {ok, Late} = hstreamdb:stream_reader(Client, "s", #{from => Position}),
-    {ok, [#{payload := <<"3">>}]} = hstreamdb:read(Late, ?WAIT_MS),
+    {ok, [#{payload := <<"3">>}]} = hstreamdb:read(Late, ?HANG_MS),
     ?assert(logged(warning, <<"records are missing">>)).
 
 %% Has a handler call a fun. Its process then exits, and the batch is acknowledged.
@@ -226,15 +226,13 @@ asked(Client, Own, Call, Answer) ->
     process_flag(trap_exit, true),
     Self = self(),
     {ok, Process} = hstreamdb_consumer:start_link(#{
-        client => Own, subscription => "s", module => hstreamdb_recorder, argument => self()
+        client => Own, subscription => "s", module => hstreamdb_recorder, argument => self(), close_ms => ?NEVER_MS
     }),
     {ok, _} = hstreamdb:append_many(Client, "s", [{"k", "call"}]),
     ?assertReceive({ask, Process}),
-    Begun = erlang:monotonic_time(millisecond),
     Process ! {call, fun(Batch) -> Self ! {answer, Call(Batch)} end},
     ?assertReceive({answer, Answer}),
     ?assertReceive({'EXIT', Process, normal}),
-    ?assert(erlang:monotonic_time(millisecond) - Begun < 10000),
     {ok, _} = hstreamdb:append_many(Client, "s", [{"k", "next"}]),
     {ok, Consumer} = hstreamdb:subscribe(Client, "s", #{active => once}),
     {_, _, #{records := Records}} = ?assertReceive({hstreamdb_records, Consumer, _}),

@@ -2,9 +2,10 @@
 -module(hstreamdb_testing_tests).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 server_keeps_port_and_data_across_kill_pause_and_restart_test_() ->
-    {timeout, 60, fun() ->
+    {timeout, ?TEST_SECS, fun() ->
         {ok, _} = application:ensure_all_started(hstreamdb_erl),
         {ok, Server} = start_elsewhere(#{args => ["--max-record-size", "4096"]}),
         Url = hstreamdb_testing:url(Server),
@@ -42,8 +43,8 @@ start_failure_reports_its_cause_test() ->
     ?assertNotEqual(nomatch, binary:match(Missing, <<"HSTREAM_SERVER_BINARY">>)).
 
 the_suite_of_the_documentation_runs_test_() ->
-    {timeout, 60, fun() ->
-        {ok, Page} = file:read_file(filename:join(root(), "docs/reference/clients/testing.md")),
+    {timeout, ?TEST_SECS, fun() ->
+        {ok, Page} = file:read_file(filename:join(hstreamdb_documentation_tests:root(), "docs/reference/clients/testing.md")),
         {match, [Source]} = re:run(Page, "^```erlang\n(.*?)^```", [multiline, dotall, {capture, [1], binary}]),
         File = filename:join(string:trim(os:cmd("mktemp -d")), "orders_SUITE.erl"),
         ok = file:write_file(File, Source),
@@ -54,14 +55,3 @@ the_suite_of_the_documentation_runs_test_() ->
         [ok = Suite:Test(Config) || Test <- Suite:all()],
         ok = Suite:end_per_suite(Config)
     end}.
-
-%% The repository root, which is above the working directory.
-root() ->
-    {ok, Here} = file:get_cwd(),
-    root(Here).
-
-root(Folder) ->
-    case filelib:is_regular(filename:join(Folder, "docs/reference/clients/testing.md")) of
-        true -> Folder;
-        false when Folder =/= "/" -> root(filename:dirname(Folder))
-    end.

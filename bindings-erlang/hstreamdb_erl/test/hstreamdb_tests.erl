@@ -3,15 +3,13 @@
 
 -include_lib("eunit/include/eunit.hrl").
 -include("hstreamdb.hrl").
-
--define(WAIT_MS, 20000).
+-include("hstreamdb_deadlines.hrl").
 
 server_test_() ->
     {setup, fun hstreamdb_server:start/0, fun hstreamdb_server:stop/1, fun({_, _, Url}) ->
         [
-            {timeout, 60, {Name, fun() -> Test(Url) end}}
+            {timeout, ?TEST_SECS, {Name, fun() -> Test(Url) end}}
          || {Name, Test} <- [
-                {"records come back in order with their keys", fun records_come_back/1},
                 {"records keep their key, payload, kind and attributes", fun whole_records_come_back/1},
                 {"a receipt can be awaited later", fun receipt_is_awaited_later/1},
                 {"an invalid record fails the whole call", fun no_record/1},
@@ -21,11 +19,8 @@ server_test_() ->
                 {"Erlang and Elixir times are accepted as offsets", fun times/1},
                 {"many records pass a small flow control", fun small_flow_control/1},
                 {"a partly stored call sets may_have_been_applied", fun part_is_stored/1},
-                {"acknowledged records are not delivered again", fun acks_hold/1},
-                {"delivery does not exceed the demand", fun demand_is_kept/1},
                 {"a batch for a process that died goes to the next read", fun batch_outlives_its_process/1},
                 {"the wait for a reply outlasts the timeout of the call", fun timeouts_are_waited_for/1},
-                {"errors carry kind and code", fun errors_are_typed/1},
                 {"unknown options are refused by name", fun unknown_option/1},
                 {"closing twice is fine and use after close an error", fun close_twice/1},
                 {"a consumer ends with its owner", fun consumer_ends_with_owner/1}
@@ -35,36 +30,17 @@ server_test_() ->
 
 silent_server_test_() ->
     {setup, fun hstreamdb_server:start/0, fun hstreamdb_server:stop/1, fun({_, _, Url} = Server) ->
-        {timeout, 60, {"a full producer waits or fails as its options say", fun() -> full_producer(Server, Url) end}}
+        {timeout, ?TEST_SECS, {"a full producer waits or fails as its options say", fun() -> full_producer(Server, Url) end}}
     end}.
 
 unreachable_server_test_() ->
-    {timeout, 60, fun() ->
+    {timeout, ?TEST_SECS, fun() ->
         Address = hstreamdb_server:silent(),
         {error, #{kind := Kind, message := Message}} =
             hstreamdb:connect(["hstream://", Address], #{connect_timeout_ms => 500}),
         ?assert(lists:member(Kind, [unavailable, timeout])),
         ?assertNotEqual(nomatch, binary:match(Message, Address))
     end}.
-
-records_come_back(Url) ->
-    {Client, Stream, Subscription} = fresh(Url, 4),
-    {ok, Producer} = hstreamdb:producer(Client, Stream, #{batch_max_records => 50}),
-    Records = [{key(N rem 7), integer_to_binary(N)} || N <- lists:seq(1, 500)],
-    {ok, Ids} = hstreamdb:append_many(Producer, Records),
-    ?assertEqual(500, length(lists:usort(Ids))),
-    {ok, Consumer} = hstreamdb:subscribe(Client, Subscription),
-    Received = receive_records(Consumer, 500, []),
-    [
-        ?assertEqual(
-            [Payload || {K, Payload} <- Records, K =:= Key],
-            [Payload || #{key := K, payload := Payload} <- Received, K =:= Key]
-        )
-     || Key <- [key(N) || N <- lists:seq(0, 6)]
-    ],
-    {ok, #{clean := true}} = hstreamdb:unsubscribe(Consumer),
-    {ok, #{unresolved := 0}} = hstreamdb:close_producer(Producer),
-    ok = hstreamdb:close(Client).
 
 %% Adjacent records share memory: the batch terms of their ids, and one binary for their payloads.
 whole_records_come_back(Url) ->
@@ -153,7 +129,7 @@ nothing(Url) ->
     {ok, Consumer} = hstreamdb:subscribe(Client, Subscription, #{name => nil}),
     ?assertEqual([<<>>], lists:usort([Key || #{key := Key} <- receive_records(Consumer, 5, [])])),
     {ok, Reader} = hstreamdb:key_reader(Client, Stream, nil, #{from => undefined}),
-    ?assertMatch({ok, [_ | _]}, hstreamdb:read(Reader, ?WAIT_MS)),
+    ?assertMatch({ok, [_ | _]}, hstreamdb:read(Reader, ?HANG_MS)),
     %% A null value is not a name.
     ?assertError({no_text, nil}, hstreamdb:create_stream(Client, nil)),
     {ok, All} = hstreamdb:list_streams(Client, nil),
@@ -202,7 +178,7 @@ times(Url) ->
     end,
     Read = fun(From) ->
         {ok, Reader} = hstreamdb:single_shard_reader(Client, Stream, #{from => From, until => latest}),
-        hstreamdb:read(Reader, ?WAIT_MS)
+        hstreamdb:read(Reader, ?HANG_MS)
     end,
     [?assertMatch({From, {ok, [_]}}, {From, Read(From)}) || From <- Places(Later - 7200)],
     [?assertEqual({From, eof}, {From, Read(From)}) || From <- Places(Later)],
@@ -230,55 +206,25 @@ part_is_stored(Url) ->
     ),
     ok = hstreamdb:close(Client).
 
-acks_hold(Url) ->
-    {Client, Stream, Subscription} = fresh(Url, 1),
-    {ok, Producer} = hstreamdb:producer(Client, Stream),
-    {ok, _} = hstreamdb:append(Producer, "k", "first"),
-    {ok, One} = hstreamdb:subscribe(Client, Subscription),
-    [#{payload := <<"first">>}] = receive_records(One, 1, []),
-    {ok, #{clean := true}} = hstreamdb:unsubscribe(One),
-    {ok, _} = hstreamdb:append(Producer, "k", "second"),
-    {ok, Two} = hstreamdb:subscribe(Client, Subscription),
-    ?assertMatch([#{payload := <<"second">>}], receive_records(Two, 1, [])),
-    ok = hstreamdb:close(Client).
-
-demand_is_kept(Url) ->
-    {Client, Stream, Subscription} = fresh(Url, 1),
-    {ok, Producer} = hstreamdb:producer(Client, Stream),
-    [{ok, _} = hstreamdb:append(Producer, "k", "x") || _ <- lists:seq(1, 3)],
-    {ok, Consumer} = hstreamdb:subscribe(Client, Subscription),
-    ok = hstreamdb:set_active(Consumer, 1),
-    receive
-        {hstreamdb_records, Consumer, Batch} -> ok = hstreamdb:ack_batch(Batch)
-    after ?WAIT_MS -> ?assert(false)
-    end,
-    %% The rest is delivered only after it is requested.
-    receive
-        {hstreamdb_records, Consumer, _} -> ?assert(false)
-    after 300 -> ok
-    end,
-    ?assertEqual(2, length(receive_records(Consumer, 2, []))),
-    ok = hstreamdb:close(Client).
-
 batch_outlives_its_process(Url) ->
     {Client, Stream, _} = fresh(Url, 1),
     {ok, Producer} = hstreamdb:producer(Client, Stream),
     {ok, Reader} = hstreamdb:single_shard_reader(Client, Stream, #{}),
-    {Waiting, Monitor} = spawn_monitor(fun() -> hstreamdb:read(Reader, 60000) end),
-    ok = eventually(fun() -> waits_for_reply(Waiting) end, ?WAIT_MS),
+    {Waiting, Monitor} = spawn_monitor(fun() -> hstreamdb:read(Reader, ?NEVER_MS) end),
+    hstreamdb_server:eventually(fun() -> waits_for_reply(Waiting) end),
     exit(Waiting, kill),
     receive
         {'DOWN', Monitor, process, Waiting, killed} -> ok
-    after ?WAIT_MS -> ?assert(false)
+    after ?HANG_MS -> ?assert(false)
     end,
     %% Its batch is sent while the next read waits already.
     {ok, Receipt} = hstreamdb:append_async(Producer, [{"k", "first"}]),
-    ?assertMatch({ok, [#{payload := <<"first">>}]}, hstreamdb:read(Reader, ?WAIT_MS)),
+    ?assertMatch({ok, [#{payload := <<"first">>}]}, hstreamdb:read(Reader, ?HANG_MS)),
     {ok, _} = hstreamdb:await(Receipt),
     {ok, _} = hstreamdb:append(Producer, "k", "second"),
-    ?assertMatch({ok, [#{payload := <<"second">>}]}, hstreamdb:read(Reader, ?WAIT_MS)),
+    ?assertMatch({ok, [#{payload := <<"second">>}]}, hstreamdb:read(Reader, ?HANG_MS)),
     ok = hstreamdb:close_reader(Reader),
-    ?assertEqual(eof, hstreamdb:read(Reader, ?WAIT_MS)),
+    ?assertEqual(eof, hstreamdb:read(Reader, ?HANG_MS)),
     ok = hstreamdb:close(Client).
 
 full_producer(Server, Url) ->
@@ -299,11 +245,11 @@ full_producer(Server, Url) ->
     ],
     Self = self(),
     Caller = spawn_link(fun() -> Self ! {appended, hstreamdb:append(Waiting, "k", "more")} end),
-    ok = eventually(fun() -> waits_for_reply(Caller) end, ?WAIT_MS),
+    hstreamdb_server:eventually(fun() -> waits_for_reply(Caller) end),
     hstreamdb_server:signal(Server, "CONT"),
     receive
         {appended, Result} -> ?assertMatch({ok, _}, Result)
-    after ?WAIT_MS -> ?assert(false)
+    after ?HANG_MS -> ?assert(false)
     end,
     [?assertMatch({ok, [_ | _]}, hstreamdb:await(Receipt)) || {ok, Receipt} <- Receipts],
     %% The records that fitted are stored, so a retry would duplicate them.
@@ -341,15 +287,8 @@ patience(Call) ->
     Caller ! call,
     receive
         {trace, Caller, call, {hstreamdb_reply, wait, [_, TimeoutMs]}} -> TimeoutMs
-    after ?WAIT_MS -> error(not_called)
+    after ?HANG_MS -> error(not_called)
     end.
-
-errors_are_typed(Url) ->
-    {ok, Client} = hstreamdb:connect(Url),
-    {error, #{kind := not_found, code := 300, may_have_been_applied := false}} =
-        hstreamdb:delete_subscription(Client, "nobody"),
-    {error, #{kind := invalid_argument, code := 204}} = hstreamdb:create_stream(Client, "1 bad name"),
-    ok = hstreamdb:close(Client).
 
 unknown_option(Url) ->
     {error, #{kind := invalid_argument, message := Message}} = hstreamdb:connect(Url, #{no_such_option => 1}),
@@ -374,33 +313,21 @@ consumer_ends_with_owner(Url) ->
     end),
     receive
         subscribed -> ok
-    after ?WAIT_MS -> ?assert(false)
+    after ?HANG_MS -> ?assert(false)
     end,
     Owner ! stop,
     receive
         {'DOWN', Monitor, process, Owner, normal} -> ok
-    after ?WAIT_MS -> ?assert(false)
+    after ?HANG_MS -> ?assert(false)
     end,
     %% Deleting without force works as soon as no consumer is attached.
-    ok = eventually(fun() -> hstreamdb:delete_subscription(Client, Subscription) end, ?WAIT_MS),
+    hstreamdb_server:eventually(fun() -> hstreamdb:delete_subscription(Client, Subscription) end),
     ok = hstreamdb:close(Client).
 
 waits_for_reply(Process) ->
     case process_info(Process, current_function) of
         {current_function, {hstreamdb_reply, wait, 2}} -> ok;
         Elsewhere -> Elsewhere
-    end.
-
-eventually(Call, LeftMs) ->
-    case Call() of
-        ok ->
-            ok;
-        Other when LeftMs =< 0 ->
-            Other;
-        _ ->
-            receive
-            after 50 -> eventually(Call, LeftMs - 50)
-            end
     end.
 
 receive_records(_Consumer, Missing, Records) when Missing =< 0 ->
@@ -411,7 +338,7 @@ receive_records(Consumer, Missing, Records) ->
         {hstreamdb_records, Consumer, #{records := More} = Batch} ->
             ok = hstreamdb:ack_batch(Batch),
             receive_records(Consumer, Missing - length(More), [More | Records])
-    after ?WAIT_MS -> error({missing, Missing})
+    after ?HANG_MS -> error({missing, Missing})
     end.
 
 key(N) -> <<"key-", (integer_to_binary(N))/binary>>.

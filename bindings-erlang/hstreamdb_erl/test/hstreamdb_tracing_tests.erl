@@ -96,7 +96,7 @@ opentelemetry(Url) ->
         erase(otel),
         hstreamdb_queue:append(Queue, [<<"untraced">>]),
         Other = #{<<"traceparent">> => ?OTHER},
-        ?assertEqual([(?CONTEXT)#{<<"via">> => <<"web">>}, Other, ?CONTEXT, #{}], attributes(Queue, Name, 4)),
+        ?assertEqual([maps:merge(?CONTEXT, #{<<"via">> => <<"web">>}), Other, ?CONTEXT, #{}], attributes(Queue, Name, 4)),
         Test = self(),
         start(Queue, #{}, fun(_Record) ->
             Test ! {context, maps:from_list(inject(otel_propagator_trace_context, []))},

@@ -2,8 +2,8 @@
 -module(hstreamdb_values_tests).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
--define(WAIT_MS, 20000).
 -define(DATE, #{calendar => 'Elixir.Calendar.ISO', year => 2026, month => 1, day => 2}).
 -define(TIME, #{calendar => 'Elixir.Calendar.ISO', hour => 3, minute => 4, second => 5, microsecond => {60000, 3}}).
 
@@ -22,7 +22,7 @@ values_keep_their_content_test() ->
         ?assertEqual(Expected, stored(Value))
      || {Value, Expected} <- [
             {struct("Date", ?DATE), <<"2026-01-02">>},
-            {struct("Time", (?TIME)#{microsecond := {0, 0}}), <<"03:04:05">>},
+            {struct("Time", maps:merge(?TIME, #{microsecond => {0, 0}})), <<"03:04:05">>},
             {struct("NaiveDateTime", maps:merge(?DATE, ?TIME)), <<"2026-01-02T03:04:05.060">>},
             {date_time(0, 0), <<"2026-01-02T03:04:05.060Z">>},
             {date_time(-12600, 3600), <<"2026-01-02T03:04:05.060-02:30">>},
@@ -49,7 +49,7 @@ errors_name_the_field_test() ->
             {{1, 2}, "tuple"},
             {[1 | 2], "improper"},
             {self(), "Pid"},
-            {struct("Date", (?DATE)#{calendar := other}), "Calendar.ISO"},
+            {struct("Date", maps:merge(?DATE, #{calendar => other})), "Calendar.ISO"},
             {struct("Decimal", #{sign => 1, coef => 'NaN', exp => 0}), "not finite"}
         ]
     ].
@@ -66,7 +66,7 @@ deep_values_are_refused_test() ->
 
 server_test_() ->
     {setup, fun hstreamdb_server:start/0, fun hstreamdb_server:stop/1, fun({_, _, Url}) ->
-        {timeout, 60, {"a received record keeps its kind, key and attributes", fun() -> forwarded(Url) end}}
+        {timeout, ?TEST_SECS, {"a received record keeps its kind, key and attributes", fun() -> forwarded(Url) end}}
     end}.
 
 forwarded(Url) ->
@@ -91,5 +91,5 @@ forwarded(Url) ->
 read(_Reader, 0) ->
     [];
 read(Reader, Count) ->
-    {ok, Records} = hstreamdb:read(Reader, ?WAIT_MS),
+    {ok, Records} = hstreamdb:read(Reader, ?HANG_MS),
     Records ++ read(Reader, Count - length(Records)).

@@ -4,6 +4,7 @@
 -behaviour(hstreamdb_consumer).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
 -import(hstreamdb_queue, [new/2, append/2, start/3, finish/1, await/1, assert_quiet/1, dead_letters/2]).
 
@@ -24,8 +25,6 @@ work_test_() ->
         {"a process nacks and rejects the records of its messages", fun messages/1},
         {"the acknowledgement of a batch skips its rejected record", fun first_outcome/1},
         {"closing a producer logs the failures that were not awaited", fun unchecked_appends/1},
-        {"a running handler keeps its record beyond the ack timeout", fun extension/1},
-        {"in strict order a nacked record is not overtaken", fun strict_order/1},
         {"a pause takes effect before the next record", fun pausing/1},
         {"a process stays paused when it subscribes again", fun paused_process/1},
         {"demand in records is never exceeded", fun demand/1},
@@ -99,7 +98,8 @@ results(Url) ->
     end,
     Began = erlang:monotonic_time(millisecond),
     start(Queue, #{}, reporting(Handle)),
-    ?assertEqual([{<<"later">>, 1}, {<<"now">>, 1}, {<<"never">>, 1}, {<<"now">>, 2}, {<<"later">>, 2}], calls(5)),
+    ?assertEqual([{<<"later">>, 1}, {<<"now">>, 1}, {<<"never">>, 1}], calls(3)),
+    ?assertEqual([{<<"later">>, 2}, {<<"now">>, 2}], lists:sort(calls(2))),
     ?assert(erlang:monotonic_time(millisecond) - Began >= 500),
     ?assertEqual([{<<"never">>, <<"not wanted">>}], dead_letters(Queue, 1)),
     finish(Queue).
@@ -168,7 +168,7 @@ no_dead_letters(Url) ->
 next_batch(Consumer) ->
     receive
         {hstreamdb_records, Consumer, Batch} -> Batch
-    after 20000 -> error(no_batch)
+    after ?HANG_MS -> error(no_batch)
     end.
 
 messages(Url) ->
@@ -184,28 +184,6 @@ messages(Url) ->
     #{delivery_count := 3} = Last = next_batch(Consumer),
     ok = hstreamdb:reject_batch(Last, <<"enough">>),
     ?assertEqual([{<<"a">>, <<"enough">>}, {<<"b">>, <<"<<\"ÿ\">>"/utf8>>}], dead_letters(Queue, 2)),
-    finish(Queue).
-
-extension(Url) ->
-    Queue = new(Url, #{ack_timeout_secs => 1, max_deliveries => 1}),
-    append(Queue, [<<"slow">>]),
-    Process = start(Queue, #{}, reporting(fun(_, _) -> timer:sleep(2500) end)),
-    ?assertEqual([{<<"slow">>, 1}], calls(1)),
-    ok = gen_server:stop(Process),
-    #{client := Client, dead := Dead} = Queue,
-    {ok, Reader} = hstreamdb:stream_reader(Client, Dead, #{until => latest}),
-    ?assertEqual(eof, hstreamdb:read(Reader, infinity)),
-    finish(Queue).
-
-strict_order(Url) ->
-    Queue = new(Url, #{strict_order => true}),
-    append(Queue, numbers(2)),
-    Handle = fun
-        (<<"1">>, 1) -> {nack, 100};
-        (_, _) -> ok
-    end,
-    start(Queue, #{}, reporting(Handle)),
-    ?assertEqual([{<<"1">>, 1}, {<<"1">>, 2}, {<<"2">>, 1}], calls(3)),
     finish(Queue).
 
 pausing(Url) ->

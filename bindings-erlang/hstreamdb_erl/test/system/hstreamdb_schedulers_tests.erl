@@ -2,6 +2,7 @@
 -module(hstreamdb_schedulers_tests).
 
 -include_lib("eunit/include/eunit.hrl").
+-include("../hstreamdb_deadlines.hrl").
 
 %% The limit in milliseconds. The best of several attempts counts, because other programs compete for the CPU.
 -define(LONGEST_MS, 1).
@@ -9,7 +10,7 @@
 
 schedulers_test_() ->
     {setup, fun hstreamdb_server:start/0, fun hstreamdb_server:stop/1, fun(Server) ->
-        {timeout, 120, fun() -> calls(hstreamdb_server:url(Server)) end}
+        {timeout, ?TEST_SECS, fun() -> calls(hstreamdb_server:url(Server)) end}
     end}.
 
 calls(Url) ->
@@ -57,7 +58,7 @@ receive_some(Consumer) ->
     ok = hstreamdb:set_active(Consumer, 1),
     receive
         {hstreamdb_records, Consumer, Batch} -> ok = hstreamdb:ack_batch(Batch)
-    after 10000 -> error(nothing)
+    after ?HANG_MS -> error(nothing)
     end.
 
 shortest(Call, Tries) -> shortest(Call, Tries, infinity).

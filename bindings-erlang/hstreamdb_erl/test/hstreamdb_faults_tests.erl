@@ -1,34 +1,41 @@
 %% Fault tests with real servers: kill, pause, network partition and full disk.
--module(hstreamdb_faults_SUITE).
+-module(hstreamdb_faults_tests).
 
--include_lib("stdlib/include/assert.hrl").
+-include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
 
--export([all/0, suite/0, init_per_testcase/2, end_per_testcase/2]).
--export([killed_server/1, cut_network/1, paused_server/1, full_disk/1, random_commands/1]).
+faults_test_() ->
+    [
+        with_server("a supervision tree outlasts a killed server", "", fun killed_server/1),
+        with_server("a supervision tree outlasts a cut network", "", fun cut_network/1),
+        with_server("a supervision tree outlasts a paused server", "", fun paused_server/1),
+        %% Blocks of 512 bytes; writing beyond fails.
+        with_server("a full disk loses no acknowledged record", "trap '' XFSZ; ulimit -f 8192; ", fun full_disk/1)
+    ].
 
--define(WAIT_MS, 30000).
+random_commands_test_() ->
+    [
+        with_server("random commands with faults, seed " ++ integer_to_list(Seed), "", fun(Server) ->
+            hstreamdb_server:stop(hstreamdb_commands_tests:run_with_faults(Server, Seed))
+        end)
+     || Seed <- hstreamdb_test_runner:seeds(1, 5, 30)
+    ].
 
-all() -> [killed_server, cut_network, paused_server, full_disk, random_commands].
+%% A test with its own process and server. `Before' is a shell command that runs before the server.
+with_server(Title, Before, Test) ->
+    Start = fun() ->
+        {ok, _} = application:ensure_all_started(hstreamdb_erl),
+        hstreamdb_server:start(Before)
+    end,
+    Stop = fun(Server) ->
+        hstreamdb_server:stop(Server),
+        application:stop(hstreamdb_erl)
+    end,
+    {setup, Start, Stop, fun(Server) -> {timeout, ?TEST_SECS, {Title, fun() -> Test(Server) end}} end}.
 
-suite() -> [{timetrap, {seconds, 120}}].
-
-init_per_testcase(full_disk, Config) ->
-    {ok, _} = application:ensure_all_started(hstreamdb_erl),
-    %% Blocks of 512 bytes; writing beyond fails.
-    [{server, hstreamdb_server:start("trap '' XFSZ; ulimit -f 8192; ")} | Config];
-init_per_testcase(_Case, Config) ->
-    {ok, _} = application:ensure_all_started(hstreamdb_erl),
-    [{server, hstreamdb_server:start()} | Config].
-
-end_per_testcase(_Case, Config) ->
-    hstreamdb_server:stop(server(Config)),
-    application:stop(hstreamdb_erl).
-
-server(Config) -> proplists:get_value(server, Config).
-
-%% Starts a typical supervision tree that reaches the server through a proxy.
-tree(Config) ->
-    Url = hstreamdb_server:url(server(Config)),
+%% Starts a typical supervision tree.
+tree(Server) ->
+    Url = hstreamdb_server:url(Server),
     tree(Url, Url, #{}).
 
 tree(Url, Way, Options) ->
@@ -63,7 +70,7 @@ through(Name, Fault) ->
     end,
     Receipts = lists:map(Append, Before),
     Others = Fault(fun() -> lists:map(Append, After) end),
-    [{ok, [_]} = hstreamdb:await(Receipt, ?WAIT_MS) || Receipt <- Receipts ++ Others],
+    [{ok, [_]} = hstreamdb:await(Receipt, ?HANG_MS) || Receipt <- Receipts ++ Others],
     handled(Payloads),
     {ok, Reader} = hstreamdb:stream_reader(db, Name, #{until => latest}),
     ?assertEqual(lists:sort(Payloads), lists:sort([Payload || #{payload := Payload} <- read_all(Reader)])),
@@ -74,12 +81,11 @@ handled([]) ->
 handled(Missing) ->
     receive
         {handled, _, Payloads} -> handled(Missing -- Payloads)
-    after ?WAIT_MS -> error({missing, Missing})
+    after ?HANG_MS -> error({missing, Missing})
     end.
 
-killed_server(Config) ->
-    Server = server(Config),
-    {Supervisor, Name} = tree(Config),
+killed_server(Server) ->
+    {Supervisor, Name} = tree(Server),
     Self = self(),
     ok = through(Name, fun(Append) ->
         hstreamdb_server:signal(Server, "KILL"),
@@ -92,8 +98,8 @@ killed_server(Config) ->
         {again, Again} -> hstreamdb_server:stop(Again)
     end.
 
-cut_network(Config) ->
-    Url = hstreamdb_server:url(server(Config)),
+cut_network(Server) ->
+    Url = hstreamdb_server:url(Server),
     [_, Port] = string:split(Url, ":", trailing),
     Link = hstreamdb_link:start(binary_to_integer(Port)),
     Way = ["127.0.0.1:", integer_to_list(hstreamdb_link:port(Link))],
@@ -108,25 +114,24 @@ cut_network(Config) ->
     stop(Supervisor),
     hstreamdb_link:stop(Link).
 
-paused_server(Config) ->
-    {Supervisor, Name} = tree(Config),
+paused_server(Server) ->
+    {Supervisor, Name} = tree(Server),
     ok = through(Name, fun(Append) ->
-        hstreamdb_server:signal(server(Config), "STOP"),
+        hstreamdb_server:signal(Server, "STOP"),
         Others = Append(),
         ?assertMatch({error, #{kind := timeout}}, hstreamdb:await(hd(Others), 50)),
-        hstreamdb_server:signal(server(Config), "CONT"),
+        hstreamdb_server:signal(Server, "CONT"),
         Others
     end),
     stop(Supervisor).
 
 %% Appends that do not fit are rejected, and acknowledged records are stored.
-full_disk(Config) ->
-    Url = hstreamdb_server:url(server(Config)),
+full_disk(Server) ->
+    Url = hstreamdb_server:url(Server),
     {ok, Client} = hstreamdb:connect(Url),
     ok = hstreamdb:create_stream(Client, "full"),
-    {ok, Producer} = hstreamdb:producer(Client, "full", #{delivery_timeout_ms => 2000}),
+    {ok, Producer} = hstreamdb:producer(Client, "full", #{retry_max_attempts => 1, request_timeout_ms => ?NEVER_MS}),
     Stored = fill(Producer, 0),
-    ct:pal("~b records fit", [Stored]),
     ?assert(Stored > 0),
     {ok, Reader} = hstreamdb:stream_reader(Client, "full", #{max_batches => Stored}),
     ?assertEqual(Stored, length(read_all(Reader))),
@@ -143,15 +148,7 @@ fill(Producer, Stored) ->
     end.
 
 read_all(Reader) ->
-    case hstreamdb:read(Reader, ?WAIT_MS) of
+    case hstreamdb:read(Reader, ?HANG_MS) of
         {ok, Records} -> Records ++ read_all(Reader);
         eof -> []
     end.
-
-random_commands(Config) ->
-    Seeds = hstreamdb_commands_tests:seeds(1, 5, 30),
-    Run = fun(Seed, Server) ->
-        ct:pal("HSTREAM_TEST_SEED=~b", [Seed]),
-        hstreamdb_commands_tests:run_with_faults(Server, Seed)
-    end,
-    hstreamdb_server:stop(lists:foldl(Run, server(Config), Seeds)).
