@@ -1,47 +1,28 @@
-#!/bin/sh
-# Installs, builds and tests the Node package. Last line: "node: N passed, N failed"; non-zero when something failed.
-# HSTREAM_TEST_ALL=1 also builds the release library and the webpack and Next.js programs.
-set -u
+#!/usr/bin/env bash
+# Tests the package that install.sh has built. The last line is `node: N passed, N failed, N skipped`.
+#
+#   test.sh                     the files in test/
+#   test.sh system              the files in test/system/: web frameworks, and the memory of a process
+#   test.sh FILE...             only these files, relative to this folder
+#   HSTREAM_TEST_ALL=1 test.sh  both folders and test-package/: installs, bundlers, Jest, Bun and Deno
+set -uo pipefail
 cd "$(dirname "$0")" || exit 1
-
-fail() {
-    echo "node: $1" >&2
-    echo "node: 0 passed, 1 failed"
-    exit 1
-}
-
-# npm writes the second file after it has installed the packages in the first.
-if [ -n "$(find package-lock.json -newer node_modules/.package-lock.json 2>&1)" ]; then
-    npm ci --no-audit --no-fund --loglevel=error || fail "npm ci failed"
-fi
-node build.mjs || fail "the build failed"
-[ -n "${HSTREAM_SERVER_BINARY:-}" ] || ../dev/build.sh -p hstream-server || fail "the server does not build"
-timeout=120000
-if [ -n "${HSTREAM_TEST_ALL:-}" ]; then
-    timeout=600000
-    node npm/library.mjs linux-x64-gnu || fail "the library for publishing does not build"
-    (cd test-package/bundlers && npm ci --no-audit --no-fund --loglevel=error) || fail "the bundlers cannot be installed"
-fi
-
-passed=0
-failed=0
-began=$(date +%s%3N)
-if node node_modules/typescript/bin/tsc -p test; then
-    passed=1
-else
-    echo "node: the declarations do not fit test/usage.ts" >&2
-    failed=1
-fi
-if [ -n "${HSTREAM_TEST_TIMES:-}" ]; then
-    took=$(($(date +%s%3N) - began))
-    printf '%d.%03d\tnode\tdeclarations\n' $((took / 1000)) $((took % 1000)) >>"$HSTREAM_TEST_TIMES"
-fi
+export HSTREAM_SERVER_BINARY=${HSTREAM_SERVER_BINARY:-${CARGO_TARGET_DIR:-$PWD/../target}/debug/hstream-server}
+case ${1:-} in
+'')
+    files=(test/*.test.mjs)
+    [ -z "${HSTREAM_TEST_ALL:-}" ] || files+=(test/system/*.test.mjs test-package/*.test.mjs)
+    ;;
+system) files=(test/system/*.test.mjs) ;;
+*) files=("$@") ;;
+esac
+timeout=$(node -e 'import("./test/deadlines.mjs").then(({ FILE_MS }) => console.log(String(FILE_MS)))')
 
 out=$(mktemp)
 trap 'rm -f "$out"' EXIT
-# The reporter's totals are read from the file; the run itself is shown as it goes.
-node --test --test-timeout="$timeout" --test-reporter=spec --test-reporter-destination=stdout \
-    --test-reporter=tap --test-reporter-destination="$out" test/*.test.mjs test-package/*.test.mjs
+# The totals are read from the file; the run itself is shown as it goes.
+node --test --test-timeout="$timeout" --test-concurrency="$(nproc)" --test-reporter=spec --test-reporter-destination=stdout \
+    --test-reporter=tap --test-reporter-destination="$out" "${files[@]}"
 status=$?
 if [ -n "${HSTREAM_TEST_TIMES:-}" ]; then
     awk '/^ *(not )?ok [0-9]+ - / { name = $0; sub(/^ *(not )?ok [0-9]+ - /, "", name) }
@@ -49,19 +30,11 @@ if [ -n "${HSTREAM_TEST_TIMES:-}" ]; then
         /^ *type: .suite/ { name = "" }
         /^ *\.\.\.$/ && name != "" { printf "%.3f\tnode\t%s\n", seconds, name; name = "" }' "$out" >>"$HSTREAM_TEST_TIMES"
 fi
-count() { sed -n "s/^# $1 \([0-9][0-9]*\)$/\1/p" "$out" | tail -n 1; }
-ok=$(count pass)
-bad=$(count fail)
-cancelled=$(count cancelled)
-if [ -z "$ok" ] || [ -z "$bad" ]; then
-    ok=0
-    bad=1
-fi
-passed=$((passed + ok))
-failed=$((failed + bad + ${cancelled:-0}))
-# A run that failed without a failed test (a crash) still is a failure.
-if [ "$status" -ne 0 ] && [ "$failed" -eq 0 ]; then
-    failed=1
-fi
-echo "node: $passed passed, $failed failed"
-[ "$failed" -eq 0 ]
+awk -v status="$status" '/^# [a-z]+ [0-9]+$/ { count[$2] = $3 }
+    END {
+        failed = count["fail"] + count["cancelled"]
+        # A crash or an empty run is a failure, too.
+        if (!failed && (status || !count["pass"])) failed = 1
+        printf "node: %d passed, %d failed, %d skipped\n", count["pass"], failed, count["skipped"] + count["todo"]
+        exit (failed > 0)
+    }' "$out"

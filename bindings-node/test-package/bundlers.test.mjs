@@ -1,5 +1,4 @@
-// Tests programs bundled by webpack and Next.js with the options in the manual. Runs only with HSTREAM_TEST_ALL,
-// because installing and building them takes a minute.
+// Tests programs bundled by webpack and Next.js with the options in the manual.
 import assert from 'node:assert/strict'
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -16,11 +15,9 @@ import { createProject } from './project.mjs'
 
 const here = path.dirname(fileURLToPath(import.meta.url))
 const bundlers = path.join(here, 'bundlers')
-const skip = process.env.HSTREAM_TEST_ALL ? false : 'HSTREAM_TEST_ALL is not set'
 let project, server
 
 before(async () => {
-  if (skip) return
   server = await startServer()
   project = await createProject()
   for (const name of ['node_modules', 'app', 'next.config.mjs', 'webpack.config.mjs']) {
@@ -32,7 +29,7 @@ after(async () => {
   await server?.stop()
 })
 
-test('webpack leaves the package out of the bundle', { skip }, async () => {
+test('webpack leaves the package out of the bundle', async () => {
   const { code } = transformSync(readFileSync(path.join(here, 'program.ts'), 'utf8'), { loader: 'ts' })
   project.write({ 'app.mjs': code })
   await project.node(
@@ -47,7 +44,7 @@ test('webpack leaves the package out of the bundle', { skip }, async () => {
   assert.equal(await project.node('dist/main.js', server.url, 'webpack'), 'true written to webpack\n')
 })
 
-test('a standalone build of Next.js has the native library', { skip }, async () => {
+test('a standalone build of Next.js has the native library', async () => {
   const next = path.join(project.folder, 'node_modules', 'next', 'dist', 'bin', 'next')
   const env = { ...process.env, NEXT_TELEMETRY_DISABLED: '1' }
   execFileSync(process.execPath, [next, 'build'], { cwd: project.folder, env, stdio: ['ignore', 'ignore', 'inherit'] })

@@ -44,7 +44,7 @@ test('entries and types resolve in every module resolution mode', async () => {
     messages.map((message) => formatMessage(message, pkg, { color: false })),
     [],
   )
-  const attw = path.join(here, '..', 'node_modules', '@arethetypeswrong', 'cli', 'dist', 'index.js')
+  const attw = path.join(here, 'node_modules', '@arethetypeswrong', 'cli', 'dist', 'index.js')
   const { stdout } = spawnSync(process.execPath, [
     attw,
     project.client,

@@ -7,6 +7,7 @@ import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 
 import { pack } from '../npm/pack.mjs'
+import { HANG_MS } from '../test/deadlines.mjs'
 import { startRegistry } from './registry.mjs'
 
 const root = path.join(path.dirname(fileURLToPath(import.meta.url)), '..')
@@ -51,7 +52,7 @@ export async function createProject(library) {
     },
     /** Runs a Node program in the project; resolves to what it prints. */
     async node(...args) {
-      return (await run(process.execPath, args, { cwd: folder, timeout: 60_000 })).stdout
+      return (await run(process.execPath, args, { cwd: folder, timeout: HANG_MS })).stdout
     },
     /** Compiles a TypeScript project in the folder. */
     async compile(tsconfig) {

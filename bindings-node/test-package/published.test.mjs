@@ -1,4 +1,4 @@
-// Tests the release library, which test.sh builds with HSTREAM_TEST_ALL.
+// Tests the release library, which `install.sh test-all` builds.
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -11,9 +11,8 @@ import { startServer } from '../test/server.mjs'
 import { createProject } from './project.mjs'
 
 const library = fileURLToPath(new URL('../npm/linux-x64-gnu/hstreamdb.node', import.meta.url))
-const skip = process.env.HSTREAM_TEST_ALL ? false : 'HSTREAM_TEST_ALL is not set'
 
-test('the published library needs glibc 2.17 and no other library', { skip }, () => {
+test('the published library needs glibc 2.17 and no other library', () => {
   const objdump = (option) => execFileSync('objdump', [option, library], { encoding: 'utf8', maxBuffer: 64 << 20 })
   const versions = [...objdump('-T').matchAll(/\(GLIBC_2\.(\d+)/g)].map(([, minor]) => Number(minor))
   assert.ok(versions.length > 0)
@@ -25,7 +24,7 @@ test('the published library needs glibc 2.17 and no other library', { skip }, ()
   )
 })
 
-test('a program appends and reads with the published library', { skip }, async () => {
+test('a program appends and reads with the published library', async () => {
   const server = await startServer()
   const project = await createProject(library)
   try {

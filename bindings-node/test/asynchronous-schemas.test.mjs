@@ -14,6 +14,7 @@ import { AppendQueue } from '../dist/append-queue.js'
 import { connect } from '../dist/index.js'
 import { testRecord } from '../dist/testing.js'
 import { Validations, AsyncValue } from '../dist/validations.js'
+import { HANG_MS } from './deadlines.mjs'
 import { client, firstRecords, queue, rejected, server } from './queue.mjs'
 
 /** A schema that waits for `check`. Unlike zod, it calls it once for each value. */
@@ -39,7 +40,7 @@ test('appends keep their order and their values, and flush and close wait for th
   })()
   for (; value.n < 200; value.n += 1) void producer.append(value)
   void producer.append(testRecord({ n: 200 }))
-  void producer.appendMany([{ n: 201 }, { n: 202 }], null, { timeoutMs: 60_000 })
+  void producer.appendMany([{ n: 201 }, { n: 202 }], null, { timeoutMs: HANG_MS })
   assert.equal(producer.pending.records, 203)
   const flushed = producer.flush()
   await nextTurn()
@@ -142,7 +143,7 @@ test('batches, iterators, readers and both kinds of handler have validated value
   }
   check(await firstRecords('read', 3, { codec }))
   const [{ id }] = await client.listShards('read')
-  check((await (await client.polledReader('read', id, { codec, timeoutMs: 20_000 })).read())[0])
+  check((await (await client.polledReader('read', id, { codec, timeoutMs: HANG_MS })).read())[0])
   const consumerOf = async (name) => {
     await client.createSubscription(name, 'read', { offset: 'earliest' })
     return client.consumer(name, { codec })

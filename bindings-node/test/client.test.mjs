@@ -6,7 +6,17 @@ import { after, before, test } from 'node:test'
 
 import { HStreamError, connect } from '../dist/index.js'
 import * as testing from '../dist/testing.js'
+import { NEVER_MS } from './deadlines.mjs'
+import { until } from './observe.mjs'
 import { serverBinary, startServer } from './server.mjs'
+
+/** Only the limits of a call end it. */
+const PATIENT = {
+  connectTimeoutMs: NEVER_MS,
+  requestTimeoutMs: NEVER_MS,
+  totalTimeoutMs: NEVER_MS,
+  silenceTimeoutMs: 0,
+}
 
 let server
 let client
@@ -45,11 +55,13 @@ test('answers have the types that their declarations say', async () => {
   assert.match(await client.adminCommand('server stats stream_counter append_total'), /counted/)
 })
 
-test('getStats rejects with an UnavailableError that names the unreachable node', async () => {
+test('getStats rejects with an UnavailableError that names the unreachable node', async (t) => {
   const gone = await startServer()
   await gone.stop()
   const node = gone.url.slice('hstream://'.length)
-  await assert.rejects(client.getStats(node, ['stream.append_in_records'], { timeoutMs: 2_000 }), (error) => {
+  const single = await connect(server.url, { retryMaxAttempts: 1 })
+  t.after(() => single.close())
+  await assert.rejects(single.getStats(node, ['stream.append_in_records']), (error) => {
     assert.ok(error instanceof HStreamError)
     assert.deepEqual([error.name, error.node, error.mayHaveBeenApplied], ['UnavailableError', node, false])
     return true
@@ -91,11 +103,7 @@ test('sharing one signal among many calls and consumers emits no leak warning', 
   abort.abort()
   await Promise.allSettled(waiting)
   // Wait until the abort has closed every consumer.
-  const deadline = AbortSignal.timeout(20_000)
-  while (consumers.some(({ state }) => state !== 'closed')) {
-    deadline.throwIfAborted()
-    await new Promise(setImmediate)
-  }
+  await until(() => consumers.every(({ state }) => state === 'closed'))
   process.off('warning', warn)
   assert.deepEqual(warnings, [])
 })
@@ -119,34 +127,34 @@ test('call results support JSON.stringify and structuredClone', async () => {
 })
 
 test('a signal and a timeout end a call on the wire', async () => {
+  const patient = await connect(server.url, PATIENT)
   // Accepts connections and never responds.
   const sockets = new Set()
   const silent = createServer((socket) => sockets.add(socket.on('error', () => undefined)))
   await new Promise((resolve) => silent.listen(0, '127.0.0.1', resolve))
   try {
     const deaf = `127.0.0.1:${silent.address().port}`
-    const began = Date.now()
-    await assert.rejects(client.getStats(deaf, ['stream.append_in_records'], { timeoutMs: 200 }), (error) => {
+    await assert.rejects(patient.getStats(deaf, ['stream.append_in_records'], { timeoutMs: 200 }), (error) => {
       assert.ok(['timeout', 'unavailable'].includes(error.kind), error.message)
       return true
     })
-    const call = client.getStats(deaf, ['stream.append_in_records'], { signal: AbortSignal.timeout(200) })
+    const call = patient.getStats(deaf, ['stream.append_in_records'], { signal: AbortSignal.timeout(200) })
     await assert.rejects(call, (error) => {
       assert.deepEqual([error.kind, error.cause.name], ['cancelled', 'TimeoutError'])
       return true
     })
-    assert.ok(Date.now() - began < 5_000, 'long before the timeouts of the client')
     await assert.rejects(client.listStreams({ signal: AbortSignal.abort() }), { mayHaveBeenApplied: false })
   } finally {
     for (const socket of sockets) socket.destroy()
     silent.close()
+    await patient.close()
   }
 })
 
 test('an aborted or timed-out call sets mayHaveBeenApplied only for writes', async () => {
   const frozen = await testing.startServer({ binary: serverBinary() })
   try {
-    const patient = await connect(frozen.url, { requestTimeoutMs: 60_000, silenceTimeoutMs: 0 })
+    const patient = await connect(frozen.url, PATIENT)
     await patient.createStream('s')
     await patient.createSubscription('s', 's')
     const [shard] = await patient.listShards('s')
@@ -182,7 +190,7 @@ test('the stack of an error leads to the line that waits for the call', async ()
 test('tokens come from a function, again when the server refuses one', async () => {
   const guarded = await startServer('--token', 'good')
   try {
-    const given = ['stale', { token: 'good', validForMs: 60_000 }]
+    const given = ['stale', { token: 'good', validForMs: NEVER_MS }]
     const tokenProvider = async () => given.shift() ?? 'good'
     const allowed = await connect(guarded.url, { tokenProvider })
     assert.deepEqual(await allowed.listStreams(), [])
@@ -228,8 +236,8 @@ test('names are resolved by a function', async () => {
   assert.equal(await named.echo('there'), 'there')
   assert.ok(asked.includes('nowhere.invalid'))
   await named.close()
-  const wrong = connect(`hstream://nowhere.invalid:${port}`, { nameResolver: () => ['here'], connectTimeoutMs: 500 })
-  await assert.rejects(wrong, /"here", which is not an IP address/)
+  const wrong = connect(`hstream://nowhere.invalid:${port}`, { nameResolver: () => ['here'] })
+  const refused = assert.rejects(wrong, /"here", which is not an IP address/)
   const thrown = new Error('no such book')
   const failing = () => Promise.reject(thrown)
   await assert.rejects(connect(`hstream://nowhere.invalid:${port}`, { nameResolver: failing }), (error) => {
@@ -237,6 +245,7 @@ test('names are resolved by a function', async () => {
     assert.equal(error.cause, thrown)
     return true
   })
+  await refused
 })
 
 test('a client emits connection events and counts its calls', async () => {

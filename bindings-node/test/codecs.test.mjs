@@ -10,6 +10,7 @@ import { z } from 'zod'
 
 import { CodecError, Decimal } from '../dist/index.js'
 import { testRecord } from '../dist/testing.js'
+import { HANG_MS } from './deadlines.mjs'
 import { client, firstRecords, queue } from './queue.mjs'
 
 const anything = { encode: (value) => value, decode: (payload) => payload }
@@ -161,7 +162,7 @@ for (const [name, codec] of Object.entries({
 })) {
   test(`${name}: an invalid record skips the handler and the retries, and follows onError`, async () => {
     await queue(name, [{ count: 'one' }, 'no JSON', '{"count":2}', { count: 3 }])
-    const consumer = await client.consumer(name, { codec, signal: AbortSignal.timeout(20_000) })
+    const consumer = await client.consumer(name, { codec, signal: AbortSignal.timeout(HANG_MS) })
     const [calls, failures] = [[], []]
     consumer.on('failure', ({ error }) => failures.push(error))
     const handler = ({ value }, { tries }) => {

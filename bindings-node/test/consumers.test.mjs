@@ -4,9 +4,10 @@ import { once } from 'node:events'
 import { after, before, test } from 'node:test'
 
 import { connect } from '../dist/index.js'
+import { HANG_MS, NEVER_MS } from './deadlines.mjs'
+import { until } from './observe.mjs'
 import { startServer } from './server.mjs'
 
-const LONG = 20_000
 let server
 let client
 
@@ -35,7 +36,7 @@ const textOf = ({ payload }) => payload.toString()
 
 test('handlers get every batch, several at a time, and acknowledge by returning', async () => {
   await filled('handled', ['a', 'b', 'c', 'd', 'e', 'f'], { shardCount: 4 })
-  const consumer = await client.consumer('handled', { signal: AbortSignal.timeout(LONG) })
+  const consumer = await client.consumer('handled', { signal: AbortSignal.timeout(HANG_MS) })
   const seen = []
   const last = new Map()
   let together = 0
@@ -45,7 +46,7 @@ test('handlers get every batch, several at a time, and acknowledge by returning'
       together += 1
       most = Math.max(most, together)
       assert.deepEqual([tries, signal.aborted], [1, false])
-      await new Promise(setImmediate)
+      await until(() => most > 1)
       seen.push(...batch.records.map(textOf))
       const { shardId, batchId } = batch.ids.at(-1)
       last.set(shardId, batchId > (last.get(shardId) ?? 0n) ? batchId : last.get(shardId))
@@ -65,7 +66,7 @@ test('handlers get every batch, several at a time, and acknowledge by returning'
 
 test('a throwing handler is retried, and then the run rejects with its exception as the cause', async () => {
   await filled('failing', ['a', 'b'])
-  const consumer = await client.consumer('failing', { signal: AbortSignal.timeout(LONG) })
+  const consumer = await client.consumer('failing', { signal: AbortSignal.timeout(HANG_MS) })
   const tries = []
   const thrown = new TypeError('b is no number')
   const handler = (record, context) => {
@@ -91,7 +92,7 @@ test('a throwing handler is retried, and then the run rejects with its exception
 
 test('the application may decide about each failure', async () => {
   await filled('decided', ['again', 'pass', 'stop'])
-  const consumer = await client.consumer('decided', { signal: AbortSignal.timeout(LONG) })
+  const consumer = await client.consumer('decided', { signal: AbortSignal.timeout(HANG_MS) })
   const failures = []
   const onFailure = async ({ error, batch, tries }) => {
     failures.push([error, batch.length, tries])
@@ -110,7 +111,7 @@ test('the application may decide about each failure', async () => {
     ['stop', 1, 1],
   ])
   // The acknowledged batch is not redelivered; the one that stopped the consumer is.
-  const next = await client.consumer('decided', { signal: AbortSignal.timeout(LONG) })
+  const next = await client.consumer('decided', { signal: AbortSignal.timeout(HANG_MS) })
   assert.equal(textOf((await next.nextBatch()).records[0]), 'stop')
   await next.stop()
 })
@@ -124,7 +125,7 @@ test('stop aborts the signal of a running handler', async () => {
     throw new Error('left to the next consumer')
   })
   await run
-  const next = await client.consumer('ending', { signal: AbortSignal.timeout(LONG) })
+  const next = await client.consumer('ending', { signal: AbortSignal.timeout(HANG_MS) })
   assert.equal(textOf((await next.nextBatch()).records[0]), 'x')
   await next.stop()
 })
@@ -135,10 +136,9 @@ test('a handler stops its consumer or closes the client without waiting for itse
   for (const leave of ['stop', 'onFailure', 'close']) {
     const own = await connect(server.url)
     const consumer = await own.consumer('leaving')
-    const began = performance.now()
     let report
     const stop = async () => {
-      report = await consumer.stop()
+      report = await consumer.stop({ timeoutMs: NEVER_MS })
       assert.equal(report.clean, false)
       return 'acknowledge'
     }
@@ -147,15 +147,14 @@ test('a handler stops its consumer or closes the client without waiting for itse
       // Asynchronous work that a handler starts counts as part of it.
       await new Promise(setImmediate)
       if (leave === 'onFailure') throw new Error('on purpose')
-      await (leave === 'close' ? own.close() : stop())
+      await (leave === 'close' ? own.close({ timeoutMs: NEVER_MS }) : stop())
     }
-    await consumer.runRecords(handler, { onFailure: stop })
-    assert.ok(performance.now() - began < 10_000, `${leave} waited for its own handler`)
+    await consumer.runRecords(handler, { onFailure: stop, stopTimeoutMs: NEVER_MS })
     assert.deepEqual([consumer.state, own.isClosed], ['closed', leave === 'close'])
     if (leave !== 'close') assert.deepEqual(report, { unsentAcks: 0, clean: true }, 'it is complete after the run')
     await own.close()
   }
-  const next = await client.consumer('leaving', { signal: AbortSignal.timeout(LONG) })
+  const next = await client.consumer('leaving', { signal: AbortSignal.timeout(HANG_MS) })
   const left = await next.nextBatch()
   assert.deepEqual([...handled, ...left.records.map(textOf)], ['a', 'b', 'c', 'd'])
   await next.stop()
@@ -163,7 +162,7 @@ test('a handler stops its consumer or closes the client without waiting for itse
 
 test('a paused consumer delivers no batch until it resumes', async () => {
   await filled('paused', ['a', 'b'])
-  const consumer = await client.consumer('paused', { signal: AbortSignal.timeout(LONG) })
+  const consumer = await client.consumer('paused', { signal: AbortSignal.timeout(HANG_MS) })
   const first = await consumer.nextBatch()
   assert.equal(first.length, 1)
   consumer.pause()
@@ -176,7 +175,7 @@ test('a paused consumer delivers no batch until it resumes', async () => {
 
 test('an aborted nextBatch loses no batch', async () => {
   await filled('given-up', [])
-  const consumer = await client.consumer('given-up', { signal: AbortSignal.timeout(LONG) })
+  const consumer = await client.consumer('given-up', { signal: AbortSignal.timeout(HANG_MS) })
   const abort = new AbortController()
   const waits = Array.from({ length: 20 }, () => consumer.nextBatch({ signal: abort.signal }))
   const appended = client.appendMany('given-up', ['x'])
@@ -191,7 +190,7 @@ test('an aborted nextBatch loses no batch', async () => {
 
 test('a consumer emits state and redelivery events', async () => {
   await filled('told', ['x'], { ackTimeoutSecs: 1 })
-  const consumer = await client.consumer('told', { signal: AbortSignal.timeout(LONG) })
+  const consumer = await client.consumer('told', { signal: AbortSignal.timeout(HANG_MS) })
   const states = []
   consumer.on('state', (state) => states.push(state))
   const redelivered = once(consumer, 'redelivered')

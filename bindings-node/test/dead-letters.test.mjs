@@ -4,6 +4,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { test } from 'node:test'
 
+import { HANG_MS } from './deadlines.mjs'
 import { block } from './observe.mjs'
 import { client, queue, server } from './queue.mjs'
 
@@ -69,6 +70,6 @@ test('a call that waits for the event loop reaches no handler after stop, and do
   })
   assert.deepEqual(handled, ['a'])
   const next = await client.consumer('declined')
-  assert.equal((await next.nextBatch({ timeoutMs: 20_000 })).records[0].payload.toString(), 'b')
+  assert.equal((await next.nextBatch({ timeoutMs: HANG_MS })).records[0].payload.toString(), 'b')
   await next.stop()
 })

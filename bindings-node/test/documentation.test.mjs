@@ -6,6 +6,7 @@ import { after, before, test } from 'node:test'
 import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 
+import { HANG_MS } from './deadlines.mjs'
 import { startServer } from './server.mjs'
 
 const here = fileURLToPath(new URL('..', import.meta.url))
@@ -23,7 +24,7 @@ async function run(page) {
   const child = spawn(process.execPath, ['--input-type=module', '-e', source], {
     cwd: here,
     stdio: ['ignore', 'pipe', 'inherit'],
-    timeout: 60_000,
+    timeout: HANG_MS,
   })
   return text(child.stdout)
 }

@@ -5,6 +5,7 @@ import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 import { connect, setLogger } from '../dist/index.js'
+import { NEVER_MS } from './deadlines.mjs'
 import { block, logged, until } from './observe.mjs'
 import { client, queue, server } from './queue.mjs'
 import { entry, runScript } from './script.mjs'
@@ -75,7 +76,7 @@ test('a handler that follows its signal is not reported', async (t) => {
   const lines = logged(t)
   await queue('aborted', ['a'])
   const consumer = await client.consumer('aborted')
-  await consumer.run((_, { signal }) => consumer.stop().then(() => sleep(60_000, undefined, { signal })))
+  await consumer.run((_, { signal }) => consumer.stop().then(() => sleep(NEVER_MS, undefined, { signal })))
   assert.deepEqual(lines, [])
 })
 

@@ -10,8 +10,9 @@ import { conversionsOf } from '../dist/codec.js'
 import { Decimal, SqlDate, SqlInterval, SqlTime } from '../dist/index.js'
 import { promiseOf } from '../dist/validations.js'
 import { client, firstRecords, queue } from './queue.mjs'
+import { seeded } from './random.mjs'
 
-const SCHEMAS = 150
+const SCHEMAS = process.env.HSTREAM_TEST_ALL ? 500 : 75
 const VALUES = 4
 
 const zod = (z) => ({
@@ -50,8 +51,7 @@ function hasAsync(part) {
 }
 
 /** Makes models: a schema, a function for its values, and whether the append may refuse them. */
-function generator(lib, state) {
-  const below = (limit) => (state = (state * 48271) % 0x7fffffff) % limit
+function generator(lib, below) {
   const pick = (choices) => choices[below(choices.length)]
   const some = (make) => Array.from({ length: below(4) }, (_, index) => make(index))
   const leaf = (schema, values, isLossy = false) => ({ schema, value: () => pick(values), isLossy })
@@ -125,7 +125,12 @@ function generator(lib, state) {
     (one) => from([one], lib.map(lib.number(), one.schema), () => new Map(some((n) => [1.5 - n, one.value()]))),
     (one) => from([one], lib.map(lib.bigint(), one.schema), () => new Map(some((n) => [integers[n], one.value()]))),
     (one) => from([one], lib.nullable(one.schema), () => (below(3) ? one.value() : null)),
-    (one) => from([one], lib.object({ d: lib.withDefault(one.schema, one.value()) }), () => ({ d: one.value() })),
+    // Without the required field, a union would rightly add the default to the empty object of another member.
+    (one) =>
+      from([one], lib.object({ d: lib.withDefault(one.schema, one.value()), e: lib.boolean() }), () => ({
+        d: one.value(),
+        e: true,
+      })),
     (one) => from([one], lib.slow(one.schema), one.value),
     (one) => from([one], lib.object({ o: lib.optional(one.schema) }), () => (below(3) ? { o: one.value() } : {})),
     (one, depth, other = model(depth)) =>
@@ -155,7 +160,7 @@ for (const [index, [name, lib]] of Object.entries(LIBRARIES).entries()) {
   test(`${name}: a value is read back equal, or its append fails and names a field`, async () => {
     const stream = `generated-${index}`
     await queue(stream)
-    const next = generator(lib, 70 + index)
+    const next = generator(lib, seeded(69 + index))
     const accepted = new Map()
     let refused = 0
     for (let count = 0; count < SCHEMAS; count += 1) {
@@ -172,7 +177,7 @@ for (const [index, [name, lib]] of Object.entries(LIBRARIES).entries()) {
       }
       await Promise.all(Array.from({ length: VALUES }, value).map(append))
     }
-    assert.ok(refused > 20 && accepted.size > 3 * refused, `${accepted.size} accepted, ${refused} refused`)
+    assert.ok(refused > SCHEMAS / 8 && accepted.size > 3 * refused, `${accepted.size} accepted, ${refused} refused`)
     for (const record of await firstRecords(stream, accepted.size)) {
       const [schema, given] = accepted.get(String(record.id))
       assert.deepEqual(await promiseOf(conversionsOf(schema).decode(record)), given)

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { test } from 'node:test'
-import { setTimeout as sleep } from 'node:timers/promises'
 
 import { connect } from '../dist/index.js'
 import { startServer } from '../dist/testing.js'
+import { HANG_MS } from './deadlines.mjs'
 import { logged, until } from './observe.mjs'
 import { client, queue, rejected } from './queue.mjs'
 import { serverBinary } from './server.mjs'
@@ -49,7 +49,7 @@ async function ownQueue(t, payloads, options) {
   logged(t)
   const server = await startServer({ binary: serverBinary() })
   const own = await connect(server.url)
-  t.after(() => own.close({ timeoutMs: 1000 }).finally(() => server.stop()))
+  t.after(() => own.close().finally(() => server.stop()))
   await own.createStream('jobs')
   await own.createSubscription('jobs', 'jobs', { offset: 'earliest', ...options })
   await own.appendMany('jobs', payloads)
@@ -58,12 +58,11 @@ async function ownQueue(t, payloads, options) {
 
 for (const [strictOrder, options] of [
   [false, {}],
-  [false, { concurrency: 4, ordered: false }],
   [true, { concurrency: 4, ordered: false }],
 ]) {
   test(`a restart of the server repeats no record: ${JSON.stringify({ strictOrder, ...options })}`, async (t) => {
     const { server, own } = await ownQueue(t, texts(100), { strictOrder })
-    const consumer = await own.consumer('jobs', { leaseMs: 30_000 })
+    const consumer = await own.consumer('jobs', { leaseMs: HANG_MS })
     const calls = []
     let restarted
     const handler = async ({ payload }) => {
@@ -81,7 +80,7 @@ for (const [strictOrder, options] of [
 
 test('a lapsed lease interrupts the handler under strict order', async (t) => {
   const { server, own } = await ownQueue(t, ['a', 'b'], { strictOrder: true, ackTimeoutSecs: 1 })
-  const consumer = await own.consumer('jobs', { leaseMs: 1000 })
+  const consumer = await own.consumer('jobs', { leaseMs: 2000 })
   const [calls, reasons] = [[], []]
   const handler = ({ payload }, { signal }) => calls.push(String(payload)) === 1 && follow(signal, reasons)
   const run = consumer.runRecords(handler, { onError: 'stop' })
@@ -97,21 +96,21 @@ test('a lapsed lease interrupts the handler under strict order', async (t) => {
 
 test('at its time limit a handler is signalled and logged, and its attempt fails', async (t) => {
   const lines = logged(t, { level: 'error' })
-  await queue('hung', texts(5), { ackTimeoutSecs: 1, maxDeliveries: 2 })
+  await queue('hung', texts(5), { backoffBaseMs: 1000, maxDeliveries: 2 })
   const consumer = await client.consumer('hung')
   const [calls, reasons] = [[], []]
   const handler = (record, { signal }) => {
     calls.push(signal.aborted ? 'aborted' : callOf(record))
     if (String(record.payload) === '0') return follow(signal, reasons)
   }
-  const run = consumer.runRecords(handler, { concurrency: 4, maxAckExtensionMs: 300, retries: 3 })
+  const run = consumer.runRecords(handler, { concurrency: 4, maxAckExtensionMs: 1000, retries: 3, onError: 'nack' })
   assert.equal((await rejected('hung', 1))[0][0], '0')
   await until(() => lines.length >= 2)
   await Promise.all([consumer.stop(), run])
   assert.deepEqual(calls, ['0:1', '1:1', '2:1', '3:1', '4:1', '0:2'])
   assert.deepEqual(reasons.map(String), Array(2).fill('TimeoutError: the handler has exceeded maxAckExtensionMs'))
   assert.deepEqual([lines.length, consumer.stats.handlerFailures], [2, 2])
-  for (const line of lines) assert.match(line, /^error .*record \d+-\d+-0 exceeded \w+ \(300\)/)
+  for (const line of lines) assert.match(line, /^error .*record \d+-\d+-0 exceeded \w+ \(1000\)/)
 })
 
 test('a handler that ignores its time limit holds back no other record, and its record does not run twice', async (t) => {
@@ -127,9 +126,10 @@ test('a handler that ignores its time limit holds back no other record, and its 
   assert.deepEqual(calls, ['a', 'b'])
   release()
   await until(() => calls.length === 3)
-  await sleep(50)
+  await client.append('deaf', 'marker')
+  await until(() => calls.includes('marker'))
   await Promise.all([consumer.stop(), run])
-  assert.deepEqual(calls, ['a', 'b', 'a'])
+  assert.deepEqual(calls, ['a', 'b', 'a', 'marker'])
 })
 
 test('the report of a stop counts the handlers that did not finish', async (t) => {

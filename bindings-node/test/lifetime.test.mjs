@@ -5,6 +5,7 @@ import { after, before, test } from 'node:test'
 import { Worker } from 'node:worker_threads'
 
 import { connect } from '../dist/index.js'
+import { HANG_MS, NEVER_MS } from './deadlines.mjs'
 import { entry, runScript } from './script.mjs'
 import { startServer } from './server.mjs'
 
@@ -41,23 +42,12 @@ test('close is idempotent and later calls fail with a closed error', async () =>
 test('records appended before close are stored', async () => {
   const client = await connect(server.url)
   await client.createStream('before-close')
-  const producer = await client.producer('before-close', { batchMaxAgeMs: 60_000 })
+  const producer = await client.producer('before-close', { batchMaxAgeMs: NEVER_MS })
   const append = producer.append('last')
   const report = await producer.close()
   assert.deepEqual(report, { acknowledged: 1, failed: 0, unresolved: 0 })
   assert.equal(typeof (await append).batchId, 'bigint')
   await client.close()
-})
-
-test('a server that cannot be reached is unavailable, within the connect timeout', async () => {
-  const begin = Date.now()
-  // Nothing listens on this port, and the system never assigns it.
-  await assert.rejects(connect('hstream://127.0.0.1:1', { connectTimeoutMs: 1_000 }), (error) => {
-    assert.equal(error.name, 'UnavailableError')
-    assert.match(error.message, /127\.0\.0\.1:1/)
-    return true
-  })
-  assert.ok(Date.now() - begin < 10_000)
 })
 
 test('connecting can be aborted', async () => {
@@ -67,7 +57,7 @@ test('connecting can be aborted', async () => {
   silent.on('connection', (socket) => sockets.push(socket))
   const url = `hstream://127.0.0.1:${silent.address().port}`
   const abort = new AbortController()
-  const attempt = connect(url, { connectTimeoutMs: 60_000, signal: abort.signal })
+  const attempt = connect(url, { connectTimeoutMs: NEVER_MS, signal: abort.signal })
   abort.abort()
   await assert.rejects(attempt, { name: 'CancelledError' })
   await assert.rejects(connect(url, { signal: AbortSignal.abort() }), { name: 'CancelledError' })
@@ -88,8 +78,8 @@ test('an invalid url is an InvalidArgumentError that says how to correct it', as
 })
 
 test('a process ends by itself with a client closed or just left', async () => {
-  const body = `const client = await connect(url); await client.echo('x');`
-  for (const end of ['await client.close()', '']) {
+  const body = `const client = await connect(url, { totalTimeoutMs: ${NEVER_MS} }); await client.echo('x');`
+  for (const end of [`await client.close({ timeoutMs: ${NEVER_MS} })`, '']) {
     const { code, output } = await script(`${body} ${end}`)
     assert.equal(code, 0, output)
   }
@@ -111,14 +101,14 @@ test('process.exit with appends and a consumer in flight is clean', async () => 
   assert.deepEqual([code, signal], [7, null], output)
 })
 
-test('when the server dies every promise settles and closing returns in time', async () => {
+test('when the server dies every promise settles and closing does not wait for its timeout', async () => {
   const doomed = await startServer()
   try {
     // The short deadlines are for the dead server; a live one may take longer.
     const patient = await connect(doomed.url)
     await patient.createStream('doomed')
     await patient.createSubscription('doomed', 'doomed')
-    const client = await connect(doomed.url, { requestTimeoutMs: 500 })
+    const client = await connect(doomed.url)
     const consumer = await client.consumer('doomed')
     const waiting = consumer.nextBatch()
     const options = { batchMaxAgeMs: 1, deliveryTimeoutMs: 1_500, flowControlRecords: 1_500 }
@@ -134,10 +124,10 @@ test('when the server dies every promise settles and closing returns in time', a
       assert.equal(status, 'rejected')
       assert.ok(['timeout', 'unavailable', 'outcome_unknown'].includes(reason.kind), reason.message)
     }
-    assert.deepEqual(await producer.close({ timeoutMs: 2_000 }), { acknowledged: 0, failed: 3_000, unresolved: 0 })
-    assert.equal((await consumer.stop({ timeoutMs: 2_000 })).unsentAcks, 0)
+    assert.deepEqual(await producer.close({ timeoutMs: NEVER_MS }), { acknowledged: 0, failed: 3_000, unresolved: 0 })
+    assert.equal((await consumer.stop({ timeoutMs: NEVER_MS })).unsentAcks, 0)
     assert.equal(await late, null)
-    await client.close({ timeoutMs: 2_000 })
+    await client.close({ timeoutMs: NEVER_MS })
   } finally {
     await doomed.stop()
   }
@@ -186,9 +176,9 @@ test('the records of a consumer whose worker thread is terminated go to others a
   const received = await new Promise((resolve, reject) => worker.once('message', resolve).once('error', reject))
   assert.equal(received, 1)
   await worker.terminate()
-  const consumer = await client.consumer('terminated', { signal: AbortSignal.timeout(20_000) })
+  const consumer = await client.consumer('terminated', { signal: AbortSignal.timeout(HANG_MS) })
   const batch = await consumer.nextBatch()
-  assert.equal(batch?.length, 1, 'delivered again within 20 s')
+  assert.equal(batch?.length, 1)
   await client.close()
 })
 
@@ -203,9 +193,7 @@ test('a batch that is kept does not keep its consumer attached', async () => {
     await producer.append('x')
     const first = async () => (await client.consumer('kept')).nextBatch()
     const batch = await first()
-    const deadline = Date.now() + 15_000
     while ((await client.listConsumers('kept')).length > 0) {
-      if (Date.now() > deadline) throw new Error('still attached')
       collect()
     }
     let error

@@ -5,6 +5,7 @@ import { test } from 'node:test'
 
 import { z } from 'zod'
 
+import { HANG_MS } from './deadlines.mjs'
 import { client } from './queue.mjs'
 
 async function numbersOf(stream) {
@@ -19,7 +20,7 @@ const nested = (depth) => (depth === 0 ? 1 : { n: nested(depth - 1) })
 const CALLS = {
   stream: (producer, values) => pipeline(values, producer.toWritable({ sequence: (one) => values.indexOf(one) })),
   bulk: (producer, values) => producer.appendMany(values, null, { sequences: [0, 1, 2] }),
-  limited: (producer, values) => producer.appendMany(values, null, { sequences: [0, 1, 2], timeoutMs: 60_000 }),
+  limited: (producer, values) => producer.appendMany(values, null, { sequences: [0, 1, 2], timeoutMs: HANG_MS }),
 }
 
 test('a corrected record of a stream or a bulk call is stored by the next run', async () => {

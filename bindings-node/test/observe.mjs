@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 import { setLogger } from '../dist/index.js'
+import { HANG_MS } from './deadlines.mjs'
 
 /** Collects the log of a test as lines of level and message. */
 export function logged(t, options) {
@@ -14,7 +15,7 @@ export function logged(t, options) {
 }
 
 export async function until(isDone) {
-  for (const deadline = Date.now() + 20_000; !(await isDone()); await sleep(5)) {
+  for (const deadline = Date.now() + HANG_MS; !(await isDone()); await sleep(5)) {
     assert.ok(Date.now() < deadline, `${isDone}`)
   }
 }

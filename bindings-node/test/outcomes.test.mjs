@@ -3,10 +3,11 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { test } from 'node:test'
 
+import { HANG_MS, NEVER_MS } from './deadlines.mjs'
 import { client, queue, rejected, server } from './queue.mjs'
 import { runScript, startScript } from './script.mjs'
 
-const timeoutMs = 20_000
+const timeoutMs = HANG_MS
 
 /** Returns the payloads and the delivery count of the next batch of a subscription. */
 async function nextDelivery(name) {
@@ -34,7 +35,7 @@ test('the acknowledgement of a batch skips its rejected and nacked records', asy
   assert.deepEqual(await rejected('first', 50), Array(50).fill(['bad', 'bad']))
 })
 
-for (const onError of ['reject', 'acknowledge', 'stop']) {
+for (const onError of ['reject', 'stop']) {
   test(`SIGTERM returns the record in progress with onError ${onError}`, async () => {
     const name = `signal-${onError}`
     await queue(name, ['a'], { maxDeliveries: 1 })
@@ -43,8 +44,8 @@ for (const onError of ['reject', 'acknowledge', 'stop']) {
       `const { setTimeout: sleep } = require('node:timers/promises')
       const client = await connect(url)
       const consumer = await client.consumer('${name}')
-      consumer.stopOnSignal()
-      const handle = (_, { signal }) => (console.log('started'), sleep(60_000, null, { signal }))
+      consumer.stopOnSignal({ timeoutMs: ${NEVER_MS} })
+      const handle = (_, { signal }) => (console.log('started'), sleep(${NEVER_MS}, null, { signal }))
       await consumer.runRecords(handle, { onError: '${onError}' })
       await client.close()`,
     )

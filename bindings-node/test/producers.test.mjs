@@ -1,30 +1,12 @@
 // Tests back-pressure, producer events, abort signals, and appends without a producer.
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { after, before, test } from 'node:test'
+import { test } from 'node:test'
 
 import { connect } from '../dist/index.js'
+import { HANG_MS, NEVER_MS } from './deadlines.mjs'
+import { client, stored } from './queue.mjs'
 import { startServer } from './server.mjs'
-
-let server
-let client
-
-before(async () => {
-  server = await startServer()
-  client = await connect(server.url)
-})
-after(async () => {
-  await client?.close()
-  await server?.stop()
-})
-
-/** Payloads of a stream as text, in order. */
-async function stored(stream) {
-  const payloads = []
-  const reader = await client.streamReader(stream, { until: 'latest' })
-  for await (const batch of reader) payloads.push(...batch.records.map(({ payload }) => payload.toString()))
-  return payloads
-}
 
 test('tryAppend refuses records while the producer is full, and drain signals capacity', async () => {
   await client.createStream('room')
@@ -82,9 +64,9 @@ test('with a listener for errors, promises that nothing awaits may reject', asyn
 
 test('an append that waits for capacity can be aborted', async () => {
   const doomed = await startServer()
-  const other = await connect(doomed.url, { requestTimeoutMs: 500 })
+  const other = await connect(doomed.url)
   await other.createStream('revoked')
-  const producer = await other.producer('revoked', { flowControlRecords: 1, deliveryTimeoutMs: 60_000 })
+  const producer = await other.producer('revoked', { flowControlRecords: 1, deliveryTimeoutMs: NEVER_MS })
   await producer.append('first')
   await doomed.stop()
   const abort = new AbortController()
@@ -155,7 +137,7 @@ test('calls that fail together have ids of their own in their errors', async () 
 
 test('one key is flushed without the others', async () => {
   await client.createStream('keys', { shardCount: 8 })
-  const producer = await client.producer('keys', { batchMaxAgeMs: 60_000 })
+  const producer = await client.producer('keys', { batchMaxAgeMs: NEVER_MS })
   const append = producer.append('x', { key: 'a' })
   await producer.flushKey('a')
   assert.equal((await append).shardId, (await client.shardForKey('keys', 'a')).id)
@@ -188,7 +170,7 @@ test('a named producer keeps the numbers of the records around an invalid one', 
     ['fulfilled', 'rejected', 'fulfilled'],
   )
   const second = await client.producer('named', { name: 'job' })
-  const ids = await second.appendMany(['c', 'd'], null, { sequences: [2, 3n], timeoutMs: 30_000 })
+  const ids = await second.appendMany(['c', 'd'], null, { sequences: [2, 3n], timeoutMs: HANG_MS })
   assert.deepEqual(
     ids.map((id) => id.isDuplicate),
     [true, false],

@@ -5,6 +5,7 @@ import { after, before, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 import { Decimal, SqlDate, connect } from '../dist/index.js'
+import { HANG_MS } from './deadlines.mjs'
 import { startServer } from './server.mjs'
 
 let server
@@ -23,7 +24,7 @@ const echo = async (value, native) => (await client.query('SELECT $1 AS v', [val
 
 /** A stream cannot be deleted while a query reads it. */
 async function deleteOnceUnused(stream) {
-  for (const end = Date.now() + 30_000; ; await sleep(20)) {
+  for (const end = Date.now() + HANG_MS; ; await sleep(20)) {
     try {
       return await client.deleteStream(stream)
     } catch (error) {

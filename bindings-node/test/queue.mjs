@@ -2,6 +2,7 @@
 import { after, before } from 'node:test'
 
 import { connect } from '../dist/index.js'
+import { HANG_MS } from './deadlines.mjs'
 import { startServer } from './server.mjs'
 
 export let server
@@ -25,9 +26,18 @@ export async function queue(name, payloads = [], options = {}) {
   if (payloads.length > 0) await client.appendMany(name, payloads)
 }
 
+/** Payloads of a stream as text. */
+export async function stored(stream) {
+  const payloads = []
+  for await (const batch of await client.streamReader(stream, { until: 'latest' })) {
+    payloads.push(...batch.records.map(({ payload }) => payload.toString()))
+  }
+  return payloads
+}
+
 /** Waits for the first `count` records of a stream. */
 export async function firstRecords(stream, count, options) {
-  const reader = await client.streamReader(stream, { timeoutMs: 20_000, ...options })
+  const reader = await client.streamReader(stream, { timeoutMs: HANG_MS, ...options })
   return reader.toReadable().take(count).toArray()
 }
 

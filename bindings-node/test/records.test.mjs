@@ -4,6 +4,7 @@ import { after, before, test } from 'node:test'
 import { inspect } from 'node:util'
 
 import { HStreamError, RecordId, connect } from '../dist/index.js'
+import { HANG_MS } from './deadlines.mjs'
 import { startServer } from './server.mjs'
 
 let server
@@ -22,46 +23,26 @@ after(async () => {
 })
 
 /** A new stream with a subscription from its beginning. */
-async function streamAndSubscription(shardCount = 1, ackTimeoutSecs = 600) {
+async function streamAndSubscription(shardCount = 1) {
   const stream = fresh('stream')
   const subscription = fresh('subscription')
   await client.createStream(stream, { shardCount })
-  await client.createSubscription(subscription, stream, { offset: 'earliest', ackTimeoutSecs })
+  await client.createSubscription(subscription, stream, { offset: 'earliest' })
   return { stream, subscription }
 }
 
 /** Receives until `count` records are there, acknowledging every batch; leaves the subscription. */
 async function receive(subscription, count) {
-  const consumer = await client.consumer(subscription, { signal: AbortSignal.timeout(20_000) })
+  const consumer = await client.consumer(subscription, { signal: AbortSignal.timeout(HANG_MS) })
   const records = []
   for await (const batch of consumer) {
     records.push(...batch)
     batch.ack()
     if (records.length >= count) break
   }
-  assert.equal(records.length, count, 'records received within 20 s')
+  assert.equal(records.length, count)
   return records
 }
-
-test('streams and subscriptions are created, listed and deleted', async () => {
-  const { stream, subscription } = await streamAndSubscription(3)
-  const rows = await client.listStreams({ prefix: stream })
-  assert.deepEqual(
-    rows.map((row) => [row.name, row.shardCount]),
-    [[stream, 3]],
-  )
-  const shards = await client.listShards(stream)
-  assert.equal(shards.length, 3)
-  assert.equal(shards[0].start, 0n)
-  assert.equal(shards[2].end, (1n << 128n) - 1n)
-  assert.equal((await client.listSubscriptions({ prefix: subscription })).length, 1)
-  await assert.rejects(client.createStream(stream), { name: 'AlreadyExistsError', kind: 'already_exists' })
-  await client.deleteSubscription(subscription)
-  await client.deleteStream(stream)
-  assert.equal(await client.streamExists(stream), false)
-  assert.equal(await client.subscriptionExists(subscription), false)
-  await client.deleteStream(stream, { ignoreMissing: true })
-})
 
 test('every append resolves with the id under which the record is delivered', async () => {
   const { stream, subscription } = await streamAndSubscription()
@@ -213,11 +194,11 @@ test('flush waits for the appends before it, not for those after it', async () =
   await producer.close()
 })
 
-test('acknowledged records are not delivered again, others are after the ack timeout', async () => {
-  const { stream, subscription } = await streamAndSubscription(1, 3)
+test('ack takes records and ids, and the others go to the next consumer', async () => {
+  const { stream, subscription } = await streamAndSubscription()
   const producer = await client.producer(stream, { batchMaxAgeMs: 5 })
   await producer.appendMany(['a', 'b', 'c', 'd'])
-  const first = await client.consumer(subscription, { signal: AbortSignal.timeout(20_000) })
+  const first = await client.consumer(subscription, { signal: AbortSignal.timeout(HANG_MS) })
   const batch = await first.nextBatch()
   assert.deepEqual(batch.records.map(text), ['a', 'b', 'c', 'd'])
   assert.match(inspect(batch), /^ReceivedBatch \{\n  shardId: \d+n,[^]*payload: <Buffer 61>/)

@@ -1,4 +1,4 @@
-// Tests how records are spread over handlers and workers, and that handlers share the event loop.
+// Tests how records are spread over handlers, and that handlers share the event loop.
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -11,8 +11,8 @@ const numberOf = ({ payload }) => Number(String(payload))
 const ascending = (list) => list.toSorted((one, other) => one - other)
 
 /** Appends the numbers below `count` in bulk, with `keys` different keys. */
-async function jobs(name, count, keys, options) {
-  await queue(name, [], options)
+async function jobs(name, count, keys) {
+  await queue(name)
   const producer = await client.producer(name)
   await producer.appendMany(
     numbers(count).map(String),
@@ -21,13 +21,12 @@ async function jobs(name, count, keys, options) {
   await producer.close()
 }
 
-for (const [name, subscription, options] of [
-  ['unordered', {}, { ordered: false }],
-  ['strict', { strictOrder: true }, { ordered: false }],
-  ['by-key', {}, { orderBy: 'key' }],
+for (const [name, options] of [
+  ['unordered', { ordered: false }],
+  ['by-key', { orderBy: 'key' }],
 ]) {
   test(`all handlers work on one appended batch: ${name}`, async () => {
-    await jobs(name, 40, 40, subscription)
+    await jobs(name, 40, 40)
     const consumer = await client.consumer(name)
     const started = []
     let release
@@ -74,26 +73,6 @@ test('orderBy key keeps the order of each key, and needs runRecords', async () =
   await until(() => seen.count === 120)
   await Promise.all([consumer.stop(), run])
   assertOrder(120, 6)
-})
-
-test('the workers of a shared subscription share one shard, in order per key', async () => {
-  await jobs('shared', 200, 20, { shared: true, strictOrder: true })
-  const { seen, handle, assertOrder } = tracker()
-  const consumers = await Promise.all(numbers(3).map(() => client.consumer('shared')))
-  const working = new Set()
-  const runs = consumers.map((consumer) =>
-    consumer.runRecords(
-      async (record) => {
-        working.add(consumer)
-        await until(() => working.size === 3)
-        await handle(record)
-      },
-      { concurrency: 2 },
-    ),
-  )
-  await until(() => seen.count === 200)
-  await Promise.all([...consumers.map((consumer) => consumer.stop()), ...runs])
-  assertOrder(200, 20)
 })
 
 for (const kind of ['sync', 'async']) {

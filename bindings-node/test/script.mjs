@@ -1,10 +1,12 @@
 // Runs test programs in separate processes, which must exit by themselves.
 import { spawn } from 'node:child_process'
 
+import { HANG_MS } from './deadlines.mjs'
+
 export const entry = new URL('../dist/index.js', import.meta.url).pathname
 
 /** Starts a script that has `connect`, `setLogger` and a server's `url`. `ended` resolves with its status and output. */
-export function startScript(url, body, { args = [], timeout = 20_000 } = {}) {
+export function startScript(url, body, { args = [], timeout = HANG_MS } = {}) {
   const source = `const { connect, setLogger } = require(${JSON.stringify(entry)});
     const url = ${JSON.stringify(url)};
     (async () => { ${body} })().catch((error) => { console.error(error); process.exit(70) })`

@@ -6,8 +6,9 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
 
+import { HANG_MS } from './deadlines.mjs'
+
 const READY = /Server is started on port (\d+)[^]*Cluster is ready!/
-const START_TIMEOUT_MS = 30_000
 
 /** The server that is tested. */
 export function serverBinary() {
@@ -35,7 +36,7 @@ export async function startServer(...more) {
   process.on('exit', kill)
   let log = ''
   const port = await new Promise((resolve, reject) => {
-    const timer = setTimeout(() => reject(new Error(`the server did not start:\n${log}`)), START_TIMEOUT_MS)
+    const timer = setTimeout(() => reject(new Error(`the server did not start:\n${log}`)), HANG_MS)
     const read = (text) => {
       log += text
       const match = READY.exec(log)

@@ -1,11 +1,11 @@
-// Compares the direct encoding and decoding of objects with the path through JSON text, and counts their work.
+// Compares the direct encoding and decoding of objects with the path through JSON text.
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 
 import { connect } from '../dist/index.js'
 import { Outbox, ready } from '../dist/outbox.js'
 import { encodeStruct } from '../dist/struct-encoder.js'
-import { runScript } from './script.mjs'
+import { seeded } from './random.mjs'
 import { startServer } from './server.mjs'
 
 let server
@@ -36,10 +36,9 @@ const recordsOf = async (stream, payloads) => (await roundTrip(stream, payloads)
 /** The same object, which `toJSON` sends to the core as JSON text. */
 const asText = (object) => ({ toJSON: () => object })
 
-/** Returns random objects from a fixed seed. */
+/** Returns random objects. */
 function samples(count) {
-  let state = 54321
-  const below = (limit) => (state = (state * 48271) % 0x7fffffff) % limit
+  const below = seeded(54320)
   const pick = (choices) => choices[below(choices.length)]
   const names = ['id', 'a', 'ab', 'B', '10', '9', '__proto__', 'constructor', 'ü', '名', 'q"\n', 'n'.repeat(130)]
   const numbers = [0, -0, 1, -1, 2 ** 31, 2 ** 53, 2 ** 60, -(2 ** 63), 2 ** 64, 1e21, 5e-324, Number.MAX_VALUE]
@@ -139,43 +138,4 @@ test('keyed objects reach the native module as columns, without an object per re
   for (const object of samples(100)) outbox.push(ready(object, 'key'))
   const { kinds, extras } = outbox.take()
   assert.deepEqual([[...kinds], extras], [Array(100).fill(1), []])
-})
-
-test('appending and reading objects allocates little, and handles no JSON text per record', async () => {
-  // The young generation is large enough that no collection runs, so the heap grows by all that is allocated.
-  const { code, output } = await runScript(
-    server.url,
-    `const client = await connect(url)
-    const count = 20_000
-    const objects = Array.from({ length: count }, (_, id) => ({ id, user: 'user-' + (id % 1000), price: id / 7 }))
-    let calls = 0
-    for (const [name, original] of [['parse', JSON.parse], ['stringify', JSON.stringify]]) {
-      JSON[name] = (...given) => ((calls += 1), original(...given))
-    }
-    const bytesOf = async (work) => {
-      gc()
-      const before = process.memoryUsage().heapUsed
-      await work()
-      return Math.round((process.memoryUsage().heapUsed - before) / count)
-    }
-    const found = {}
-    for (const stream of ['warm', 'counted']) {
-      await client.createStream(stream)
-      const producer = await client.producer(stream)
-      found.append = await bytesOf(() => Promise.all(objects.map((each) => producer.append(each, { key: each.user }))))
-      found.read = await bytesOf(async () => {
-        for await (const batch of await client.streamReader(stream, { until: 'latest' })) {
-          for (const record of batch) record.json()
-        }
-      })
-    }
-    await client.close()
-    console.log(JSON.stringify({ ...found, calls }))`,
-    { args: ['--expose-gc', '--min-semi-space-size=128', '--max-semi-space-size=128'] },
-  )
-  assert.equal(code, 0, output)
-  const { append, read, calls } = JSON.parse(output)
-  assert.ok(calls < 1_000, `${calls} calls of JSON for 40,000 records`)
-  assert.ok(append < 750, `${append} bytes for an append`)
-  assert.ok(read < 600, `${read} bytes for a read`)
 })

@@ -5,6 +5,8 @@ import { createRequire } from 'node:module'
 import { test } from 'node:test'
 
 import * as imported from '../dist/index.js'
+import { server } from './queue.mjs'
+
 const require = createRequire(import.meta.url)
 const { binding } = require('../dist/native.js')
 const { errorClasses } = require('../dist/errors.js')
@@ -38,8 +40,8 @@ test('every option has a property that the core takes under its camel-case name'
     assert.match(declared, new RegExp(`^    ${name}\\?: `, 'm'))
   }
   // Refused for its range, so the name was understood.
-  await assert.rejects(imported.connect('hstream://127.0.0.1:1', { requestTimeoutMs: -1 }), /requestTimeoutMs/)
-  await assert.rejects(imported.connect('hstream://127.0.0.1:1', { requestTimeout: 1 }), /unknown option/)
+  await assert.rejects(imported.connect(server.url, { requestTimeoutMs: -1 }), /requestTimeoutMs/)
+  await assert.rejects(imported.connect(server.url, { requestTimeout: 1 }), /unknown option/)
 })
 
 test('import and require give the same classes', () => {

@@ -10,6 +10,8 @@ import { fileURLToPath } from 'node:url'
 
 import { connect } from '../dist/index.mjs'
 import { startServer } from '../dist/testing.js'
+import { HANG_MS } from './deadlines.mjs'
+import { until } from './observe.mjs'
 import { serverBinary } from './server.mjs'
 
 const here = path.dirname(fileURLToPath(import.meta.url))
@@ -29,7 +31,7 @@ async function run(program) {
 test('a server keeps port and data while it is killed, paused and started again', async () => {
   const server = await startServer({ binary, args: ['--max-record-size', '4096'] })
   const { url, pid } = server
-  const client = await connect(url, { requestTimeoutMs: 20_000 })
+  const client = await connect(url, { requestTimeoutMs: HANG_MS })
   await client.createStream('kept')
   await server.kill()
   await assert.rejects(server.pause(), /restart it first/)
@@ -66,11 +68,8 @@ test('a server that was not stopped keeps no process running and ends with it', 
     import { startServer } from 'hstreamdb/testing'
     const server = await startServer()
     console.log(server.pid)`)
+  const exited = once(child, 'exit')
   const pid = Number((await lines.next()).value)
-  assert.deepEqual(await once(child, 'exit'), [0, null])
-  const end = Date.now() + 20_000
-  while (existsSync(`/proc/${pid}`)) {
-    assert.ok(Date.now() < end, 'the server goes on')
-    await new Promise((resolve) => setTimeout(resolve, 5))
-  }
+  assert.deepEqual(await exited, [0, null])
+  await until(() => !existsSync(`/proc/${pid}`))
 })

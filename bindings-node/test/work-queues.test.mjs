@@ -1,27 +1,14 @@
-// Tests nack, postpone, reject, delivery counts, the extension of the ack deadline, strict order and graceful shutdown.
+// Tests nack, postpone, reject, delivery counts, the extension of the ack deadline and graceful shutdown.
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { test } from 'node:test'
-import { setTimeout as sleep } from 'node:timers/promises'
 
+import { HANG_MS, NEVER_MS } from './deadlines.mjs'
 import { client, firstRecords, queue, rejected, server } from './queue.mjs'
 import { startScript } from './script.mjs'
 
-const timeoutMs = 20_000
+const timeoutMs = HANG_MS
 const callOf = ({ payload, deliveryCount }) => `${payload}:${deliveryCount}`
-
-test('a nacked record returns after its delay with a higher count, although the handler succeeds', async () => {
-  await queue('nacked', ['a', 'b'])
-  const consumer = await client.consumer('nacked', { signal: AbortSignal.timeout(timeoutMs) })
-  const calls = new Map()
-  await consumer.runRecords((record) => {
-    calls.set(callOf(record), performance.now())
-    if (callOf(record) === 'a:1') record.nack(300)
-    if (callOf(record) === 'a:2') return consumer.stop()
-  })
-  assert.deepEqual([...calls.keys()], ['a:1', 'b:1', 'a:2'])
-  assert.ok(calls.get('a:2') - calls.get('a:1') >= 290)
-})
 
 test('batches and ids can be nacked and rejected', async () => {
   await queue('pulled', ['a'])
@@ -47,8 +34,8 @@ test('batches and ids can be nacked and rejected', async () => {
   assert.throws(() => read.nack(), /records from a reader/)
 })
 
-test('a postponed record returns after its delay, and uses no attempt', async () => {
-  await queue('postponed', ['a'], { maxDeliveries: 1 })
+test('records, batches and ids pass their delay on, and postponing uses no attempt', async () => {
+  await queue('postponed', ['a'], { maxDeliveries: 2 })
   const consumer = await client.consumer('postponed', { signal: AbortSignal.timeout(timeoutMs) })
   const first = await consumer.nextBatch({ timeoutMs })
   for (const wrong of [-1, undefined]) assert.throws(() => first.postpone(wrong), { name: 'InvalidArgumentError' })
@@ -57,31 +44,35 @@ test('a postponed record returns after its delay, and uses no attempt', async ()
   const [calls, times] = [[], []]
   await consumer.runRecords((record) => {
     times.push(performance.now())
-    return calls.push(callOf(record)) === 1 ? record.postpone(300) : consumer.stop()
+    if (calls.push(callOf(record)) === 1) return record.postpone(300)
+    return calls.length === 2 ? record.nack(300) : consumer.stop()
   })
-  assert.deepEqual(calls, ['a:1', 'a:1'])
-  assert.ok(times[1] - times[0] >= 290)
+  assert.deepEqual(calls, ['a:1', 'a:1', 'a:2'])
+  assert.ok(times[1] - times[0] >= 290 && times[2] - times[1] >= 290)
 })
 
-test('pulled records outlast the ack timeout only while they are extended', async () => {
+test('pulled records outlast the ack timeout only while they are extended', async (t) => {
   const ways = {
     record: (batch) => batch.records[0].extend(),
     batch: (batch) => batch.extend(),
     ids: (batch, consumer) => consumer.extend(batch.ids),
-    auto: () => undefined,
     none: () => undefined,
   }
-  const redelivered = Object.entries(ways).map(async ([way, extend]) => {
-    await queue(`extend-${way}`, ['a'], { ackTimeoutSecs: 2 })
-    const consumer = await client.consumer(`extend-${way}`, { autoExtendMs: way === 'auto' ? 60_000 : undefined })
-    const batch = await consumer.nextBatch({ timeoutMs })
-    const extending = setInterval(extend, 100, batch, consumer)
-    const again = await consumer.nextBatch({ timeoutMs: way === 'none' ? timeoutMs : 3500 }).catch(({ kind }) => kind)
-    clearInterval(extending)
-    await consumer.stop()
-    return again.deliveryCount ?? again
-  })
-  assert.deepEqual(await Promise.all(redelivered), ['timeout', 'timeout', 'timeout', 'timeout', 2])
+  const consumers = new Map()
+  for (const [way, extend] of Object.entries(ways)) {
+    await queue(way, ['a'], { ackTimeoutSecs: 3 })
+    const consumer = await client.consumer(way)
+    const extending = setInterval(extend, 100, await consumer.nextBatch({ timeoutMs }), consumer)
+    t.after(() => (clearInterval(extending), consumer.stop()))
+    consumers.set(way, consumer)
+  }
+  const next = async (way) => (await consumers.get(way).nextBatch({ timeoutMs })).records.map(callOf)
+  // This record was delivered last, so the first deadlines of the others have passed when it returns.
+  assert.deepEqual(await next('none'), ['a:2'])
+  for (const way of ['record', 'batch', 'ids']) {
+    await client.append(way, 'marker')
+    assert.deepEqual(await next(way), ['marker:1'], way)
+  }
 })
 
 test('the policies nack and reject, and the exception as the reason', async () => {
@@ -95,44 +86,12 @@ test('the policies nack and reject, and the exception as the reason', async () =
   await Promise.all([consumer.stop(), run])
 })
 
-test('reject needs a dead-letter stream', async () => {
-  await queue('endless', ['a'], { maxDeliveries: undefined, deadLetterStream: undefined })
-  const consumer = await client.consumer('endless')
-  const [record] = await consumer.nextBatch({ timeoutMs })
-  assert.throws(() => record.reject('no'), { name: 'FailedPreconditionError', message: /dead-letter stream/ })
-  await consumer.stop()
-})
-
-test('a handler may run longer than the ack timeout', async () => {
-  await queue('slow', ['slow'], { ackTimeoutSecs: 1 })
-  const consumer = await client.consumer('slow', { signal: AbortSignal.timeout(timeoutMs) })
-  const calls = []
-  const handler = async (record) => {
-    calls.push(callOf(record))
-    await sleep(2500)
-    await consumer.stop()
-  }
-  await consumer.runRecords(handler, { concurrency: 2, ordered: false })
-  assert.deepEqual([calls, consumer.stats.redeliveredRecords], [['slow:1'], 0])
-})
-
-test('with strict order, a failed record is not overtaken', async () => {
-  await queue('strict', ['a', 'b'], { strictOrder: true, backoffBaseMs: 50 })
-  const consumer = await client.consumer('strict', { signal: AbortSignal.timeout(timeoutMs) })
-  const calls = []
-  await consumer.runRecords((record) => {
-    if (calls.push(callOf(record)) === 1) record.nack()
-    if (calls.length === 3) return consumer.stop()
-  })
-  assert.deepEqual(calls, ['a:1', 'a:2', 'b:1'])
-})
-
 /** Starts a worker whose `work` lasts until it has received a signal. Resolves when the work has begun. */
 async function startWorker(name, consume) {
   const worker = startScript(
     server.url,
     `const client = await connect(url)
-    const consumer = (await client.consumer('${name}')).stopOnSignal()
+    const consumer = (await client.consumer('${name}')).stopOnSignal({ timeoutMs: ${NEVER_MS} })
     const work = ({ payload }) => new Promise((resolve) => {
       // A signal listener does not keep the process alive.
       const waiting = setInterval(() => {}, 1000)

@@ -9,9 +9,10 @@ import path from 'node:path'
 import { after, before, test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 
-import { serverBinary, startServer } from './server.mjs'
+import { HANG_MS } from '../deadlines.mjs'
+import { serverBinary, startServer } from '../server.mjs'
 
-const examples = path.join(path.dirname(fileURLToPath(import.meta.url)), '..', 'examples')
+const examples = path.join(path.dirname(fileURLToPath(import.meta.url)), '..', '..', 'examples')
 const folder = mkdtempSync(path.join(tmpdir(), 'hstreamdb-node-'))
 const started = []
 let server
@@ -38,7 +39,7 @@ function start(name, ...args) {
   const child = spawn(process.execPath, [path.join(examples, `${name}.mjs`), ...args], {
     env: { ...process.env, HSTREAM_URL: server.url, PORT: '0' },
     stdio: ['ignore', 'pipe', 'inherit'],
-    timeout: 60_000,
+    timeout: HANG_MS,
   })
   let output = ''
   child.stdout.setEncoding('utf8').on('data', (text) => (output += text))
@@ -100,7 +101,7 @@ test('the order service is short and passes its own test', () => {
     cwd: orders,
     env: { ...process.env, NODE_TEST_CONTEXT: undefined, HSTREAM_SERVER_BINARY: serverBinary() },
     encoding: 'utf8',
-    timeout: 100_000,
+    timeout: HANG_MS,
   })
   assert.equal(status, 0, stdout + stderr)
   assert.match(stdout, /^# pass 1$/m)

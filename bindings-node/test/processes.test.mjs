@@ -1,88 +1,11 @@
-// Tests the client with web servers, several processes, operating system signals and long runs.
+// Tests the client with several processes and operating system signals.
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { after, before, test } from 'node:test'
+import { test } from 'node:test'
 
-import express from 'express'
-import fastify from 'fastify'
-
-import { connect } from '../dist/index.js'
+import { client, server, stored } from './queue.mjs'
 import { runScript, startScript } from './script.mjs'
 import { startServer } from './server.mjs'
-
-const LONG = 20_000
-// Node's default accept queue holds 511 connections. The kernel can reset those that overflow it.
-const LISTENER = { host: '127.0.0.1', port: 0, backlog: 2_000 }
-const { HSTREAM_TEST_ALL, HSTREAM_TEST_FULL } = process.env
-const CYCLES = HSTREAM_TEST_FULL ? 100_000 : HSTREAM_TEST_ALL ? 5_000 : 200
-let server
-let client
-
-before(async () => {
-  server = await startServer()
-  client = await connect(server.url)
-})
-after(async () => {
-  await client?.close()
-  await server?.stop()
-})
-
-/** Payloads of a stream as text. */
-async function stored(stream) {
-  const payloads = []
-  for await (const batch of await client.streamReader(stream, { until: 'latest' })) {
-    payloads.push(...batch.records.map(({ payload }) => payload.toString()))
-  }
-  return payloads
-}
-
-/** Sends 1,000 requests at a time; each has to be answered with the id of its own record. */
-async function storm(url, stream) {
-  const ids = await Promise.all(
-    Array.from({ length: 1_000 }, async (_, number) => {
-      const answer = await fetch(url, { method: 'POST', headers: { 'content-type': 'text/plain' }, body: `${number}` })
-      assert.equal(answer.status, 201)
-      return answer.text()
-    }),
-  )
-  assert.equal(new Set(ids).size, 1_000)
-  const numbers = (await stored(stream)).map(Number).sort((a, b) => a - b)
-  assert.deepEqual(
-    numbers,
-    Array.from({ length: 1_000 }, (_, number) => number),
-  )
-}
-
-test('handlers of Express await appends in a thousand parallel requests', async () => {
-  await client.createStream('express')
-  const producer = await client.producer('express')
-  const app = express()
-  app.post('/', express.text(), async (request, response) => {
-    response.status(201).send(String(await producer.append(request.body)))
-  })
-  const listener = app.listen(LISTENER)
-  await once(listener, 'listening')
-  try {
-    await storm(`http://127.0.0.1:${listener.address().port}`, 'express')
-  } finally {
-    listener.close()
-    listener.closeAllConnections()
-    await producer.close()
-  }
-})
-
-test('handlers of Fastify await appends in a thousand parallel requests', async () => {
-  await client.createStream('fastify')
-  const producer = await client.producer('fastify')
-  const app = fastify({ forceCloseConnections: true })
-  app.post('/', async (request, reply) => reply.code(201).send(String(await producer.append(request.body))))
-  try {
-    await storm(await app.listen({ ...LISTENER }), 'fastify')
-  } finally {
-    await app.close()
-    await producer.close()
-  }
-})
 
 test('processes of a cluster have clients of their own', async () => {
   await client.createStream('cluster')
@@ -182,11 +105,13 @@ test('no rejection goes unhandled when the application handles its own', async (
     // Watch it immediately: on a busy machine its signal fires before the server has exited.
     watch(consumer.run(() => Promise.reject(new Error('no')), { signal: AbortSignal.timeout(300) }))
     const reader = await client.streamReader('s')
-    process.stdin.resume()
+    // A signal listener does not keep the process alive.
+    const alive = setInterval(() => {}, 1000)
     // Listen before reporting readiness: without a listener the signal ends the process.
     const told = new Promise((resolve) => process.once('SIGUSR2', resolve))
     console.log('ready')
     await told
+    clearInterval(alive)
     consuming.abort()
     watch(reader.nextBatch({ timeoutMs: 200 }))
     for (let number = 0; number < 500; number += 1) watch(producer.append('x'))
@@ -227,32 +152,4 @@ test('unref lets a process exit with pending calls', async () => {
   while (!waiting.output().includes('waits')) await once(waiting.child.stdout, 'data')
   await client.append('waiting', 'x')
   assert.deepEqual(await waiting.ended, { code: 0, signal: null, output: 'waits\n1\n' })
-})
-
-test('repeated connect, append and close cycles leak no memory', { timeout: 3_600_000 }, async () => {
-  await client.createStream('cycles')
-  const { code, output } = await runScript(
-    server.url,
-    `const used = () => { gc(); gc(); const { rss, heapUsed } = process.memoryUsage(); return [heapUsed, rss] }
-    const cycle = async () => {
-      const client = await connect(url)
-      const producer = await client.producer('cycles')
-      await producer.append('x')
-      await producer.close()
-      await client.close()
-    }
-    // The allocator retains freed memory for a while, so the minimum of many samples counts.
-    const samples = []
-    for (let number = 0; number < ${CYCLES}; number += 1) {
-      await cycle()
-      if (number % ${CYCLES / 20} === 0) samples.push(used())
-    }
-    const least = (some) => [0, 1].map((index) => Math.min(...some.map((sample) => sample[index])))
-    const [before, after] = [least(samples.slice(4, 12)), least(samples.slice(12))]
-    console.log(...after.map((bytes, index) => (bytes - before[index]) / 2 ** 20))`,
-    { args: ['--expose-gc'], timeout: Math.max(LONG, CYCLES * 20) },
-  )
-  assert.equal(code, 0, output)
-  const [heap, all] = output.split(' ').map(Number)
-  assert.ok(heap < 2 && all < 32, `after ${CYCLES} cycles ${heap} MiB more of heap, ${all} MiB altogether`)
 })

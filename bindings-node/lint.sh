@@ -1,0 +1,7 @@
+#!/usr/bin/env bash
+# Checks the types of the sources, and the declarations that they compile to. It needs no native library.
+set -euo pipefail
+cd "$(dirname "$0")"
+./install.sh lint
+node node_modules/typescript/bin/tsc -p test
+node test/declarations.mjs
