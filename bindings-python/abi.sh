@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Checks with abi3audit that a wheel imports only the stable ABI of the Python version in its tag: bindings-python/abi.sh WHEEL
+#
+# `bindings-python/abi.sh --install` only installs abi3audit.
 set -euo pipefail
-wheel=$(realpath "$1")
-cd "$(dirname "$0")/.."
-tools=.setup/abi3audit
-if [ ! -x "$tools/bin/abi3audit" ]; then
-    python3 -m venv "$tools"
-    "$tools/bin/pip" install -q --disable-pip-version-check --no-compile 'abi3audit>=0.0.26,<0.1'
-fi
+here=$(dirname "$0")
+tools=$here/../.setup/abi3audit
+"$here/venv.sh" python3 "$tools" 'abi3audit>=0.0.26,<0.1'
+[ "$1" != --install ] || exit 0
+wheel=$1
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 python3 -m zipfile -e "$wheel" "$scratch"

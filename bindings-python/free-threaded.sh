@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Builds the wheel for free-threaded Python 3.14 and runs the tests without the GIL: bindings-python/free-threaded.sh [MODULE...]
+# Builds the wheel for free-threaded Python 3.14 and runs the tests without the GIL: bindings-python/free-threaded.sh [FILE...]
 #
-# `HSTREAM_TEST_ALL=1 dev/setup.sh` installs the interpreter. Ends with `free-threaded: N passed, N failed`.
+# `HSTREAM_TEST_ALL=1 dev/setup.sh` installs the interpreter. Ends with `free-threaded: N passed, N failed, N skipped`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 folder=$PWD/.setup/free-threaded
@@ -18,10 +18,11 @@ PYO3_CONFIG_FILE=$PWD/bindings-python/free-threaded.pyo3 cargo build -q --locked
 rm -rf "$folder/wheel"
 bindings-python/pack.sh "$target/free-threaded/debug/lib_native.so" "linux_$(uname -m)" "$folder/wheel" cp314t
 
-install=("$python" -m pip install -q --disable-pip-version-check --no-compile --only-binary :all:)
+install=("$python" -m pip install -q --disable-pip-version-check --only-binary :all:)
 "${install[@]}" --no-index --force-reinstall "$folder"/wheel/hstreamdb-*.whl
 # A library that enables the GIL would fail the tests.
 "${install[@]}" msgspec opentelemetry-sdk pandas pyarrow pydantic uvloop
 
-HSTREAM_SERVER_BINARY=$target/debug/hstream-server env -u PYTHON_GIL "$python" -X faulthandler bindings-python/tests "$@" |
-    sed -E 's/^tests: ([0-9]+) good, ([0-9]+) bad$/free-threaded: \1 passed, \2 failed/'
+tests=bindings-python/tests
+[ $# -gt 0 ] || set -- "$tests"/free_threaded/test_*.py "$tests"/test_*.py
+HSTREAM_SERVER_BINARY=$target/debug/hstream-server exec env -u PYTHON_GIL python3 "$tests/parallel.py" free-threaded "$tests" "$python" "$@"

@@ -71,7 +71,7 @@ def main():
         grown = slope(samples[len(samples) // 2 :])
         good = grown <= arguments.limit
         print("%.1f bytes per cycle" % grown)
-        print("soak: %d passed, %d failed" % (good, not good))
+        print("soak: %d passed, %d failed, 0 skipped" % (good, not good))
         return 0 if good else 1
     finally:
         server.stop()

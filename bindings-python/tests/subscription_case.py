@@ -2,11 +2,10 @@
 
 import importlib
 import threading
-import time
 import unittest
 
-import hstreamdb.sync
-from server_process import TEST_SECONDS, ServerTestCase
+from server_process import ServerTestCase
+from timing import HANG_SECONDS
 
 
 def optional(module):
@@ -19,10 +18,10 @@ def optional(module):
 
 class SubscriptionCase(ServerTestCase):
     def setUp(self):
-        self.client = hstreamdb.sync.connect(self.url)
+        self.client = self.connect_sync()
         self.addCleanup(self.client.close)
         # Closing the client ends a run that would otherwise hang.
-        watchdog = threading.Timer(TEST_SECONDS, self.client.close, (1,))
+        watchdog = threading.Timer(HANG_SECONDS, self.client.close, (1,))
         watchdog.start()
         self.addCleanup(watchdog.cancel)
 
@@ -40,13 +39,7 @@ class SubscriptionCase(ServerTestCase):
     def read(self, stream, count, **options):
         """Waits for the first records of a stream."""
         records = []
-        with self.client.stream_reader(stream, timeout_ms=30_000, **options) as reader:
+        with self.client.stream_reader(stream, timeout_ms=HANG_SECONDS * 1000, **options) as reader:
             while len(records) < count:
                 records.extend(reader.next_batch())
         return records
-
-    def wait_until(self, condition):
-        deadline = time.monotonic() + 30
-        while not condition():
-            self.assertLess(time.monotonic(), deadline)
-            time.sleep(0.005)

@@ -17,7 +17,7 @@ def library(name):
 
 class TableCase(ServerTestCase):
     def setUp(self):
-        self.client = hstreamdb.sync.connect(self.url)
+        self.client = self.connect_sync()
         self.addCleanup(self.client.close)
         self.new_stream()
 
@@ -36,3 +36,8 @@ class TableCase(ServerTestCase):
     def append(self, table, **options):
         with self.client.producer(self.stream) as producer:
             return producer.append_table(table, **options)
+
+    def assert_refused(self, table, reason):
+        with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, 'field "x.*' + reason) as caught:
+            self.append(table)
+        self.assertEqual((caught.exception.errors[0][0], self.records()), (0, []))

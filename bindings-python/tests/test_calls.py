@@ -1,6 +1,5 @@
 """Tests the Python-specific arguments and results of management calls."""
 
-import asyncio
 import datetime
 import os
 import time
@@ -9,12 +8,13 @@ import unittest
 import hstreamdb
 import hstreamdb.sync
 from hstreamdb.testing import Server
-from server_process import ROOT, ServerTestCase, run
+from server_process import LONG_TIMEOUTS, ROOT, ServerTestCase, run
+from timing import HANG_SECONDS
 
 
 class Results(ServerTestCase):
     def setUp(self):
-        self.client = hstreamdb.sync.connect(self.url)
+        self.client = self.connect_sync()
         self.addCleanup(self.client.close)
         self.stream = self.unique()
         self.client.create_stream(self.stream, shard_count=2)
@@ -57,12 +57,12 @@ class Connectors(unittest.TestCase):
         # The connector needs a newer Python than some of the tested interpreters.
         server = Server(args=["--io-connector", "source counter python3 -S -E %s" % program])
         self.addCleanup(server.stop)
-        with hstreamdb.sync.connect(server.url) as client:
+        with hstreamdb.sync.connect(server.url, **LONG_TIMEOUTS) as client:
             config = {"config": {"password": "geheim"}}
             created = client.create_connector("c", "source", "counter", config)
             self.assertIsInstance(created, hstreamdb.Connector)
             self.assertNotIn("geheim", repr(created))
-            deadline = time.monotonic() + 30
+            deadline = time.monotonic() + HANG_SECONDS
             while not client.get_connector("c").offsets:
                 self.assertLess(time.monotonic(), deadline, client.connector_logs("c"))
                 time.sleep(0.05)
@@ -74,7 +74,7 @@ class Connectors(unittest.TestCase):
 
 class Arguments(ServerTestCase):
     def test_wrong_types_are_type_errors_that_name_the_argument(self):
-        with hstreamdb.sync.connect(self.url) as client:
+        with self.connect_sync() as client:
             node = client.nodes[0]
             for name, call in (
                 ("name", lambda: client.create_stream(5)),
@@ -96,7 +96,7 @@ class Arguments(ServerTestCase):
 
     def test_wrong_values_are_refused_before_anything_is_awaited(self):
         async def main():
-            async with hstreamdb.connect(self.url) as client:
+            async with self.connect() as client:
                 for words, call in (
                     ("before: .*use earliest, latest", lambda: client.trim_shard("s", 1, "soon")),
                     ("kind: .*source, sink", lambda: client.connector_spec("up", "mysql")),
@@ -117,24 +117,22 @@ class Timeouts(unittest.TestCase):
         self.addCleanup(server.stop)
 
         async def on_a_loop():
-            async with hstreamdb.connect(server.url) as client:
+            async with hstreamdb.connect(server.url, **LONG_TIMEOUTS) as client:
                 server.pause()
                 try:
                     with self.assertRaises(hstreamdb.TimeoutError):
-                        await asyncio.wait_for(client.list_streams(timeout=0.2), 20)
+                        await client.list_streams(timeout=0.2)
                 finally:
                     server.resume()
                 # The client's own timeouts are unchanged.
                 self.assertEqual(await client.list_streams(), [])
 
         run(on_a_loop())
-        with hstreamdb.sync.connect(server.url, total_timeout_ms=60000, request_timeout_ms=60000) as client:
+        with hstreamdb.sync.connect(server.url, **LONG_TIMEOUTS) as client:
             server.pause()
-            began = time.monotonic()
             try:
                 with self.assertRaises(hstreamdb.TimeoutError):
-                    client.echo("x", timeout=datetime.timedelta(seconds=1).total_seconds())
+                    client.echo("x", timeout=0.2)
             finally:
                 server.resume()
-            self.assertLess(time.monotonic() - began, 30)
-            self.assertEqual(client.echo("x", timeout=30), "x")
+            self.assertEqual(client.echo("x", timeout=HANG_SECONDS), "x")

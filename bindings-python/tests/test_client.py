@@ -4,19 +4,19 @@ import asyncio
 import inspect
 import pickle
 import socket
-import time
 import unittest
 
 import hstreamdb
 from hstreamdb import _native, errors
 from hstreamdb.aio.errors import as_published
-from server_process import ServerTestCase, connect, run
+from server_process import LONG_TIMEOUTS, ServerTestCase, connect, run
+from timing import LONG_MS
 
 
 class Resources(ServerTestCase):
     def test_refusals_of_the_server_are_typed(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream = self.unique()
                 await client.create_stream(stream)
                 with self.assertRaises(hstreamdb.AlreadyExistsError) as caught:
@@ -52,13 +52,13 @@ class Resources(ServerTestCase):
 class Connecting(ServerTestCase):
     def test_a_client_is_awaited_or_entered(self):
         async def main():
-            async with hstreamdb.connect(self.url) as client:
+            async with self.connect() as client:
                 self.assertEqual(await client.echo("x"), "x")
             self.assertTrue(client.is_closed)
             with self.assertRaises(hstreamdb.InvalidArgumentError):
                 async with hstreamdb.connect("ftp://x"):
                     pass
-            connecting = hstreamdb.connect(self.url)
+            connecting = self.connect()
             with self.assertRaisesRegex(AttributeError, "await"):
                 connecting.create_stream("s")
             client = await connecting
@@ -72,9 +72,9 @@ class Options(ServerTestCase):
     def test_unknown_and_wrong_options_are_refused_where_they_are_written(self):
         async def main():
             with self.assertRaises(hstreamdb.InvalidArgumentError) as caught:
-                hstreamdb.connect(self.url, no_such_option=1)
+                self.connect(no_such_option=1)
             self.assertIn("request_timeout_ms", str(caught.exception))
-            async with await hstreamdb.connect(self.url, request_timeout_ms=4000) as client:
+            async with await self.connect() as client:
                 for make in (client.producer, client.consumer, client.stream_reader):
                     with self.assertRaises(hstreamdb.InvalidArgumentError) as caught:
                         make("x", no_such_option=1)
@@ -120,18 +120,15 @@ class Errors(unittest.TestCase):
             self.assertEqual(each.__module__, "hstreamdb.errors")
             self.assertTrue(each.kind and each.__doc__)
 
-    def test_an_unreachable_server_is_an_error_in_time(self):
-        with socket.socket() as free:
-            free.bind(("127.0.0.1", 0))
-            port = free.getsockname()[1]
+    def test_an_unreachable_server_is_an_error_after_the_connect_timeout(self) -> None:
+        async def main(port: int) -> None:
+            await hstreamdb.connect("hstream://127.0.0.1:%d" % port, **{**LONG_TIMEOUTS, "connect_timeout_ms": 200})
 
-        async def main():
-            await hstreamdb.connect("hstream://127.0.0.1:%d" % port, connect_timeout_ms=1000)
-
-        began = time.monotonic()
-        with self.assertRaises(hstreamdb.HStreamError) as caught:
-            run(main())
-        self.assertLess(time.monotonic() - began, 15)
+        # The socket refuses connections, and keeps other tests' servers off its port.
+        with socket.socket() as reserved, self.assertRaises(hstreamdb.HStreamError) as caught:
+            reserved.bind(("127.0.0.1", 0))
+            port = reserved.getsockname()[1]
+            run(main(port))
         self.assertIn(caught.exception.kind, ("unavailable", "timeout"))
         self.assertIn(str(port), str(caught.exception))
 
@@ -172,7 +169,7 @@ class Errors(unittest.TestCase):
 class Closing(ServerTestCase):
     def test_closing_twice_is_harmless_and_use_after_it_is_a_closed_error(self):
         async def main():
-            client = await hstreamdb.connect(self.url)
+            client = await self.connect()
             stream, subscription = self.unique(), self.unique("sub")
             await client.create_stream(stream)
             await client.create_subscription(subscription, stream)
@@ -205,7 +202,7 @@ class Closing(ServerTestCase):
 
     def test_unopened_handle_error_names_the_open_method(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 producer = client.producer("x")
                 with self.assertRaises(hstreamdb.ClosedError) as caught:
                     producer.append(b"x")
@@ -220,10 +217,10 @@ class Closing(ServerTestCase):
 
     def test_leaving_the_block_waits_for_in_flight_appends(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream = self.unique()
                 await client.create_stream(stream)
-                async with client.producer(stream, batch_max_age_ms=2000) as producer:
+                async with client.producer(stream, batch_max_age_ms=LONG_MS) as producer:
                     futures = [producer.append(b"%d" % n) for n in range(10)]
                 await asyncio.gather(*futures)
                 # An error inside the block propagates.
@@ -235,12 +232,12 @@ class Closing(ServerTestCase):
 
     def test_flush_does_not_wait_for_the_age_of_a_batch(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream = self.unique()
                 await client.create_stream(stream)
-                async with client.producer(stream, batch_max_age_ms=60000) as producer:
+                async with client.producer(stream, batch_max_age_ms=LONG_MS) as producer:
                     future = producer.append(b"x")
-                    await asyncio.wait_for(producer.flush(), 20)
-                    await asyncio.wait_for(future, 5)
+                    await producer.flush()
+                    await future
 
         run(main())

@@ -14,6 +14,7 @@ import hstreamdb
 from hstreamdb import ReceivedRecord
 from server_process import run
 from subscription_case import SubscriptionCase, optional
+from timing import HANG_SECONDS
 
 
 class State(enum.Enum):
@@ -212,7 +213,7 @@ class Delivery(SubscriptionCase):
         name = self.subscribe()
 
         async def main():
-            async with hstreamdb.connect(self.url) as client:
+            async with self.connect() as client:
                 async with client.producer(name, codec=Order) as producer:
                     await producer.append_many([ORDER, ORDER])
                 async with client.consumer(name, codec=Order) as consumer:
@@ -254,7 +255,7 @@ class Delivery(SubscriptionCase):
         name, target = self.subscribe(), self.subscribe()
         self.client.append(name, {"item": "fig", "unknown": 1}, "alice", {"tenant": "x"})
         with self.client.consumer(name, codec=Line) as consumer:
-            [record] = consumer.next_batch(30)
+            [record] = consumer.next_batch(HANG_SECONDS)
             copy = pickle.loads(pickle.dumps(record))
             self.assertRaises(hstreamdb.InvalidArgumentError, copy.ack)
         for attribute in ("id", "key", "attributes", "payload", "kind", "publish_time_ms", "delivery_count"):

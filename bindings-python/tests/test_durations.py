@@ -8,6 +8,7 @@ import hstreamdb
 import hstreamdb.sync
 from server_process import run
 from subscription_case import SubscriptionCase
+from timing import HANG_SECONDS, wait_until
 
 MINUTE = timedelta(minutes=1)
 MOMENT = timedelta(milliseconds=20)
@@ -18,7 +19,7 @@ class Durations(SubscriptionCase):
         name = self.subscribe()
         consumer = self.client.consumer(name).start()
         calls = {
-            "client": lambda **options: hstreamdb.sync.connect(self.url, **options),
+            "client": lambda **options: self.connect_sync(**options),
             "stream": lambda **options: self.client.create_stream(name, **options),
             "subscription": lambda **options: self.client.create_subscription(name, name, **options),
             "producer": lambda **options: self.client.producer(name, **options),
@@ -64,7 +65,7 @@ class Durations(SubscriptionCase):
 
     def test_a_span_as_a_position_is_that_long_ago(self):
         name = self.subscribe([b"old"])
-        self.wait_until(lambda: not list(self.client.stream_reader(name, from_=MOMENT, until="latest")))
+        wait_until(lambda: not list(self.client.stream_reader(name, from_=MOMENT, until="latest")))
         self.assertEqual(list(self.client.stream_reader(name, until=MINUTE * 60)), [])
         for span in (MINUTE * 60, -MINUTE * 60):
             self.assertEqual([each.payload for each in self.read(name, 1, from_=span)], [b"old"])
@@ -74,7 +75,7 @@ class Durations(SubscriptionCase):
 
     def test_arguments_in_seconds(self):
         name = self.subscribe()
-        client = hstreamdb.sync.connect(self.url, token_provider=lambda: ("token", MINUTE))
+        client = self.connect_sync(token_provider=lambda: ("token", MINUTE))
         self.assertEqual(client.echo("x", timeout=MINUTE), "x")
         consumer = client.consumer(name).start()
         self.assertRaisesRegex(hstreamdb.TimeoutError, "within 20ms", consumer.next_batch, MOMENT)
@@ -103,11 +104,11 @@ class Readers(SubscriptionCase):
         name = self.subscribe()
 
         async def main():
-            async with hstreamdb.connect(self.url) as client, client.stream_reader(name) as reader:
+            async with self.connect() as client, client.stream_reader(name) as reader:
                 with self.assertRaisesRegex(hstreamdb.TimeoutError, "within 20ms"):
                     await reader.next_batch(timeout=MOMENT)
                 await client.append(name, b"1")
-                return (await reader.next_batch(30)).payloads
+                return (await reader.next_batch(HANG_SECONDS)).payloads
 
         self.assertEqual(run(main()), [b"1"])
 
@@ -115,7 +116,7 @@ class Readers(SubscriptionCase):
         name = self.subscribe([b"1"])
 
         async def main():
-            async with hstreamdb.connect(self.url) as client:
+            async with self.connect() as client:
                 reader = client.stream_reader(name, until="latest")
                 # A read that is cancelled while it opens the reader does no harm.
                 reader._pull((False, None)).cancel()

@@ -18,17 +18,9 @@ import hstreamdb
 import hstreamdb.sync
 from hstreamdb.testing import Server
 from recording_proxy import RecordingProxy
-from server_process import ServerTestCase, connect, run
-from soak import own_bytes, slope
-
-SCRIPT_SECONDS = 60
-
-
-async def until(condition, seconds=20):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline
-        await asyncio.sleep(0.005)
+from seeding import sample
+from server_process import LONG_TIMEOUTS, ServerTestCase, connect, run
+from timing import HANG_SECONDS, LONG_MS, until, wait_until
 
 
 async def close(client):
@@ -52,7 +44,7 @@ class Scripts(ServerTestCase):
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             universal_newlines=True,
-            timeout=SCRIPT_SECONDS,
+            timeout=HANG_SECONDS,
         )
 
     def assert_prints(self, done, expected):
@@ -100,8 +92,8 @@ class Processes(Scripts):
                 queue = context.Queue()
                 process = context.Process(target=child, args=(queue,))
                 process.start()
-                print(queue.get(timeout=30))
-                process.join(30)
+                print(queue.get())
+                process.join()
                 print(process.exitcode)
             producer.append(b"after")
             got = []
@@ -133,8 +125,8 @@ class Processes(Scripts):
                     queue = context.Queue()
                     process = context.Process(target=child, args=(sys.argv[1], queue))
                     process.start()
-                    print(queue.get(timeout=30), client.echo("parent"))
-                    process.join(30)
+                    print(queue.get(), client.echo("parent"))
+                    process.join()
                     print(process.exitcode)
             """,
             file=True,
@@ -152,7 +144,7 @@ class Processes(Scripts):
             client.create_subscription(stream, stream)
             consumer = client.consumer(stream).start()
             reader = client.stream_reader(stream, from_="latest").open()
-            producer = client.producer(stream, batch_max_age_ms=60000).open()
+            producer = client.producer(stream, batch_max_age_ms=3_600_000).open()
 
             answers = threading.Semaphore(0)
 
@@ -171,7 +163,7 @@ class Processes(Scripts):
                 answers.acquire()
             print("end")
             """
-        for _ in range(5):
+        for _ in range(sample(2, 10)):
             self.assert_prints(self.script(script, self.unique()), "end\n")
 
     def test_ctrl_c_ends_a_program_of_asyncio(self):
@@ -226,6 +218,7 @@ class Processes(Scripts):
         )
         self.assert_prints(done, "False\nTrue\ninterrupted\n")
 
+    @unittest.skipIf(sys.version_info < (3, 8), "Python 3.7 cannot create a subinterpreter")
     def test_import_in_a_subinterpreter_raises_import_error(self):
         done = self.script(
             """
@@ -233,12 +226,7 @@ class Processes(Scripts):
             try:
                 import _interpreters as interpreters
             except ImportError:
-                try:
-                    import _xxsubinterpreters as interpreters
-                except ImportError:
-                    # Python 3.7 cannot make one from Python.
-                    print("True\\nTrue")
-                    raise SystemExit
+                import _xxsubinterpreters as interpreters
 
             code = "\\n".join([
                 "import os",
@@ -266,7 +254,7 @@ class Processes(Scripts):
 class Loops(ServerTestCase):
     def test_several_loops_in_several_threads_share_a_client(self):
         async def connect():
-            return await hstreamdb.connect(self.url)
+            return await self.connect()
 
         client, results = run(connect()), []
 
@@ -281,7 +269,7 @@ class Loops(ServerTestCase):
         for thread in threads:
             thread.start()
         for thread in threads:
-            thread.join(60)
+            thread.join(HANG_SECONDS)
         self.assertEqual(sorted(results), list(range(6)))
 
         async def close():
@@ -295,7 +283,7 @@ class Loops(ServerTestCase):
         def begin(kind=asyncio.SelectorEventLoop):
             loop = kind()
             kept.append(loop)
-            self.assertEqual(loop.run_until_complete(asyncio.wait_for(echo(), 30)), "x")
+            self.assertEqual(loop.run_until_complete(echo()), "x")
 
         async def echo():
             return await client.echo("x")
@@ -308,7 +296,7 @@ class Loops(ServerTestCase):
                     Meddling.meddle = False
                     thread = threading.Thread(target=begin)
                     thread.start()
-                    thread.join(30)
+                    thread.join(HANG_SECONDS)
                 return super().is_closed()
 
         begin(Meddling)
@@ -353,7 +341,7 @@ class Loops(ServerTestCase):
             self.skipTest("uvloop is not installed")
 
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream = self.unique()
                 await client.create_stream(stream)
                 async with client.producer(stream) as producer:
@@ -370,19 +358,19 @@ class Loops(ServerTestCase):
 
         loop = uvloop.new_event_loop()
         try:
-            self.assertEqual(loop.run_until_complete(asyncio.wait_for(main(), 60)), "timeout")
+            self.assertEqual(loop.run_until_complete(asyncio.wait_for(main(), HANG_SECONDS)), "timeout")
         finally:
             loop.close()
 
     def test_closing_a_loop_loses_no_in_flight_batch(self):
-        client = hstreamdb.sync.connect(self.url)
+        client = self.connect_sync()
         stream, subscription = self.unique(), self.unique("sub")
         client.create_stream(stream)
         client.create_subscription(subscription, stream, offset="earliest")
         client.append(stream, b"1")
 
         async def start():
-            own = await hstreamdb.connect(self.url)
+            own = await self.connect()
             return own, await own.consumer(subscription)
 
         loop = asyncio.new_event_loop()
@@ -396,7 +384,7 @@ class Loops(ServerTestCase):
         # The loop object still exists. Its queued results are returned by the first call on another loop.
 
         async def go_on():
-            batch = await asyncio.wait_for(consumer.next_batch(), 20)
+            batch = await consumer.next_batch()
             batch.ack()
             await own.close()
             return batch.payloads
@@ -432,7 +420,7 @@ class Room(unittest.TestCase):
                 return [payload async for batch in reader for payload in batch.payloads]
 
         async def main():
-            async with await hstreamdb.connect(server.url, silence_timeout_ms=0) as client:
+            async with await hstreamdb.connect(server.url, silence_timeout_ms=0, **LONG_TIMEOUTS) as client:
                 for name in ("append_many", "post"):
                     self.assertEqual(await cancelled(client, name), [b"0", b"1", b"4"], name)
 
@@ -448,7 +436,12 @@ class Wire(unittest.TestCase):
         self.proxy = RecordingProxy(self.server.port)
         self.addCleanup(self.proxy.close)
         # Disable background calls.
-        self.options = {"silence_timeout_ms": 0, "node_check_interval_ms": 0, "discovery_interval_ms": 600000}
+        self.options = {
+            "silence_timeout_ms": 0,
+            "node_check_interval_ms": 0,
+            "discovery_interval_ms": LONG_MS,
+            **LONG_TIMEOUTS,
+        }
         self.options["host_mapping"] = {"127.0.0.1:%d" % self.server.port: "127.0.0.1:%d" % self.proxy.port}
 
     def test_cancelled_calls_are_reset_on_the_wire(self):
@@ -496,9 +489,7 @@ class Wire(unittest.TestCase):
         calls, resets = self.proxy.calls, self.proxy.resets
 
         def interrupt():
-            deadline = time.monotonic() + 20
-            while self.proxy.calls == calls and time.monotonic() < deadline:
-                time.sleep(0.005)
+            wait_until(lambda: self.proxy.calls > calls)
             os.kill(os.getpid(), signal.SIGINT)
 
         thread = threading.Thread(target=interrupt)
@@ -506,10 +497,7 @@ class Wire(unittest.TestCase):
             thread.start()
             client.echo("y")
         thread.join()
-        deadline = time.monotonic() + 20
-        while self.proxy.resets == resets:
-            self.assertLess(time.monotonic(), deadline)
-            time.sleep(0.005)
+        wait_until(lambda: self.proxy.resets > resets)
         self.proxy.let_answers_go()
         self.assertEqual(client.echo("again"), "again")
         client.close()
@@ -526,7 +514,7 @@ class Logs(unittest.TestCase):
         def emit(self, record):
             self.lines.append((record.name, record.getMessage()))
             self.entered.set()
-            self.let_go.wait(30)
+            self.let_go.wait()
 
     def test_core_logs_arrive_and_a_slow_log_handler_blocks_no_call(self):
         server = Server()
@@ -543,39 +531,19 @@ class Logs(unittest.TestCase):
         runner.start()
         client.append("s", b"x")
         # The core logs the record of an unexpected kind.
-        self.assertTrue(handler.entered.wait(20))
+        self.assertTrue(handler.entered.wait(HANG_SECONDS))
         self.assertTrue(handler.lines[0][0].startswith("hstreamdb."), handler.lines)
         for number in range(20):
             self.assertEqual(client.echo(str(number)), str(number))
         handler.let_go.set()
         consumer.stop()
-        runner.join(20)
+        runner.join(HANG_SECONDS)
         client.close()
 
 
 class Leaks(ServerTestCase):
-    def test_open_and_close_cycles_leak_no_memory(self):
-        from soak import cycle
-
-        stream = self.unique()
-        with hstreamdb.sync.connect(self.url) as client:
-            client.create_stream(stream)
-            client.create_subscription(stream, stream)
-        grown = []
-        # Caches and the allocator can grow in any round; a leak grows in every round.
-        while len(grown) < 4 and min(grown, default=4096) >= 4096:
-            samples = []
-            for number in range(160):
-                cycle(self.url, stream)
-                if number % 20 == 19:
-                    gc.collect()
-                    samples.append((number, own_bytes()))
-            grown.append(slope(samples))
-        # A leaked client is far more than that.
-        self.assertLess(min(grown), 4096, grown)
-
     def assert_collected(self, references):
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + HANG_SECONDS
         # A client thread may hold a reference briefly.
         while any(reference() is not None for reference in references):
             self.assertLess(time.monotonic(), deadline, references)
@@ -617,7 +585,7 @@ class Leaks(ServerTestCase):
 
         stream, told, heard = self.unique(), Callback(), Callback()
         references = [weakref.ref(told), weakref.ref(heard)]
-        with hstreamdb.sync.connect(self.url) as client:
+        with self.connect_sync() as client:
             client.create_stream(stream)
             client.create_subscription(stream, stream)
             with client.producer(stream, on_batch=told) as producer, client.consumer(

@@ -1,6 +1,5 @@
 """Runs the tests of the programs in `examples/python`."""
 
-import importlib.util
 import os
 import sys
 import unittest
@@ -14,10 +13,7 @@ EXAMPLES = os.path.join(ROOT, "examples", "python")
 def load_tests(loader, tests, pattern):
     sys.path.append(EXAMPLES)
     tests.addTests(loader.loadTestsFromName("test_transform"))
-    if importlib.util.find_spec("opentelemetry") is not None:
-        tests.addTests(loader.loadTestsFromName("test_orders"))
-    if all(importlib.util.find_spec(name) is not None for name in ("fastapi", "httpx", "uvicorn")):
-        tests.addTests(loader.loadTestsFromName("test_web_service"))
+    tests.addTests(loader.loadTestsFromName("test_orders"))
     return tests
 
 

@@ -1,9 +1,8 @@
 """Tests creating streams and subscriptions with `exist_ok`."""
 
-import time
-
 from hstreamdb.errors import FailedPreconditionError
 from table_case import TableCase
+from timing import wait_until
 
 
 class ExistOk(TableCase):
@@ -11,9 +10,7 @@ class ExistOk(TableCase):
         with self.assertLogs("hstreamdb", "WARNING") as logs:
             self.assertEqual(self.client.create_stream(self.stream, retention_bytes=9, exist_ok=True).name, self.stream)
             # The core's log reaches Python on another thread.
-            deadline = time.monotonic() + 30
-            while not logs.output and time.monotonic() < deadline:
-                time.sleep(0.01)
+            wait_until(lambda: logs.output)
         self.assertIn("retention_bytes 0 instead of 9", logs.output[0])
         with self.assertRaisesRegex(FailedPreconditionError, "shard_count 1 instead of 2"):
             self.client.create_stream(self.stream, shard_count=2, exist_ok=True)

@@ -4,15 +4,13 @@ import datetime
 import importlib
 import unittest
 
-import hstreamdb
-import hstreamdb.sync
 from hstreamdb import progress
 from server_process import ServerTestCase, run
 
 
 class Extras(ServerTestCase):
     def setUp(self):
-        self.client = hstreamdb.sync.connect(self.url)
+        self.client = self.connect_sync()
         self.addCleanup(self.client.close)
         self.stream = self.unique()
         self.client.create_stream(self.stream)
@@ -135,7 +133,7 @@ class Extras(ServerTestCase):
 
         async def main():
             other = Bar()
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 async with client.single_shard_reader(self.stream, until="latest") as reader:
                     async for batch in progress.batches(reader, other):
                         self.assertGreater(len(batch), 0)

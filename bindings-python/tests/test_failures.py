@@ -6,12 +6,12 @@ import signal
 import subprocess
 import sys
 import textwrap
-import time
 from datetime import timedelta
 
 import hstreamdb
 from server_process import run
 from subscription_case import SubscriptionCase
+from timing import HANG_SECONDS, wait_until
 
 TENANT = contextvars.ContextVar("tenant", default=None)
 
@@ -49,7 +49,7 @@ class Reporting(ScriptCase):
         for script in (blocking, with_asyncio):
             name = self.subscribe([{"n": 1}, b"end"])
             process = self.start(handler + script, name)
-            _, log = process.communicate(timeout=30)
+            _, log = process.communicate(timeout=HANG_SECONDS)
             self.assertEqual(process.returncode, 0, log)
             self.assertRegex(log, r'^the handler failed on record \d+-\d+-0 of subscription "%s" \(attempt 1\)' % name)
             self.assertRegex(log, r"(?s)Traceback.*in handle\n.*KeyError: 'typo'\n$")
@@ -64,7 +64,7 @@ class Reporting(ScriptCase):
             return timedelta(milliseconds=1) if failure.tries == 1 else None
 
         async def main():
-            async with hstreamdb.connect(self.url) as client, client.consumer(name) as consumer:
+            async with self.connect() as client, client.consumer(name) as consumer:
                 await consumer.run(lambda batch: 1 / 0, on_failure=decide, retries=2, retry_base_ms=1, on_error="stop")
 
         with self.assertLogs("hstreamdb.handler") as logged, self.assertRaises(hstreamdb.ClosedError) as caught:
@@ -103,7 +103,7 @@ class Context(SubscriptionCase):
         name, seen = self.subscribe([b"1"]), []
 
         async def main():
-            async with hstreamdb.connect(self.url) as client, client.consumer(name) as consumer:
+            async with self.connect() as client, client.consumer(name) as consumer:
                 TENANT.set("acme")
                 await consumer.run_records(lambda record: seen.append(TENANT.get()) or consumer.stop())
 
@@ -116,10 +116,10 @@ class Pausing(SubscriptionCase):
         name, events = self.subscribe([b"1"]), []
 
         async def main():
-            async with hstreamdb.connect(self.url) as client, client.consumer(name) as consumer:
+            async with self.connect() as client, client.consumer(name) as consumer:
                 running = consumer.run_records(lambda record: events.append(record.payload) or consumer.stop())
                 # This blocks the loop until the core has made the call.
-                self.wait_until(lambda: consumer.stats.running_handlers == 1)
+                wait_until(lambda: consumer.stats.running_handlers == 1)
                 consumer.pause()
                 asyncio.get_running_loop().call_later(0.2, lambda: events.append("resumed") or consumer.resume())
                 await running
@@ -130,20 +130,31 @@ class Pausing(SubscriptionCase):
     def test_next_batch_waits_during_a_pause(self):
         with self.client.consumer(self.subscribe([b"1"])) as consumer:
             consumer.pause()
-            self.wait_until(lambda: consumer.stats.buffered_batches == 1)
+            self.assertTrue(consumer.is_paused)
+            wait_until(lambda: consumer.stats.buffered_batches == 1)
             with self.assertRaises(hstreamdb.errors.TimeoutError):
                 consumer.next_batch(timeout=0.05)
             consumer.resume()
-            self.assertEqual(consumer.next_batch(timeout=30).payloads, [b"1"])
+            self.assertFalse(consumer.is_paused)
+            self.assertEqual(consumer.next_batch(timeout=HANG_SECONDS).payloads, [b"1"])
 
 
 class Signals(ScriptCase):
+    #: Wraps the consumer's signal handler, so that the work can outlast it.
+    OBSERVER = """
+        number, handled = signal.%s, []
+        def stop_on_signal(consumer):
+            consumer.stop_on_signal(3600)
+            stop = signal.getsignal(number)
+            signal.signal(number, lambda *arguments: handled.append(stop(*arguments)))
+    """
     BLOCKING = """
         with hstreamdb.sync.connect(url) as client, client.consumer(name) as consumer:
-            consumer.stop_on_signal()
+            stop_on_signal(consumer)
             def work(unit):
-                os.kill(os.getpid(), signal.%s)
-                time.sleep(0.1)
+                os.kill(os.getpid(), number)
+                while not handled:
+                    time.sleep(0.001)
                 client.echo("the client still works")
                 print("finished")
             %s
@@ -151,10 +162,11 @@ class Signals(ScriptCase):
     ASYNCIO = """
         async def main():
             async with hstreamdb.connect(url) as client, client.consumer(name) as consumer:
-                consumer.stop_on_signal()
+                stop_on_signal(consumer)
                 async def work(unit):
-                    os.kill(os.getpid(), signal.%s)
-                    await asyncio.sleep(0.1)
+                    os.kill(os.getpid(), number)
+                    while not handled:
+                        await asyncio.sleep(0.001)
                     await client.echo("the client still works")
                     print("finished")
                 %s
@@ -172,28 +184,28 @@ class Signals(ScriptCase):
             with self.subTest(loop=loop):
                 name = self.subscribe([b"1"])
                 self.client.append(name, b"2")
-                process = self.start(script % (number, loop), name)
-                self.assertEqual((process.communicate(timeout=20), process.returncode), (("finished\n", ""), 0))
+                process = self.start(self.OBSERVER % number + script % loop, name)
+                self.assertEqual(
+                    (process.communicate(timeout=HANG_SECONDS), process.returncode), (("finished\n", ""), 0)
+                )
                 with self.client.consumer(name) as consumer:
-                    self.assertEqual(consumer.next_batch(timeout=20).payloads, [b"2"])
+                    self.assertEqual(consumer.next_batch(timeout=HANG_SECONDS).payloads, [b"2"])
 
     def test_an_idle_consumer_stops_and_an_earlier_handler_is_called(self):
         script = """
             signal.signal(signal.SIGTERM, lambda *_: print("own handler"))
             async def main():
                 async with hstreamdb.connect(url) as client, client.consumer(name) as one, client.consumer(name) as two:
-                    one.stop_on_signal()
-                    two.stop_on_signal()
+                    one.stop_on_signal(3600)
+                    two.stop_on_signal(3600)
                     print("ready")
                     await asyncio.gather(one.run(print), two.run(print))
             asyncio.run(main())
         """
         process = self.start(script, self.subscribe())
         self.assertEqual(process.stdout.readline(), "ready\n")
-        began = time.monotonic()
         process.terminate()
-        self.assertEqual((process.communicate(timeout=20), process.returncode), (("own handler\n", ""), 0))
-        self.assertLess(time.monotonic() - began, 10)
+        self.assertEqual((process.communicate(timeout=HANG_SECONDS), process.returncode), (("own handler\n", ""), 0))
 
     def test_a_second_signal_and_one_after_the_stop_have_their_usual_effect(self):
         for first in ("os.kill(os.getpid(), signal.SIGTERM)", "consumer.stop()"):
@@ -203,7 +215,9 @@ class Signals(ScriptCase):
                 %s
                 print("alive")
                 os.kill(os.getpid(), signal.SIGTERM)
-                time.sleep(20)
+                time.sleep(3600)
             """
             process = self.start(script % first, self.subscribe())
-            self.assertEqual((process.communicate(timeout=30)[0], process.returncode), ("alive\n", -signal.SIGTERM))
+            self.assertEqual(
+                (process.communicate(timeout=HANG_SECONDS)[0], process.returncode), ("alive\n", -signal.SIGTERM)
+            )

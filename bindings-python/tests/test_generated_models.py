@@ -4,7 +4,6 @@ import dataclasses
 import enum
 import itertools
 import json
-import os
 import random
 import unittest
 import warnings
@@ -15,9 +14,10 @@ from uuid import UUID
 
 import hstreamdb
 from hstreamdb import ReceivedRecord
+from seeding import sample, seeds
 from subscription_case import optional
 
-MODELS = 400 if os.environ.get("HSTREAM_TEST_ALL") else 80
+MODELS = sample(40, 400)
 VALUES_PER_MODEL = 6
 T = TypeVar("T")
 
@@ -179,7 +179,7 @@ class GeneratedModels(unittest.TestCase):
     def check(self, library: Callable[[int], Library]) -> None:
         warnings.simplefilter("error")
         self.addCleanup(warnings.resetwarnings)
-        for seed in range(MODELS):
+        for seed in seeds(MODELS):
             generator = library(seed)
             codec = generator.union(1) if seed % 4 == 0 else generator.model(2)
             for _ in range(VALUES_PER_MODEL):

@@ -2,13 +2,13 @@
 
 import asyncio
 import threading
-import time
 import unittest
 
 import hstreamdb
 import hstreamdb.sync
 from hstreamdb.testing import Server
 from server_process import ServerTestCase, run
+from timing import HANG_SECONDS, wait_until
 
 
 class Handlers(ServerTestCase):
@@ -24,7 +24,7 @@ class Handlers(ServerTestCase):
 
     def test_batches_are_handled_and_acknowledged_until_the_consumer_stops(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 subscription = await self.prepared(client, [b"%d" % n for n in range(20)])
                 seen = []
 
@@ -41,15 +41,13 @@ class Handlers(ServerTestCase):
                 await consumer.run(handle, with_context=True, concurrency=4)
                 self.assertTrue((await stopped[0]).clean)
                 self.assertEqual(seen, [b"%d" % n for n in range(20)])
-                async with client.consumer(subscription) as again:
-                    with self.assertRaises(asyncio.TimeoutError):
-                        await asyncio.wait_for(again.next_batch(), 0.3)
+                self.assertEqual((await client.subscription_lag(subscription)).records, 0)
 
         run(main())
 
     def test_a_failure_can_stop_and_its_exception_comes_out_as_the_cause(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 subscription = await self.prepared(client, [b"bad"])
                 tries = []
 
@@ -68,7 +66,7 @@ class Handlers(ServerTestCase):
 
     def test_the_application_decides_about_failures(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 subscription = await self.prepared(client, [b"1", b"2", b"3"])
                 failures = []
 
@@ -90,7 +88,7 @@ class Handlers(ServerTestCase):
 
     def test_invalid_on_failure_result_stops_the_consumer(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 subscription = await self.prepared(client, [b"1"])
 
                 def handle(batch):
@@ -105,21 +103,21 @@ class Handlers(ServerTestCase):
 
     def test_cancelling_a_run_cancels_its_handlers(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 subscription = await self.prepared(client, [b"1"])
                 began, ended = asyncio.Event(), []
 
                 async def handle(batch):
                     began.set()
                     try:
-                        await asyncio.sleep(60)
+                        await asyncio.Event().wait()
                     except asyncio.CancelledError:
                         ended.append("cancelled")
                         raise
 
                 consumer = await client.consumer(subscription)
                 running = asyncio.ensure_future(consumer.run(handle))
-                await asyncio.wait_for(began.wait(), 20)
+                await began.wait()
                 running.cancel()
                 with self.assertRaises(asyncio.CancelledError):
                     await running
@@ -129,30 +127,30 @@ class Handlers(ServerTestCase):
 
     def test_stop_cancels_a_hanging_handler_after_its_timeout(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 subscription = await self.prepared(client, [b"1"])
                 began, ended = asyncio.Event(), asyncio.Event()
 
                 async def handle(batch):
                     began.set()
                     try:
-                        await asyncio.sleep(60)
+                        await asyncio.Event().wait()
                     finally:
                         ended.set()
 
                 consumer = await client.consumer(subscription)
                 running = asyncio.ensure_future(consumer.run(handle))
-                await asyncio.wait_for(began.wait(), 20)
+                await began.wait()
                 report = await consumer.stop(timeout=0.4)
                 self.assertEqual(report.unfinished_handlers, 1)
-                await asyncio.wait_for(running, 20)
-                await asyncio.wait_for(ended.wait(), 20)
+                await running
+                await ended.wait()
 
         run(main())
 
     def test_unknown_options_of_a_run_are_refused_at_once(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 subscription = await self.prepared(client, [])
                 async with client.consumer(subscription) as consumer:
                     with self.assertRaises(hstreamdb.InvalidArgumentError) as caught:
@@ -162,7 +160,7 @@ class Handlers(ServerTestCase):
         run(main())
 
     def test_plain_functions_run_in_as_many_threads_as_wanted(self):
-        client = hstreamdb.sync.connect(self.url)
+        client = self.connect_sync()
         stream, subscription = self.unique(), self.unique("sub")
         client.create_stream(stream, shard_count=4)
         client.create_subscription(subscription, stream, offset="earliest")
@@ -193,7 +191,7 @@ class Handlers(ServerTestCase):
 class Callbacks(ServerTestCase):
     def test_batch_and_event_callbacks_run_on_the_event_loop(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream, subscription = self.unique(), self.unique("sub")
                 await client.create_stream(stream)
                 await client.create_subscription(subscription, stream, offset="earliest")
@@ -230,7 +228,7 @@ class Callbacks(ServerTestCase):
 
     def test_an_exception_in_a_callback_is_logged_and_harms_nothing(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream = self.unique()
                 await client.create_stream(stream)
                 called = []
@@ -255,19 +253,19 @@ class Callbacks(ServerTestCase):
             raise SystemExit(5)
 
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream = self.unique()
                 await client.create_stream(stream)
                 async with client.producer(stream, batch_max_age_ms=0, on_batch=on_batch) as producer:
                     await producer.append(b"1")
-                    await asyncio.wait_for(asyncio.Event().wait(), 20)
+                    await asyncio.Event().wait()
 
         with self.assertRaises(SystemExit) as left:
             run(main())
         self.assertEqual(left.exception.code, 5)
 
     def test_without_a_loop_callbacks_have_a_thread_of_their_own(self):
-        client = hstreamdb.sync.connect(self.url)
+        client = self.connect_sync()
         stream = self.unique()
         client.create_stream(stream)
         arrived, names = threading.Event(), []
@@ -278,30 +276,27 @@ class Callbacks(ServerTestCase):
 
         with client.producer(stream, on_batch=on_batch) as producer:
             producer.append(b"1")
-            self.assertTrue(arrived.wait(20))
+            self.assertTrue(arrived.wait(HANG_SECONDS))
         self.assertNotIn(threading.get_ident(), names)
         client.close()
 
     def test_a_slow_callback_drops_calls_and_delays_nothing(self):
-        client = hstreamdb.sync.connect(self.url)
+        client = self.connect_sync()
         stream = self.unique()
         client.create_stream(stream)
         release, calls = threading.Event(), []
+        self.addCleanup(release.set)
 
         def on_batch(report):
             calls.append(report)
-            release.wait(30)
+            release.wait()
 
         with self.assertLogs("hstreamdb", "WARNING") as logged:
             with client.producer(stream, on_batch=on_batch, batch_max_records=1) as producer:
-                producer.append_many([b"x"] * 1500)
+                producer.append_many([b"x"] * 1200)
             release.set()
-            deadline = time.monotonic() + 20
-            while len(calls) < 1024 and time.monotonic() < deadline:
-                time.sleep(0.01)
-            self.assertGreaterEqual(len(calls), 1024)
-            self.assertLess(len(calls), 1500)
-        self.assertIn("too slow", "\n".join(logged.output))
+            wait_until(lambda: len(calls) >= 1024 and any("too slow" in line for line in logged.output))
+            self.assertLess(len(calls), 1200)
         client.close()
 
 
@@ -383,7 +378,7 @@ class Providers(unittest.TestCase):
 
         with client.producer("s", on_batch=on_batch) as producer:
             producer.append(b"1")
-            self.assertTrue(done.wait(30))
+            self.assertTrue(done.wait(HANG_SECONDS))
         self.assertEqual(found, ["s"])
 
     def test_a_provider_that_fails_ends_the_call_and_is_its_cause(self):

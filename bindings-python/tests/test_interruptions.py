@@ -8,8 +8,12 @@ from typing import Any, List, Tuple
 import hstreamdb
 from hstreamdb import HandlerContext, ReceivedRecord
 from hstreamdb.testing import Server
-from server_process import TEST_SECONDS, run
+from server_process import run
 from subscription_case import SubscriptionCase
+from timing import HANG_SECONDS, LONG_MS, wait_until
+
+#: The time limit of handlers. It also applies to those that return at once, so it must outlast a busy machine's delays.
+LIMIT_MS = 2000
 
 
 class LostRecords(SubscriptionCase):
@@ -50,7 +54,7 @@ class LostRecords(SubscriptionCase):
                 if set(started) == set(range(15)):
                     release.set()
 
-            async with hstreamdb.connect(server.url, retry_base_ms=60_000, retry_max_ms=60_000) as client:
+            async with hstreamdb.connect(server.url, retry_base_ms=LONG_MS, retry_max_ms=LONG_MS) as client:
                 await client.create_stream("s")
                 await client.create_subscription("s", "s", offset="earliest", strict_order=True, ack_timeout_secs=1)
                 await client.append_many("s", [b"%d" % number for number in range(15)], list("abcde") * 3)
@@ -77,7 +81,7 @@ class TimeLimit(SubscriptionCase):
         super().setUp()
         self.name = self.subscribe([b"stuck", b"next"], max_deliveries=2)
         self.events: List[Tuple[Any, ...]] = []
-        self.options = {"with_context": True, "max_ack_extension_ms": 500, "retries": 3, "on_failure": self.nack}
+        self.options = {"with_context": True, "max_ack_extension_ms": LIMIT_MS, "retries": 3, "on_failure": self.nack}
 
     def nack(self, failure: Any) -> str:
         self.events.append((failure.work.payload, type(failure.error)))
@@ -97,12 +101,12 @@ class TimeLimit(SubscriptionCase):
                     await consumer.stop()
                 elif record.payload == b"stuck":
                     try:
-                        await asyncio.sleep(TEST_SECONDS)
+                        await asyncio.Event().wait()
                     except asyncio.CancelledError:
                         signals.append((context.is_cancelled, context.is_stopping))
                         raise
 
-            async with hstreamdb.connect(self.url) as client, client.consumer(self.name) as consumer:
+            async with self.connect() as client, client.consumer(self.name) as consumer:
                 await consumer.run_records(handle, **self.options)
 
         with self.assertLogs("hstreamdb.handler", "ERROR") as logged:
@@ -133,7 +137,7 @@ class TimeLimit(SubscriptionCase):
                 self.assertTrue(has_ended.is_set())
                 consumer.stop()
             elif record.payload == b"stuck":
-                self.wait_until(lambda: len(self.events) >= 3 and consumer.stats.redelivered_records > 0)
+                wait_until(lambda: len(self.events) >= 3 and consumer.stats.redelivered_records > 0)
                 time.sleep(0.1)
                 has_ended.set()
 
@@ -143,19 +147,21 @@ class TimeLimit(SubscriptionCase):
 
     def test_stuck_threads_are_replaced_and_do_not_delay_the_end_of_the_run(self) -> None:
         name = self.subscribe([b"stuck", b"stuck", b"1", b"2"], max_deliveries=5)
-        release, together, done = threading.Event(), threading.Barrier(2, timeout=30), []
+        release, together, done = threading.Event(), threading.Barrier(2, timeout=HANG_SECONDS), []
         self.addCleanup(release.set)
 
         def handle(record: ReceivedRecord) -> None:
             if record.payload == b"stuck":
-                release.wait(TEST_SECONDS)
+                release.wait()
             else:
                 together.wait()
                 consumer.stop()
             done.append(record.payload)
 
         with self.client.consumer(name) as consumer, self.assertLogs("hstreamdb.handler"):
-            consumer.run_records(handle, concurrency=2, ordered=False, max_ack_extension_ms=500, on_error="reject")
+            consumer.run_records(handle, concurrency=2, ordered=False, max_ack_extension_ms=LIMIT_MS, on_error="reject")
         self.assertEqual(sorted(done), [b"1", b"2"])
         reasons = [record.attributes["dead-letter-reason"] for record in self.read(name + "_dead", 2)]
-        self.assertEqual(["exceeded max_ack_extension_ms (500)" in reason for reason in reasons], [True, True])
+        self.assertEqual(
+            ["exceeded max_ack_extension_ms (%d)" % LIMIT_MS in reason for reason in reasons], [True, True]
+        )

@@ -1,8 +1,8 @@
 """Tests the ways to pass sequence numbers to a named producer."""
 
-import hstreamdb.sync
 from hstreamdb.errors import FailedPreconditionError, InvalidArgumentError, OverloadedError
 from table_case import TableCase, library
+from timing import LONG_MS
 
 
 class NamedProducers(TableCase):
@@ -30,7 +30,7 @@ class NamedProducers(TableCase):
         self.assertEqual([record.value() for record in self.records()], rows)
 
     def test_tracing_keeps_the_sequence_numbers(self):
-        with hstreamdb.sync.connect(self.url, tracing=library("opentelemetry.sdk.trace").TracerProvider()) as client:
+        with self.connect_sync(tracing=library("opentelemetry.sdk.trace").TracerProvider()) as client:
             for is_repeat in (False, True):
                 with client.producer(self.stream, name="job") as producer:
                     ids = [producer.append("a", sequence=1), *producer.append_many(["b"], sequences=[2])]
@@ -57,7 +57,9 @@ class NamedProducers(TableCase):
         self.assertEqual(self.records(), [])
 
     def test_a_full_buffer_stops_the_producer_at_append_nowait(self):
-        with self.client.producer(self.stream, name="job", flow_control_records=1, batch_max_age_ms=60000) as producer:
+        with self.client.producer(
+            self.stream, name="job", flow_control_records=1, batch_max_age_ms=LONG_MS
+        ) as producer:
             producer.append_nowait("buffered", sequence=1)
             with self.assertRaises(OverloadedError):
                 producer.append_nowait("refused", sequence=2)

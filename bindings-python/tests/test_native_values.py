@@ -16,6 +16,7 @@ from server_process import run
 from subscription_case import SubscriptionCase, optional
 from test_models import Closed, Created
 from test_structured import python_calls
+from timing import HANG_SECONDS
 
 Level = enum.Enum("Level", "LOW HIGH")
 NATIVE = {
@@ -98,10 +99,10 @@ class WithServer(SubscriptionCase):
         name = self.subscribe([NATIVE])
         sql = "SELECT * FROM %s" % name
         with self.client.consumer(name) as consumer:
-            batch = consumer.next_batch(30)
+            batch = consumer.next_batch(HANG_SECONDS)
 
         async def awaited():
-            async with hstreamdb.connect(self.url) as client:
+            async with self.connect() as client:
                 return await client.execute_query(sql, native=True)
 
         for rows in (

@@ -10,33 +10,35 @@ import sys
 from unittest import mock
 
 import hstreamdb
-from server_process import TEST_SECONDS, run
+from seeding import sample
+from server_process import run
 from subscription_case import SubscriptionCase
+from timing import HANG_SECONDS
 
 TOO_LARGE = b"x" * 2_000_000
 
 
 class FirstOutcome(SubscriptionCase):
     def test_the_acknowledgement_of_a_batch_skips_its_rejected_and_nacked_records(self):
-        name = self.subscribe(max_deliveries=5)
+        name, rounds = self.subscribe(max_deliveries=5), sample(10, 50)
         with self.client.consumer(name) as consumer:
-            for _ in range(50):
+            for _ in range(rounds):
                 self.client.append_many(name, [b"good", b"bad", b"later"])
-                batch = consumer.next_batch(30)
+                batch = consumer.next_batch(HANG_SECONDS)
                 batch.records[1].reject("bad")
                 batch.records[2].nack(0)
                 batch.ack()
-                again = consumer.next_batch(30)
+                again = consumer.next_batch(HANG_SECONDS)
                 self.assertEqual((again.payloads, again.delivery_count), ([b"later"], 2))
                 again.ack()
-        self.assertEqual([record.payload for record in self.read(name + "_dead", 50)], [b"bad"] * 50)
+        self.assertEqual([record.payload for record in self.read(name + "_dead", rounds)], [b"bad"] * rounds)
 
     def test_a_late_acknowledgement_does_not_settle_the_redelivery(self):
         name = self.subscribe([b"a"], max_deliveries=5)
         with self.client.consumer(name) as consumer:
-            first = consumer.next_batch(30)
+            first = consumer.next_batch(HANG_SECONDS)
             first.nack(0)
-            second = consumer.next_batch(30)
+            second = consumer.next_batch(HANG_SECONDS)
             first.ack()
             second.reject("second")
         [dead] = self.read(name + "_dead", 1)
@@ -87,7 +89,7 @@ class UncheckedAppends(SubscriptionCase):
                 await producer.append(TOO_LARGE)
 
         async def main():
-            async with hstreamdb.connect(self.url) as client:
+            async with self.connect() as client:
                 async with client.producer(name) as producer:
                     await asyncio.gather(checked(producer), checked(producer))
                     producer.append(TOO_LARGE).add_done_callback(lambda future: future.exception())
@@ -105,14 +107,14 @@ class UncheckedAppends(SubscriptionCase):
             "producer.submit(b'x' * 2_000_000)\n"
         )
         command = [sys.executable, "-c", program, self.url, self.subscribe()]
-        ended = subprocess.run(command, stderr=subprocess.PIPE, timeout=TEST_SECONDS)
+        ended = subprocess.run(command, stderr=subprocess.PIPE, timeout=HANG_SECONDS)
         self.assertIn(b"1 record failed and its result was not checked", ended.stderr)
 
 
 class UnfinishedHandlers(SubscriptionCase):
     def assert_returned(self, name, count=1):
         with self.client.consumer(name) as consumer:
-            batch = consumer.next_batch(30)
+            batch = consumer.next_batch(HANG_SECONDS)
         self.assertEqual((batch.payloads, batch.delivery_count), ([b"a"], count))
 
     def test_a_shutdown_that_cancels_all_tasks_returns_the_record(self):
@@ -122,13 +124,13 @@ class UnfinishedHandlers(SubscriptionCase):
             async def handle(record):
                 started.set()
                 try:
-                    await asyncio.sleep(TEST_SECONDS)
+                    await asyncio.Event().wait()
                 except asyncio.CancelledError as error:
                     if converts:
                         raise RuntimeError("interrupted") from error
                     raise
 
-            async with hstreamdb.connect(self.url) as client, client.consumer(name) as consumer:
+            async with self.connect() as client, client.consumer(name) as consumer:
                 before = asyncio.all_tasks()
                 running = asyncio.ensure_future(consumer.run_records(handle, on_error=action))
                 await started.wait()
@@ -137,7 +139,7 @@ class UnfinishedHandlers(SubscriptionCase):
                 with contextlib.suppress(asyncio.CancelledError):
                     await running
 
-        for action in ("reject", "acknowledge") * 5:
+        for action in ("reject", "acknowledge") * sample(2, 10):
             name = self.subscribe([b"a"], max_deliveries=1)
             run(main(name, action, False))
             with self.assertLogs("hstreamdb.handler"):
@@ -148,7 +150,7 @@ class UnfinishedHandlers(SubscriptionCase):
         program = (
             "import signal, subprocess, sys, hstreamdb.sync\n"
             "signal.signal(signal.SIGINT, signal.default_int_handler)\n"
-            "handle = lambda record: subprocess.run(['sh', '-c', 'echo started; exec sleep 60'], check=True)\n"
+            "handle = lambda record: subprocess.run(['sh', '-c', 'echo started; exec sleep 600'], check=True)\n"
             "with hstreamdb.sync.connect(sys.argv[1]) as client, client.consumer(sys.argv[2]) as consumer:\n"
             "    if sys.argv[3] == 'SIGTERM': consumer.stop_on_signal()\n"
             "    consumer.run_records(handle, concurrency=3, on_error='reject')\n"
@@ -162,7 +164,7 @@ class UnfinishedHandlers(SubscriptionCase):
                 self.addCleanup(worker.kill)
                 self.assertEqual(worker.stdout.readline(), b"started\n")
                 os.killpg(worker.pid, number)
-                worker.wait(TEST_SECONDS)
+                worker.wait(HANG_SECONDS)
         self.assert_returned(name)
 
     def test_a_mock_of_a_function_is_a_handler(self):

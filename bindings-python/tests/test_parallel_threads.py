@@ -7,16 +7,13 @@ import contextlib
 import dataclasses
 import gc
 import itertools
-import subprocess
-import sys
-import sysconfig
 import threading
 import time
-import unittest
 
 import hstreamdb
-from server_process import TEST_SECONDS, run
+from server_process import run
 from table_case import TableCase
+from timing import HANG_SECONDS
 
 THREADS = 8
 
@@ -29,7 +26,7 @@ class Reading:
 
 def in_threads(work):
     """Calls `work` with the number of each thread, at the same time, and returns the results."""
-    barrier = threading.Barrier(THREADS, timeout=TEST_SECONDS)
+    barrier = threading.Barrier(THREADS, timeout=HANG_SECONDS)
 
     def start(thread):
         barrier.wait()
@@ -41,16 +38,6 @@ def in_threads(work):
 
 def row(thread, n):
     return {"thread": thread, "n": n, "text": "%d-%d" % (thread, n), "list": [n], "inner": {"n": n}, "f%d" % thread: 1}
-
-
-@unittest.skipUnless(sysconfig.get_config_var("Py_GIL_DISABLED"), "the interpreter has a GIL")
-class FreeThreading(unittest.TestCase):
-    def test_the_import_leaves_the_gil_disabled(self):
-        program = "import sys, hstreamdb, hstreamdb.sync, hstreamdb.testing; print(sys._is_gil_enabled())"
-        self.assertEqual(
-            subprocess.check_output([sys.executable, "-I", "-Werror", "-c", program], text=True), "False\n"
-        )
-        self.assertFalse(sys._is_gil_enabled())
 
 
 class SharedObjects(TableCase):
@@ -69,7 +56,7 @@ class SharedObjects(TableCase):
 
         with self.client.producer(self.stream, on_batch=lambda _: None) as producer:
             receipts = list(itertools.chain(*in_threads(work)))
-            results = in_threads(lambda _: [receipt.result(TEST_SECONDS) for receipt in receipts])
+            results = in_threads(lambda _: [receipt.result(HANG_SECONDS) for receipt in receipts])
         self.assertEqual(results, results[:1] * THREADS)
         values = [record.value() for record in self.records()]
         for thread in range(THREADS):
@@ -80,7 +67,7 @@ class SharedObjects(TableCase):
         with self.client.producer(self.stream, codec=Reading, batch_max_records=5) as producer:
             in_threads(lambda thread: producer.append_many([Reading(thread, n) for n in range(100)]))
         self.client.create_subscription(self.stream, self.stream, offset="earliest")
-        seen, deadline = [], time.monotonic() + TEST_SECONDS
+        seen, deadline = [], time.monotonic() + HANG_SECONDS
 
         def work(_):
             while len(seen) < THREADS * 100 and time.monotonic() < deadline:
@@ -155,7 +142,7 @@ class SharedObjects(TableCase):
 
     def test_each_thread_runs_its_own_event_loop(self):
         async def main(thread):
-            async with await hstreamdb.connect(self.url) as client, client.producer(self.stream) as producer:
+            async with await self.connect() as client, client.producer(self.stream) as producer:
                 return await asyncio.gather(*(producer.append(row(thread, n)) for n in range(100)))
 
         ids = in_threads(lambda thread: run(main(thread)))

@@ -5,13 +5,11 @@ import os
 import subprocess
 import sys
 import textwrap
-import time
 import unittest
 
-import hstreamdb
+from seeding import sample
 from server_process import ServerTestCase, connect, run
-
-SCRIPT_SECONDS = 60
+from timing import HANG_SECONDS
 
 
 class Process(ServerTestCase):
@@ -21,14 +19,14 @@ class Process(ServerTestCase):
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             universal_newlines=True,
-            timeout=SCRIPT_SECONDS,
+            timeout=HANG_SECONDS,
         )
 
     def stream(self):
         stream = self.unique()
 
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 await client.create_stream(stream)
                 await client.create_subscription(stream, stream, offset="earliest")
 
@@ -59,7 +57,7 @@ class Process(ServerTestCase):
             print("end")
             """
         stream = self.stream()
-        for number in range(4):
+        for number in range(sample(2, 10)):
             done = self.script(script, self.url, stream, "close" if number % 2 else "leave")
             self.assertEqual((done.returncode, done.stdout), (0, "end\n"), done.stderr)
             self.assertNotIn("Fatal", done.stderr)
@@ -107,11 +105,14 @@ class Process(ServerTestCase):
     def test_exit_does_not_wait_for_a_blocked_callback(self):
         done = self.script(
             """
-            import sys, threading, time
+            import atexit, sys, threading, time
+
+            # Exit hooks run in reverse order, so this one follows the package's.
+            atexit.register(lambda: print(time.monotonic() - began))
             import hstreamdb.sync
 
             client = hstreamdb.sync.connect(sys.argv[1])
-            other = client.producer(sys.argv[2], batch_max_age_ms=60000).open()
+            other = client.producer(sys.argv[2], batch_max_age_ms=3_600_000).open()
             called = threading.Event()
 
             def on_batch(report):
@@ -123,15 +124,14 @@ class Process(ServerTestCase):
             called.wait()
             while not other.pending.records:
                 time.sleep(0.001)
-            print(time.time())
+            began = time.monotonic()
             """,
             self.url,
             self.stream(),
         )
-        left = time.time() - float(done.stdout)
         self.assertEqual(done.returncode, 0, done.stderr)
-        # It gives up after ten seconds.
-        self.assertLess(left, 9)
+        # An exit hook that waits gives up after ten seconds, and no option changes that.
+        self.assertLess(float(done.stdout), 9)
 
     @unittest.skipUnless(hasattr(os, "fork"), "there is no fork here")
     def test_a_child_that_was_forked_in_a_callback_may_connect(self):
@@ -180,7 +180,7 @@ class Process(ServerTestCase):
             import hstreamdb, hstreamdb.sync
 
             client = hstreamdb.sync.connect(sys.argv[1])
-            producer = client.producer(sys.argv[2], batch_max_age_ms=60000).open()
+            producer = client.producer(sys.argv[2], batch_max_age_ms=3_600_000).open()
             stored = producer.submit(b"1")
             producer.flush()
             stored.result()
@@ -189,7 +189,7 @@ class Process(ServerTestCase):
             if child == 0:
                 try:
                     stored.result()
-                    waiting.result(20)
+                    waiting.result()
                 except hstreamdb.ClosedError as error:
                     print("fork" in str(error), flush=True)
                 finally:
@@ -309,7 +309,7 @@ class Process(ServerTestCase):
 
     def test_cancelled_calls_leave_the_client_usable(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 calls = [asyncio.ensure_future(client.echo("x")) for _ in range(50)]
                 for call in calls:
                     call.cancel()

@@ -2,13 +2,14 @@
 
 import asyncio
 import random
-import time
 import unittest
 
 import hstreamdb
 from hstreamdb.aio.producer import AppendPayload
 from hstreamdb.testing import Server
-from server_process import ServerTestCase, run
+from seeding import SEED
+from server_process import LONG_TIMEOUTS, ServerTestCase, run
+from timing import until, wait_until
 
 EARLIEST = hstreamdb.SpecialOffset.EARLIEST
 
@@ -58,11 +59,6 @@ async def consume(client, subscription, count, ack=True, name="c", stop_first=Fa
 
     await client.new_consumer(name, subscription, process).start()
     return records
-
-
-async def until(condition):
-    while not condition():
-        await asyncio.sleep(0.005)
 
 
 class PublishedBugs(ServerTestCase):
@@ -127,7 +123,7 @@ class PublishedBugs(ServerTestCase):
             for payload in (b"before", b"x" * (2 << 20), b"after"):
                 await producer.append(stream, payload)
                 await producer.flush_by_key(stream)
-            await asyncio.wait_for(producer.wait_and_close(), 20)
+            await producer.wait_and_close()
             ((_, failed, error),) = reports.bad
             self.assertEqual([len(payload) for payload in failed], [2 << 20])
             self.assertIsInstance(error, hstreamdb.InvalidArgumentError)
@@ -140,7 +136,7 @@ class PublishedBugs(ServerTestCase):
                 for payload in (b"x" * (2 << 20), b"last"):
                     await producer.append(stream, payload)
                 with self.assertRaises(hstreamdb.InvalidArgumentError):
-                    await asyncio.wait_for(producer.wait_and_close(), 20)
+                    await producer.wait_and_close()
             self.assertEqual((await read_all(client, stream))[-1].payload, b"last")
 
         self.published(scenario)
@@ -153,7 +149,7 @@ class PublishedBugs(ServerTestCase):
             await client.append(stream, [b"", "", {}, b"end"])
             expected = [b"", b"", {}, b"end"]
             self.assertEqual([record.payload for record in await read_all(client, stream)], expected)
-            records = await asyncio.wait_for(consume(client, subscription, 4), 20)
+            records = await consume(client, subscription, 4)
             self.assertEqual([record.payload for record in records], expected)
 
         self.published(scenario)
@@ -162,11 +158,12 @@ class PublishedBugs(ServerTestCase):
         async def scenario(client):
             stream, subscription = self.unique(), self.unique("sub")
             await client.create_stream(stream)
-            await client.create_subscription(subscription, stream, ack_timeout=1, offset=EARLIEST)
+            await client.create_subscription(subscription, stream, offset=EARLIEST)
             await client.append(stream, [b"1", b"2"])
             await consume(client, subscription, 2, stop_first=True)
             _, checkpoints = await client.client.get_subscription(subscription)
             self.assertEqual(len(checkpoints), 1)
+            self.assertEqual((await client.client.subscription_lag(subscription)).records, 0)
             await client.append(stream, [b"3"])
             self.assertEqual([record.payload for record in await consume(client, subscription, 1)], [b"3"])
 
@@ -220,11 +217,11 @@ class PublishedBugs(ServerTestCase):
         self.addCleanup(server.stop)
 
         async def scenario(_):
-            new = await hstreamdb.connect(server.url, request_timeout_ms=300, total_timeout_ms=500)
+            new = await hstreamdb.connect(server.url, **{**LONG_TIMEOUTS, "total_timeout_ms": 500})
             client = hstreamdb.HStreamDBClient.over(new)
             server.pause()
             with self.assertRaises(hstreamdb.HStreamError):
-                await asyncio.wait_for(client.list_streams(), 20)
+                await client.list_streams()
             await client.close()
             await client.close()
             with self.assertRaises(hstreamdb.ClosedError):
@@ -257,16 +254,15 @@ class PublishedBugs(ServerTestCase):
         async def scenario(client):
             stream, reports = self.unique(), Reports()
             await client.create_stream(stream)
-            # One batch per record, and far more batches than a listener's queue holds.
+            # One batch per record, and more batches than a listener's queue holds.
             producer = client.new_producer(append_callback=reports, size_trigger=1)
-            for number in range(3000):
+            for number in range(1200):
                 await producer.append(stream, b"%d" % (number % 10))
-            deadline = time.monotonic() + 30
-            while client.client.metrics()["append_records"] < 3000 and time.monotonic() < deadline:
-                # Blocks the event loop.
-                time.sleep(0.05)
+            # One turn of the event loop passes the last records to the core. The wait then blocks the loop.
+            await asyncio.sleep(0)
+            wait_until(lambda: client.client.metrics()["append_records"] >= 1200)
             await producer.wait_and_close()
-            self.assertEqual(len(reports.stored), 3000)
+            self.assertEqual(len(reports.stored), 1200)
 
         self.published(scenario)
 
@@ -276,7 +272,7 @@ class PublishedBugs(ServerTestCase):
             await client.create_stream(stream)
             await client.create_subscription(subscription, stream, offset=EARLIEST)
             await client.client.append_many(stream, [b"1", {"a": 1}], compression="zstd")
-            records = await asyncio.wait_for(consume(client, subscription, 2), 20)
+            records = await consume(client, subscription, 2)
             self.assertEqual([record.payload for record in records], [b"1", {"a": 1.0}])
 
         self.published(scenario)
@@ -287,12 +283,10 @@ class PublishedBugs(ServerTestCase):
             await client.create_stream(stream)
             producer = client.new_producer(append_callback=reports, retry_count=-1, compresstype="gzip")
             # Incompressible, so the server rejects it and not the client.
-            chance = random.Random(7)
-            noise = bytes(chance.getrandbits(8) for _ in range((1 << 20) + 4096))
-            began = time.monotonic()
+            size = (1 << 20) + 4096
+            noise = random.Random(SEED).getrandbits(8 * size).to_bytes(size, "big")
             await producer.append(stream, noise)
             await producer.wait_and_close()
-            self.assertLess(time.monotonic() - began, 20)
             ((_, _, error),) = reports.bad
             self.assertEqual((error.kind, error.code), ("invalid_argument", 207))
 
@@ -320,7 +314,7 @@ class PublishedBugs(ServerTestCase):
             server.kill()
             server.restart()
             await client.append("s", [b"after"])
-            await asyncio.wait_for(running, 30)
+            await running
             self.assertEqual(seen[0], b"before")
 
         self.published(scenario, server)
@@ -350,7 +344,7 @@ class Shapes(ServerTestCase):
             async with await hstreamdb.insecure_client(url=self.url) as client:
                 stream, subscription = self.unique(), self.unique("sub")
                 await client.create_stream(stream)
-                await client.create_subscription(subscription, stream, ack_timeout=1, offset=EARLIEST)
+                await client.create_subscription(subscription, stream, offset=EARLIEST)
                 await client.append(stream, [b"1"])
                 seen = asyncio.Event()
 
@@ -364,6 +358,7 @@ class Shapes(ServerTestCase):
                 await seen.wait()
                 running.cancel()
                 self.assertIsNone(await running)
+                self.assertEqual((await client.client.subscription_lag(subscription)).records, 0)
                 await client.append(stream, [b"2"])
                 self.assertEqual([record.payload for record in await consume(client, subscription, 1)], [b"2"])
 

@@ -61,7 +61,7 @@ class Appending(ServerTestCase):
             with self.assertRaises(asyncio.TimeoutError):
                 while taken < 1000:
                     taken += 1
-                    await asyncio.wait_for(producer.append(stream, b"%d" % (taken - 1)), 1)
+                    await asyncio.wait_for(producer.append(stream, b"%d" % (taken - 1)), 0.2)
                     # Yield explicitly: from Python 3.12 on, `wait_for` does not.
                     await asyncio.sleep(0)
             self.assertLess(taken, 20)

@@ -13,7 +13,8 @@ from typing import Any, List
 import hstreamdb
 import hstreamdb.sync
 from hstreamdb.testing import Server
-from server_process import TEST_SECONDS, ServerTestCase, run
+from server_process import ServerTestCase, run
+from timing import HANG_SECONDS
 
 #: The source field `at` is not a time, so the query drops every row.
 DROPPING = "SELECT COUNT(*) AS n FROM TUMBLE(%s, at, INTERVAL 1 MINUTE) EMIT CHANGES"
@@ -39,14 +40,14 @@ class WithStream(ServerTestCase):
         cls.url = server.url
 
     def setUp(self) -> None:
-        self.client = hstreamdb.sync.connect(self.url)
+        self.client = self.connect_sync()
         self.addCleanup(self.client.close)
         self.stream = self.unique().replace("-", "_")
         self.client.create_stream(self.stream)
 
     def assert_query_ends(self) -> None:
         """A stream cannot be deleted while a query reads it."""
-        deadline = time.monotonic() + TEST_SECONDS
+        deadline = time.monotonic() + HANG_SECONDS
         while True:
             try:
                 return self.client.delete_stream(self.stream)
@@ -128,7 +129,7 @@ class Values(WithStream):
 class Warnings(WithStream):
     def test_a_waiting_read_warns_once_at_the_line_of_the_caller(self) -> None:
         async def main() -> Any:
-            async with hstreamdb.connect(self.url) as client, client.query(DROPPING % self.stream) as rows:
+            async with self.connect() as client, client.query(DROPPING % self.stream) as rows:
 
                 async def read() -> Any:
                     return await rows.next_batch()
@@ -162,7 +163,7 @@ class Lifetime(WithStream):
         sql = "SELECT n FROM %s EMIT CHANGES LIMIT 1" % self.stream
 
         async def main() -> None:
-            async with hstreamdb.connect(self.url) as client:
+            async with self.connect() as client:
                 for n in range(5):
                     rows = client.query(sql)
                     await client.append(self.stream, {"n": n})
@@ -177,7 +178,7 @@ class Lifetime(WithStream):
         sql = "SELECT n FROM %s EMIT CHANGES LIMIT 1" % self.stream
 
         async def main() -> None:
-            async with hstreamdb.connect(self.url) as client:
+            async with self.connect() as client:
                 kept = [client.query(sql) for _ in range(3)]
                 await kept[0].close()
                 for rows, seconds in zip(kept[1:], (0.001, 0.3)):

@@ -12,7 +12,7 @@ from server_process import ServerTestCase, run
 class Positions(ServerTestCase):
     def test_reader_resumes_from_a_pickled_position(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream = self.unique()
                 await client.create_stream(stream, shard_count=3)
                 sent = []
@@ -37,7 +37,7 @@ class Positions(ServerTestCase):
 
     def test_position_excludes_undelivered_batches(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream = self.unique()
                 await client.create_stream(stream)
                 first = await client.append(stream, b"1")
@@ -60,7 +60,7 @@ class Positions(ServerTestCase):
 
     def test_trimmed_records_are_reported_as_a_gap(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream = self.unique()
                 await client.create_stream(stream)
                 ids = [await client.append(stream, b"%d" % n) for n in range(5)]
@@ -76,7 +76,7 @@ class Positions(ServerTestCase):
 
     def test_times_are_accepted_as_offsets(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream = self.unique()
                 await client.create_stream(stream, backlog_duration_secs=datetime.timedelta(hours=1))
                 self.assertEqual((await client.get_stream(stream)).backlog_duration_secs, 3600)
@@ -98,7 +98,11 @@ class Positions(ServerTestCase):
                     async with client.single_shard_reader(stream, from_=place, until="latest") as reader:
                         self.assertEqual([batch.ids async for batch in reader], [(after,)], place)
                 self.assertLess(before, after)
-                for place in (datetime.datetime(1970, 1, 1, tzinfo=datetime.timezone.utc), time.date(), "2026-01-31"):
+                for place in (
+                    datetime.datetime(1970, 1, 1, tzinfo=datetime.timezone.utc),
+                    time.date() - datetime.timedelta(1),
+                    "2026-01-31",
+                ):
                     async with client.single_shard_reader(stream, from_=place, until="latest") as reader:
                         self.assertEqual([batch.ids async for batch in reader], [(before,), (after,)], place)
                 for seconds in (time.timestamp(), int(time.timestamp())):
@@ -117,7 +121,7 @@ class Positions(ServerTestCase):
 class Polled(ServerTestCase):
     def test_polled_reader_returns_each_batch_once(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream = self.unique()
                 await client.create_stream(stream)
                 ids = [await client.append(stream, b"%d" % n) for n in range(10)]
@@ -146,7 +150,7 @@ class Polled(ServerTestCase):
 class Columns(ServerTestCase):
     def test_a_batch_is_read_column_by_column(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream = self.unique()
                 await client.create_stream(stream)
                 encoded = hstreamdb.HRecord({"b": None})
@@ -168,7 +172,7 @@ class Columns(ServerTestCase):
 
     def test_attributes_must_match_payloads(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 for attributes in ([{}], [{}, {}, {}]):
                     with self.assertRaises(hstreamdb.InvalidArgumentError):
                         client.append_many("s", [b"1", b"2"], None, attributes)
@@ -201,7 +205,7 @@ class Resources(unittest.TestCase):
 class Managing(ServerTestCase):
     def test_statistics_lookups_and_commands(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream, subscription = self.unique(), self.unique("sub")
                 await client.create_stream(stream)
                 await client.create_subscription(subscription, stream)

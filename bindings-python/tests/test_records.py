@@ -12,7 +12,7 @@ from server_process import ServerTestCase, receive, run
 class Append(ServerTestCase):
     def test_appends_that_are_not_awaited_one_by_one_keep_their_order(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream = self.unique()
                 await client.create_stream(stream)
                 # A small buffer, so that most calls have to wait.
@@ -36,7 +36,7 @@ class Append(ServerTestCase):
         ]
 
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream, subscription = self.unique(), self.unique("sub")
                 await client.create_stream(stream)
                 await client.create_subscription(subscription, stream, offset="earliest")
@@ -57,7 +57,7 @@ class Append(ServerTestCase):
 
     def test_keys_must_match_payloads(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream = self.unique()
                 await client.create_stream(stream)
                 async with client.producer(stream) as producer:
@@ -83,7 +83,7 @@ class Append(ServerTestCase):
 class Consume(ServerTestCase):
     def test_acked_records_are_not_delivered_to_the_next_consumer(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream, subscription = self.unique(), self.unique("sub")
                 await client.create_stream(stream)
                 await client.create_subscription(subscription, stream, offset="earliest")
@@ -104,7 +104,7 @@ class Consume(ServerTestCase):
 
     def test_a_timeout_of_the_caller_loses_no_batch(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream, subscription = self.unique(), self.unique("sub")
                 await client.create_stream(stream)
                 await client.create_subscription(subscription, stream, offset="earliest")
@@ -129,7 +129,7 @@ class Consume(ServerTestCase):
                             await producer.append(b"%d" % number)
                         await taker
                         while len(seen) < 100:
-                            for record in await receive(consumer, 1, seconds=20):
+                            for record in await receive(consumer, 1):
                                 seen.append(int(record.payload))
                 self.assertEqual(seen, list(range(100)))
 
@@ -137,7 +137,7 @@ class Consume(ServerTestCase):
 
     def test_retained_batch_does_not_keep_its_consumer_attached(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream, subscription = self.unique(), self.unique("sub")
                 await client.create_stream(stream)
                 await client.create_subscription(subscription, stream, offset="earliest")
@@ -162,7 +162,7 @@ class Consume(ServerTestCase):
 
     def test_next_batch_gives_none_after_stop(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream, subscription = self.unique(), self.unique("sub")
                 await client.create_stream(stream)
                 await client.create_subscription(subscription, stream)
@@ -220,7 +220,7 @@ class Arrival(unittest.TestCase):
 class Read(ServerTestCase):
     def test_readers_return_appended_records(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 stream = self.unique()
                 await client.create_stream(stream, shard_count=2)
                 async with client.producer(stream) as producer:
@@ -244,7 +244,7 @@ class Read(ServerTestCase):
                 everything = set()
                 async with client.stream_reader(stream, from_="earliest") as reader:
                     while len(everything) < 100:
-                        batch = await asyncio.wait_for(reader.next_batch(), 20)
+                        batch = await reader.next_batch()
                         everything.update(batch.ids)
                 self.assertEqual(everything, set(ids))
 

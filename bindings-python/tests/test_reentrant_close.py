@@ -1,27 +1,26 @@
-"""Tests that callbacks can stop or close their own consumer or client without a deadlock."""
+"""Tests that callbacks can stop or close their own consumer or client without a deadlock.
+
+The calls have no timeout, so one that waits for its own handler hangs.
+"""
 
 import asyncio
 import threading
-import time
 import unittest
 
 import hstreamdb
 import hstreamdb.sync
 from server_process import ServerTestCase, run
-
-#: A call that waits for its own handler takes 25 s.
-AT_ONCE = 10
+from timing import HANG_SECONDS, wait_until
 
 
 class Leaving(ServerTestCase):
     def setUp(self):
-        self.client = hstreamdb.sync.connect(self.url)
+        self.client = self.connect_sync()
         self.addCleanup(self.client.close)
         self.stream = self.unique()
         self.client.create_stream(self.stream)
         self.client.create_subscription(self.stream, self.stream, offset="earliest")
         self.handled = []
-        self.began = time.monotonic()
 
     def append(self, *payloads):
         for payload in payloads:
@@ -29,12 +28,11 @@ class Leaving(ServerTestCase):
             self.client.append(self.stream, payload)
 
     def left(self, *payloads):
-        """Checks that no call blocked and that handled records are not redelivered."""
-        self.assertLess(time.monotonic() - self.began, AT_ONCE)
+        """Checks that handled records are not redelivered."""
         rest = []
         with self.client.consumer(self.stream) as consumer:
             while len(rest) < len(payloads):
-                rest.extend(consumer.next_batch(timeout=30).payloads)
+                rest.extend(consumer.next_batch(timeout=HANG_SECONDS).payloads)
         self.assertEqual(rest, list(payloads))
 
     def test_a_coroutine_stops_its_consumer_or_closes_the_client(self):
@@ -42,7 +40,7 @@ class Leaving(ServerTestCase):
         reports = []
 
         async def main(leave):
-            client = await hstreamdb.connect(self.url)
+            client = await self.connect()
             consumer = await client.consumer(self.stream)
 
             async def handle(record):
@@ -51,17 +49,17 @@ class Leaving(ServerTestCase):
 
             await consumer.run_records(handle)
             self.assertEqual(consumer.state, "closed")
-            reports.append(await consumer.stop())
-            await client.close()
+            reports.append(await consumer.stop(None))
+            await client.close(None)
 
         async def stop(client, consumer):
-            reports.append(await consumer.stop())
+            reports.append(await consumer.stop(None))
 
         async def stop_in_a_helper(client, consumer):
             await asyncio.gather(stop(client, consumer), asyncio.sleep(0))
 
         async def close(client, consumer):
-            await client.close()
+            await client.close(None)
 
         for leave in (stop, stop_in_a_helper, close):
             run(main(leave))
@@ -75,18 +73,18 @@ class Leaving(ServerTestCase):
         self.client.append_many(self.stream, payloads)
 
         async def main(closes: bool) -> None:
-            client = await hstreamdb.connect(self.url)
+            client = await self.connect()
             consumer = await client.consumer(self.stream)
 
             def handle(record: hstreamdb.ReceivedRecord) -> None:
                 self.handled.append(record.payload)
                 if closes:
-                    client.close()
+                    client.close(None)
                 else:
-                    consumer.stop()
+                    consumer.stop(None)
 
             await consumer.run_records(handle)
-            await client.close()
+            await client.close(None)
 
         for number in range(10):
             run(main(closes=number % 2 == 1))
@@ -97,14 +95,12 @@ class Leaving(ServerTestCase):
         self.append(b"1")
 
         async def main() -> None:
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 consumer = await client.consumer(self.stream)
                 running = asyncio.ensure_future(consumer.run_records(self.handled.append))
                 # Without a turn of the loop.
-                while consumer.stats.running_handlers == 0:
-                    self.assertLess(time.monotonic() - self.began, AT_ONCE)
-                    time.sleep(0.001)
-                stopped = consumer.stop()
+                wait_until(lambda: consumer.stats.running_handlers)
+                stopped = consumer.stop(None)
                 await running
                 self.assertTrue((await stopped).clean)
 
@@ -116,19 +112,19 @@ class Leaving(ServerTestCase):
         self.append(b"1", b"2", b"3", b"4", b"5")
         for leave in ("stop", "close"):
             for concurrency in (1, 2):
-                client = hstreamdb.sync.connect(self.url)
+                client = self.connect_sync()
                 consumer = client.consumer(self.stream).start()
 
                 def handle(batch, leave=leave, client=client, consumer=consumer):
                     self.handled.extend(batch.payloads)
                     if leave == "close":
-                        client.close()
+                        client.close(None)
                     else:
-                        self.assertEqual(consumer.stop().unfinished_handlers, 1)
+                        self.assertEqual(consumer.stop(None).unfinished_handlers, 1)
 
                 consumer.run(handle, concurrency=concurrency)
-                self.assertTrue(consumer.stop().clean)
-                client.close()
+                self.assertTrue(consumer.stop(None).clean)
+                client.close(None)
         self.assertEqual(self.handled, [b"1", b"2", b"3", b"4"])
         self.left(b"5")
 
@@ -137,31 +133,31 @@ class Leaving(ServerTestCase):
         done = threading.Event()
 
         def on_batch(report):
-            producer.close()
+            producer.close(None)
             done.set()
 
         producer = self.client.producer(self.stream, on_batch=on_batch).open()
         producer.append(b"2")
-        self.assertTrue(done.wait(AT_ONCE))
+        self.assertTrue(done.wait(HANG_SECONDS))
 
-        other = hstreamdb.sync.connect(self.url)
+        other = self.connect_sync()
         started, stopped = threading.Event(), threading.Event()
 
         def on_event(event):
-            if event.kind == "connected" and started.wait(AT_ONCE):
-                consumer.stop()
-                other.close()
+            if event.kind == "connected" and started.wait(HANG_SECONDS):
+                consumer.stop(None)
+                other.close(None)
                 stopped.set()
 
         consumer = other.consumer(self.stream, on_event=on_event)
         consumer.start()
         started.set()
-        self.assertTrue(stopped.wait(AT_ONCE))
+        self.assertTrue(stopped.wait(HANG_SECONDS))
         self.left(b"1", b"2")
 
     def test_a_wait_for_a_batch_has_a_limit(self):
         async def main():
-            async with await hstreamdb.connect(self.url) as client:
+            async with await self.connect() as client:
                 async with client.consumer(self.stream) as consumer:
                     with self.assertRaises(hstreamdb.TimeoutError):
                         await consumer.next_batch(timeout=0.01)
@@ -171,7 +167,7 @@ class Leaving(ServerTestCase):
             with self.assertRaisesRegex(hstreamdb.TimeoutError, "no batch came within 10ms"):
                 consumer.next_batch(timeout=0.01)
             self.append(b"1")
-            self.assertEqual(consumer.next_batch(30).payloads, [b"1"])
+            self.assertEqual(consumer.next_batch(HANG_SECONDS).payloads, [b"1"])
             with self.assertRaisesRegex(ValueError, "timeout"):
                 consumer.next_batch(timeout=-1)
 

@@ -10,6 +10,7 @@ from typing import Any, DefaultDict, List, Set, Tuple
 import hstreamdb
 from server_process import run
 from subscription_case import SubscriptionCase
+from timing import HANG_SECONDS
 
 TENANT = contextvars.ContextVar("tenant", default="caller")
 
@@ -37,7 +38,7 @@ class Concurrency(SubscriptionCase):
                 if len(done) == 100:
                     await consumer.stop()
 
-            async with hstreamdb.connect(self.url) as client, client.consumer(name) as consumer:
+            async with self.connect() as client, client.consumer(name) as consumer:
                 await consumer.run_records(handle, concurrency=20, **options)
             return max(counts), sorted(done, key=int)
 
@@ -47,7 +48,7 @@ class Concurrency(SubscriptionCase):
     def test_threads_run_different_keys_at_once_and_each_key_in_order(self) -> None:
         name = self.subscribe(numbers(40), list("abcd") * 10)
         seen: DefaultDict[str, List[int]] = collections.defaultdict(list)
-        together = threading.Barrier(4, timeout=30)
+        together = threading.Barrier(4, timeout=HANG_SECONDS)
 
         def handle(record: hstreamdb.ReceivedRecord) -> None:
             seen[record.key].append(int(record.payload))
@@ -76,7 +77,7 @@ class EventLoop(SubscriptionCase):
                     consumer.stop()
 
             loop.set_task_factory(task_factory)
-            async with hstreamdb.connect(self.url) as client, client.consumer(name) as consumer:
+            async with self.connect() as client, client.consumer(name) as consumer:
                 await consumer.run_records(handle)
 
         run(main(getattr(asyncio, "eager_task_factory", None)))
@@ -98,7 +99,7 @@ class EventLoop(SubscriptionCase):
                     TENANT.reset(token)
                     await consumer.stop()
 
-            async with hstreamdb.connect(self.url) as client, client.consumer(name) as consumer:
+            async with self.connect() as client, client.consumer(name) as consumer:
                 await consumer.run_records(handle, on_error="stop")
             self.assertEqual(TENANT.get(), "caller")
 
@@ -116,11 +117,11 @@ class EventLoop(SubscriptionCase):
                 seen.append(record.payload)
                 await consumer.stop()
 
-            async with hstreamdb.connect(self.url) as client, client.consumer(name) as consumer:
+            async with self.connect() as client, client.consumer(name) as consumer:
                 await consumer.run_records(handle, on_error="acknowledge")
 
         with self.assertLogs("hstreamdb.handler"):
             run(main())
         self.assertEqual(seen, [b"1"])
         with self.client.consumer(name) as consumer:
-            self.assertEqual(consumer.next_batch(30).payloads, [b"0"])
+            self.assertEqual(consumer.next_batch(HANG_SECONDS).payloads, [b"0"])

@@ -12,6 +12,7 @@ from typing import Any, Callable, Dict, List
 
 import hstreamdb
 from hstreamdb import hrecord_decode, hrecord_encode
+from seeding import SEED
 from test_values import WithStream
 
 NAMES = ["", "a", "b", "ab", "id", "é", "\uffff", "\U0001f600", "a\0", 'q"\\', "n" * 200]
@@ -65,7 +66,7 @@ def python_calls(work: Callable[[], Any]) -> int:
 
 class Conversion(unittest.TestCase):
     def test_random_dicts_give_the_same_bytes_and_values_on_both_paths(self) -> None:
-        source = random.Random(1)
+        source = random.Random(SEED)
         for _ in range(1000):
             value = random_dict(source, 3)
             encoded = hrecord_encode(value)

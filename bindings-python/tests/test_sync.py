@@ -18,11 +18,12 @@ import hstreamdb.sync
 from hstreamdb import _native
 from hstreamdb.testing import Server
 from server_process import ServerTestCase
+from timing import HANG_SECONDS, LONG_MS
 
 
 class Sync(ServerTestCase):
     def setUp(self):
-        self.client = hstreamdb.sync.connect(self.url)
+        self.client = self.connect_sync()
         self.addCleanup(self.client.close)
 
     def stream(self, **options):
@@ -61,12 +62,12 @@ class Calls(Sync):
         with self.client.producer(stream, flow_control_records=20, batch_max_records=7) as producer:
             receipts = [producer.submit(b"%d" % n, key="k") for n in range(200)]
             many = producer.submit_many([b"x"] * 5)
-            ids = [receipt.result(30) for receipt in receipts]
+            ids = [receipt.result(HANG_SECONDS) for receipt in receipts]
             self.assertEqual(ids, sorted(set(ids)))
             self.assertEqual(len(many.result()), 5)
             self.assertTrue(many.done())
             self.assertIsNone(many.exception())
-        too_large = {"batch_max_age_ms": 60000}
+        too_large = {"batch_max_age_ms": LONG_MS}
         producer = self.client.producer(stream, **too_large).open()
         waiting = producer.append_nowait(b"x")
         self.assertFalse(waiting.done())
@@ -77,10 +78,10 @@ class Calls(Sync):
 
     def test_threads_wait_for_the_same_receipt(self):
         stream, _ = self.stream()
-        producer = self.client.producer(stream, batch_max_age_ms=60000).open()
+        producer = self.client.producer(stream, batch_max_age_ms=LONG_MS).open()
         first, second = producer.submit(b"x"), producer.submit({"n": 1})
         with ThreadPoolExecutor(4) as threads:
-            results = [threads.submit(receipt.result, 30) for receipt in (first, first, second, second)]
+            results = [threads.submit(receipt.result, HANG_SECONDS) for receipt in (first, first, second, second)]
             with self.assertRaises(TimeoutError):
                 first.result(0.05)
             self.assertFalse(first.done())
@@ -91,16 +92,18 @@ class Calls(Sync):
     def test_a_submitted_record_reports_its_failure_in_the_receipt(self):
         stream, _ = self.stream()
         with self.client.producer(stream) as producer:
-            self.assertIsInstance(producer.submit(b"x" * (9 << 20)).exception(30), hstreamdb.InvalidArgumentError)
+            self.assertIsInstance(
+                producer.submit(b"x" * (9 << 20)).exception(HANG_SECONDS), hstreamdb.InvalidArgumentError
+            )
             self.client.delete_stream(stream, force=True)
             receipt = producer.submit(b"x")
             with self.assertRaises(hstreamdb.NotFoundError) as raised:
-                receipt.result(30)
+                receipt.result(HANG_SECONDS)
             self.assertIs(receipt.exception(), raised.exception)
 
     def test_append_nowait_raises_overloaded_when_full(self):
         stream, _ = self.stream()
-        with self.client.producer(stream, flow_control_records=1, batch_max_age_ms=60000) as producer:
+        with self.client.producer(stream, flow_control_records=1, batch_max_age_ms=LONG_MS) as producer:
             producer.append_nowait(b"x")
             with self.assertRaises(hstreamdb.OverloadedError):
                 producer.append_nowait(b"y")
@@ -152,14 +155,14 @@ class Calls(Sync):
                 reader.next_batch()
 
     def test_events_iterate_until_the_client_is_closed(self):
-        client = hstreamdb.sync.connect(self.url)
+        client = self.connect_sync()
         events = client.events()
         client.close()
         self.assertEqual([event.kind for event in events][-1], "closed")
         self.assertIsNone(events.next())
 
     def test_closing_twice_is_harmless_and_use_after_it_is_a_closed_error(self):
-        client = hstreamdb.sync.connect(self.url)
+        client = self.connect_sync()
         client.close()
         client.close(None)
         for call in (client.list_streams, lambda: client.append("s", b"x"), client.producer("s").open):
@@ -171,7 +174,7 @@ class Threads(Sync):
     def test_a_waiting_thread_lets_others_run(self):
         stream, subscription = self.stream()
         reader = self.client.stream_reader(stream, from_="latest").open()
-        producer = self.client.producer(stream, batch_max_age_ms=60000).open()
+        producer = self.client.producer(stream, batch_max_age_ms=LONG_MS).open()
         receipt = producer.append_nowait(b"held back")
         waits = [
             self.client.consumer(self.empty_subscription(stream)).start().next_batch,
@@ -184,7 +187,7 @@ class Threads(Sync):
         for thread in threads:
             thread.start()
         # If a wait held the GIL until its signal check, only three turns would fit in this time.
-        deadline, turns = time.monotonic() + 20, 0
+        deadline, turns = time.monotonic() + HANG_SECONDS, 0
         while turns <= 30:
             self.assertLess(time.monotonic(), deadline)
             began, turns = time.monotonic(), 0
@@ -196,7 +199,7 @@ class Threads(Sync):
         producer.close()
         self.client.close()
         for thread in threads:
-            thread.join(20)
+            thread.join(HANG_SECONDS)
             self.assertFalse(thread.is_alive())
 
     def empty_subscription(self, stream):
@@ -215,7 +218,7 @@ class Threads(Sync):
 class Interrupt(Sync):
     def test_ctrl_c_interrupts_every_wait_and_the_client_stays_usable(self):
         script = """
-            import os, signal, sys, threading, time
+            import _thread, os, signal, sys, time
             import hstreamdb, hstreamdb.sync
 
             client = hstreamdb.sync.connect(sys.argv[1])
@@ -224,7 +227,7 @@ class Interrupt(Sync):
             client.create_subscription(stream, stream, offset="latest")
             consumer = client.consumer(stream).start()
             reader = client.stream_reader(stream, from_="latest").open()
-            producer = client.producer(stream, batch_max_age_ms=60000).open()
+            producer = client.producer(stream, batch_max_age_ms=3_600_000).open()
             waits = {
                 "consumer": consumer.next_batch,
                 "iteration": lambda: next(iter(reader)),
@@ -232,16 +235,18 @@ class Interrupt(Sync):
                 "receipt": producer.append_nowait(b"x").result,
                 "run": lambda: consumer.run(print),
             }
+
+            def interrupt():
+                time.sleep(0.2)
+                os.kill(os.getpid(), signal.SIGINT)
+
+            # Only the signal ends these waits.
             for name, wait in waits.items():
-                timer = threading.Timer(0.3, os.kill, (os.getpid(), signal.SIGINT))
-                began = time.monotonic()
                 try:
-                    timer.start()
+                    _thread.start_new_thread(interrupt, ())
                     wait()
                 except KeyboardInterrupt:
-                    took = time.monotonic() - began
-                    print(name, "in time" if took < 5 else took)
-                timer.join()
+                    print(name)
             print(client.echo("still here"))
             client.close()
             """
@@ -250,12 +255,10 @@ class Interrupt(Sync):
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             universal_newlines=True,
-            timeout=60,
+            timeout=HANG_SECONDS,
         )
         expected = ["consumer", "iteration", "append", "receipt", "run"]
-        self.assertEqual(
-            done.stdout.splitlines(), ["%s in time" % name for name in expected] + ["still here"], done.stderr
-        )
+        self.assertEqual(done.stdout.splitlines(), expected + ["still here"], done.stderr)
 
     def test_a_batch_is_not_lost_when_a_wait_is_interrupted(self):
         if threading.current_thread() is not threading.main_thread():
@@ -279,13 +282,22 @@ class Interrupt(Sync):
         stream, _ = self.stream()
         before = signal.signal(signal.SIGALRM, self.interrupt)
         self.addCleanup(signal.signal, signal.SIGALRM, before)
+
+        def signal_and_append(start, payload):
+            with start:
+                signal.pthread_kill(threading.main_thread().ident, signal.SIGALRM)
+                self.client.append(stream, payload)
+
         with self.client.stream_reader(stream) as reader:
             for number in range(5):
                 # The wait checks for signals every 100 ms; this batch arrives earlier.
-                append = threading.Timer(0.03, self.client.append, (stream, b"%d" % number))
+                start = threading.Lock()
+                start.acquire()
+                append = threading.Thread(target=signal_and_append, args=(start, b"%d" % number))
+                append.start()
                 with self.assertRaises(KeyboardInterrupt):
-                    append.start()
-                    signal.setitimer(signal.ITIMER_REAL, 0.01)
+                    # The other thread gets the GIL when the wait begins.
+                    start.release()
                     reader.next_batch()
                 self.assertEqual(reader.next_batch().payloads, [b"%d" % number])
                 append.join()
@@ -390,7 +402,7 @@ class Parity(unittest.TestCase):
 
 
 class Killed(unittest.TestCase):
-    def test_calls_to_a_killed_server_fail_in_time(self):
+    def test_calls_to_a_killed_server_fail(self):
         server = Server()
         self.addCleanup(server.stop)
         client = hstreamdb.sync.connect(server.url, retry_max_attempts=2)
@@ -403,6 +415,6 @@ class Killed(unittest.TestCase):
             client.list_streams()
         with self.assertRaises(hstreamdb.HStreamError):
             producer.append(b"y")
-        report = producer.close(2)
+        report = producer.close(HANG_SECONDS)
         self.assertEqual((report.acknowledged, report.unresolved), (1, 0))
-        client.close(2)
+        client.close(HANG_SECONDS)

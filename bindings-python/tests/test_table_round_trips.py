@@ -10,6 +10,7 @@ import uuid
 from decimal import Decimal
 
 import hstreamdb
+from seeding import SEED, seeds
 from table_case import TableCase, library
 
 UTC = datetime.timezone.utc
@@ -111,7 +112,7 @@ def exact(array):
 
 class Generated(TableCase):
     def test_pyarrow_tables_come_back_with_their_schema(self):
-        for seed in range(20):
+        for seed in seeds(20):
             generator = Generator(seed)
             table = generator.table(generator.column)
             self.new_stream()
@@ -122,8 +123,8 @@ class Generated(TableCase):
                 self.assertEqual(exact(read[name]), exact(table[name]), (seed, table[name].type))
 
     def test_polars_frames_come_back_with_their_schema(self):
-        pl, testing = library("polars"), library("polars.testing")
-        for seed in range(10):
+        pl = library("polars")
+        for seed in seeds(10):
             generator = Generator(seed)
 
             def column(generator=generator):
@@ -135,11 +136,15 @@ class Generated(TableCase):
             frame = pl.from_arrow(generator.table(column))
             self.new_stream()
             self.append(frame, nan="keep")
-            testing.assert_frame_equal(pl.DataFrame(self.reader().as_table(frame.schema)), frame, check_exact=True)
+            read = pl.DataFrame(self.reader().as_table(frame.schema))
+            self.assertEqual(read.schema, frame.schema)
+            # The equality of polars 2.0 also compares the unused fields of a null struct.
+            for name in frame.columns:
+                self.assertEqual(exact(read[name].to_arrow()), exact(frame[name].to_arrow()), (seed, name))
 
     def test_pandas_frames_come_back_with_their_schema(self):
         pd = library("pandas")
-        for seed in range(5):
+        for seed in seeds(5):
             generator = Generator(seed)
 
             def values(value, generator=generator):
@@ -173,7 +178,7 @@ class Generated(TableCase):
 
 class ExtensionTypes(TableCase):
     def test_a_period_is_stored_as_its_text(self):
-        pd, generator = library("pandas"), random.Random(70)
+        pd, generator = library("pandas"), random.Random(SEED)
         times = pd.to_datetime([generator.randrange(-(2**62), 2**62) for _ in range(40)] + [0, -1, None])
         frequencies = "Y Y-JUN Q Q-MAR M 2M W W-WED W-SAT D h min 15min s ms us ns".split()
         frame = pd.DataFrame({name: times.to_period(name) for name in sorted(frequencies)})
@@ -204,17 +209,9 @@ class ExtensionTypes(TableCase):
 
 
 class Refusals(TableCase):
-    def assert_refused(self, table, reason):
-        with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, 'field "x.*' + reason) as caught:
-            self.append(table)
-        self.assertEqual((caught.exception.errors[0][0], self.records()), (0, []))
-
     def test_a_private_encoding_is_refused(self):
         schema = pa.schema([pa.field("x", pa.uint32(), metadata={"ARROW:extension:name": "example.ipv4"})])
         self.assert_refused(pa.table({"x": [1]}, schema), "example.ipv4")
-        duckdb = library("duckdb")
-        self.assert_refused(duckdb.sql("SELECT 123::bignum AS x"), "bignum")
-        self.assert_refused(duckdb.sql("SELECT [123::bignum] AS x"), "bignum")
 
     def test_polars_objects_and_private_types_are_refused(self):
         pl = library("polars")

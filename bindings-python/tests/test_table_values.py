@@ -9,6 +9,7 @@ import uuid
 from decimal import Decimal
 
 import hstreamdb
+from seeding import SEED
 from table_case import TableCase, library
 
 UTC = datetime.timezone.utc
@@ -114,7 +115,7 @@ class RoundTrip(TableCase):
         self.assertEqual((table.column_names, table.to_pylist()), (list(row), [row]))
 
     def test_random_records_are_read_alike_from_both_encodings(self):
-        generator = random.Random(54)
+        generator = random.Random(SEED)
 
         def value(name):
             if generator.random() < 0.2:

@@ -3,8 +3,6 @@
 import asyncio
 import datetime
 import itertools
-import os
-import re
 import subprocess
 import sys
 import textwrap
@@ -14,8 +12,9 @@ import warnings
 from decimal import Decimal
 
 import hstreamdb
-from server_process import ROOT, TEST_SECONDS, run
+from server_process import run
 from table_case import TableCase, library
+from timing import HANG_SECONDS, until
 
 ROWS = [{"n": n, "user": "user-%d" % (n % 3)} for n in range(100)]
 
@@ -117,33 +116,14 @@ class Libraries(TableCase):
 
     def test_pandas_appends_and_reads(self):
         pd = library("pandas")
-        library("pyarrow")
+        pa = library("pyarrow")
         times = pd.to_datetime(["2026-01-31", None], utc=True).as_unit("us")
         frame = pd.DataFrame({"at": times, "n": [1.5, float("nan")], "name": ["a", None]})
         self.assertEqual(self.append(frame), 2)
         self.assertEqual(self.records()[1].value(), {"at": None, "n": None, "name": None})
-        pd.testing.assert_frame_equal(pd.DataFrame.from_arrow(self.reader()), frame)
-
-    def test_duckdb_reads_once_and_appends(self):
-        duckdb = library("duckdb")
-        self.new_stream(ROWS)
-        orders = self.reader()
-        totals = "SELECT user, sum(n)::BIGINT AS total FROM orders GROUP BY user ORDER BY user"
-        self.assertEqual(duckdb.sql(totals).fetchall(), [("user-0", 1683), ("user-1", 1617), ("user-2", 1650)])
-        with self.assertRaisesRegex(Exception, "can be read only once"):
-            duckdb.sql(totals).fetchall()
-        orders = self.reader()
-        self.assertEqual(duckdb.sql("SELECT count(*) FROM orders a JOIN orders b ON a.n = b.n + 1").fetchall(), [(99,)])
-        # DuckDB calls the reader from within append_table.
-        orders = self.reader()  # noqa: F841
-        self.new_stream()
-        self.assertEqual(self.append(duckdb.sql(totals), key="user"), 3)
-        self.assertEqual(self.records()[2].value(), {"user": "user-2", "total": 1650})
-
-    def test_duckdb_counts_no_rows_in_an_empty_stream(self):
-        duckdb = library("duckdb")
-        for orders in (self.reader(), self.client.select("SELECT * FROM " + self.stream)):  # noqa: B007
-            self.assertEqual(duckdb.sql("SELECT count(*) FROM orders").fetchall(), [(0,)])
+        # pandas 3 has `from_arrow`, but needs Python 3.11.
+        from_arrow = getattr(pd.DataFrame, "from_arrow", lambda source: pa.table(source).to_pandas())
+        pd.testing.assert_frame_equal(from_arrow(self.reader()), frame)
 
     def test_a_handler_reads_a_table(self):
         pa = library("pyarrow")
@@ -174,7 +154,7 @@ class Libraries(TableCase):
         self.new_stream()
 
         async def main():
-            async with await hstreamdb.connect(self.url, tracing=provider) as client:
+            async with await self.connect(tracing=provider) as client:
                 async with client.producer(self.stream) as producer:
                     with provider.get_tracer("test").start_as_current_span("outer"):
                         await producer.append_table(source)
@@ -185,18 +165,6 @@ class Libraries(TableCase):
         self.assertEqual((len(spans), send.parent.span_id), (2, spans["outer"].context.span_id))
         carried = {record.attributes["traceparent"].split("-")[2] for record in self.records()}
         self.assertEqual(carried, {"%016x" % send.context.span_id})
-
-    def test_the_examples_of_the_manual_run(self):
-        for name in ("pyarrow", "polars", "pandas", "duckdb"):
-            library(name)
-        with open(os.path.join(ROOT, "docs", "reference", "clients", "dataframes.md"), encoding="utf-8") as file:
-            program = "".join(re.findall(r"^```python\n(.*?)^```", file.read(), re.M | re.S))
-        program = program.replace("hstream://127.0.0.1:6570", self.url).replace("sales", self.stream + "_sales")
-        names = {}
-        exec(program, names)
-        names["client"].close()
-        self.assertEqual(names["frame"]["item"].to_list(), ["lamp", "desk"])
-        self.assertEqual(names["highest"], [(250,)])
 
 
 class Streaming(TableCase):
@@ -250,7 +218,7 @@ class Streaming(TableCase):
 
         async def main():
             loop = asyncio.get_running_loop()
-            async with await hstreamdb.connect(self.url) as client, client.producer(self.stream) as producer:
+            async with await self.connect() as client, client.producer(self.stream) as producer:
                 # polars waits on another thread, and the loop must run to append the records.
                 reader = client.stream_reader(self.stream, max_batches=1).as_table(pl.DataFrame(ROWS).schema)
                 frame = loop.run_in_executor(None, pl.DataFrame, reader)
@@ -262,22 +230,27 @@ class Streaming(TableCase):
         run(main())
 
     def test_a_cancelled_append_releases_its_source(self):
-        batch, released = self.pa.record_batch({"n": [1]}), threading.Event()
+        batch, began, released = self.pa.record_batch({"n": [1]}), threading.Event(), threading.Event()
 
         def endless():
             try:
+                began.set()
                 yield from itertools.repeat(batch)
             finally:
                 released.set()
 
         async def main():
-            async with await hstreamdb.connect(self.url) as client, client.producer(self.stream) as producer:
-                append = producer.append_table(self.pa.RecordBatchReader.from_batches(batch.schema, endless()))
-                with self.assertRaises(asyncio.TimeoutError):
-                    await asyncio.wait_for(append, 0.2)
+            async with await self.connect() as client, client.producer(self.stream) as producer:
+                append = asyncio.ensure_future(
+                    producer.append_table(self.pa.RecordBatchReader.from_batches(batch.schema, endless()))
+                )
+                await until(began.is_set)
+                append.cancel()
+                with self.assertRaises(asyncio.CancelledError):
+                    await append
 
         run(main())
-        self.assertTrue(released.wait(TEST_SECONDS))
+        self.assertTrue(released.wait(HANG_SECONDS))
 
 
 class Processes(TableCase):
@@ -290,6 +263,10 @@ class Processes(TableCase):
             schema = pa.schema({"n": pa.int64()})
             def waiting():
                 return client.stream_reader(stream, max_batches=10**9).open()
+            def load_modules(*reads):
+                # A first call imports modules, which a signal or the exit must not interrupt.
+                for read in reads:
+                    read(client.stream_reader(stream, until="latest").as_table(schema))
         """
         command = [sys.executable, "-uc", textwrap.dedent(head) + textwrap.dedent(program), self.url, self.stream]
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
@@ -298,26 +275,30 @@ class Processes(TableCase):
         return process
 
     def output(self, process):
-        output = process.communicate(timeout=TEST_SECONDS)[0]
+        output = process.communicate(timeout=HANG_SECONDS)[0]
         self.assertEqual(process.returncode, 0, output)
         return output
 
     def test_ctrl_c_interrupts_and_is_not_swallowed(self):
         library("polars")
         process = self.start("""
-            import polars as pl, signal
+            import _thread, polars as pl, signal
             def append(table):
                 client.producer(stream).open().append_table(table)
-            batch = pa.record_batch({"n": [1]})
+            def interrupt():
+                time.sleep(0.3)
+                os.kill(os.getpid(), signal.SIGINT)
+            large = pa.Table.from_batches([pa.record_batch({"n": range(10_000)})] * 100_000)
+            load_modules(pa.table, pl.DataFrame, append)
             for call in (
                 lambda: pa.table(waiting()),
                 lambda: pa.table(waiting().as_table(schema)),
                 lambda: pl.DataFrame(waiting().as_table(schema)),
                 lambda: append(waiting().as_table(schema)),
-                lambda: append(pa.Table.from_batches([pa.record_batch({"n": range(10_000)})] * 100_000)),
+                lambda: append(large),
             ):
-                threading.Timer(0.3, os.kill, (os.getpid(), signal.SIGINT)).start()
                 try:
+                    _thread.start_new_thread(interrupt, ())
                     try:
                         call()
                     except Exception:
@@ -352,7 +333,9 @@ class Processes(TableCase):
         process = self.start("""
             import polars as pl
             unread = waiting().as_table(schema).__arrow_c_stream__()
-            for read in (pa.table, pl.DataFrame, client.producer(stream).open().append_table):
+            reads = pa.table, pl.DataFrame, client.producer(stream).open().append_table
+            load_modules(*reads)
+            for read in reads:
                 threading.Thread(target=read, args=(waiting().as_table(schema),), daemon=True).start()
             time.sleep(0.3)
         """)

@@ -5,19 +5,12 @@ import re
 import signal
 import subprocess
 import sys
-import time
 import unittest
 
 import hstreamdb.sync
 from hstreamdb.testing import Server, ServerError
-from server_process import ROOT, TEST_SECONDS
-
-
-def until(condition):
-    deadline = time.monotonic() + TEST_SECONDS
-    while not condition():
-        assert time.monotonic() < deadline, "it did not happen"
-        time.sleep(0.005)
+from server_process import LONG_TIMEOUTS, ROOT
+from timing import HANG_SECONDS, wait_until
 
 
 def runs(pid):
@@ -33,7 +26,7 @@ class Testing(unittest.TestCase):
     def test_server_keeps_port_and_data_across_kill_pause_and_restart(self):
         with Server(args=["--max-record-size", "4096"]) as server:
             url, pid = server.url, server.pid
-            with hstreamdb.sync.connect(url, request_timeout_ms=20000) as client:
+            with hstreamdb.sync.connect(url, **LONG_TIMEOUTS) as client:
                 client.create_stream("kept")
                 with client.producer("kept") as producer:
                     producer.append(b"acknowledged")
@@ -85,7 +78,7 @@ class Testing(unittest.TestCase):
             test.kill()
             test.wait()
             try:
-                until(lambda: not runs(int(pid)) and not os.path.exists(os.path.dirname(data_dir)))
+                wait_until(lambda: not runs(int(pid)) and not os.path.exists(os.path.dirname(data_dir)))
             finally:
                 os.kill(int(forked), signal.SIGKILL)
 
@@ -105,5 +98,5 @@ class Testing(unittest.TestCase):
             self.skipTest("not in a checkout")
         with open(page, encoding="utf-8") as file:
             (program,) = re.findall(r"^```python\n(.*?)^```", file.read(), re.M | re.S)
-        done = subprocess.run([sys.executable, "-c", program], stdout=subprocess.PIPE, timeout=TEST_SECONDS, check=True)
+        done = subprocess.run([sys.executable, "-c", program], stdout=subprocess.PIPE, timeout=HANG_SECONDS, check=True)
         self.assertEqual(done.stdout, b"['orders']\n")

@@ -7,6 +7,7 @@ import hstreamdb
 import hstreamdb.sync
 from server_process import run
 from subscription_case import SubscriptionCase, optional
+from timing import HANG_SECONDS
 
 FOREIGN = {"traceparent": "00-%s-%s-01" % ("1" * 32, "2" * 16), "tracestate": "vendor=x"}
 
@@ -26,7 +27,7 @@ class Tracing(SubscriptionCase):
         self.exporter = optional("opentelemetry.sdk.trace.export.in_memory_span_exporter").InMemorySpanExporter()
         self.provider.add_span_processor(optional("opentelemetry.sdk.trace.export").SimpleSpanProcessor(self.exporter))
         self.span = self.provider.get_tracer("test").start_as_current_span
-        self.traced = hstreamdb.sync.connect(self.url, tracing=self.provider)
+        self.traced = self.connect_sync(tracing=self.provider)
         self.addCleanup(self.traced.close)
 
     def spans(self, operation):
@@ -40,7 +41,7 @@ class Tracing(SubscriptionCase):
                 with self.span("inner"):
                     await consumer.stop()
 
-            async with hstreamdb.connect(self.url, tracing=self.provider) as client:
+            async with self.connect(tracing=self.provider) as client:
                 async with client.producer(name) as producer:
                     with self.span("outer"):
                         record_id = await producer.append(b"abc", key="alice")
@@ -135,7 +136,7 @@ class Tracing(SubscriptionCase):
 
     def test_without_an_sdk_nothing_is_added(self):
         name = self.subscribe()
-        with hstreamdb.sync.connect(self.url, tracing=True) as client:
+        with self.connect_sync(tracing=True) as client:
             client.append(name, b"1")
         self.assertEqual(self.read(name, 1)[0].attributes, {})
 
@@ -152,7 +153,7 @@ class Off(SubscriptionCase):
             hstreamdb.sync.connect(sys.argv[1], tracing=True)
         """
         done = subprocess.run(
-            [sys.executable, "-c", script, self.url, self.subscribe()], capture_output=True, timeout=30
+            [sys.executable, "-c", script, self.url, self.subscribe()], capture_output=True, timeout=HANG_SECONDS
         )
         self.assertEqual(done.stdout, b"{}\n")
         self.assertIn(b"ImportError: the option tracing needs the package opentelemetry-api", done.stderr)

@@ -12,12 +12,13 @@ from typing import Any, List
 
 import hstreamdb
 import hstreamdb.sync
+from seeding import SEED
 from server_process import ServerTestCase
 
 
 class WithStream(ServerTestCase):
     def setUp(self) -> None:
-        self.client = hstreamdb.sync.connect(self.url)
+        self.client = self.connect_sync()
         self.addCleanup(self.client.close)
         self.stream = self.unique()
         self.client.create_stream(self.stream)
@@ -33,7 +34,7 @@ class WithStream(ServerTestCase):
 
 class Dicts(WithStream):
     def test_floats_keep_every_digit(self) -> None:
-        numbers = random.Random(1)
+        numbers = random.Random(SEED)
         value = {"floats": [numbers.random() * 100 for _ in range(1000)]}
         self.producer.append(value)
         self.assertEqual(self.values(), [value])

@@ -8,6 +8,7 @@ from logging.handlers import BufferingHandler
 import hstreamdb
 from server_process import run
 from subscription_case import SubscriptionCase
+from timing import wait_until
 
 
 class Warnings(SubscriptionCase):
@@ -29,7 +30,7 @@ class Warnings(SubscriptionCase):
         self.client.producer(name, when_full_timeout_ms=1, when_full="fail")
         with self.client.consumer(name) as consumer:
             consumer.run(lambda _: consumer.stop(), expect="hrecord", ordered=False, order_by="key")
-        self.wait_until(lambda: self.warnings("order_by has no effect"))
+        wait_until(lambda: self.warnings("order_by has no effect"))
         texts = ("=None is ignored", "compression_level has no", "when_full_timeout_ms has no", "expect has no")
         self.assertEqual([len(self.warnings(text)) for text in texts], [1, 1, 2, 1])
 
@@ -56,7 +57,7 @@ class Warnings(SubscriptionCase):
             name = self.subscribe([b"", b"", b"end"], **policy)
             self.fail_twice(name, **options)
             expected += [name] * warns
-        self.wait_until(lambda: self.warnings(name))
+        wait_until(lambda: self.warnings(name))
         lines = self.warnings("because on_error is not set; set it to nack")
         self.assertEqual((len(lines), [name in line for name, line in zip(expected, lines)]), (2, [True, True]))
 
@@ -65,7 +66,7 @@ class Warnings(SubscriptionCase):
 
         def block(record):
             signal.getsignal(signal.SIGTERM)(signal.SIGTERM, None)
-            self.wait_until(lambda: self.warnings("the stop timed out while handlers were running"))
+            wait_until(lambda: self.warnings("the stop timed out while handlers were running"))
             finished.append(record.payload)
 
         finished = []

@@ -6,17 +6,18 @@ from datetime import timedelta
 import hstreamdb
 from server_process import run
 from subscription_case import SubscriptionCase
+from timing import HANG_SECONDS
 
 
 class WorkQueues(SubscriptionCase):
     def test_a_nacked_batch_returns_after_its_delay_with_the_next_count(self):
         name = self.subscribe([b"1"])
         with self.client.consumer(name) as consumer:
-            batch, began = consumer.next_batch(30), time.monotonic()
+            batch, began = consumer.next_batch(HANG_SECONDS), time.monotonic()
             counts = [batch.delivery_count]
             for nack in (lambda each: each.nack(timedelta(milliseconds=200)), lambda each: consumer.nack(each.ids)):
                 nack(batch)
-                batch = consumer.next_batch(30)
+                batch = consumer.next_batch(HANG_SECONDS)
                 counts.append(batch.records[0].delivery_count)
             self.assertGreaterEqual(time.monotonic() - began, 0.19)
             self.assertRaises(ValueError, batch.nack, -1)
@@ -30,14 +31,14 @@ class WorkQueues(SubscriptionCase):
     def test_a_postponed_record_returns_after_its_delay_with_the_same_count(self):
         name = self.subscribe([b"1"], max_deliveries=1)
         with self.client.consumer(name) as consumer:
-            batch, began = consumer.next_batch(30), time.monotonic()
+            batch, began = consumer.next_batch(HANG_SECONDS), time.monotonic()
             for postpone in (
                 lambda each: each.postpone(timedelta(milliseconds=200)),
                 lambda each: each.records[0].postpone(0),
                 lambda each: consumer.postpone(each.ids, 0),
             ):
                 postpone(batch)
-                batch = consumer.next_batch(30)
+                batch = consumer.next_batch(HANG_SECONDS)
                 self.assertEqual((batch.payloads, batch.delivery_count), ([b"1"], 1))
             self.assertGreaterEqual(time.monotonic() - began, 0.19)
             self.assertRaises(ValueError, batch.postpone, -1)
@@ -49,12 +50,12 @@ class WorkQueues(SubscriptionCase):
 
     def test_every_form_of_extend_reaches_the_consumer_and_settles_nothing(self) -> None:
         with self.client.consumer(self.subscribe([b"1"])) as consumer:
-            batch = consumer.next_batch(30)
+            batch = consumer.next_batch(HANG_SECONDS)
             forms = (lambda: batch.extend(), lambda: batch.records[0].extend(), lambda: consumer.extend(batch.ids))
             for extend in forms:
                 extend()
             batch.nack(0)
-            batch = consumer.next_batch(30)
+            batch = consumer.next_batch(HANG_SECONDS)
             self.assertEqual(batch.delivery_count, 2)
         for extend in forms:
             self.assertRaises(hstreamdb.ClosedError, extend)
@@ -74,7 +75,7 @@ class WorkQueues(SubscriptionCase):
                 else:
                     await consumer.stop()
 
-            async with hstreamdb.connect(self.url) as client, client.consumer(name) as consumer:
+            async with self.connect() as client, client.consumer(name) as consumer:
                 await consumer.run_records(handle, on_error="reject")
 
         with self.assertLogs("hstreamdb.handler"):

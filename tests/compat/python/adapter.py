@@ -6,18 +6,12 @@ import json
 import os
 
 from server import ROOT
+from timing import HANG_SECONDS
 
 RUST = os.environ.get("HSTREAM_RUST_ADAPTER", os.path.join(ROOT, "target", "debug", "conformance-rust"))
-#: The interpreter that has our Python package. Without it, only the Rust client is tested.
-PYTHON = os.environ.get("HSTREAM_CONFORMANCE_PYTHON")
-
-
-def commands():
-    """Name and command line of every adapter that can run."""
-    found = {"rust": [RUST]} if os.path.exists(RUST) else {}
-    if PYTHON:
-        found["python"] = [PYTHON, os.path.join(ROOT, "tests", "conformance", "adapters", "python.py")]
-    return found
+PYTHON = os.path.join(ROOT, ".setup", "published", "ours", "bin", "python")
+#: The command line of each adapter.
+COMMANDS = {"rust": [RUST], "python": [PYTHON, os.path.join(ROOT, "tests", "conformance", "adapters", "python.py")]}
 
 
 class Adapter:
@@ -63,7 +57,7 @@ class Adapter:
         """Receives and acknowledges `count` records, and returns them as (id, key, payload)."""
         records = []
         while len(records) < count:
-            answer = await self.do("receive", consumer="main", timeout_ms=20_000, ack=True)
+            answer = await self.do("receive", consumer="main", timeout_ms=HANG_SECONDS * 1000, ack=True)
             if not answer["records"]:
                 break
             records.extend((r["id"], r["key"], base64.b64decode(r["payload"])) for r in answer["records"])

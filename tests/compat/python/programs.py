@@ -243,7 +243,7 @@ async def main(host, port):
     results = {}
     for program in PROGRAMS:
         async with await insecure_client(host=host, port=port) as client:
-            results[program.__name__] = await asyncio.wait_for(program(client), 60)
+            results[program.__name__] = await program(client)
     json.dump(results, sys.stdout, indent=1)
 
 

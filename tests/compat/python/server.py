@@ -14,11 +14,13 @@ import threading
 import time
 import unittest
 import uuid
+from typing import Any, Callable
 
 import grpc
 import HStream.Server.HStreamApi_pb2 as wire
 import HStream.Server.HStreamApi_pb2_grpc as wire_grpc
 import hstreamdb
+from timing import HANG_SECONDS
 
 #: Whether our package is installed instead of the upstream one.
 OURS = hasattr(hstreamdb, "connect")
@@ -26,9 +28,6 @@ ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", "..")
 BINARY = os.environ.get("HSTREAM_SERVER_BINARY", os.path.join(ROOT, "target", "debug", "hstream-server"))
 #: Number of nodes per server. Several nodes run in one process and share a store.
 NODES = int(os.environ.get("HSTREAM_SERVER_NODES", "1"))
-READY_SECONDS = 60
-#: Timeout of a test.
-TEST_SECONDS = 60
 
 
 def _store(data):
@@ -69,7 +68,7 @@ class Server:
         )
         lines = queue.Queue()
         threading.Thread(target=self._read, args=(self.process.stderr, lines), daemon=True).start()
-        said, ready, deadline = [], 0, time.monotonic() + READY_SECONDS
+        said, ready, deadline = [], 0, time.monotonic() + HANG_SECONDS
         while True:
             try:
                 line = lines.get(timeout=max(0.01, deadline - time.monotonic()))
@@ -144,9 +143,14 @@ def single_node_if_published(reason):
     return unittest.skipIf(NODES > 1 and not OURS, reason)
 
 
-def published_only(reason):
-    """Skips a test with our package, for a difference that the migration guide describes."""
-    return unittest.skipIf(OURS, reason)
+def published_only(reason: str) -> Callable[[Any], Any]:
+    """Selects a test only with the upstream package, for a difference that the migration guide describes."""
+    return lambda test: None if OURS else test
+
+
+def ours_only(reason: str) -> Callable[[Any], Any]:
+    """Selects a test only with our package. Whole files of such tests are in the folder `ours`."""
+    return lambda test: test if OURS else None
 
 
 def unique(noun="stream"):
@@ -171,7 +175,7 @@ class PublishedTestCase(unittest.IsolatedAsyncioTestCase):
         bounded = method
 
         async def run():
-            await asyncio.wait_for(bounded(), TEST_SECONDS)
+            await asyncio.wait_for(bounded(), HANG_SECONDS)
 
         return super()._callTestMethod(run)
 
@@ -218,7 +222,7 @@ class PublishedTestCase(unittest.IsolatedAsyncioTestCase):
         return error
 
 
-async def consume(client, subscription, count, name=None, ack=True, compare=None):
+async def consume(client, subscription, count, ack_every=1):
     """Consumes `count` records, and stops after the server has received their acks."""
     records = []
 
@@ -227,8 +231,7 @@ async def consume(client, subscription, count, name=None, ack=True, compare=None
             return
         received = list(received)
         records.extend(received)
-        if ack:
-            await ack_records([record.id for record in received])
+        await ack_records([record.id for record in received[::ack_every]])
         if len(records) >= count:
             if OURS:
                 await stop()
@@ -236,7 +239,7 @@ async def consume(client, subscription, count, name=None, ack=True, compare=None
                 # Half-close as the client does internally. `stop` cancels the call and drops the last acks.
                 await consumer._requests.put(None)
 
-    consumer = client.new_consumer(name or unique("consumer"), subscription, process)
+    consumer = client.new_consumer(unique("consumer"), subscription, process)
     await consumer.start()
     return records
 
@@ -277,6 +280,7 @@ __all__ = [
     "Server",
     "consume",
     "offset",
+    "ours_only",
     "published_only",
     "shared",
     "single_node",

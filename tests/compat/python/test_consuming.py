@@ -2,7 +2,6 @@
 
 import asyncio
 
-import grpc
 import hstreamdb
 from server import OURS, PublishedTestCase, consume, unique, wire
 
@@ -47,21 +46,12 @@ class Consumers(PublishedTestCase):
         for compression in [None, "gzip"]:
             stream = await self.stream()
             ids = list(await self.client.append(stream, ["0", "1", "2", "3"], compresstype=compression))
-            # Long enough for the first acknowledgements to arrive in time, also on a busy machine.
-            subscription = await self.subscription(stream, ack_timeout=3)
-            deliveries = []
-
-            async def process(ack, stop, received, deliveries=deliveries):
-                received = list(received)
-                deliveries.append(received)
-                if len(deliveries) == 1:
-                    await ack([received[0].id, received[2].id])
-                else:
-                    await ack([record.id for record in received])
-                    await stop()
-
-            consumer = self.client.new_consumer("c", subscription, process)
-            await consumer.start()
+            subscription = await self.subscription(stream, ack_timeout=1)
+            # The second consumer starts after the server has received the acknowledgements of the first.
+            deliveries = [
+                await consume(self.client, subscription, 4, ack_every=2),
+                await consume(self.client, subscription, 2),
+            ]
             self.assertEqual([record.id for record in deliveries[0]], ids)
             self.assertEqual([record.id for record in deliveries[1]], [ids[1], ids[3]])
             self.assertEqual([record.payload for record in deliveries[1]], [b"1", b"3"])
@@ -159,14 +149,11 @@ class Consumers(PublishedTestCase):
                 await ack([record.id for record in received])
                 await stop()
 
-            while True:
-                try:
-                    await self.client.new_consumer("same", subscription, process).start()
-                    break
-                except grpc.aio.AioRpcError as error:
-                    # The server notices the cancellation of the previous call after a short delay.
-                    self.assertEqual(error.code(), grpc.StatusCode.ALREADY_EXISTS)
-                    await asyncio.sleep(0.01)
+            await self.client.new_consumer("same", subscription, process).start()
+            # Until the server notices the cancelled call, it would send the next record there.
+            stub = await self.owner(subscription)
+            while (await stub.ListConsumers(wire.ListConsumersRequest(subscriptionId=subscription))).consumers:
+                await asyncio.sleep(0.01)
 
     async def test_json_records_and_keys_arrive_as_they_were(self):
         stream = await self.stream()

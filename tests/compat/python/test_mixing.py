@@ -1,9 +1,7 @@
 """Tests that the upstream client and our clients read each other's records."""
 
-import unittest
-
 import hstreamdb
-from adapter import Adapter, commands
+from adapter import COMMANDS, Adapter
 from server import PublishedTestCase, consume, offset, published_only, shared
 
 RECORDS = [("", b"keyless"), ("a", b"1"), ("a", b"2"), ("中文", "ü".encode()), ("b", bytes(range(256)) * 40)]
@@ -14,13 +12,8 @@ def text(id):
 
 
 class Mixing(PublishedTestCase):
-    async def test_our_client_adapters_are_available(self):
-        self.assertIn("rust", commands())
-        if "python" not in commands():
-            raise unittest.SkipTest("HSTREAM_CONFORMANCE_PYTHON names no interpreter with our package")
-
     async def test_upstream_client_reads_our_plain_and_gzip_records(self):
-        for language, command in commands().items():
+        for language, command in COMMANDS.items():
             for compression in ["none", "gzip"]:
                 with self.subTest(language=language, compression=compression):
                     stream = await self.stream(shard_count=3)
@@ -39,7 +32,7 @@ class Mixing(PublishedTestCase):
 
     @published_only("it reads zstd")
     async def test_upstream_client_refuses_our_zstd_records(self):
-        for language, command in commands().items():
+        for language, command in COMMANDS.items():
             with self.subTest(language=language):
                 stream = await self.stream()
                 async with Adapter(command) as ours:
@@ -53,7 +46,7 @@ class Mixing(PublishedTestCase):
                         list(await reader.read(10))
 
     async def test_our_clients_read_records_of_the_upstream_client(self):
-        for language, command in commands().items():
+        for language, command in COMMANDS.items():
             for compression in [None, "gzip"]:
                 with self.subTest(language=language, compression=compression):
                     stream = await self.stream(shard_count=3)
@@ -84,9 +77,10 @@ class Mixing(PublishedTestCase):
             await self.client.append(stream, [b"%d" % number], key=str(number))
         first = await consume(self.client, subscription, 10)
         seen = {record.payload for record in first}
-        async with Adapter(commands()["rust"]) as ours:
+        async with Adapter(COMMANDS["rust"]) as ours:
             await ours.do("connect", url=shared().url)
             await ours.attach(subscription)
-            seen.update(payload for _, _, payload in await ours.receive(40 - len(seen)))
+            while len(seen) < 40:
+                seen.update(payload for _, _, payload in await ours.receive(1))
             await ours.detach()
         self.assertEqual(seen, {b"%d" % number for number in range(40)})

@@ -4,6 +4,7 @@ import asyncio
 
 import hstreamdb
 from server import PublishedTestCase, offset, unique, wire
+from timing import LONG_MS
 
 EARLIEST = hstreamdb.SpecialOffset.EARLIEST
 LATEST = hstreamdb.SpecialOffset.LATEST
@@ -41,8 +42,8 @@ class Readers(PublishedTestCase):
     async def test_poll_from_latest_waits_for_new_records(self):
         stream, _ = await self.filled()
         reader = unique("reader")
-        response = await self.client.create_reader(stream, reader, offset(special=LATEST), 20_000)
-        self.assertEqual((response.readerId, response.timeout), (reader, 20_000))
+        response = await self.client.create_reader(stream, reader, offset(special=LATEST), LONG_MS)
+        self.assertEqual((response.readerId, response.timeout), (reader, LONG_MS))
         waiting = asyncio.ensure_future(self.client.read_reader(reader, 10))
         await self.client.append(stream, [b"later", b"too"])
         self.assertEqual([record.payload for record in await waiting], [b"later", b"too"])

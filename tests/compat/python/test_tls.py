@@ -4,11 +4,10 @@ import os
 import shutil
 import subprocess
 import tempfile
-import unittest
 
 import grpc
 import hstreamdb
-from server import NODES, OURS, PublishedTestCase, Server, consume, single_node_if_published, unique
+from server import NODES, PublishedTestCase, Server, consume, ours_only, single_node_if_published, unique
 
 EC = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
 
@@ -89,7 +88,7 @@ class ServerCertificate(Tls):
         url = "hstreams://127.0.0.1:%d" % self.port
         await self.use(await self.secure(url=url, root_certificates=root))
 
-    @unittest.skipUnless(OURS, "the published client opens all three files or none")
+    @ours_only("the published client opens all three files or none")
     async def test_ca_file_alone_is_sufficient(self):
         path = self.authority.path("ca.pem")
         await self.use(await self.secure(port=self.port, is_creds_file=True, root_certificates=path))
@@ -120,7 +119,7 @@ class ClientCertificate(Tls):
         self.assertEqual(raised.exception.code(), grpc.StatusCode.UNAVAILABLE)
 
 
-@unittest.skipUnless(OURS, "the published client speaks TLS to the first node only")
+@ours_only("the published client speaks TLS to the first node only")
 class SeveralNodes(Tls):
     nodes = max(NODES, 2)
 

@@ -5,6 +5,7 @@ import asyncio
 import hstreamdb
 from hstreamdb.aio.producer import PayloadTooBig
 from server import OURS, PublishedTestCase, consume, offset
+from timing import until
 
 
 class Reports(hstreamdb.BufferedProducer.AppendCallback):
@@ -96,7 +97,7 @@ class Writing(PublishedTestCase):
         await producer.flush_by_key(other)
         with self.assertRaises(ValueError):
             await producer.flush("none", shards[0].id)
-        await self.until(lambda: len(reports.good) >= 2)
+        await until(lambda: len(reports.good) >= 2)
         self.assertEqual({name for name, _, _ in reports.good}, {stream, other})
         await producer.flushall()
         await producer.wait_and_close()
@@ -113,7 +114,7 @@ class Writing(PublishedTestCase):
         producer = self.client.new_producer(append_callback=reports)
         await producer.append(stream, b"x" * (1024 * 1024 + 20))
         await producer.flush_by_key(stream)
-        await self.until(lambda: reports.bad)
+        await until(lambda: reports.bad)
         _, payloads, error = reports.bad[0]
         self.assertEqual(len(payloads), 1)
         self.assertEqual(error.code().name, "INVALID_ARGUMENT")
@@ -129,7 +130,7 @@ class Writing(PublishedTestCase):
         await producer.append(stream, b"x")
         await self.client.delete_stream(stream)
         await producer.flushall()
-        await self.until(lambda: reports.bad)
+        await until(lambda: reports.bad)
         self.assertEqual(reports.bad[0][2].code().name, "UNAVAILABLE")
         await self.leave(producer)
 
@@ -140,7 +141,3 @@ class Writing(PublishedTestCase):
         # The upstream client never flushes a group again after a failure, so stop its workers.
         for worker in producer._workers:
             worker.cancel()
-
-    async def until(self, condition):
-        while not condition():
-            await asyncio.sleep(0.01)

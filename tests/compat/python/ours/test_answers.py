@@ -5,12 +5,10 @@ import unittest
 
 import hstreamdb
 from published_node import CREATED, PublishedNode
-from server import OURS
 
 SQL = "CREATE VIEW cities AS SELECT city, COUNT(*) AS n FROM trips GROUP BY city;"
 
 
-@unittest.skipUnless(OURS, "the published client has no such calls")
 class Answers(unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self):
         node = PublishedNode()

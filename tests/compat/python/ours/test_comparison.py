@@ -8,10 +8,12 @@ import sys
 import unittest
 
 import hstreamdb
-from server import OURS, TEST_SECONDS, shared, wire
+from seeding import SEED
+from server import ROOT, shared, wire
+from timing import HANG_SECONDS
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-PUBLISHED = os.environ.get("HSTREAM_PUBLISHED_PYTHON")
+SCRIPTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+PUBLISHED = os.path.join(ROOT, ".setup", "published", "python", "bin", "python")
 
 #: Removed names, as listed in the migration guide. They take or return protobuf messages, or are internals of the old
 #: producer.
@@ -31,17 +33,16 @@ IMPORTED |= {"hstreamdb.utils." + each for each in ("Record", "RecordHeader", "S
 
 def output(python, script, *arguments):
     done = subprocess.run(
-        [python, os.path.join(HERE, script), *arguments],
+        [python, os.path.join(SCRIPTS, script), *arguments],
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
-        timeout=4 * TEST_SECONDS,
+        timeout=HANG_SECONDS,
     )
     if done.returncode:
         raise AssertionError("%s %s:\n%s" % (python, script, done.stderr.decode()[-4000:]))
     return json.loads(done.stdout.decode())
 
 
-@unittest.skipUnless(OURS and PUBLISHED, "needs both packages")
 class Comparison(unittest.TestCase):
     maxDiff = None
 
@@ -84,7 +85,7 @@ class Comparison(unittest.TestCase):
                 self.assertEqual(ours[program], expected)
 
     def test_offsets_behave_like_protobuf_messages(self):
-        chance = random.Random(5)
+        chance = random.Random(SEED)
         values = {"shardId": 2**64 - 1, "batchId": 7, "batchIndex": 2**32 - 1, "timestampInMs": -5}
         groups = [("recordOffset", each) for each in ("shardId", "batchId", "batchIndex")]
         groups += [("timestampOffset", "timestampInMs"), ("timestampOffset", "strictAccuracy")]

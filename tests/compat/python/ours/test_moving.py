@@ -7,7 +7,7 @@ import grpc
 import hstreamdb
 from google.protobuf.empty_pb2 import Empty
 from published_node import PublishedNode
-from server import OURS, wire
+from server import wire
 
 SHARD = 7
 
@@ -57,7 +57,6 @@ class ReaderNode(PublishedNode):
         return Empty()
 
 
-@unittest.skipUnless(OURS, "the published client keeps the first address for ever")
 class Moving(unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self):
         self.place = Place()
