@@ -1,7 +1,7 @@
 //! One NATS server process.
 
 use super::{monitor::Monitor, ports::Ports};
-use crate::reaper;
+use crate::{HANG_TIMEOUT, reaper};
 use anyhow::{Context as _, Result, bail, ensure};
 use std::{
     fs::File,
@@ -10,8 +10,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Timeout of a graceful shutdown.
-const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of log lines to include in an error.
 const LOG_TAIL_LINES: usize = 20;
 
@@ -31,7 +29,7 @@ pub(super) struct Peer {
 
 impl Peer {
     pub(super) fn new(name: String, ports: Ports, binary: PathBuf, config: PathBuf, log: PathBuf) -> Peer {
-        let monitor = Monitor::new(ports.monitor);
+        let monitor = Monitor::new(name.clone(), ports.monitor);
         Peer { name, ports, monitor, binary, config, log, process: None, paused: false }
     }
 
@@ -83,11 +81,11 @@ impl Peer {
         ensure!(!self.paused, "{} is paused", self.name);
         self.signal("TERM")?;
         let mut process = self.process.take().with_context(|| format!("{} does not run", self.name))?;
-        let end = Instant::now() + STOP_TIMEOUT;
+        let end = Instant::now() + HANG_TIMEOUT;
         while process.try_wait()?.is_none() {
             if Instant::now() > end {
                 self.process = Some(process);
-                bail!("{} did not stop within {STOP_TIMEOUT:?}; it said:\n{}", self.name, self.log_tail());
+                bail!("{} did not stop within {HANG_TIMEOUT:?}; it said:\n{}", self.name, self.log_tail());
             }
             std::thread::sleep(Duration::from_millis(5));
         }

@@ -4,7 +4,7 @@ use super::binary::nats_binary;
 use super::options::NatsOptions;
 use super::peer::Peer;
 use super::ports::Ports;
-use crate::reaper;
+use crate::{HANG_TIMEOUT, reaper};
 use anyhow::{Context as _, Result, bail, ensure};
 use parking_lot::{Mutex, MutexGuard};
 use std::{
@@ -19,8 +19,6 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// Timeout for all peers to become leaders or followers.
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of start attempts when another process takes one of the ports.
 const MAX_ATTEMPTS: usize = 5;
 /// Interval between readiness checks.
@@ -28,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Running NATS servers. Peers are numbered from 0.
 ///
-/// The methods can be called from many tasks. `start`, `stop` and `wait_until_ready` block the thread while they wait; use
+/// The methods can be called from many tasks. `start`, `kill`, `stop` and `wait_until_ready` block the thread while they wait; use
 /// [`Nats::ready`] in async code.
 pub struct Nats {
     shared: Arc<Shared>,
@@ -144,11 +142,24 @@ impl Nats {
         self.shared.folder.path()
     }
 
-    /// Sends SIGKILL to a running or paused peer.
+    /// Sends SIGKILL to a running or paused peer. If all peers of a cluster run, first waits until all replicas are current:
+    /// NATS does not count the vote of a replica that has not received anything yet, so an earlier kill can prevent an election.
+    ///
+    /// # Errors
+    /// If the peer is not running, or the wait times out.
+    pub fn kill(&self, peer: usize) -> Result<()> {
+        if self.peers() > 1 && self.shared.running().len() == self.peers() {
+            self.shared.wait_until_ready()?;
+            self.shared.wait_for_replicas()?;
+        }
+        self.kill_now(peer)
+    }
+
+    /// Like [`Nats::kill`], but does not wait for replicas.
     ///
     /// # Errors
     /// If the peer is not running.
-    pub fn kill(&self, peer: usize) -> Result<()> {
+    pub fn kill_now(&self, peer: usize) -> Result<()> {
         self.shared.peer(peer)?.kill()
     }
 
@@ -258,7 +269,7 @@ impl Nats {
     pub async fn only_peer_of(&self, stream: &str) -> Result<usize> {
         let (shared, stream) = (self.shared.clone(), stream.to_owned());
         tokio::task::spawn_blocking(move || {
-            let end = Instant::now() + READY_TIMEOUT;
+            let end = Instant::now() + HANG_TIMEOUT;
             loop {
                 match shared.only_peer_of(&stream) {
                     Err(_) if Instant::now() < end => std::thread::sleep(POLL_INTERVAL),
@@ -308,7 +319,7 @@ impl Shared {
     }
 
     fn wait_until_ready(&self) -> Result<()> {
-        let end = Instant::now() + READY_TIMEOUT;
+        let end = Instant::now() + HANG_TIMEOUT;
         loop {
             for peer in 0..self.peers.len() {
                 self.peer(peer)?.check()?;
@@ -317,12 +328,30 @@ impl Shared {
             if Instant::now() > end {
                 let words: Vec<_> = self.peers.iter().map(|peer| peer.lock().log_tail()).collect();
                 bail!(
-                    "NATS was not ready within {READY_TIMEOUT:?}: {missing:#}; it said:\n{}",
+                    "NATS was not ready within {HANG_TIMEOUT:?}: {missing:#}; it said:\n{}",
                     words.join("\n--\n")
                 );
             }
             std::thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    /// Waits until each replica has been current once. Under constant writes, they may never all be current at the same time.
+    fn wait_for_replicas(&self) -> Result<()> {
+        let end = Instant::now() + HANG_TIMEOUT;
+        for monitor in self.running() {
+            let mut awaited = monitor.leaders()?.lagging;
+            while !awaited.is_empty() {
+                ensure!(
+                    Instant::now() < end,
+                    "replicas were not current within {HANG_TIMEOUT:?}: {awaited:?}"
+                );
+                std::thread::sleep(POLL_INTERVAL);
+                let lagging = monitor.leaders()?.lagging;
+                awaited.retain(|replica| lagging.contains(replica));
+            }
+        }
+        Ok(())
     }
 
     /// Returns an error that names the unmet readiness condition, if any.

@@ -1,21 +1,21 @@
 //! Tests against real NATS servers.
 
 use super::*;
+use crate::HANG_TIMEOUT;
 use async_nats::{
     ConnectOptions,
     jetstream::{self, stream},
 };
-use std::time::Duration;
 
 async fn publish(context: &jetstream::Context, text: &str) -> anyhow::Result<u64> {
-    let answer = async { context.publish("log.a", text.to_owned().into()).await?.await };
-    Ok(tokio::time::timeout(Duration::from_secs(5), answer).await??.sequence)
+    Ok(context.publish("log.a", text.to_owned().into()).await?.await?.sequence)
 }
 
 /// Creates a stream with a replica on every peer.
 async fn stream_on(nats: &Nats, options: ConnectOptions) -> (async_nats::Client, jetstream::Context) {
     let client = options.connect(nats.urls()).await.unwrap();
-    let context = jetstream::new(client.clone());
+    let mut context = jetstream::new(client.clone());
+    context.set_timeout(HANG_TIMEOUT);
     let config = stream::Config {
         name: "LOG".into(),
         subjects: vec!["log.>".into()],
@@ -34,7 +34,7 @@ async fn single_server_keeps_its_data_after_a_kill() {
     assert_eq!(publish(&context, "one").await.unwrap(), 1);
     nats.kill(0).unwrap();
     assert!(nats.kill(0).unwrap_err().to_string().contains("does not run"));
-    assert!(publish(&context, "two").await.is_err(), "no server is running");
+    assert!(async_nats::connect(nats.urls()).await.is_err(), "no server is running");
     nats.restart(0).unwrap();
     nats.ready().await.unwrap();
     let (_, context) = stream_on(&nats, ConnectOptions::new()).await;
@@ -44,19 +44,19 @@ async fn single_server_keeps_its_data_after_a_kill() {
 #[tokio::test]
 async fn cluster_survives_the_loss_of_its_leader() {
     let nats = Nats::start(NatsOptions { peers: 3, ..NatsOptions::default() }).unwrap();
-    let (_client, context) = stream_on(&nats, ConnectOptions::new()).await;
+    let (client, _) = stream_on(&nats, ConnectOptions::new()).await;
+    // A publish during an election may get no response, so each attempt has the short default timeout.
+    let context = jetstream::new(client);
     // The other peers may learn of the stream slightly later than the one that created it.
-    crate::eventually("the first publish", Duration::from_secs(30), || async {
-        publish(&context, "one").await.ok()
-    })
-    .await;
+    crate::eventually("the first publish", HANG_TIMEOUT, || async { publish(&context, "one").await.ok() })
+        .await;
     nats.ready().await.unwrap();
     let leader = nats.leader_of("LOG").unwrap();
     nats.kill(leader).unwrap();
     nats.ready().await.unwrap();
     assert_ne!(nats.leader_of("LOG").unwrap(), leader);
     assert_ne!(nats.leader().unwrap(), leader);
-    crate::eventually("a publish after the election", Duration::from_secs(30), || async {
+    crate::eventually("a publish after the election", HANG_TIMEOUT, || async {
         publish(&context, "two").await.ok()
     })
     .await;
