@@ -3,13 +3,13 @@
 # them, and the programs that the releases came with run with the packages and the server of today.
 #
 # Each older server is built once, below .setup/, with the dependencies that the workspace has built already. HSTREAM_OLD_SERVER names
-# one instead; then only its nodes are tested. Arguments go to the tests of nodes.
+# one instead; then only its nodes are tested. An argument selects the tests of nodes whose names contain it.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 
 # shellcheck source=dev/releases.sh
 source dev/releases.sh
-failed=0
+passed=0 failed=0 skipped=0
 
 # server_of RELEASE: builds it, and prints where it is.
 server_of() {
@@ -29,24 +29,57 @@ server_of() {
     echo "$server"
 }
 
-# nodes OLD-SERVER ARGUMENT...: the tests of nodes beside those of this server.
-nodes() {
-    local server=$1
-    shift
-    HSTREAM_OLD_SERVER=$server cargo test --locked -p hstream-server --test cluster_upgrade -- --nocapture "$@"
+# Builds the tests of nodes, and prints the name and the program of each.
+list_tests() {
+    local program module
+    cargo test --locked --no-run --message-format json-render-diagnostics --test cluster_upgrade --test connectors |
+        sed -nE 's/.*"executable":"([^"]*\/deps\/[^"]*)".*/\1/p' |
+        while read -r program; do
+            module=
+            [[ ${program##*/} != connectors-* ]] || module=::upgrade::
+            "$program" --list --format terse "$module" | sed -n "s|\(.*\): test\$|\1 $program|p" || exit 1
+        done
 }
 
+# nodes OLD-SERVER: runs each test in its own process, which exits with 77 if the test does not apply to this server.
+nodes() {
+    local name program output
+    while read -r name program; do
+        output=$(cd server-sim && HSTREAM_OLD_SERVER=$1 "$program" --include-ignored --nocapture --exact "$name" 2>&1 </dev/null)
+        case $? in
+        0) passed=$((passed + 1)) ;;
+        77)
+            skipped=$((skipped + 1))
+            echo "$name is skipped: ${output##*skipped: }"
+            ;;
+        *)
+            failed=$((failed + 1))
+            echo "$output"
+            ;;
+        esac
+    done <<<"$tests"
+}
+
+finish() {
+    echo "upgrade: $passed passed, $failed failed, $skipped skipped"
+    exit $((failed > 0))
+}
+
+tests=$(list_tests | grep -e "^[^ ]*${1:-}") || {
+    echo "upgrade: no tests were found" >&2
+    exit 1
+}
 if [ -n "${HSTREAM_OLD_SERVER:-}" ]; then
-    nodes "$HSTREAM_OLD_SERVER" "$@"
-    exit
+    nodes "$HSTREAM_OLD_SERVER"
+    finish
 fi
 for release in "${releases[@]}"; do
     echo "upgrade: nodes of $release"
-    server=$(server_of "$release") && nodes "$server" "$@" || failed=1
+    server=$(server_of "$release") && nodes "$server" || failed=$((failed + 1))
 done
 # The first release had no pages with programs.
 for release in "${releases[@]:1}"; do
     echo "upgrade: programs of $release"
-    source=$(source_of "$release") && dev/released-programs.sh "$source" || failed=1
+    source=$(source_of "$release") && dev/released-programs.sh "$source" && passed=$((passed + 1)) || failed=$((failed + 1))
 done
-exit "$failed"
+finish

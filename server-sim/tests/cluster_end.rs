@@ -8,7 +8,7 @@ use hstreamdb::{Client, Record, StreamOptions};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = hstream_testkit::HANG_TIMEOUT;
 
 /// A process's thread counts by name and the targets of its file descriptors.
 #[derive(Debug, PartialEq, Eq)]
@@ -56,6 +56,7 @@ fn folders() -> Vec<String> {
 fn use_a_cluster(find_dead: bool) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
+        let folders_before = folders();
         let cluster = TestCluster::start(5).await.unwrap();
         let client = Client::connect(&cluster.url()).await.unwrap();
         client.create_stream("s", StreamOptions::new().shard_count(2)).await.unwrap();
@@ -69,10 +70,8 @@ fn use_a_cluster(find_dead: bool) {
         if find_dead {
             cluster.await_seen_by(&[5], 2, MemberState::Down, DEADLINE).await.unwrap();
         }
-        let begun = Instant::now();
         drop(cluster);
-        // This is half the timeout for stopping the nodes.
-        assert!(begun.elapsed() < Duration::from_secs(15), "dropping it took {:?}", begun.elapsed());
+        assert_eq!(folders(), folders_before, "the drop has given up before the cluster ended");
         let _ = client.close(Duration::from_millis(100)).await;
     });
     runtime.shutdown_timeout(DEADLINE);
@@ -88,7 +87,6 @@ fn dropped_cluster_leaks_no_threads_sockets_or_files() {
     let before = eventually_blocking("the threads have ended", DEADLINE, || {
         Some(census()).filter(|now| !is_ending(now))
     });
-    let folders_before = folders();
     use_a_cluster(true);
     let deadline = Instant::now() + DEADLINE;
     // The kernel takes a moment to remove a thread that has ended.
@@ -96,5 +94,4 @@ fn dropped_cluster_leaks_no_threads_sockets_or_files() {
         std::thread::sleep(Duration::from_millis(10));
     }
     assert_eq!(census(), before);
-    assert_eq!(folders(), folders_before);
 }

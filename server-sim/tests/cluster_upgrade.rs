@@ -48,7 +48,7 @@ use tonic::Request;
 use tonic::transport::Channel;
 
 /// Timeout for every wait on a node.
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = hstream_testkit::HANG_TIMEOUT;
 /// Minimum number of records appended under each mix of releases.
 const MIN_RECORDS: usize = 20;
 
@@ -117,8 +117,9 @@ async fn consume_on(consumer: Consumer, seen: Arc<Mutex<BTreeSet<usize>>>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn rolling_upgrade_and_rollback_store_each_record_once() {
-    let Some(old) = old_server() else { return };
+    let old = old_server();
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
@@ -197,8 +198,9 @@ async fn rolling_upgrade_and_rollback_store_each_record_once() {
 
 /// A node forwards a consumer to the subscription's owner, with or without a token.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn nodes_of_both_releases_forward_consumers_to_each_other() {
-    let Some(old) = old_server() else { return };
+    let old = old_server();
     let new = server_binary();
     for token in [None, Some("secret")] {
         let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
@@ -278,8 +280,9 @@ async fn listed(client: &Client) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn data_directory_of_an_earlier_release_opens_without_loss() {
-    let Some(old) = old_server() else { return };
+    let old = old_server();
     let dir = tempfile::tempdir().unwrap();
     let mut options = ServerOptions::new(dir.path());
     (options.store, options.binary) = (Store::Embedded, old);

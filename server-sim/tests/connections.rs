@@ -128,7 +128,7 @@ async fn burst_of_cancelled_calls_does_not_close_the_connection() {
     burst.extend(frame(PING, 0, 0, b"are you?"));
     let mut socket = TcpStream::connect(node.node.address()).await.unwrap();
     socket.write_all(&burst).await.unwrap();
-    let answer = tokio::time::timeout(Duration::from_secs(20), async {
+    let answer = tokio::time::timeout(DEADLINE, async {
         loop {
             let mut head = [0; 9];
             socket.read_exact(&mut head).await.unwrap();
@@ -140,7 +140,7 @@ async fn burst_of_cancelled_calls_does_not_close_the_connection() {
             }
         }
     });
-    let (kind, text) = answer.await.expect("an answer within 20 seconds");
+    let (kind, text) = answer.await.expect("an answer");
     assert_eq!((kind, text.as_str()), (PING, "are you?"));
 }
 
@@ -173,17 +173,17 @@ async fn answer(node: &Node, method: &str, timeout: &str, message: &impl Message
 async fn error_message_is_percent_encoded_and_truncated() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), Limits::default()).await;
-    let (headers, _) = answer(&node, "GetStream", "20S", &GetStreamRequest { name: "流".into() }).await;
+    let (headers, _) = answer(&node, "GetStream", "1H", &GetStreamRequest { name: "流".into() }).await;
     let text = r#"{"error":200,"extra":"%E6%B5%81","message":"StreamNotFound"}"#;
     assert_eq!(headers["grpc-message"], text);
     // A call that has already started reports its error in the trailers.
     let read = ReadShardStreamRequest { shard_id: 7, reader_id: "100% <mine>".into(), ..Default::default() };
-    let (headers, trailers) = answer(&node, "ReadShardStream", "20S", &read).await;
+    let (headers, trailers) = answer(&node, "ReadShardStream", "1H", &read).await;
     let said = headers.get("grpc-message").or_else(|| trailers.get("grpc-message")).unwrap();
     assert!(said.to_str().unwrap().starts_with('{'), "{said:?}");
     // The message is truncated to fit the clients' header size limit, however long the request is.
     let long = GetSubscriptionRequest { id: "流".repeat(100_000) };
-    let (headers, _) = answer(&node, "GetSubscription", "20S", &long).await;
+    let (headers, _) = answer(&node, "GetSubscription", "1H", &long).await;
     assert!((2000..5000).contains(&headers["grpc-message"].len()), "{headers:?}");
     node.shutdown(Duration::from_secs(5)).await;
 }

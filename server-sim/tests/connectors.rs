@@ -1,6 +1,7 @@
 //! End-to-end tests of connectors, with a node and the source and destination in `connectors/fixtures/`.
 //!
-//! `dev/connectors.sh` runs the ignored tests, which use the included or third-party connectors.
+//! Tests of the included connectors need `hstream-source` and `hstream-destination` beside the server.
+//! `dev/connectors.sh` runs the tests of third-party connectors.
 #![cfg(target_os = "linux")]
 
 mod support;

@@ -2,10 +2,11 @@
 
 use crate::subscription_faults::Stack;
 use crate::support::fetch::{Consumer, attach, subscribe, subscription, unsubscribe};
-use crate::support::{Client, DEADLINE, TestNode, append, create, refusal};
+use crate::support::{Client, TestNode, append, clock, create, poll, refusal};
+use hstream_server::api;
 use hstream_server::store::disk::FaultDisk;
+use hstream_server::stream::NewStream;
 use hstreamdb_proto::api::*;
-use std::time::{Duration, Instant};
 use tonic::{Code, Status};
 
 async fn delete(client: &mut Client, name: &str) {
@@ -55,9 +56,7 @@ async fn subscription_name_stays_taken_until_remaining_records_are_acked() {
     }
     delete(&mut node.client, "s").await;
     create(&mut node.client, "s", 1).await;
-    let begun = Instant::now();
     let refused_creation = node.client.create_subscription(subscription("sub", "s", 600)).await;
-    assert!(begun.elapsed() < Duration::from_secs(1), "no consumer could acknowledge them");
     let (code, body) = refusal(refused_creation);
     let (error, message, extra) = body.unwrap();
     assert_eq!((code, error, message.as_str()), (Code::AlreadyExists, 301, "SubscriptionExists"));
@@ -75,6 +74,25 @@ async fn subscription_name_stays_taken_until_remaining_records_are_acked() {
     reported(&mut consumer).await;
     subscribe(&mut node.client, "sub", "s").await;
     node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_taken_name_is_refused_at_once_if_no_consumer_can_acknowledge_the_remaining_records() {
+    clock::without_timers(async {
+        let (stack, shard) = Stack::fresh(&FaultDisk::new()).await;
+        stack.append(shard).await;
+        stack.delete_stream().await;
+        let new = NewStream { name: "s".into(), replication_factor: None, backlog_secs: 0, shard_count: 1 };
+        stack.streams.create(new).await.unwrap();
+        let created = api::subscription::create(
+            &stack.subscriptions,
+            &Default::default(),
+            subscription("sub", "s", 600),
+        )
+        .await;
+        assert!(created.unwrap_err().to_string().contains("which was deleted"));
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -114,16 +132,12 @@ async fn recreated_dead_letter_stream_receives_records() {
     append(&mut client, shard, "poison").await;
     let mut consumer = attach(&client, "sub", "c").await;
     consumer.next().await;
-    let begun = Instant::now();
-    loop {
+    poll("the record is put aside", async || {
         let tail = GetTailRecordIdRequest { stream_name: "dead".into(), shard_id: dead };
         let tail = client.get_tail_record_id(tail).await.unwrap().into_inner().tail_record_id.unwrap();
-        if tail.batch_id > 1_000_000_000_000_000_000 {
-            return;
-        }
-        assert!(begun.elapsed() < DEADLINE, "the record is put aside");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        tail.batch_id > 1_000_000_000_000_000_000
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -159,11 +173,6 @@ async fn finished_subscription_of_a_deleted_stream_is_removed_at_startup() {
     let stack = Stack::open(&disk.crash()).await;
     assert!(stack.subscriptions.exists("sub"));
     stack.subscriptions.end_with_streams();
-    tokio::time::timeout(DEADLINE, async {
-        while stack.subscriptions.exists("sub") || !stack.store.log().shards().is_empty() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    })
-    .await
-    .expect("it ends");
+    poll("it ends", async || !stack.subscriptions.exists("sub") && stack.store.log().shards().is_empty())
+        .await;
 }

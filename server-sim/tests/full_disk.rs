@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = hstream_testkit::HANG_TIMEOUT;
 
 /// A node on a simulated disk.
 struct Machine {

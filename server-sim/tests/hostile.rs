@@ -314,133 +314,138 @@ async fn reads_by_key_have_their_own_concurrency_limit() {
     node.stop().await;
 }
 
-/// Resident memory of a process in MiB.
 #[cfg(target_os = "linux")]
-fn resident(id: u32) -> usize {
-    let process = procfs::process::Process::new(id.try_into().unwrap()).unwrap();
-    usize::try_from(process.status().unwrap().vmrss.unwrap()).unwrap() / 1024
-}
-
-/// Returns a process's peak resident memory once it has stopped growing.
-#[cfg(target_os = "linux")]
-async fn settled(id: u32) -> usize {
-    let (mut most, mut calm) = (0, 0);
-    while calm < 20 {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        let now = resident(id);
-        calm = if now > most { 0 } else { calm + 1 };
-        most = most.max(now);
-    }
-    most
-}
-
-/// Asserts that the server answers other clients once it has processed its backlog.
-async fn is_alive(client: &Client) {
-    eventually("an answer", 3 * DEADLINE, || {
-        let mut client = client.clone();
-        async move { client.echo(EchoRequest { msg: "alive".into() }).await.ok() }
-    })
-    .await;
-}
-
-#[cfg(target_os = "linux")]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ten_thousand_calls_that_never_read_stay_below_512_mib() {
-    let dir = tempfile::tempdir().unwrap();
-    let binary = env!("CARGO_BIN_EXE_hstream-server").into();
-    let server = ServerProcess::start(&ServerOptions { binary, ..ServerOptions::new(dir.path()) }).unwrap();
-    let mut client = connect(server.port()).await;
-    let shard = filled(&mut client, 16).await;
-    let before = resident(server.id());
-    let mut unread = Vec::new();
-    for _ in 0..2 {
-        let mut hostile = Raw::connect(server.port()).await;
-        for _ in 0..5000 {
-            unread.extend(hostile.begin("ReadShardStream", framed(&read_from_the_start(shard)), true).await);
-        }
-    }
-    assert_eq!(unread.len(), 10_000);
-    let after = settled(server.id()).await;
-    println!("10,000 unread calls: {before} MiB before, {after} MiB at most");
-    assert!(after < 512, "{before} MiB before, {after} MiB after");
-    is_alive(&client).await;
-}
-
-#[cfg(target_os = "linux")]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn garbage_and_rapid_resets_cost_no_memory() {
-    let dir = tempfile::tempdir().unwrap();
-    let binary = env!("CARGO_BIN_EXE_hstream-server").into();
-    let server = ServerProcess::start(&ServerOptions { binary, ..ServerOptions::new(dir.path()) }).unwrap();
-    let client = connect(server.port()).await;
-    let before = resident(server.id());
-    let garbage: Vec<u8> = (0..1_000_000_u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
-    for round in 0..100 {
-        let mut socket = TcpStream::connect(("127.0.0.1", server.port())).await.unwrap();
-        if round % 2 == 0 {
-            // Garbage after a valid preface reaches the HTTP/2 library.
-            let _ = socket.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
-        }
-        let _ = socket.write_all(&garbage).await;
-    }
-    for _ in 0..20 {
-        let mut hostile = Raw::connect(server.port()).await;
-        for _ in 0..2000 {
-            let request = framed(&ReadShardStreamRequest::default());
-            // Dropping an unfinished call resets it.
-            if hostile.begin("ReadShardStream", request, false).await.is_none() {
-                break;
-            }
-        }
-    }
-    let after = settled(server.id()).await;
-    println!("garbage and resets: {before} MiB before, {after} MiB at most");
-    assert!(after < before + 100, "{before} MiB before, {after} MiB after");
-    is_alive(&client).await;
-}
-
-#[cfg(target_os = "linux")]
-mod alone {
+mod system {
     use super::*;
 
+    /// Resident memory of a process in MiB.
+    fn resident(id: u32) -> usize {
+        let process = procfs::process::Process::new(id.try_into().unwrap()).unwrap();
+        usize::try_from(process.status().unwrap().vmrss.unwrap()).unwrap() / 1024
+    }
+
+    /// Returns a process's peak resident memory once it has stopped growing.
+    async fn settled(id: u32) -> usize {
+        let (mut most, mut calm) = (0, 0);
+        while calm < 20 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let now = resident(id);
+            calm = if now > most { 0 } else { calm + 1 };
+            most = most.max(now);
+        }
+        most
+    }
+
+    /// Asserts that the server answers other clients once it has processed its backlog.
+    async fn is_alive(client: &Client) {
+        eventually("an answer", DEADLINE, || {
+            let mut client = client.clone();
+            async move { client.echo(EchoRequest { msg: "alive".into() }).await.ok() }
+        })
+        .await;
+    }
+
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn unread_unary_responses_stay_below_512_mib() {
-        const CALLS: usize = 600;
+    async fn ten_thousand_calls_that_never_read_stay_below_512_mib() {
         let dir = tempfile::tempdir().unwrap();
         let binary = env!("CARGO_BIN_EXE_hstream-server").into();
         let server =
             ServerProcess::start(&ServerOptions { binary, ..ServerOptions::new(dir.path()) }).unwrap();
         let mut client = connect(server.port()).await;
-        let shard = filled(&mut client, 8).await;
-        let creations = (0..CALLS).map(|number| {
-            let mut client = client.clone();
-            async move {
-                let reader = CreateShardReaderRequest {
-                    stream_name: "s".into(),
-                    shard_id: shard,
-                    shard_offset: special(SpecialOffset::Earliest),
-                    reader_id: format!("r{number}"),
-                    timeout: 60_000,
-                };
-                client.create_shard_reader(reader).await.unwrap();
-            }
-        });
-        futures::future::join_all(creations).await;
+        let shard = filled(&mut client, 16).await;
         let before = resident(server.id());
-        let mut hostile = Raw::connect(server.port()).await;
         let mut unread = Vec::new();
-        // Claim close to the maximum record count of a batch, so that the ids take 4 MiB.
-        let claims = BatchedRecord { batch_size: 140_000, payload: "x".into(), ..Default::default() };
-        for number in 0..CALLS {
-            let poll = ReadShardRequest { reader_id: format!("r{number}"), max_records: 100 };
-            unread.extend(hostile.begin("ReadShard", framed(&poll), true).await);
-            let append = append_request(shard, claims.clone());
-            unread.extend(hostile.begin("Append", framed(&append), true).await);
+        for _ in 0..2 {
+            let mut hostile = Raw::connect(server.port()).await;
+            for _ in 0..5000 {
+                unread.extend(
+                    hostile.begin("ReadShardStream", framed(&read_from_the_start(shard)), true).await,
+                );
+            }
         }
-        assert_eq!(unread.len(), 2 * CALLS);
+        assert_eq!(unread.len(), 10_000);
         let after = settled(server.id()).await;
-        println!("{} unread answers of 4 MiB: {before} MiB before, {after} MiB at most", 2 * CALLS);
+        println!("10,000 unread calls: {before} MiB before, {after} MiB at most");
         assert!(after < 512, "{before} MiB before, {after} MiB after");
         is_alive(&client).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn garbage_and_rapid_resets_cost_no_memory() {
+        let dir = tempfile::tempdir().unwrap();
+        let binary = env!("CARGO_BIN_EXE_hstream-server").into();
+        let server =
+            ServerProcess::start(&ServerOptions { binary, ..ServerOptions::new(dir.path()) }).unwrap();
+        let client = connect(server.port()).await;
+        let before = resident(server.id());
+        let garbage: Vec<u8> =
+            (0..1_000_000_u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
+        for round in 0..100 {
+            let mut socket = TcpStream::connect(("127.0.0.1", server.port())).await.unwrap();
+            if round % 2 == 0 {
+                // Garbage after a valid preface reaches the HTTP/2 library.
+                let _ = socket.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
+            }
+            let _ = socket.write_all(&garbage).await;
+        }
+        for _ in 0..20 {
+            let mut hostile = Raw::connect(server.port()).await;
+            for _ in 0..2000 {
+                let request = framed(&ReadShardStreamRequest::default());
+                // Dropping an unfinished call resets it.
+                if hostile.begin("ReadShardStream", request, false).await.is_none() {
+                    break;
+                }
+            }
+        }
+        let after = settled(server.id()).await;
+        println!("garbage and resets: {before} MiB before, {after} MiB at most");
+        assert!(after < before + 100, "{before} MiB before, {after} MiB after");
+        is_alive(&client).await;
+    }
+
+    mod alone {
+        use super::*;
+
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        async fn unread_unary_responses_stay_below_512_mib() {
+            const CALLS: usize = 600;
+            let dir = tempfile::tempdir().unwrap();
+            let binary = env!("CARGO_BIN_EXE_hstream-server").into();
+            let server =
+                ServerProcess::start(&ServerOptions { binary, ..ServerOptions::new(dir.path()) }).unwrap();
+            let mut client = connect(server.port()).await;
+            let shard = filled(&mut client, 8).await;
+            let creations = (0..CALLS).map(|number| {
+                let mut client = client.clone();
+                async move {
+                    let reader = CreateShardReaderRequest {
+                        stream_name: "s".into(),
+                        shard_id: shard,
+                        shard_offset: special(SpecialOffset::Earliest),
+                        reader_id: format!("r{number}"),
+                        timeout: 60_000,
+                    };
+                    client.create_shard_reader(reader).await.unwrap();
+                }
+            });
+            futures::future::join_all(creations).await;
+            let before = resident(server.id());
+            let mut hostile = Raw::connect(server.port()).await;
+            let mut unread = Vec::new();
+            // Claim close to the maximum record count of a batch, so that the ids take 4 MiB.
+            let claims = BatchedRecord { batch_size: 140_000, payload: "x".into(), ..Default::default() };
+            for number in 0..CALLS {
+                let poll = ReadShardRequest { reader_id: format!("r{number}"), max_records: 100 };
+                unread.extend(hostile.begin("ReadShard", framed(&poll), true).await);
+                let append = append_request(shard, claims.clone());
+                unread.extend(hostile.begin("Append", framed(&append), true).await);
+            }
+            assert_eq!(unread.len(), 2 * CALLS);
+            let after = settled(server.id()).await;
+            println!("{} unread answers of 4 MiB: {before} MiB before, {after} MiB at most", 2 * CALLS);
+            assert!(after < 512, "{before} MiB before, {after} MiB after");
+            is_alive(&client).await;
+        }
     }
 }

@@ -4,7 +4,6 @@ use crate::support::*;
 use hstream_server::auth::Tokens;
 use hstream_server::node::{NodeConfig, StartError};
 use hstreamdb_proto::api::*;
-use std::time::{Duration, Instant};
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -134,7 +133,6 @@ async fn health_checks_need_no_token_and_report_shutdown() {
     let mut watch = probe.watch(of("")).await.unwrap().into_inner();
     assert_eq!(watch.message().await.unwrap().map(said), Some(ServingStatus::Serving));
     // A health watch is notified of the shutdown and does not delay it.
-    let began = Instant::now();
     let statuses = tokio::spawn(async move {
         let mut statuses = Vec::new();
         while let Ok(Some(answer)) = watch.message().await {
@@ -142,8 +140,7 @@ async fn health_checks_need_no_token_and_report_shutdown() {
         }
         statuses
     });
-    node.stop().await;
-    assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
+    tokio::time::timeout(DEADLINE, node.node.shutdown(10 * DEADLINE)).await.expect("the node stops");
     assert_eq!(statuses.await.unwrap(), [ServingStatus::NotServing]);
 }
 

@@ -286,19 +286,24 @@ async fn stalled_handshakes_time_out_without_blocking_other_clients() {
     let authority = Authority::new();
     let mut config = NodeConfig { enable_tls: true, ..config(dir.path(), "") };
     config.tls = Some(authority.files(None));
-    // Allow enough time for a handshake on a busy machine.
-    config.limits.opening = Duration::from_secs(4);
-    let node = Node::start(config).await.unwrap();
-    let port = node.address().port();
+    config.limits.opening = 10 * DEADLINE;
+    let node = Node::start(config.clone()).await.unwrap();
     let mut stalled = Vec::new();
     for _ in 0..100 {
-        stalled.push(tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap());
+        stalled.push(tokio::net::TcpStream::connect(node.address()).await.unwrap());
     }
-    assert!(can_call(port, authority.client()).await, "while a hundred handshakes are stalled");
-    for mut socket in stalled {
-        let end = tokio::time::timeout(DEADLINE, socket.read(&mut [0; 64])).await;
-        assert!(matches!(end.expect("it is closed"), Ok(0) | Err(_)));
-    }
+    assert!(
+        can_call(node.address().port(), authority.client()).await,
+        "while a hundred handshakes are stalled"
+    );
+    drop(stalled);
+    node.shutdown(DEADLINE).await;
+
+    config.limits.opening = Duration::from_millis(100);
+    let node = Node::start(config).await.unwrap();
+    let mut socket = tokio::net::TcpStream::connect(node.address()).await.unwrap();
+    let end = tokio::time::timeout(DEADLINE, socket.read(&mut [0; 64])).await;
+    assert!(matches!(end.expect("it is closed"), Ok(0) | Err(_)));
     node.shutdown(Duration::from_secs(5)).await;
 }
 

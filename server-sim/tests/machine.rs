@@ -4,7 +4,7 @@ use super::*;
 use hstream_server::store::disk::FaultDisk;
 use hstream_server::store::embedded::{EmbeddedOptions, EmbeddedStore};
 use hstream_server::store::{NewBatch, ShardSpec, StoreError};
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
@@ -142,11 +142,11 @@ async fn a_certificate_that_expires_soon_is_in_the_json_log_and_in_the_metrics()
     let sample =
         format!(r#"hstream_certificate_expiry_timestamp_seconds{{certificate="server"}} {}"#, end.as_secs());
     poll("the metric", async || {
-        let output = Command::new("curl")
-            .args(["-s", &format!("{}/metrics", address.trim_end_matches('/'))])
-            .output()
-            .unwrap();
-        String::from_utf8_lossy(&output.stdout).lines().any(|line| line == sample)
+        let mut socket =
+            std::net::TcpStream::connect(address.trim_start_matches("http://").trim_end_matches('/'))
+                .unwrap();
+        socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+        std::io::read_to_string(socket).unwrap().lines().any(|line| line == sample)
     })
     .await;
 }

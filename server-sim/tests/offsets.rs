@@ -140,7 +140,7 @@ fn batch() -> NewBatch {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 64, ..hstream_testkit::sample::seeded() })]
 
     #[test]
     fn read_returns_exactly_the_batches_that_its_offsets_select(

@@ -2,6 +2,7 @@
 //! They use no network.
 
 use crate::support::DEADLINE;
+use crate::support::clock;
 use crate::support::consumer::{Consumer, fetch_request};
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
@@ -23,13 +24,13 @@ use hstreamdb_proto::api::*;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
-/// Lease duration, long enough for timely renewal on a busy machine.
-const LEASE: Duration = Duration::from_secs(3);
+/// Far longer than the deadline, so that a test fails if it waits for a lease.
+const LEASE: Duration = Duration::from_secs(600);
 
 struct Node {
     link: FaultLink,
@@ -63,15 +64,11 @@ fn members(me: u32, other: MemberState) -> Members {
 }
 
 impl Node {
-    async fn open(store: &EmbeddedStore, id: u32) -> Node {
+    async fn open(store: &EmbeddedStore, id: u32, lease: Duration) -> Node {
         let link = FaultLink::new(store.log(), store.meta(), Some(Duration::from_millis(500)));
         let members = watch::Sender::new(members(id, MemberState::Alive));
-        let start = SessionStart {
-            meta: link.meta(),
-            node: NodeId(id),
-            address: format!("127.0.0.1:{id}"),
-            lease: LEASE,
-        };
+        let start =
+            SessionStart { meta: link.meta(), node: NodeId(id), address: format!("127.0.0.1:{id}"), lease };
         let session = Arc::new(Session::begin(start).await.unwrap());
         let ownership = Ownership::start(session, link.meta(), members.subscribe()).await.unwrap();
         let streams = Streams::open(link.log(), link.meta()).await.unwrap();
@@ -107,6 +104,10 @@ impl Node {
 impl Stack {
     /// Creates a single-shard stream "s" with an unclaimed subscription "sub".
     async fn fresh() -> Stack {
+        Stack::with_lease(LEASE).await
+    }
+
+    async fn with_lease(lease: Duration) -> Stack {
         let store =
             EmbeddedStore::open(Arc::new(FaultDisk::new()), EmbeddedOptions::default()).await.unwrap();
         let streams = Streams::open(store.log(), store.meta()).await.unwrap();
@@ -124,7 +125,7 @@ impl Stack {
         };
         subscriptions.create(new).await.unwrap();
         drop(subscriptions);
-        let (one, two) = (Node::open(&store, 1).await, Node::open(&store, 2).await);
+        let (one, two) = (Node::open(&store, 1, lease).await, Node::open(&store, 2, lease).await);
         Stack { store, shard: stream.shards[0].id, one, two }
     }
 
@@ -175,33 +176,12 @@ async fn exactly_one_node_reports_the_lag_with_or_without_consumers() {
 }
 
 #[tokio::test]
-async fn owner_without_the_store_ends_its_consumers_and_another_takes_over() {
+async fn owner_without_the_store_ends_an_idle_consumer_when_its_lease_expires() {
     let stack = Stack::fresh().await;
-    for _ in 0..3 {
-        stack.append().await;
-    }
-    let mut old = stack.one.consumer().await;
-    let first = old.next_id().await;
-    old.ack(vec![first]).await;
-    let written = async || stack.one.subscriptions.checkpoints("sub").await.unwrap();
-    eventually("the checkpoint is written", DEADLINE, async || {
-        written().await == [(stack.shard, first.batch_id)]
-    })
-    .await;
+    let mut consumer = stack.one.consumer().await;
     stack.one.link.set_meta(false);
-    let cut = Instant::now();
-    let status = old.end().await.unwrap_err();
-    assert_eq!(status.code(), Code::Unavailable, "{status}");
-    assert!(cut.elapsed() < LEASE + Duration::from_secs(2), "{:?}", cut.elapsed());
-    stack.two.members.send_replace(members(2, MemberState::Down));
-    let mut new = stack.two.consumer().await;
-    assert_eq!(new.next_id().await.batch_id, first.batch_id + 1, "from the checkpoint");
-    stack.one.link.set_meta(true);
-    let refused = async || stack.one.attach(Claiming::Anyhow).await.err();
-    eventually("the old owner learns who is", DEADLINE, async || {
-        refused().await == Some(NotServed::Elsewhere(NodeId(2)))
-    })
-    .await;
+    clock::jump(LEASE);
+    assert_eq!(consumer.end().await.unwrap_err().code(), Code::Unavailable);
 }
 
 #[tokio::test]
@@ -215,32 +195,10 @@ async fn queued_batches_are_not_sent_after_a_pause_longer_than_the_lease() {
     // The other two batches are in the outbox.
     let delivered = async || stack.one.subscriptions.lag("sub").await.unwrap()[0].unacked_records;
     eventually("all were delivered", DEADLINE, async || delivered().await == 3).await;
-    // Block the whole thread until the lease expires. The next message is then polled before any other task runs.
-    std::thread::sleep(LEASE + Duration::from_millis(200));
+    // The next message is polled before any other task has noticed the expiry.
+    clock::jump(LEASE);
     let next = consumer.responses.next().now_or_never().expect("it says so at once").expect("with an error");
     assert_eq!(next.unwrap_err().code(), Code::Unavailable);
-}
-
-#[tokio::test]
-async fn acks_not_written_before_a_takeover_fail_the_call() {
-    let stack = Stack::fresh().await;
-    stack.append().await;
-    let mut consumer = stack.one.consumer().await;
-    let id = consumer.next_id().await;
-    // The second node takes over without the first node noticing.
-    stack.one.link.set_meta(false);
-    stack.two.members.send_replace(members(2, MemberState::Down));
-    let mut new = stack.two.consumer().await;
-    assert_eq!(new.next_id().await, id);
-    consumer.ack(vec![id]).await;
-    stack.one.link.set_meta(true);
-    let status = consumer.close().await.unwrap_err();
-    assert_eq!(status.code(), Code::Unavailable, "{status}");
-    assert_eq!(
-        stack.two.committed(stack.shard).await,
-        FIRST_LSN - 1,
-        "it was never acknowledged to the owner"
-    );
 }
 
 #[tokio::test]
@@ -258,14 +216,15 @@ async fn drain_hands_over_consumers_with_all_their_acks() {
         stack.one.subscriptions.lag("sub").await.unwrap()[0].committed == last.batch_id
     })
     .await;
-    let start = Instant::now();
-    stack.one.ownership.drain(Duration::from_secs(5)).await;
+    stack.one.ownership.drain(DEADLINE).await;
     let status = old.end().await.unwrap_err();
     assert_eq!(status.code(), Code::Unavailable, "{status}");
     assert_eq!(stack.two.owner().await, 2);
-    let mut new = stack.two.attach(Claiming::IfPlacedHere).await.unwrap();
+    let mut new = tokio::time::timeout(DEADLINE, stack.two.attach(Claiming::IfPlacedHere))
+        .await
+        .expect("the takeover waits for no lease")
+        .unwrap();
     assert_eq!(new.next_id().await.batch_id, last.batch_id + 1);
-    assert!(start.elapsed() < LEASE, "the takeover did not wait: {:?}", start.elapsed());
     assert_eq!(stack.one.attach(Claiming::Anyhow).await.err(), Some(NotServed::Elsewhere(NodeId(2))));
 }
 
@@ -345,7 +304,7 @@ async fn polled_reader_is_served_by_its_owner_and_resumes_after_a_move() {
     assert_eq!(wrong.class(), Some(Class::WrongServer), "{wrong}");
     let read = [poll(one).await.unwrap(), poll(one).await.unwrap()];
     // A poll confirms only the previous response, so the new owner redelivers the second one.
-    one.ownership.drain(Duration::from_secs(5)).await;
+    one.ownership.drain(DEADLINE).await;
     assert_eq!(poll(two).await.unwrap(), read[1]);
     let wrong = poll(one).await.unwrap_err();
     assert_eq!(wrong.class(), Some(Class::WrongServer), "{wrong}");
@@ -365,4 +324,61 @@ async fn node_with_an_exclusive_store_writes_no_owner_entries() {
     alone.forget(&claim).await.unwrap();
     alone.session().release().await;
     assert_eq!(stack.keys("").await, before);
+}
+
+/// Failovers in real time.
+mod system {
+    use super::*;
+
+    const SHORT_LEASE: Duration = Duration::from_secs(3);
+
+    #[tokio::test]
+    async fn owner_without_the_store_ends_its_consumers_and_another_takes_over() {
+        let stack = Stack::with_lease(SHORT_LEASE).await;
+        for _ in 0..3 {
+            stack.append().await;
+        }
+        let mut old = stack.one.consumer().await;
+        let first = old.next_id().await;
+        old.ack(vec![first]).await;
+        let written = async || stack.one.subscriptions.checkpoints("sub").await.unwrap();
+        eventually("the checkpoint is written", DEADLINE, async || {
+            written().await == [(stack.shard, first.batch_id)]
+        })
+        .await;
+        stack.one.link.set_meta(false);
+        let status = old.end().await.unwrap_err();
+        assert_eq!(status.code(), Code::Unavailable, "{status}");
+        stack.two.members.send_replace(members(2, MemberState::Down));
+        let mut new = stack.two.consumer().await;
+        assert_eq!(new.next_id().await.batch_id, first.batch_id + 1, "from the checkpoint");
+        stack.one.link.set_meta(true);
+        let refused = async || stack.one.attach(Claiming::Anyhow).await.err();
+        eventually("the old owner learns who is", DEADLINE, async || {
+            refused().await == Some(NotServed::Elsewhere(NodeId(2)))
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn acks_not_written_before_a_takeover_fail_the_call() {
+        let stack = Stack::with_lease(SHORT_LEASE).await;
+        stack.append().await;
+        let mut consumer = stack.one.consumer().await;
+        let id = consumer.next_id().await;
+        // The second node takes over without the first node noticing.
+        stack.one.link.set_meta(false);
+        stack.two.members.send_replace(members(2, MemberState::Down));
+        let mut new = stack.two.consumer().await;
+        assert_eq!(new.next_id().await, id);
+        consumer.ack(vec![id]).await;
+        stack.one.link.set_meta(true);
+        let status = consumer.close().await.unwrap_err();
+        assert_eq!(status.code(), Code::Unavailable, "{status}");
+        assert_eq!(
+            stack.two.committed(stack.shard).await,
+            FIRST_LSN - 1,
+            "it was never acknowledged to the owner"
+        );
+    }
 }

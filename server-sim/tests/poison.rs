@@ -229,7 +229,8 @@ async fn subscription_delivers_redelivers_and_commits_poison_batches() {
         if each.record_ids[0] == last {
             break;
         }
-        assert!(bad.contains_key(&each.record_ids[0].batch_id), "{each:?}");
+        // Any earlier batch returns if its acknowledgement arrives after the ack timeout.
+        assert!(each.record_ids[0].batch_id < last.batch_id, "{each:?}");
     }
     consumer.finish().await;
     let got = client.get_subscription(GetSubscriptionRequest { id: "sub".into() }).await.unwrap();

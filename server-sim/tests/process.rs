@@ -107,49 +107,6 @@ fn a_signal_ends_a_server_that_is_still_starting() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_of_one_process_share_a_store_and_stop_gracefully() {
-    let dir = tempfile::tempdir().unwrap();
-    let start = || ServerProcess::start(&ServerOptions { nodes: 3, ..options(dir.path()) }).unwrap();
-    let server = start();
-    let ports = server.ports().to_vec();
-    assert_eq!(ports.len(), 3);
-    let shard = create(&mut connect(ports[0]).await, "s", 1).await[0];
-    let id = append(&mut connect(ports[1]).await, shard, "x").await;
-    let read = read_all(&mut connect(ports[2]).await, shard).await;
-    assert_eq!((payloads(&read), &read[0].record_ids), (vec!["x".to_owned()], &vec![id]));
-    let mut cluster = connect(ports[2]).await;
-    let mut members = async || {
-        let described = cluster.describe_cluster(()).await.unwrap().into_inner();
-        let mut ids: Vec<u32> = described.server_nodes.iter().map(|node| node.id).collect();
-        ids.sort_unstable();
-        ids
-    };
-    poll("they see each other", async || members().await == [1, 2, 3]).await;
-    assert!(Command::new("kill").arg(server.id().to_string()).status().unwrap().success());
-    hstream_testkit::eventually("all ports are closed", DEADLINE, || {
-        let ports = ports.clone();
-        async move {
-            for port in ports {
-                tokio::net::TcpStream::connect(("127.0.0.1", port)).await.err()?;
-            }
-            Some(())
-        }
-    })
-    .await;
-    drop(server);
-    // The data directory can be reused immediately, even by a single node.
-    let server = ServerProcess::start(&options(dir.path())).unwrap();
-    let read = read_all(&mut connect(server.port()).await, shard).await;
-    assert_eq!(payloads(&read), ["x"]);
-    server.kill().unwrap();
-    // Several nodes can use it again, although no lease was released.
-    let server = start();
-    server.kill().unwrap();
-    let server = start();
-    assert_eq!(payloads(&read_all(&mut connect(server.port()).await, shard).await), ["x"]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn everything_acknowledged_survives_sigkill() {
     let dir = tempfile::tempdir().unwrap();
     let mut acknowledged: Vec<(RecordId, String)> = Vec::new();
@@ -464,10 +421,11 @@ mod command_line {
         let log = dir.path().join("log");
         // The label is too long for DNS, so resolution fails without querying a name server.
         let name = "x".repeat(64);
+        let seed = format!("127.0.0.1:{}", hstream_testkit::free_port());
         let mut command = Command::new(BINARY);
         command
             .args(["--port", "0", "--internal-port", "0", "--bind-address", "0.0.0.0"])
-            .args(["--seed-nodes", "127.0.0.1:1", "--advertised-address", &name, "--file-log-path"])
+            .args(["--seed-nodes", &seed, "--advertised-address", &name, "--file-log-path"])
             .arg(&log);
         let _child = Killed(command.current_dir(dir.path()).stdin(Stdio::null()).spawn().unwrap());
         let text = logged(&log, &["Server is started on port ", "publishNotReadyAddresses"]).await;
@@ -479,34 +437,6 @@ mod command_line {
         let refused = connect(port.parse().unwrap()).await.describe_cluster(()).await.unwrap_err();
         assert_eq!(refused.code(), tonic::Code::Unavailable);
         assert!(refused.message().contains(&name), "{refused}");
-    }
-
-    #[test]
-    fn multi_node_process_tags_lines_by_node_and_warns_of_test_only_use() {
-        let dir = tempfile::tempdir().unwrap();
-        let log = dir.path().join("log");
-        let mut child = Command::new(BINARY);
-        child.args(["--nodes", "2", "--port", "0", "--server-id", "7", "--file-log-path"]).arg(&log);
-        let _child = Killed(
-            child.arg("--data-dir").arg(dir.path().join("data")).stdin(Stdio::null()).spawn().unwrap(),
-        );
-        let deadline = Instant::now() + DEADLINE;
-        let text = loop {
-            let text = std::fs::read_to_string(&log).unwrap_or_default();
-            if text.contains("clients connect to") {
-                break text;
-            }
-            assert!(Instant::now() < deadline, "{text}");
-            std::thread::sleep(Duration::from_millis(10));
-        };
-        assert!(text.contains("[WARNING]") && text.contains("for development and tests only"), "{text}");
-        for marker in ["Server is started on port", "All servers have been initialized", "Cluster is ready!"]
-        {
-            for node in ["[node#7]", "[node#8]"] {
-                let lines = text.lines().filter(|line| line.contains(marker) && line.contains(node)).count();
-                assert_eq!(lines, 1, "{marker} of {node} in {text}");
-            }
-        }
     }
 }
 
@@ -630,5 +560,80 @@ mod embedded {
         let server = ServerProcess::start(&ServerOptions { flags, ..embedded_options(dir.path()) }).unwrap();
         let mut client = connect(server.port()).await;
         assert_eq!(read_all(&mut client, shard).await.len(), 19, "all but the damaged batch are served");
+    }
+}
+
+mod system {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn nodes_of_one_process_share_a_store_and_stop_gracefully() {
+        let dir = tempfile::tempdir().unwrap();
+        let start = || ServerProcess::start(&ServerOptions { nodes: 3, ..options(dir.path()) }).unwrap();
+        let server = start();
+        let ports = server.ports().to_vec();
+        assert_eq!(ports.len(), 3);
+        let shard = create(&mut connect(ports[0]).await, "s", 1).await[0];
+        let id = append(&mut connect(ports[1]).await, shard, "x").await;
+        let read = read_all(&mut connect(ports[2]).await, shard).await;
+        assert_eq!((payloads(&read), &read[0].record_ids), (vec!["x".to_owned()], &vec![id]));
+        let mut cluster = connect(ports[2]).await;
+        let mut members = async || {
+            let described = cluster.describe_cluster(()).await.unwrap().into_inner();
+            let mut ids: Vec<u32> = described.server_nodes.iter().map(|node| node.id).collect();
+            ids.sort_unstable();
+            ids
+        };
+        poll("they see each other", async || members().await == [1, 2, 3]).await;
+        assert!(Command::new("kill").arg(server.id().to_string()).status().unwrap().success());
+        hstream_testkit::eventually("all ports are closed", DEADLINE, || {
+            let ports = ports.clone();
+            async move {
+                for port in ports {
+                    tokio::net::TcpStream::connect(("127.0.0.1", port)).await.err()?;
+                }
+                Some(())
+            }
+        })
+        .await;
+        drop(server);
+        // The data directory can be reused immediately, even by a single node.
+        let server = ServerProcess::start(&options(dir.path())).unwrap();
+        let read = read_all(&mut connect(server.port()).await, shard).await;
+        assert_eq!(payloads(&read), ["x"]);
+        server.kill().unwrap();
+        // Several nodes can use it again, although no lease was released.
+        let server = start();
+        server.kill().unwrap();
+        let server = start();
+        assert_eq!(payloads(&read_all(&mut connect(server.port()).await, shard).await), ["x"]);
+    }
+
+    #[test]
+    fn multi_node_process_tags_lines_by_node_and_warns_of_test_only_use() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = dir.path().join("log");
+        let mut child = Command::new(BINARY);
+        child.args(["--nodes", "2", "--port", "0", "--server-id", "7", "--file-log-path"]).arg(&log);
+        let _child = Killed(
+            child.arg("--data-dir").arg(dir.path().join("data")).stdin(Stdio::null()).spawn().unwrap(),
+        );
+        let deadline = Instant::now() + DEADLINE;
+        let text = loop {
+            let text = std::fs::read_to_string(&log).unwrap_or_default();
+            if text.contains("clients connect to") {
+                break text;
+            }
+            assert!(Instant::now() < deadline, "{text}");
+            std::thread::sleep(Duration::from_millis(10));
+        };
+        assert!(text.contains("[WARNING]") && text.contains("for development and tests only"), "{text}");
+        for marker in ["Server is started on port", "All servers have been initialized", "Cluster is ready!"]
+        {
+            for node in ["[node#7]", "[node#8]"] {
+                let lines = text.lines().filter(|line| line.contains(marker) && line.contains(node)).count();
+                assert_eq!(lines, 1, "{marker} of {node} in {text}");
+            }
+        }
     }
 }

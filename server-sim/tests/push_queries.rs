@@ -39,8 +39,11 @@ struct Call {
 
 async fn start_over(store: &EmbeddedStore, tokens: &[&str]) -> Node {
     let internal_port = free_port();
-    let cluster =
-        ClusterConfig { seed_nodes: vec![format!("127.0.0.1:{internal_port}")], ..ClusterConfig::default() };
+    let cluster = ClusterConfig {
+        seed_nodes: vec![format!("127.0.0.1:{internal_port}")],
+        lease: 5 * DEADLINE,
+        ..ClusterConfig::default()
+    };
     let (sql, tokens) =
         (Some(Arc::new(Numbering) as _), Tokens::new(tokens.iter().map(|line| (*line).to_owned())));
     let config = NodeConfig { port: 0, internal_port, cluster, sql, tokens, ..NodeConfig::default() };

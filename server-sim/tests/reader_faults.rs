@@ -13,7 +13,7 @@ use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-const DEADLINE: Duration = Duration::from_secs(20);
+const DEADLINE: Duration = hstream_testkit::HANG_TIMEOUT;
 const SHARD: ShardId = 5;
 
 /// A store and its readers without the gRPC layer.

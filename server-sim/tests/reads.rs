@@ -211,7 +211,7 @@ async fn polled_readers_advance_wait_and_survive_a_restart() {
         shard_id: shard,
         shard_offset: special(SpecialOffset::Earliest),
         reader_id: "reader".into(),
-        timeout: 5_000,
+        timeout: 60_000,
     };
     node.client.create_shard_reader(request.clone()).await.unwrap();
     assert_eq!(refusal(node.client.create_shard_reader(request).await).0, Code::AlreadyExists);
@@ -302,7 +302,7 @@ async fn a_stopping_node_ends_reads_that_follow_the_tail() {
     let mut answer = node.client.read_shard_stream(request).await.unwrap().into_inner();
     let reading = tokio::spawn(async move { answer.message().await });
     node.stop().await;
-    let outcome = tokio::time::timeout(Duration::from_secs(5), reading).await.unwrap().unwrap();
+    let outcome = tokio::time::timeout(DEADLINE, reading).await.unwrap().unwrap();
     assert_eq!(outcome.unwrap_err().code(), Code::Unavailable);
 }
 

@@ -68,10 +68,11 @@ async fn second_node_without_seeds_is_refused_while_the_first_runs() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unusable_store_fails_startup_with_a_one_line_error() {
-    let mut wrong = config("nats://127.0.0.1:1/x", 1);
+    let url = format!("nats://127.0.0.1:{}/x", free_port());
+    let mut wrong = config(&url, 1);
     wrong.store.as_mut().unwrap().open_within = Duration::from_millis(300);
     let text = Node::start(wrong).await.unwrap_err().to_string();
-    assert!(text.starts_with("--store: no NATS server of nats://127.0.0.1:1/x"), "{text}");
+    assert!(text.starts_with(&format!("--store: no NATS server of {url}")), "{text}");
     let small = Nats::start(NatsOptions::default()).unwrap();
     let text = Node::start(config(&small.store_url("x"), 1)).await.unwrap_err().to_string();
     assert!(text.starts_with("--store: max_payload") && text.lines().count() == 1, "{text}");
@@ -80,8 +81,7 @@ async fn unusable_store_fails_startup_with_a_one_line_error() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn appends_fail_during_a_store_outage_and_succeed_afterwards() {
     let nats = Nats::start(NatsOptions { max_payload: Some(8 << 20), ..NatsOptions::default() }).unwrap();
-    let mut config = config(&nats.store_url("x"), 1);
-    config.store.as_mut().unwrap().timeout = Duration::from_secs(1);
+    let config = config(&nats.store_url("x"), 1);
     let mut node = TestNode::start_with(config).await;
     let shard = create(&mut node.client, "s", 1).await[0];
     append(&mut node.client, shard, "before").await;
@@ -121,8 +121,10 @@ async fn works_on_all(ports: &[u16]) {
     let all: Vec<String> = (0..clients.len()).map(|n| n.to_string()).collect();
     for client in &mut clients {
         assert_eq!(payloads(&read_all(client, shard).await), all);
-        let nodes = client.describe_cluster(()).await.unwrap().into_inner().server_nodes;
-        assert_eq!(nodes.len(), ports.len());
+        poll("the node sees all nodes", async || {
+            client.describe_cluster(()).await.unwrap().into_inner().server_nodes.len() == ports.len()
+        })
+        .await;
     }
 }
 

@@ -4,6 +4,7 @@ use crate::support::fetch::{attach, subscribe, subscription, unsubscribe};
 use crate::support::*;
 use hstreamdb_proto::api::stat_type::Stat;
 use hstreamdb_proto::api::*;
+use hstreamdb_proto::metadata::REDELIVER_ON_DISCONNECT;
 use std::collections::HashMap;
 use std::time::Instant;
 use tonic::Code;
@@ -133,7 +134,9 @@ async fn deliveries_acknowledgements_and_redeliveries_are_counted_for_their_subs
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
     let shard = create(client, "s", 1).await[0];
-    client.create_subscription(subscription("sub", "s", 1)).await.unwrap();
+    worker::create_with(client, subscription("sub", "s", 600), &[(REDELIVER_ON_DISCONNECT, "true")], None)
+        .await
+        .unwrap();
     let mut consumer = attach(client, "sub", "c").await;
     let records = batch(vec![record("", "a"), record("", "b"), record("", "c")]);
     client.append(append_request(shard, records)).await.unwrap();
@@ -141,35 +144,28 @@ async fn deliveries_acknowledgements_and_redeliveries_are_counted_for_their_subs
     assert_eq!(one(client, of_subscription(SubscriptionStats::ChecklistSize)).await["sub"], 1);
     // One record is acknowledged and the others are redelivered.
     consumer.ack(received.record_ids[..1].to_vec()).await;
+    consumer.finish().await;
+    let mut consumer = attach(client, "sub", "next").await;
     let again = consumer.next().await;
     consumer.ack(again.record_ids.clone()).await;
-    let deadline = Instant::now() + DEADLINE;
-    while one(client, of_subscription(SubscriptionStats::ReceivedAcks)).await["sub"]
-        < 1 + again.record_ids.len() as i64
-    {
-        assert!(Instant::now() < deadline);
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-    }
     consumer.finish().await;
     let resent = one(client, of_subscription(SubscriptionStats::ResendRecords)).await["sub"];
-    assert_eq!(resent, again.record_ids.len() as i64);
+    assert_eq!(resent, 2);
     for (stat, value) in [
         (SubscriptionStats::SendOutRecords, 3 + resent),
         (SubscriptionStats::SendOutRecordsFailed, 0),
         (SubscriptionStats::ResendRecordsFailed, 0),
         (SubscriptionStats::ReceivedAcks, 1 + resent),
-        (SubscriptionStats::RequestMessages, 3),
+        (SubscriptionStats::RequestMessages, 4),
         (SubscriptionStats::ResponseMessages, 2),
     ] {
         assert_eq!(one(client, of_subscription(stat)).await["sub"], value, "{stat:?}");
     }
     assert!(one(client, of_subscription(SubscriptionStats::SendOutBytes)).await["sub"] > 0);
-    let deadline = Instant::now() + DEADLINE;
-    // The dispatcher updates the statistic shortly after the acknowledgement.
-    while one(client, of_subscription(SubscriptionStats::ChecklistSize)).await["sub"] > 0 {
-        assert!(Instant::now() < deadline);
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-    }
+    poll("the dispatcher updates the statistic", async || {
+        one(client, of_subscription(SubscriptionStats::ChecklistSize)).await["sub"] == 0
+    })
+    .await;
     node.stop().await;
 }
 
@@ -248,9 +244,9 @@ async fn time_series_answer_one_rate_per_interval() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let client = &mut node.client;
+    let started = Instant::now();
     let shard = create(client, "s", 1).await[0];
     create(client, "silent", 1).await;
-    let started = Instant::now();
     for number in 0..20 {
         append(client, shard, &format!("{number}")).await;
     }

@@ -1,5 +1,6 @@
 //! Tests of the subscription features that extend the upstream protocol.
 
+use crate::http::{shorten_ack_timeout, with_http};
 use crate::support::consumer::Consumer;
 use crate::support::fetch::subscription;
 use crate::support::worker::{create_with, table};
@@ -12,11 +13,6 @@ use prost::Message as _;
 use tonic::Code;
 use tonic::metadata::MetadataMap;
 
-/// An ack timeout of 0 selects the minimum.
-fn impatient(id: &str) -> Subscription {
-    subscription(id, "s", 0)
-}
-
 fn records_of(received: &[ReceivedRecord]) -> Vec<HStreamRecord> {
     let batches = received.iter().map(|received| received.record.as_ref().unwrap().payload.clone());
     batches.flat_map(|payload| BatchHStreamRecords::decode(payload).unwrap().records).collect()
@@ -25,21 +21,23 @@ fn records_of(received: &[ReceivedRecord]) -> Vec<HStreamRecord> {
 #[tokio::test]
 async fn records_delivered_too_often_go_to_the_dead_letter_stream_once() {
     let dir = tempfile::tempdir().unwrap();
-    let TestNode { node, mut client } = TestNode::start(dir.path()).await;
+    let TestNode { node, mut client } = TestNode::start_with(with_http(dir.path())).await;
     let shard = create(&mut client, "s", 1).await[0];
     let dead = create(&mut client, "totenbriefkasten-ü", 2).await;
     let keys = [(MAX_DELIVERIES, "2")];
-    create_with(&mut client, impatient("sub"), &keys, Some("totenbriefkasten-ü".as_bytes())).await.unwrap();
+    create_with(&mut client, subscription("sub", "s", 600), &keys, Some("totenbriefkasten-ü".as_bytes()))
+        .await
+        .unwrap();
     let records = batch(vec![record("a", "poison"), record("b", "fine"), record("c", "poison too")]);
     let id = client.append(append_request(shard, records)).await.unwrap().into_inner().record_ids[0];
 
     let mut consumer = Consumer::attach(&client, "sub", "c").await.unwrap();
     let first = consumer.next().await;
     consumer.ack(vec![first.record_ids[1]]).await;
-    let mut again = payloads(&[consumer.next().await]);
-    // The acknowledged record is redelivered too if its acknowledgement arrived after the ack timeout.
-    again.retain(|payload| payload != "fine");
-    assert_eq!(again, ["poison", "poison too"]);
+    poll("the acknowledgement arrives", async || table(&mut client, "server sub lag sub").await[0][5] == "2")
+        .await;
+    shorten_ack_timeout(node.http_address().unwrap(), "sub", &[]).await;
+    assert_eq!(payloads(&[consumer.next().await]), ["poison", "poison too"]);
     let mut dead_lettered = Vec::new();
     poll("the records are put aside", async || {
         dead_lettered.clear();
@@ -94,7 +92,7 @@ async fn invalid_policy_is_refused_and_creates_no_subscription() {
         (&[(REDELIVER_ON_DISCONNECT, "yes")], None, Code::InvalidArgument, "true or false"),
     ];
     for (keys, dead_letter, code, said) in cases {
-        let refused = create_with(&mut client, impatient("sub"), keys, dead_letter).await;
+        let refused = create_with(&mut client, subscription("sub", "s", 600), keys, dead_letter).await;
         let (status, body) = refusal(refused);
         let (_, _, extra) = body.expect("a JSON body");
         assert_eq!(status, code, "{keys:?}");

@@ -159,15 +159,7 @@ async fn checkpoints_follow_acknowledgements_without_a_clean_end() {
     let id = append(&mut node.client, shard, "0").await;
     let mut consumer = Consumer::attach(&node.client, "sub", "c").await.unwrap();
     consumer.take().await;
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        let got = node.client.get_subscription(GetSubscriptionRequest { id: "sub".into() }).await.unwrap();
-        if got.into_inner().offsets == [SubscriptionOffset { shard_id: shard, batch_id: id.batch_id }] {
-            break;
-        }
-        assert!(Instant::now() < deadline, "the checkpoint arrives");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    fetch::wait_for_checkpoint(&mut node.client, "sub", id).await;
     node.stop().await;
 }
 
@@ -335,7 +327,7 @@ async fn consumers_share_large_batches_within_the_window_and_do_every_job_once()
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shards = create(&mut node.client, "s", 2).await;
-    let narrow = Subscription { max_unacked_records: 100, ..subscription("sub", "s", 5) };
+    let narrow = Subscription { max_unacked_records: 100, ..subscription("sub", "s", 600) };
     node.client.create_subscription(narrow).await.unwrap();
     for (shard, kind) in shards.iter().zip([CompressionType::None, CompressionType::Gzip]) {
         let mut jobs = batch((0..1000).map(|job| record("k", &job.to_string())).collect());

@@ -42,6 +42,12 @@ fn answer(output: &mut Lines<BufReader<ChildStdout>>) -> Vec<String> {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn startup_removes_only_folders_of_killed_servers() {
+    check_cleanup(None).await;
+}
+
+/// Starts a server among the folders of other servers. One of them belongs to `other_user`, if that is given.
+#[cfg(target_os = "linux")]
+async fn check_cleanup(other_user: Option<u32>) {
     let location = tempfile::tempdir().unwrap();
     let [running, killed, mut paused] = [(); 3].map(|()| ForTests::start(location.path()));
     paused.pause();
@@ -57,12 +63,11 @@ async fn startup_removes_only_folders_of_killed_servers() {
     // Cleanup must keep the folder of a possibly running older server, a symlinked folder and another user's folder.
     let (earlier, linked, link) = ("hstream-test-Xy3kQ9", "linked", format!("{start}-Xy3kQ9"));
     let mut kept = vec![earlier.to_owned(), linked.to_owned()];
-    let foreign = format!("{start}-Xy3kQ8");
-    std::fs::create_dir(location.path().join(&foreign)).unwrap();
-    // Only root can change a folder's owner.
-    match std::os::unix::fs::chown(location.path().join(&foreign), Some(65534), None) {
-        Ok(()) => kept.push(foreign),
-        Err(_) => std::fs::remove_dir(location.path().join(&foreign)).unwrap(),
+    if other_user.is_some() {
+        let foreign = format!("{start}-Xy3kQ8");
+        std::fs::create_dir(location.path().join(&foreign)).unwrap();
+        std::os::unix::fs::chown(location.path().join(&foreign), other_user, None).unwrap();
+        kept.push(foreign);
     }
     for folder in &kept {
         std::fs::create_dir_all(location.path().join(folder)).unwrap();
@@ -78,5 +83,14 @@ async fn startup_removes_only_folders_of_killed_servers() {
     assert!(running.folder.join("data").exists() && next.folder.join("data").exists());
     for folder in kept {
         assert!(location.path().join(&folder).join("server.log").exists(), "{folder}");
+    }
+}
+
+#[cfg(target_os = "linux")]
+mod privileged {
+    #[tokio::test]
+    #[ignore = "only root can change a folder's owner"]
+    async fn startup_keeps_the_folder_of_another_user() {
+        super::check_cleanup(Some(65534)).await;
     }
 }

@@ -95,24 +95,6 @@ async fn a_rejected_record_waits_for_a_deleted_dead_letter_stream() {
 }
 
 #[tokio::test]
-async fn an_extension_restarts_the_ack_timeout() {
-    let dir = tempfile::tempdir().unwrap();
-    let TestNode { node: _node, mut client } = TestNode::start(dir.path()).await;
-    let shard = create(&mut client, "s", 1).await[0];
-    client.create_subscription(subscription("sub", "s", 2)).await.unwrap();
-    let id = append(&mut client, shard, "slow").await;
-    let mut worker = Worker::attach(&client, "sub").await.unwrap();
-    assert_eq!(worker.keys.get(HAS_DEAD_LETTER_STREAM).unwrap(), "0");
-    worker.expect(&["slow"], 1).await;
-    worker.report(Directive::Started, id, "").await;
-    worker.consumer.silent().await;
-    let extended = Instant::now();
-    worker.report(Directive::Extend, id, "").await;
-    worker.expect(&["slow"], 2).await;
-    assert!(extended.elapsed() >= Duration::from_secs(2), "{:?}", extended.elapsed());
-}
-
-#[tokio::test]
 async fn strict_order_holds_for_upstream_consumers_across_a_seek_and_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
@@ -177,6 +159,7 @@ async fn the_back_off_is_validated_and_changes_while_consumers_are_attached() {
     let id = append(&mut client, shard, "x").await;
     let mut worker = Worker::attach(&client, "sub").await.unwrap();
     assert_eq!(worker.keys.get(STRICT_ORDER).unwrap(), "true");
+    assert_eq!(worker.keys.get(HAS_DEAD_LETTER_STREAM).unwrap(), "0");
     worker.expect(&["x"], 1).await;
     assert_eq!(
         table(&mut client, "server sub queue sub --backoff-base-ms 0").await,

@@ -103,14 +103,16 @@ async fn id_count_matches_batch_size_in_deliveries_and_redeliveries() {
 async fn acks_sent_before_a_cancel_are_applied() {
     let (_dir, node, mut client) = start().await;
     let shard = create_stream(&mut client, "s", 1).await[0];
-    client.create_subscription(authorized(subscription("sub", "s", 1))).await.unwrap();
+    client.create_subscription(authorized(subscription("sub", "s", 600))).await.unwrap();
     for _ in 0..10 {
         let records = batch((0..100).map(|number| record("k", &number.to_string())).collect());
         client.append(authorized(append_request(shard, records))).await.unwrap();
     }
     let mut consumer = attach(&client, "sub", "go").await;
+    let mut last = RecordId::default();
     for _ in 0..10 {
         let ids = consumer.next().await.record_ids;
+        last = ids[0];
         consumer.ack(ids).await;
     }
     // On stop, the client sends its last acknowledgements and cancels. They count as sent once the transport has taken them.
@@ -118,9 +120,7 @@ async fn acks_sent_before_a_cancel_are_applied() {
     poll("the transport takes them", async || requests.capacity() == requests.max_capacity()).await;
     client.describe_cluster(authorized(())).await.unwrap();
     drop(consumer);
-    let mut next = attach(&client, "sub", "next").await;
-    let later = tokio::time::timeout(std::time::Duration::from_millis(1500), next.responses.message());
-    assert!(later.await.is_err(), "something comes again after the ack timeout");
+    fetch::wait_for_checkpoint(&mut client, "sub", last).await;
     node.stop().await;
 }
 

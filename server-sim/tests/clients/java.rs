@@ -26,7 +26,7 @@ struct ErrBody {
 
 fn timed<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request.set_timeout(Duration::from_secs(5));
+    request.set_timeout(DEADLINE);
     request
 }
 

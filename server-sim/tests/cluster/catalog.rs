@@ -46,7 +46,7 @@ async fn unsubscribe(clients: &mut [Client], id: &str) {
 
 #[tokio::test]
 async fn catalog_changes_are_immediately_visible_on_all_nodes() {
-    let cluster = crate::support::cluster(3).await;
+    let cluster = crate::support::steady_cluster(3).await;
     let mut clients = clients(&cluster).await;
     for round in 0..9 {
         let (one, two, three) = (round % 3, (round + 1) % 3, (round + 2) % 3);
@@ -83,7 +83,7 @@ async fn catalog_changes_are_immediately_visible_on_all_nodes() {
 
 #[tokio::test]
 async fn concurrent_stream_creations_on_all_nodes_have_one_winner() {
-    let cluster = crate::support::cluster(3).await;
+    let cluster = crate::support::steady_cluster(3).await;
     let mut clients = clients(&cluster).await;
     for round in 0..10 {
         let name = format!("s{round}");

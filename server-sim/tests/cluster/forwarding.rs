@@ -2,7 +2,7 @@
 
 use crate::lookups::{another, clients, owner, subscribe};
 use crate::node_status::command;
-use crate::support::{append, cluster};
+use crate::support::{append, cluster, steady_cluster};
 use crate::wire::consumer::Consumer;
 use crate::wire::{create, payloads, poll, refusal, special};
 use hstream_server::local_cluster::TestCluster;
@@ -24,7 +24,7 @@ async fn through(cluster: &TestCluster, entrance: u32) -> Client {
 
 #[tokio::test]
 async fn subscription_calls_work_through_every_node() {
-    let cluster = cluster(3).await;
+    let cluster = steady_cluster(3).await;
     let mut wires = clients(&cluster).await;
     let shard = create(&mut wires[0], "s", 1).await[0];
     create(&mut wires[0], "dead", 1).await;
@@ -60,7 +60,7 @@ async fn subscription_calls_work_through_every_node() {
 
 #[tokio::test]
 async fn admin_commands_work_through_every_node() {
-    let cluster = cluster(3).await;
+    let cluster = steady_cluster(3).await;
     let mut wires = clients(&cluster).await;
     create(&mut wires[0], "s", 1).await;
     for wire in &mut wires {
@@ -86,7 +86,7 @@ async fn admin_commands_work_through_every_node() {
 
 #[tokio::test]
 async fn polled_reader_continues_through_every_node() {
-    let cluster = cluster(3).await;
+    let cluster = steady_cluster(3).await;
     let mut wires = clients(&cluster).await;
     let shard_id = create(&mut wires[0], "s", 1).await[0];
     for payload in ["1", "2", "3"] {
@@ -96,7 +96,7 @@ async fn polled_reader_continues_through_every_node() {
         let shard_offset = special(SpecialOffset::Earliest);
         let (stream_name, reader_id) = ("s".into(), "r".into());
         let reader =
-            CreateShardReaderRequest { stream_name, shard_id, shard_offset, reader_id, timeout: 10_000 };
+            CreateShardReaderRequest { stream_name, shard_id, shard_offset, reader_id, timeout: 60_000 };
         wires[0].create_shard_reader(reader).await.unwrap();
         let mut read = Vec::new();
         for wire in &mut wires {
@@ -111,7 +111,7 @@ async fn polled_reader_continues_through_every_node() {
 
 #[tokio::test]
 async fn query_calls_work_through_every_node() {
-    let cluster = cluster(3).await;
+    let cluster = steady_cluster(3).await;
     create(&mut clients(&cluster).await[0], "s", 1).await;
     for entrance in cluster.nodes() {
         let client = through(&cluster, entrance).await;
@@ -129,7 +129,7 @@ async fn query_calls_work_through_every_node() {
 
 #[tokio::test]
 async fn statistics_count_each_node_once_behind_one_address() {
-    let cluster = cluster(3).await;
+    let cluster = steady_cluster(3).await;
     let mut wires = clients(&cluster).await;
     let shard = create(&mut wires[0], "s", 1).await[0];
     for (wire, appends) in wires.iter_mut().zip([1, 2, 4]) {

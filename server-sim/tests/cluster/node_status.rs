@@ -1,7 +1,7 @@
 //! Tests of the node states that clients and operators see, and of the admin commands for nodes.
 
 use crate::wire::{Client, DEADLINE, connect, on_chosen_store, poll};
-use hstream_server::cluster::{GossipSettings, MemberState};
+use hstream_server::cluster::MemberState;
 use hstream_server::listener::parse_listeners;
 use hstream_server::local_cluster::TestCluster;
 use hstream_server::node::NodeConfig;
@@ -75,21 +75,19 @@ async fn cluster_uptime_survives_a_node_restart() {
     cluster.shutdown().await;
 }
 
-/// Starts three nodes with a suspicion timeout of several minutes.
+/// Starts three nodes with a suspicion timeout far longer than the deadline.
 async fn patient() -> TestCluster {
-    let gossip = GossipSettings { suspicion_mult: 100, ..GossipSettings::default() };
-    crate::support::builder().nodes(3).gossip(gossip).start().await.unwrap()
+    crate::support::builder().nodes(3).gossip(crate::support::patient_gossip()).start().await.unwrap()
 }
 
 #[tokio::test]
 async fn suspect_is_declared_dead_when_its_lease_expires() {
     let cluster = patient().await;
     cluster.kill(2).await.unwrap();
-    let within = Duration::from_secs(30);
-    cluster.await_seen(2, MemberState::Down, within).await.unwrap();
+    cluster.await_seen(2, MemberState::Down, DEADLINE).await.unwrap();
     // The node rejoins like any other node that was declared dead.
     cluster.restart(2).await.unwrap();
-    cluster.await_ready(within).await.unwrap();
+    cluster.await_ready(DEADLINE).await.unwrap();
     cluster.shutdown().await;
 }
 
@@ -110,7 +108,7 @@ async fn silent_node_is_unavailable_then_dead_and_not_offered_to_clients() {
     let mut one = client(&cluster, 1).await;
     poll("all are running", async || usable(&describe(&mut one).await).len() == 3).await;
     cluster.kill(2).await.unwrap();
-    let mut seen = Vec::new();
+    let mut seen = vec![NodeState::Running];
     poll("the node is found dead", async || {
         let reported = describe(&mut one).await;
         let state = states(&reported)[&2];

@@ -1,7 +1,7 @@
 //! Tests of queries in a cluster: failover with exactly-once results, and the status that each node reports.
 
 use crate::subscriptions::texts;
-use crate::support::{DEADLINE, Wire, append, cluster, wires};
+use crate::support::{DEADLINE, Wire, append, cluster, steady_cluster, wires};
 use crate::wire::{create, on_chosen_store, poll};
 use hstream_query::numbering::{Numbering, check};
 use hstream_server::local_cluster::TestCluster;
@@ -10,9 +10,7 @@ use hstreamdb::{Client, Offset, Record, ResourceKind, StreamOptions, plain_row};
 use hstreamdb_proto::api::{self as api, TaskStatusPb, stat_type::Stat};
 use prost_types::value::Kind;
 use std::sync::Arc;
-use std::time::Duration;
 use tempfile::TempDir;
-use tokio::time::Instant;
 
 /// A cluster with a query that numbers rows, and a client.
 struct Fixture {
@@ -52,19 +50,20 @@ impl Fixture {
 
     /// Waits until each row has its result, and checks them.
     async fn check(&self, about: &str) {
-        let deadline = Instant::now() + DEADLINE;
-        loop {
+        let results = hstream_testkit::eventually(about, DEADLINE, async || {
             let reader = self.client.stream_reader("numbered").until(Offset::Latest).open().await.unwrap();
             let mut results = Vec::new();
             while let Some(batch) = reader.next_batch().await.unwrap() {
                 results.extend(texts(&batch));
             }
             if results.len() >= self.rows.len() {
-                return check(&results, &self.rows, about);
+                Ok(results)
+            } else {
+                Err(format!("{} of {} results", results.len(), self.rows.len()))
             }
-            assert!(Instant::now() < deadline, "{about}: {} of {} results", results.len(), self.rows.len());
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        })
+        .await;
+        check(&results, &self.rows, about);
     }
 }
 
@@ -100,7 +99,7 @@ async fn results_are_written_once_across_every_kind_of_owner_failure() {
     scene.cluster.stop(owner).await.unwrap();
     scene.append(30).await;
     scene.check("stopped in order").await;
-    scene.client.close(Duration::from_secs(10)).await.unwrap();
+    scene.client.close(DEADLINE).await.unwrap();
     scene.cluster.shutdown().await;
 }
 
@@ -122,7 +121,7 @@ async fn shown(node: &mut Wire, field: &str) -> f64 {
 
 #[tokio::test]
 async fn every_node_shows_a_new_query_as_running_with_the_same_lag() {
-    let cluster = cluster(3).await;
+    let cluster = steady_cluster(3).await;
     let mut nodes = wires(&cluster).await;
     let shard = create(&mut nodes[0], "s", 1).await[0];
     execute(&mut nodes[0], "CREATE VIEW v AS SELECT COUNT(*) AS n FROM s;").await;
@@ -184,13 +183,13 @@ async fn running_and_paused_views_are_read_during_a_failover() {
     // A raw call is not retried, so the node itself waits for the next owner.
     assert_eq!(execute(&mut nodes[owner as usize % 3], "SELECT n FROM running;").await.len(), 1);
     assert_eq!((count("running").await, count("paused").await), (2.into(), 1.into()));
-    client.close(Duration::from_secs(10)).await.unwrap();
+    client.close(DEADLINE).await.unwrap();
     cluster.shutdown().await;
 }
 
 #[tokio::test]
 async fn stream_recreated_through_another_node_reuses_its_query_name() {
-    let cluster = cluster(3).await;
+    let cluster = steady_cluster(3).await;
     let mut nodes = wires(&cluster).await;
     execute(&mut nodes[0], "CREATE STREAM s;").await;
     for node in &mut nodes {

@@ -1,15 +1,14 @@
 //! Tests of clients that use several nodes.
 
-use crate::support::{DEADLINE, append, cluster, wires};
+use crate::support::{DEADLINE, append, cluster, steady_cluster, wires};
 use hstreamdb::{Client, Record, StreamOptions};
 use hstreamdb_proto::api::*;
 use std::collections::HashSet;
-use std::time::Duration;
 use tonic::Code;
 
 #[tokio::test]
 async fn stream_creation_and_deletion_are_immediately_visible_on_all_nodes() {
-    let cluster = cluster(3).await;
+    let cluster = steady_cluster(3).await;
     let mut wires = wires(&cluster).await;
     for creator in 0..3 {
         let name = format!("stream-{creator}");
@@ -38,7 +37,7 @@ async fn stream_creation_and_deletion_are_immediately_visible_on_all_nodes() {
 
 #[tokio::test]
 async fn records_are_appended_and_read_through_any_node() {
-    let cluster = cluster(3).await;
+    let cluster = steady_cluster(3).await;
     let mut wires = wires(&cluster).await;
     let stream =
         Stream { stream_name: "s".into(), replication_factor: 1, shard_count: 1, ..Default::default() };
@@ -94,5 +93,5 @@ async fn appends_continue_during_a_rolling_restart() {
             .expect("none fails");
     }
     appending.abort();
-    client.close(Duration::from_secs(10)).await.unwrap();
+    client.close(DEADLINE).await.unwrap();
 }

@@ -1,6 +1,7 @@
 //! Helpers for the cluster tests.
 
 use crate::wire::on_chosen_store;
+use hstream_server::cluster::GossipSettings;
 use hstream_server::local_cluster::{TestCluster, TestClusterBuilder};
 use hstream_server::node::NodeConfig;
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use tonic::transport::Channel;
 
 /// Timeout for each test step. Only a hang should exceed it.
-pub const DEADLINE: Duration = Duration::from_secs(60);
+pub const DEADLINE: Duration = hstream_testkit::HANG_TIMEOUT;
 
 /// A raw gRPC client for one node, without routing.
 pub type Wire = HStreamApiClient<Channel>;
@@ -31,6 +32,26 @@ pub fn builder() -> TestClusterBuilder {
 
 pub async fn cluster(nodes: u32) -> TestCluster {
     builder().nodes(nodes).start().await.unwrap_or_else(|error| panic!("a cluster starts: {error}"))
+}
+
+/// Returns settings whose suspicion timeout of 200 s exceeds the deadline.
+pub fn patient_gossip() -> GossipSettings {
+    GossipSettings {
+        suspicion_mult: 100,
+        probe_interval: Duration::from_secs(1),
+        ..GossipSettings::default()
+    }
+}
+
+/// Starts a cluster for a test without faults. However busy the machine is, no lease expires and no node is declared dead.
+pub async fn steady_cluster(nodes: u32) -> TestCluster {
+    builder()
+        .nodes(nodes)
+        .lease(5 * DEADLINE)
+        .gossip(patient_gossip())
+        .start()
+        .await
+        .expect("a cluster starts")
 }
 
 /// Opens a raw connection to each node, in node id order.

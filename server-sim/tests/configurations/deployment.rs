@@ -15,7 +15,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 /// Timeout of each step, on a loaded machine.
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = hstream_testkit::HANG_TIMEOUT;
 
 struct Server {
     process: Mutex<Killed>,
@@ -42,7 +42,7 @@ pub async fn check(origin: &str, nodes: Vec<Configuration>, nats: Option<&Nats>)
         }
     };
     let outcome = tokio::select! {
-        served = tokio::time::timeout(2 * DEADLINE, use_all(&servers)) => {
+        served = tokio::time::timeout(DEADLINE, use_all(&servers)) => {
             served.unwrap_or_else(|_| Err("the servers do not serve".into()))
         }
         () = ended => Err("a server has ended by itself".into()),

@@ -107,36 +107,40 @@ fn commands_are_found_in_each_form_that_the_manual_uses() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_server_works_with_each_configuration_of_the_manual() {
-    let configurations = configurations_of_the_manual();
-    let count = |is_counted: fn(&Configuration) -> bool| {
-        configurations.iter().filter(|(_, configuration)| is_counted(configuration)).count()
-    };
-    assert!(count(|found| found.file.is_some()) >= 2 && count(|found| found.file.is_none()) >= 15);
-    let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
-    for (page, configuration) in configurations {
-        let origin = format!("{page}: {:?}", configuration.arguments());
-        check(&origin, configuration.for_all_nodes(), Some(&nats)).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_server_works_with_the_example_file() {
     let path = "server-sim/config.example.yaml";
     let file = Some(serde_saphyr::from_str(&read(path)).unwrap());
     check(path, Configuration { file, ..Configuration::default() }.for_all_nodes(), None).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_nodes_of_the_compose_file_work_as_a_cluster() {
-    let path = "deploy/jetstream/compose.yaml";
-    let compose: Value = serde_saphyr::from_str(&read(path)).unwrap();
-    let services = compose["services"].as_object().unwrap().values();
-    let nodes: Vec<Configuration> = services
-        .filter(|service| service["image"].as_str().unwrap().starts_with("hstream-server"))
-        .map(|service| serde_json::from_value::<Vec<String>>(service["command"].clone()).unwrap())
-        .map(|words| Configuration::from_words(&words))
-        .collect();
-    assert_eq!(nodes.len(), 3);
-    check(path, nodes, Some(&Nats::start(NatsOptions::for_nodes()).unwrap())).await;
+mod system {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_server_works_with_each_configuration_of_the_manual() {
+        let configurations = configurations_of_the_manual();
+        let count = |is_counted: fn(&Configuration) -> bool| {
+            configurations.iter().filter(|(_, configuration)| is_counted(configuration)).count()
+        };
+        assert!(count(|found| found.file.is_some()) >= 2 && count(|found| found.file.is_none()) >= 15);
+        let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
+        for (page, configuration) in configurations {
+            let origin = format!("{page}: {:?}", configuration.arguments());
+            check(&origin, configuration.for_all_nodes(), Some(&nats)).await;
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_nodes_of_the_compose_file_work_as_a_cluster() {
+        let path = "deploy/jetstream/compose.yaml";
+        let compose: Value = serde_saphyr::from_str(&read(path)).unwrap();
+        let services = compose["services"].as_object().unwrap().values();
+        let nodes: Vec<Configuration> = services
+            .filter(|service| service["image"].as_str().unwrap().starts_with("hstream-server"))
+            .map(|service| serde_json::from_value::<Vec<String>>(service["command"].clone()).unwrap())
+            .map(|words| Configuration::from_words(&words))
+            .collect();
+        assert_eq!(nodes.len(), 3);
+        check(path, nodes, Some(&Nats::start(NatsOptions::for_nodes()).unwrap())).await;
+    }
 }

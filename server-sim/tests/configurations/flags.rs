@@ -28,9 +28,7 @@ const ON_A_DATA_DIRECTORY: &[&str] = &[
     "--log-format json --log-level debug --file-log-path logs/server.log --file-log-size 1000 --file-log-num 2",
     "--log-with-color --log-flush-immediately",
     "--memory-limit 256MiB --pause-queries",
-    "--nodes 2",
     "--for-tests --log-level warning",
-    "--for-tests --nodes 2 --log-level critical",
     "--supervised 7000",
     // Flags of upstream deployments, which the server ignores.
     "--metastore-uri zk://127.0.0.1:0 --store-config logdevice.conf --store-admin-host 127.0.0.1 --store-admin-port 0 \
@@ -38,6 +36,8 @@ const ON_A_DATA_DIRECTORY: &[&str] = &[
      --experimental stream-v2 --enable-server-cache --cache-store-path cache --io-tasks-network host \
      --io-connector-image 'source mysql source-mysql:1'",
 ];
+
+const WITH_SEVERAL_NODES: &[&str] = &["--nodes 2", "--for-tests --nodes 2 --log-level critical"];
 
 const ON_THREE_NATS_PEERS: &[&str] = &[
     "--store nats://nats --store-replicas 2 --log-level warning",
@@ -65,8 +65,14 @@ async fn check_row(row: &str, nats: Option<&Nats>) -> String {
 
 #[test]
 fn every_flag_has_a_row_with_a_value_other_than_its_default() {
-    let rows =
-        [ON_A_DATA_DIRECTORY, ON_THREE_NATS_PEERS, &[ON_NATS_WITH_TLS_AND_ACCOUNTS], COMMANDS].concat();
+    let rows = [
+        ON_A_DATA_DIRECTORY,
+        WITH_SEVERAL_NODES,
+        ON_THREE_NATS_PEERS,
+        &[ON_NATS_WITH_TLS_AND_ACCOUNTS],
+        COMMANDS,
+    ]
+    .concat();
     let flags_of = |row: &&str| Configuration::from_line(&row[row.find("--").unwrap()..]).flags;
     let given: Vec<_> = rows.iter().flat_map(flags_of).collect();
     let mut command = Arguments::command();
@@ -92,57 +98,11 @@ async fn the_server_works_with_each_flag_on_a_data_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_server_works_with_each_flag_for_replicas_and_clusters() {
-    let nats = Nats::start(NatsOptions { peers: 3, ..NatsOptions::for_nodes() }).unwrap();
-    for row in ON_THREE_NATS_PEERS {
-        check_row(row, Some(&nats)).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_server_works_with_each_flag_for_logging_in_to_nats() {
-    let folder = tempfile::tempdir().unwrap();
-    let write = |name: &str, pem: &str| {
-        let path = folder.path().join(name);
-        std::fs::write(&path, pem).unwrap();
-        path
-    };
-    let tls = NatsTls {
-        cert: write("cert.pem", &CERTIFICATES.certificate),
-        key: write("key.pem", &CERTIFICATES.key),
-        client_ca: Some(write("ca.pem", &CERTIFICATES.authority)),
-    };
-    let further = NATS_ACCOUNT.server_configuration(1 << 30).unwrap();
-    let nats = Nats::start(NatsOptions { tls: Some(tls), further, ..NatsOptions::for_nodes() }).unwrap();
-    check_row(ON_NATS_WITH_TLS_AND_ACCOUNTS, Some(&nats)).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commands_work_with_each_of_their_flags() {
-    let (nats, folder) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
-    let [original, restored] = ["original", "restored"].map(|name| nats.store_url(name));
-    let start = |url: &str| {
-        ServerProcess::start(&ServerOptions { store: Store::At(url.to_owned()), ..options(folder.path()) })
-    };
-    let server = start(&original).unwrap();
-    let mut client = connect(server.port()).await;
-    let shard = create(&mut client, "s", 1).await[0];
-    append(&mut client, shard, "the record").await;
-    let directory = tempfile::tempdir().unwrap();
-    let on_disk = ServerOptions { store: Store::Embedded, ..options(directory.path()) };
-    ServerProcess::start(&on_disk).unwrap().stop().unwrap();
-    for row in COMMANDS {
-        let line = row.replace("ORIGINAL", &original).replace("RESTORED", &restored);
-        let line = line.replace("DIRECTORY", on_disk.data_dir.to_str().unwrap());
-        let output = run(&line.split(' ').collect::<Vec<_>>(), folder.path());
-        assert!(output.status.success(), "{row}: {}", String::from_utf8_lossy(&output.stderr));
-    }
-    let server = start(&restored).unwrap();
-    assert_eq!(payloads(&read_all(&mut connect(server.port()).await, shard).await), ["the record"]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_server_works_at_each_log_level_and_logs_nothing_below_it() {
+    check_log_levels("").await;
+}
+
+async fn check_log_levels(flags: &str) {
     const TAGS: [&str; 5] = ["[ERROR]", "[WARNING]", "[INFO]", "[DEBUG]", "[TRACE]"];
     // Each level with its lowest tag. `error` and `warn` are aliases.
     let levels = [
@@ -162,15 +122,78 @@ async fn the_server_works_at_each_log_level_and_logs_nothing_below_it() {
         assert!(levels.iter().any(|(level, _)| *level == documented), "{documented} has no row");
     }
     for (level, lowest) in levels {
-        // A process with several nodes waits for its signal in another place.
-        for nodes in ["", "--nodes 2"] {
-            // `--no-sync` logs a warning.
-            let log = check_row(&format!("--log-level {level} --no-sync {nodes}"), None).await;
-            let tag_of = |line: &str| TAGS.iter().position(|tag| line.starts_with(tag));
-            let logged: BTreeSet<usize> = log.lines().filter_map(tag_of).collect();
-            assert!(logged.iter().all(|tag| *tag <= lowest), "{level}: {log}");
-            // The server logs no error in a normal run, and may log nothing for debugging.
-            assert!((1..=lowest).all(|tag| tag == 3 || logged.contains(&tag)), "{level}: {logged:?}");
+        // `--no-sync` logs a warning.
+        let log = check_row(&format!("--log-level {level} --no-sync {flags}"), None).await;
+        let tag_of = |line: &str| TAGS.iter().position(|tag| line.starts_with(tag));
+        let logged: BTreeSet<usize> = log.lines().filter_map(tag_of).collect();
+        assert!(logged.iter().all(|tag| *tag <= lowest), "{level}: {log}");
+        // The server logs no error in a normal run, and may log nothing for debugging.
+        assert!((1..=lowest).all(|tag| tag == 3 || logged.contains(&tag)), "{level}: {logged:?}");
+    }
+}
+
+mod system {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_server_works_with_each_flag_for_replicas_and_clusters() {
+        let nats = Nats::start(NatsOptions { peers: 3, ..NatsOptions::for_nodes() }).unwrap();
+        for row in ON_THREE_NATS_PEERS {
+            check_row(row, Some(&nats)).await;
         }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_server_works_with_each_flag_for_logging_in_to_nats() {
+        let folder = tempfile::tempdir().unwrap();
+        let write = |name: &str, pem: &str| {
+            let path = folder.path().join(name);
+            std::fs::write(&path, pem).unwrap();
+            path
+        };
+        let tls = NatsTls {
+            cert: write("cert.pem", &CERTIFICATES.certificate),
+            key: write("key.pem", &CERTIFICATES.key),
+            client_ca: Some(write("ca.pem", &CERTIFICATES.authority)),
+        };
+        let further = NATS_ACCOUNT.server_configuration(1 << 30).unwrap();
+        let nats = Nats::start(NatsOptions { tls: Some(tls), further, ..NatsOptions::for_nodes() }).unwrap();
+        check_row(ON_NATS_WITH_TLS_AND_ACCOUNTS, Some(&nats)).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn commands_work_with_each_of_their_flags() {
+        let (nats, folder) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
+        let [original, restored] = ["original", "restored"].map(|name| nats.store_url(name));
+        let start = |url: &str| {
+            ServerProcess::start(&ServerOptions {
+                store: Store::At(url.to_owned()),
+                ..options(folder.path())
+            })
+        };
+        let server = start(&original).unwrap();
+        let mut client = connect(server.port()).await;
+        let shard = create(&mut client, "s", 1).await[0];
+        append(&mut client, shard, "the record").await;
+        let directory = tempfile::tempdir().unwrap();
+        let on_disk = ServerOptions { store: Store::Embedded, ..options(directory.path()) };
+        ServerProcess::start(&on_disk).unwrap().stop().unwrap();
+        for row in COMMANDS {
+            let line = row.replace("ORIGINAL", &original).replace("RESTORED", &restored);
+            let line = line.replace("DIRECTORY", on_disk.data_dir.to_str().unwrap());
+            let output = run(&line.split(' ').collect::<Vec<_>>(), folder.path());
+            assert!(output.status.success(), "{row}: {}", String::from_utf8_lossy(&output.stderr));
+        }
+        let server = start(&restored).unwrap();
+        assert_eq!(payloads(&read_all(&mut connect(server.port()).await, shard).await), ["the record"]);
+    }
+
+    /// A process with several nodes waits for its signal in another place.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn several_nodes_of_one_process_work_with_their_flags_and_at_each_log_level() {
+        for row in WITH_SEVERAL_NODES {
+            check_row(row, None).await;
+        }
+        check_log_levels("--nodes 2").await;
     }
 }

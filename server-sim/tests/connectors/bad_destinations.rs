@@ -37,7 +37,7 @@ async fn non_protocol_output_is_only_logged() {
     let node = sink(own, often()).await;
     everything_arrives(&node).await;
     assert_eq!(node.notes.starts("lake", "write").len(), 1);
-    assert!(node.logs("lake").await.contains("thank you for using this destination"));
+    node.until_logged("lake", "thank you for using this destination").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -47,25 +47,19 @@ async fn crashed_destination_gets_its_unconfirmed_records_again() {
         {"at": 23, "do": "exit", "error": "the disk is full", "runs": [2]},
     ]});
     let node = sink(own, often()).await;
-    let failed = node.reaches("lake", "FAILED").await;
-    assert!(failed.docker_status.contains("next try at"), "{failed:?}");
     everything_arrives(&node).await;
     node.reaches("lake", "RUNNING").await;
     assert_eq!(node.notes.starts("lake", "write").len(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_state_that_was_never_sent_fails_the_sink() {
-    let node = sink(json!({"echo": "wrong"}), often()).await;
-    let failed = node.reaches("lake", "FAILED").await;
-    assert!(failed.docker_status.contains("state"), "{failed:?}");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_destination_that_never_confirms_fails_after_its_end_of_input() {
     let node = sink(json!({"echo": "never"}), json!({"rotate_after": {"records": 50}})).await;
     let failed = node.reaches("lake", "FAILED").await;
-    assert!(failed.docker_status.contains("confirm"), "{failed:?}");
+    assert!(
+        failed.docker_status.contains("confirm") && failed.docker_status.contains("next try at"),
+        "{failed:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

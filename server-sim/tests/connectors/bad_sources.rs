@@ -37,10 +37,9 @@ async fn non_protocol_output_is_only_logged() {
     node.source("people", own, json!({})).await;
     node.reaches("people", "COMPLETED").await;
     assert_eq!(node.ids("people_items").await, up_to(100));
-    let logs = node.logs("people").await;
     for line in ["thank you for using this source", "no UTF-8", "a warning of mine", "thirty MiB thirty MiB"]
     {
-        assert!(logs.contains(line), "{line:?} is not in the log");
+        node.until_logged("people", line).await;
     }
 
     // Use a separate connector: a flood on stderr can overtake stdout and fill the logging queue, which then drops lines.
@@ -85,8 +84,10 @@ async fn a_line_above_the_limit_fails_a_source() {
 async fn is_tried_again(events: Value, says: &str) {
     let node = IoNode::start().await;
     node.source("people", with(events), json!({})).await;
-    fails(&node, "people", &[says, "next try at"]).await;
     node.reaches("people", "COMPLETED").await;
+    // The status shows the failure only until the next run.
+    let logs = node.logs("people").await;
+    assert!(logs.lines().any(|line| line.contains("run 1 has failed") && line.contains(says)), "{logs}");
     let runs = node.notes.starts("people", "read");
     assert_eq!(runs.len(), 2);
     assert_eq!(runs[1]["state"][0]["stream"]["stream_state"]["id"], 40);
@@ -133,12 +134,16 @@ async fn a_state_that_counts_more_records_than_came_is_not_saved() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn failures_are_counted_and_the_pause_between_tries_grows() {
+async fn failures_are_counted_and_shown_with_the_next_try() {
     let node = IoNode::start().await;
     node.source("people", with(json!([{"at": 1, "do": "exit", "code": 1}])), json!({})).await;
-    node.until("people", "failed three times", |now| now.docker_status.contains("3 times")).await;
-    let runs = node.notes.starts("people", "read").len();
-    assert!(runs == 3 || runs == 4, "{runs} runs");
+    let runs = || node.notes.starts("people", "read").len();
+    let failed = node
+        .until("people", "failed once for each run", |now| {
+            now.docker_status.contains(&format!("failed {} times", runs()))
+        })
+        .await;
+    assert!(failed.status == "FAILED" && failed.docker_status.contains("next try at"), "{failed:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -201,7 +206,9 @@ async fn a_silent_source_runs_on_unless_the_operator_set_a_limit() {
     node.source("people", with(json!([{"at": 46, "do": "sleep"}])), json!({})).await;
     node.until_ids("people_items", 45).await;
     // The status shows the time since the program's last output.
-    node.until("people", "silent for two seconds", |now| now.docker_status.contains("2 s ago")).await;
+    let is_silent =
+        |now: &Connector| (2..60).any(|seconds| now.docker_status.contains(&format!("{seconds} s ago")));
+    node.until("people", "silent for two seconds", is_silent).await;
     assert_eq!(node.get("people").await.status, "RUNNING");
 }
 
@@ -237,8 +244,11 @@ async fn an_operator_may_limit_silence_and_the_time_of_an_answer() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("config.yaml");
     let command = json!([python(), "-S", "-E", fixture("source.py")]);
-    let program = json!({"command": command, "stall": "500ms", "answer-within": "2s"});
-    let settings = json!({"hserver": {"hstream-io": {"sources": {"hasty": program}}}});
+    let sources = json!({
+        "hasty": {"command": command, "stall": "500ms"},
+        "curt": {"command": command, "answer-within": "2s"},
+    });
+    let settings = json!({"hserver": {"hstream-io": {"sources": sources}}});
     // JSON is valid YAML.
     std::fs::write(&file, settings.to_string()).expect("a file");
     let flags = ["--config-path".to_owned(), file.display().to_string()];
@@ -250,7 +260,7 @@ async fn an_operator_may_limit_silence_and_the_time_of_an_answer() {
     fails(&node, "people", &["stalled", "next try at"]).await;
 
     let config = silent(json!([{"at": 0, "do": "sleep", "command": "check"}]));
-    let status = node.create("others", "SOURCE", "hasty", &config).await.expect_err("the check does not end");
+    let status = node.create("others", "SOURCE", "curt", &config).await.expect_err("the check does not end");
     assert!(status.message().contains("2s") || status.message().contains("2 s"), "{status}");
     node.delete("people").await;
     node.until_no_process_is_left().await;

@@ -97,7 +97,6 @@ impl Drop for Writer {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds hstream-source"]
 async fn every_key_ends_on_its_newest_row_after_kills() {
     let (rounds, mut random) = plan();
     let (mut node, postgres) = (IoNode::start().await, database(400));
@@ -129,7 +128,6 @@ async fn every_key_ends_on_its_newest_row_after_kills() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds hstream-source"]
 async fn another_node_continues_with_the_slot_and_drops_it() {
     let (mut cluster, postgres) = (Cluster::start(&[AllowedPrograms::Both; 3]).await, database(400));
     let (client, writer) = (cluster.client.clone(), Writer::start(&postgres));
@@ -151,7 +149,6 @@ async fn another_node_continues_with_the_slot_and_drops_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds hstream-source"]
 async fn a_paused_source_shows_its_retained_log_and_a_reset_replaces_the_rows() {
     let (mut node, postgres) = (IoNode::start().await, database(0));
     capture(&node.library().await, &postgres, r#", "retained_warning_bytes" = 2000000"#).await;
@@ -180,7 +177,6 @@ async fn a_paused_source_shows_its_retained_log_and_a_reset_replaces_the_rows() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds hstream-source"]
 async fn a_source_keeps_its_slot_through_refused_changes_and_is_deleted_without_its_database() {
     let (node, postgres, other) = (IoNode::start().await, database(3), database(3));
     let client = node.library().await;

@@ -64,36 +64,41 @@ async fn a_sink_keeps_the_columns_that_it_has_inferred() {
     assert_eq!(node.until_delivered("lake", 2).await[1].members["price"], r#""secret""#);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
-async fn postgresql_gets_the_declared_types_and_follows_a_table() {
-    let postgres = Postgres::start().expect("a PostgreSQL server");
-    let flags = ["--io-connector".to_owned(), "sink postgresql hstream-destination".to_owned()];
-    let node = IoNode::start_with(Store::default(), &flags).await;
-    node.sql(ORDERS).await;
-    node.sql("CREATE TABLE prices (id BIGINT PRIMARY KEY, price DECIMAL(12,2), at TIMESTAMP);").await;
-    node.sql("INSERT INTO prices (id, price) VALUES (1, 1), (2, 2);").await;
-    append_texts(&node, "orders", [RECORDS[0].to_owned()]).await;
-    let until = async |table: &str, expected: &[[&str; 2]]| {
-        let exists =
-            || !postgres.query(&format!("SELECT 1 FROM pg_tables WHERE tablename = '{table}'")).is_empty();
-        let is_there =
-            || exists() && postgres.query(&format!("SELECT id, price FROM {table} ORDER BY id")) == expected;
-        eventually(table, TIMEOUT, || async { is_there().then_some(()) }).await;
-    };
-    for (kind, table, rows) in
-        [("stream", "orders", &[["1", "2.01"]][..]), ("view", "prices", &[["1", "1.00"], ["2", "2.00"]])]
-    {
-        let config = json!({"config": postgres.config(), kind: table, "state_every": "100ms"});
-        node.create(&format!("to_{table}"), "SINK", "postgresql", &config).await.expect("it is created");
-        until(table, rows).await;
-        let types = postgres.query(&format!(
-            "SELECT format_type(atttypid, atttypmod) FROM pg_attribute
-             WHERE attrelid = '{table}'::regclass AND attnum BETWEEN 1 AND 3 ORDER BY attnum"
-        ));
-        assert_eq!(types, [["bigint"], ["numeric(12,2)"], ["timestamp with time zone"]], "{table}");
+mod system {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn postgresql_gets_the_declared_types_and_follows_a_table() {
+        let postgres = Postgres::start().expect("a PostgreSQL server");
+        let flags = ["--io-connector".to_owned(), "sink postgresql hstream-destination".to_owned()];
+        let node = IoNode::start_with(Store::default(), &flags).await;
+        node.sql(ORDERS).await;
+        node.sql("CREATE TABLE prices (id BIGINT PRIMARY KEY, price DECIMAL(12,2), at TIMESTAMP);").await;
+        node.sql("INSERT INTO prices (id, price) VALUES (1, 1), (2, 2);").await;
+        append_texts(&node, "orders", [RECORDS[0].to_owned()]).await;
+        let until = async |table: &str, expected: &[[&str; 2]]| {
+            let exists = || {
+                !postgres.query(&format!("SELECT 1 FROM pg_tables WHERE tablename = '{table}'")).is_empty()
+            };
+            let is_there = || {
+                exists() && postgres.query(&format!("SELECT id, price FROM {table} ORDER BY id")) == expected
+            };
+            eventually(table, TIMEOUT, || async { is_there().then_some(()) }).await;
+        };
+        for (kind, table, rows) in
+            [("stream", "orders", &[["1", "2.01"]][..]), ("view", "prices", &[["1", "1.00"], ["2", "2.00"]])]
+        {
+            let config = json!({"config": postgres.config(), kind: table, "state_every": "100ms"});
+            node.create(&format!("to_{table}"), "SINK", "postgresql", &config).await.expect("it is created");
+            until(table, rows).await;
+            let types = postgres.query(&format!(
+                "SELECT format_type(atttypid, atttypmod) FROM pg_attribute
+                 WHERE attrelid = '{table}'::regclass AND attnum BETWEEN 1 AND 3 ORDER BY attnum"
+            ));
+            assert_eq!(types, [["bigint"], ["numeric(12,2)"], ["timestamp with time zone"]], "{table}");
+        }
+        node.sql("UPDATE prices SET price = 2.5 WHERE id = 2;").await;
+        node.sql("DELETE FROM prices WHERE id = 1;").await;
+        until("prices", &[["2", "2.50"]]).await;
     }
-    node.sql("UPDATE prices SET price = 2.5 WHERE id = 2;").await;
-    node.sql("DELETE FROM prices WHERE id = 1;").await;
-    until("prices", &[["2", "2.50"]]).await;
 }

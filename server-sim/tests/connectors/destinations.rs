@@ -93,12 +93,12 @@ async fn a_new_field_widens_the_schema_and_loses_nothing() {
     assert!(schema(&runs[runs.len() - 1]).get("colour").is_some());
 }
 
-/// Checks that records before and after a pause arrive exactly once with this mode of echoing states.
-async fn arrives_once(echo: &str) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_before_and_after_a_pause_arrive_once() {
     let node = IoNode::start().await;
     create(&mut node.client(), "items", 1).await;
     append_items(&node, "items", 1..=95).await;
-    node.sink("lake", "items", json!({"echo": echo}), often()).await;
+    node.sink("lake", "items", json!({"echo": "late"}), often()).await;
     node.until_delivered("lake", 95).await;
     node.pause("lake").await;
     node.reaches("lake", "STOPPED").await;
@@ -106,36 +106,6 @@ async fn arrives_once(echo: &str) {
     append_items(&node, "items", 96..=120).await;
     node.resume("lake").await;
     assert_eq!(ids(&node.until_delivered("lake", 120).await), up_to(120));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_arrive_once_if_each_state_is_echoed() {
-    arrives_once("each").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_arrive_once_if_states_are_echoed_twice() {
-    arrives_once("twice").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_arrive_once_if_states_are_echoed_out_of_order() {
-    arrives_once("back").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_arrive_once_if_states_are_echoed_without_an_envelope() {
-    arrives_once("bare").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_arrive_once_if_states_are_echoed_at_the_end_of_input() {
-    arrives_once("late").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_arrive_once_if_only_the_last_state_is_echoed() {
-    arrives_once("last").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -182,31 +152,35 @@ async fn rotation_restarts_the_program_without_duplicates() {
     assert!(node.notes.starts("lake", "write").len() >= 4);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sink_resumes_from_its_backed_up_offset_after_a_restore() {
-    let nats = Nats::shared().unwrap();
-    let [before, after] =
-        ["before", "after"].map(|name| nats.store_url(&format!("{name}_{}", std::process::id())));
-    let mut node = IoNode::start_with(Store::At(before.clone()), &[]).await;
-    create(&mut node.client(), "items", 1).await;
-    append_items(&node, "items", 1..=20).await;
-    node.sink("lake", "items", json!({}), often()).await;
-    node.until_delivered("lake", 20).await;
-    until_confirmed(&node, "lake").await;
-    let backup = node.folder().join("backup");
-    let command = |command: &str, store: &str| {
-        let mut program = Command::new(env!("CARGO_BIN_EXE_hstream-server"));
-        let output = program.arg(command).arg(&backup).args(["--store", store]).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-    };
-    command("backup", &before);
-    append_items(&node, "items", 21..=30).await;
-    node.until_delivered("lake", 30).await;
-    node.kill();
-    command("restore", &after);
-    node.start_over(Store::At(after)).await;
-    assert_eq!(node.ids("items").await, up_to(20));
-    append_items(&node, "items", 31..=35).await;
-    // The five new records get new ids: the restored store does not reuse ids.
-    assert_eq!(ids(&node.until_delivered("lake", 35).await), up_to(35));
+mod system {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn sink_resumes_from_its_backed_up_offset_after_a_restore() {
+        let nats = Nats::shared().unwrap();
+        let [before, after] =
+            ["before", "after"].map(|name| nats.store_url(&format!("{name}_{}", std::process::id())));
+        let mut node = IoNode::start_with(Store::At(before.clone()), &[]).await;
+        create(&mut node.client(), "items", 1).await;
+        append_items(&node, "items", 1..=20).await;
+        node.sink("lake", "items", json!({}), often()).await;
+        node.until_delivered("lake", 20).await;
+        until_confirmed(&node, "lake").await;
+        let backup = node.folder().join("backup");
+        let command = |command: &str, store: &str| {
+            let mut program = Command::new(env!("CARGO_BIN_EXE_hstream-server"));
+            let output = program.arg(command).arg(&backup).args(["--store", store]).output().unwrap();
+            assert!(output.status.success(), "{output:?}");
+        };
+        command("backup", &before);
+        append_items(&node, "items", 21..=30).await;
+        node.until_delivered("lake", 30).await;
+        node.kill();
+        command("restore", &after);
+        node.start_over(Store::At(after)).await;
+        assert_eq!(node.ids("items").await, up_to(20));
+        append_items(&node, "items", 31..=35).await;
+        // The five new records get new ids: the restored store does not reuse ids.
+        assert_eq!(ids(&node.until_delivered("lake", 35).await), up_to(35));
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::io_node::{IoNode, TIMEOUT, append_items, counted};
 use crate::support::create;
-use hstream_testkit::{Port, eventually, sample};
+use hstream_testkit::{Port, eventually};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -63,7 +63,6 @@ async fn until_rows(folder: &Path, sql: &str, expected: &str, prepare: impl Fn()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds the included programs"]
 async fn a_directory_gets_each_record_once_despite_kills() {
     let mut node = IoNode::start().await;
     let folder = exports(&node);
@@ -71,7 +70,6 @@ async fn a_directory_gets_each_record_once_despite_kills() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds the included programs"]
 async fn the_change_logs_of_a_view_fold_into_its_rows_after_a_recreated_sink_is_reset() {
     let node = IoNode::start().await;
     let sink = r#"CREATE SINK CONNECTOR lake TO files WITH ("view" = 'stock', "file_age" = '200ms');"#;
@@ -162,17 +160,18 @@ impl Drop for Minio {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh under make test-all, which installs MinIO"]
-async fn a_bucket_gets_each_record_once_despite_kills() {
-    if sample::some_or_all(true, false) {
-        return;
+mod extended {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs MinIO, which make test-all installs"]
+    async fn a_bucket_gets_each_record_once_despite_kills() {
+        let [server, copies] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let (minio, mut node) = (Minio::start(server.path()).await, IoNode::start().await);
+        let settings = format!(
+            r#", "endpoint" = '{}', "bucket" = 'bucket', "access_key_id" = 'test-user', "secret_access_key" = 'test-password'"#,
+            minio.url
+        );
+        export_with_kills(&mut node, "s3", &settings, copies.path(), || minio.download(copies.path())).await;
     }
-    let [server, copies] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let (minio, mut node) = (Minio::start(server.path()).await, IoNode::start().await);
-    let settings = format!(
-        r#", "endpoint" = '{}', "bucket" = 'bucket', "access_key_id" = 'test-user', "secret_access_key" = 'test-password'"#,
-        minio.url
-    );
-    export_with_kills(&mut node, "s3", &settings, copies.path(), || minio.download(copies.path())).await;
 }

@@ -80,7 +80,6 @@ async fn a_registered_program_wins_and_its_connectors_never_become_included() {
 }
 
 #[tokio::test]
-#[ignore = "run by dev/connectors.sh, which builds the included programs"]
 async fn upstream_statements_generate_and_discard_records() {
     let mut node = start(&[]).await;
     node.sql(r#"CREATE SOURCE CONNECTOR a FROM generator WITH ("stream" = "demo", "batchSize" = 5, "period" = 0.05, "shards" = '2');"#)
@@ -109,7 +108,6 @@ async fn upstream_statements_generate_and_discard_records() {
 }
 
 #[tokio::test]
-#[ignore = "run by dev/connectors.sh, which builds the included programs"]
 async fn files_stay_below_the_export_directory_and_have_the_usual_modes() {
     let node = start(&[]).await;
     create(&mut node.client(), "items", 1).await;
@@ -144,7 +142,6 @@ async fn files_stay_below_the_export_directory_and_have_the_usual_modes() {
 }
 
 #[tokio::test]
-#[ignore = "run by dev/connectors.sh, which builds the included programs"]
 async fn only_allowed_hosts_are_reached() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
@@ -169,11 +166,8 @@ async fn only_allowed_hosts_are_reached() {
         (["--io-allowed-hosts", &other_port], &other_port),
     ] {
         let node = start(&flags).await;
-        assert!(
-            node.log().contains(&format!("included connectors may connect to {logged}")),
-            "{}",
-            node.log()
-        );
+        let line = format!("included connectors may connect to {logged}");
+        poll(&line, async || node.log().contains(&line)).await;
         create(&mut node.client(), "items", 1).await;
         for (kind, target, config) in connectors {
             let refused = node.create("c", kind, target, config).await.unwrap_err();
@@ -191,7 +185,6 @@ async fn only_allowed_hosts_are_reached() {
 }
 
 #[tokio::test]
-#[ignore = "run by dev/connectors.sh, which builds the included programs"]
 async fn an_included_connector_needs_its_right_in_every_call_and_while_it_runs() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("tokens");

@@ -9,7 +9,6 @@ use hstreamdb::{Client, ConnectorKind, ConnectorState};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds the included programs"]
 async fn included_connectors_fail_over_and_registered_ones_wait_for_their_program() {
     let folder = tempfile::tempdir().unwrap();
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();

@@ -1,6 +1,7 @@
 //! A node configured with the test source and destination.
 
 use super::notes::{Notes, processes_below};
+pub use crate::support::python::python;
 use crate::support::*;
 use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually};
 use hstreamdb_proto::api::*;
@@ -8,15 +9,13 @@ use prost::Message as _;
 use serde_json::{Value, json, value::RawValue};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 use tempfile::TempDir;
 use tonic::Status;
-use tonic::transport::Channel;
 
 /// Timeout for each awaited event. Only a hang should exceed it.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = hstream_testkit::HANG_TIMEOUT;
 
 /// The target name under which both fixture programs are registered.
 pub const TARGET: &str = "fixture";
@@ -33,26 +32,9 @@ pub struct IoNode {
     folder: TempDir,
 }
 
-/// Connects with a timeout long enough for an upstream connector's check on a busy machine.
-async fn patient(port: u16) -> Client {
-    let server = Channel::from_shared(format!("http://127.0.0.1:{port}")).expect("a URL");
-    let channel = server.timeout(Duration::from_secs(300)).connect().await.expect("the node accepts");
-    Client::new(channel)
-}
-
 /// Returns the path of a file in the fixtures folder.
 pub fn fixture(name: &str) -> PathBuf {
     Path::new(FIXTURES).join(name)
-}
-
-/// Returns the Python binary, preferring it to a wrapper script.
-pub fn python() -> PathBuf {
-    let usual = PathBuf::from("/usr/bin/python3");
-    if usual.is_file() {
-        return usual;
-    }
-    let output = Command::new("python3").args(["-c", "import sys; print(sys.executable)"]).output();
-    String::from_utf8(output.expect("Python is installed").stdout).expect("a path").trim().into()
 }
 
 /// Returns the server flags that allow the fixtures and set the tasks folder. Use the test's own folder, because its path in the
@@ -97,7 +79,7 @@ impl IoNode {
         options.flags = allowed(&folder.path().join("tasks"));
         options.flags.extend_from_slice(flags);
         let server = ServerProcess::start(&options).expect("the node starts");
-        let client = patient(server.port()).await;
+        let client = connect(server.port()).await;
         IoNode { server: Some(server), options, client, notes: Notes::in_folder(folder.path()), folder }
     }
 
@@ -113,7 +95,7 @@ impl IoNode {
 
     pub async fn start_again(&mut self) {
         let server = ServerProcess::start(&self.options).expect("the node starts again");
-        self.client = patient(server.port()).await;
+        self.client = connect(server.port()).await;
         self.server = Some(server);
     }
 
@@ -234,6 +216,15 @@ impl IoNode {
     pub async fn logs(&self, name: &str) -> String {
         let request = GetConnectorLogsRequest { name: name.into(), begin: 1, count: 10_000 };
         self.client().get_connector_logs(request).await.expect("it has a log").into_inner().logs
+    }
+
+    /// Waits until the connector's log, which is written in the background, contains a text.
+    pub async fn until_logged(&self, name: &str, text: &str) {
+        eventually(&format!("{text:?} in the log"), TIMEOUT, async || {
+            let logs = self.logs(name).await;
+            if logs.contains(text) { Ok(()) } else { Err(logs) }
+        })
+        .await;
     }
 
     /// Waits until the connector satisfies the predicate. On timeout, panics with its status and log output.

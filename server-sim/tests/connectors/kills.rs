@@ -3,21 +3,16 @@
 
 use super::io_node::{IoNode, Stored, TIMEOUT, id_of, up_to};
 use super::notes::Notes;
-use hstream_testkit::{Postgres, Store, eventually};
+use hstream_testkit::{Postgres, Store, eventually, sample};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::process::Command;
 
-/// Returns the number of kills and a random generator. `HSTREAM_TEST_ALL` selects the full number, and `HSTREAM_TEST_SEED` fixes the
-/// seed.
+/// Returns the number of kills and a seeded random generator.
 pub fn plan() -> (usize, StdRng) {
-    let all = std::env::var_os("HSTREAM_TEST_ALL").is_some_and(|value| !value.is_empty() && value != "0");
-    let seed = std::env::var("HSTREAM_TEST_SEED").ok().and_then(|seed| seed.parse().ok());
-    let seed = seed.unwrap_or_else(rand::random);
-    println!("HSTREAM_TEST_SEED={seed}");
-    (if all { 50 } else { 5 }, StdRng::seed_from_u64(seed))
+    (sample::some_or_all(5, 50), StdRng::seed_from_u64(sample::seed()))
 }
 
 /// Configures an endless source whose records contain their run number.
@@ -125,30 +120,33 @@ async fn every_record_arrives_despite_random_kills() {
     node.until_no_process_is_left().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
-async fn table_has_every_record_once_despite_random_kills() {
-    let (rounds, mut random) = plan();
-    let postgres = Postgres::start().expect("a PostgreSQL server");
-    // The destination binary is next to the server binary.
-    let flags = ["--io-connector".to_owned(), "sink postgresql hstream-destination".to_owned()];
-    let mut node = IoNode::start_with(Store::default(), &flags).await;
-    node.source("people", endless(), json!({})).await;
-    node.until_ids("people_items", 1).await;
-    let config = json!({
-        "config": postgres.config(), "stream": "people_items", "state_every": {"records": 9, "time": "200ms"},
-    });
-    node.create("table", "SINK", "postgresql", &config).await.expect("it is created");
-    let stored = under_kills(&mut node, rounds, &mut random).await;
+mod system {
+    use super::*;
 
-    // The table exists only after the first commit.
-    let tables = "SELECT tablename FROM pg_tables WHERE tablename = 'people_items'";
-    let count = || match postgres.query(tables).len() {
-        0 => 0,
-        _ => postgres.query("SELECT count(*) FROM people_items")[0][0].parse().expect("a number"),
-    };
-    eventually("all rows", TIMEOUT, || async { (count() >= stored.len()).then_some(()) }).await;
-    let rows = postgres.query("SELECT id, name FROM people_items");
-    let rows = rows.into_iter().map(|row| (row[0].parse().expect("a number"), row[1].clone()));
-    assert_eq!(sorted(rows), members(&stored));
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn table_has_every_record_once_despite_random_kills() {
+        let (rounds, mut random) = plan();
+        let postgres = Postgres::start().expect("a PostgreSQL server");
+        // The destination binary is next to the server binary.
+        let flags = ["--io-connector".to_owned(), "sink postgresql hstream-destination".to_owned()];
+        let mut node = IoNode::start_with(Store::default(), &flags).await;
+        node.source("people", endless(), json!({})).await;
+        node.until_ids("people_items", 1).await;
+        let config = json!({
+            "config": postgres.config(), "stream": "people_items", "state_every": {"records": 9, "time": "200ms"},
+        });
+        node.create("table", "SINK", "postgresql", &config).await.expect("it is created");
+        let stored = under_kills(&mut node, rounds, &mut random).await;
+
+        // The table exists only after the first commit.
+        let tables = "SELECT tablename FROM pg_tables WHERE tablename = 'people_items'";
+        let count = || match postgres.query(tables).len() {
+            0 => 0,
+            _ => postgres.query("SELECT count(*) FROM people_items")[0][0].parse().expect("a number"),
+        };
+        eventually("all rows", TIMEOUT, || async { (count() >= stored.len()).then_some(()) }).await;
+        let rows = postgres.query("SELECT id, name FROM people_items");
+        let rows = rows.into_iter().map(|row| (row[0].parse().expect("a number"), row[1].clone()));
+        assert_eq!(sorted(rows), members(&stored));
+    }
 }

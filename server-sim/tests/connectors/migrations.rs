@@ -21,7 +21,6 @@ async fn capture(node: &IoNode, columns: &str) -> Postgres {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds the included programs"]
 async fn a_created_table_keeps_the_order_the_types_and_the_json_of_its_source() {
     let node = IoNode::start().await;
     let postgres = capture(&node, "z jsonb, id bigint PRIMARY KEY, a int").await;
@@ -58,7 +57,6 @@ async fn a_created_table_keeps_the_order_the_types_and_the_json_of_its_source() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds the included programs"]
 async fn a_destination_without_changes_is_told_how_to_mirror_a_captured_table() {
     const ADVICE: &str = "use the included postgresql or sqlite sink";
     let node = IoNode::start().await;

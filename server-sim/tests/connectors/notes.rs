@@ -23,7 +23,11 @@ impl Notes {
     /// Returns the program's input for each invocation of a command.
     pub fn starts(&self, name: &str, command: &str) -> Vec<Value> {
         let text = self.text(name, &format!("{command}.jsonl"));
-        text.lines().map(|line| serde_json::from_str(line).expect("a note")).collect()
+        // The last line may be incomplete.
+        text.split_inclusive('\n')
+            .filter(|line| line.ends_with('\n'))
+            .map(|line| serde_json::from_str(line).expect("a note"))
+            .collect()
     }
 
     /// Reads a notes file. Returns an empty string if it is missing.

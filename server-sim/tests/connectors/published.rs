@@ -66,7 +66,7 @@ async fn carried_on(node: &IoNode, stream: &str, count: usize) -> Vec<Value> {
     stored
 }
 
-/// The subset that `make test` runs: one source and one destination.
+/// One source and one destination.
 mod some {
     use super::*;
 

@@ -25,7 +25,6 @@ for id, in sqlite3.connect(f'file:{sys.argv[1]}?mode=ro', uri=True).execute('SEL
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
 async fn sinks_export_the_records_that_follow_each_restore_of_one_backup() {
     let folder = tempfile::tempdir().unwrap();
     let (files, backup) = (folder.path(), folder.path().join("backup"));
@@ -55,34 +54,37 @@ async fn sinks_export_the_records_that_follow_each_restore_of_one_backup() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
-async fn the_table_of_a_restored_view_loses_the_rows_from_after_the_backup() {
-    let postgres = Postgres::start().expect("a PostgreSQL server");
-    let mut node = IoNode::start_with(Store::Embedded, &[]).await;
-    let folder = tempfile::tempdir().unwrap();
-    let (data, backup) = (node.folder().join("data"), folder.path().join("backup"));
-    let until = async |ids: &str| {
-        let select = "SELECT coalesce(string_agg(id::text, ' ' ORDER BY id), '') FROM jobs";
-        let is_equal = async || (postgres.query(select) == [[ids]]).then_some(());
-        eventually(&format!("the rows {ids}"), TIMEOUT, is_equal).await;
-    };
-    postgres.query("CREATE TABLE jobs (id bigint PRIMARY KEY)");
-    node.sql("CREATE TABLE jobs (id BIGINT PRIMARY KEY);").await;
-    let settings = json!({"view": "jobs", "config": postgres.config()});
-    node.create("out", "SINK", "postgresql", &settings).await.expect("it is created");
-    node.sql("INSERT INTO jobs (id) VALUES (1);").await;
-    until("1").await;
-    // A sink that has confirmed nothing would replace the rows in any case.
-    node.until("out", "confirmed", |now| counted(now) > 0).await;
-    run("backup", &backup, &data);
-    node.sql("INSERT INTO jobs (id) VALUES (2);").await;
-    until("1 2").await;
-    node.kill();
-    std::fs::remove_dir_all(&data).unwrap();
-    run("restore", &backup, &data);
-    node.start_again().await;
-    until("1").await;
-    node.sql("INSERT INTO jobs (id) VALUES (3);").await;
-    until("1 3").await;
+mod system {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_table_of_a_restored_view_loses_the_rows_from_after_the_backup() {
+        let postgres = Postgres::start().expect("a PostgreSQL server");
+        let mut node = IoNode::start_with(Store::Embedded, &[]).await;
+        let folder = tempfile::tempdir().unwrap();
+        let (data, backup) = (node.folder().join("data"), folder.path().join("backup"));
+        let until = async |ids: &str| {
+            let select = "SELECT coalesce(string_agg(id::text, ' ' ORDER BY id), '') FROM jobs";
+            let is_equal = async || (postgres.query(select) == [[ids]]).then_some(());
+            eventually(&format!("the rows {ids}"), TIMEOUT, is_equal).await;
+        };
+        postgres.query("CREATE TABLE jobs (id bigint PRIMARY KEY)");
+        node.sql("CREATE TABLE jobs (id BIGINT PRIMARY KEY);").await;
+        let settings = json!({"view": "jobs", "config": postgres.config()});
+        node.create("out", "SINK", "postgresql", &settings).await.expect("it is created");
+        node.sql("INSERT INTO jobs (id) VALUES (1);").await;
+        until("1").await;
+        // A sink that has confirmed nothing would replace the rows in any case.
+        node.until("out", "confirmed", |now| counted(now) > 0).await;
+        run("backup", &backup, &data);
+        node.sql("INSERT INTO jobs (id) VALUES (2);").await;
+        until("1 2").await;
+        node.kill();
+        std::fs::remove_dir_all(&data).unwrap();
+        run("restore", &backup, &data);
+        node.start_again().await;
+        until("1").await;
+        node.sql("INSERT INTO jobs (id) VALUES (3);").await;
+        until("1 3").await;
+    }
 }

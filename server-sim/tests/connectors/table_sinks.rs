@@ -25,7 +25,6 @@ async fn until_rows(postgres: &Postgres, table: &str, columns: &str, expected: &
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
 async fn a_table_equals_its_view_after_the_sink_the_table_or_changes_were_lost() {
     let (postgres, node) = (Postgres::start().expect("a PostgreSQL server"), IoNode::start().await);
     let add = async |rows: &str| node.sql(&format!("INSERT INTO st (item, n) VALUES {rows};")).await;
@@ -71,7 +70,6 @@ async fn a_table_equals_its_view_after_the_sink_the_table_or_changes_were_lost()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
 async fn readers_of_a_table_never_see_a_part_of_its_replacement() {
     let (postgres, node) = (Postgres::start().expect("a PostgreSQL server"), IoNode::start().await);
     node.sql("CREATE TABLE big (id BIGINT PRIMARY KEY);").await;
@@ -88,7 +86,6 @@ async fn readers_of_a_table_never_see_a_part_of_its_replacement() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
 async fn change_records_of_a_producer_are_applied() {
     let (postgres, node) = (Postgres::start().expect("a PostgreSQL server"), IoNode::start().await);
     let append =
@@ -121,7 +118,6 @@ async fn change_records_of_a_producer_are_applied() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
 async fn a_truncation_in_a_stream_of_several_shards_is_refused() {
     let (postgres, node) = (Postgres::start().expect("a PostgreSQL server"), IoNode::start().await);
     node.sql("CREATE STREAM items WITH (SHARDS = 2);").await;
@@ -132,7 +128,6 @@ async fn a_truncation_in_a_stream_of_several_shards_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
 async fn the_first_row_of_an_empty_view_decides_the_type_of_its_key() {
     let (postgres, node) = (Postgres::start().expect("a PostgreSQL server"), IoNode::start().await);
     node.sql("CREATE STREAM sales;").await;

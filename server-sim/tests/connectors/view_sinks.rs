@@ -192,25 +192,29 @@ async fn a_sink_of_a_view_needs_rights_to_the_sources_and_to_its_stream() {
     assert!(!admin.stream_exists("worst_lake_changes").await.unwrap());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
-async fn a_table_follows_a_view() {
-    let postgres = Postgres::start().expect("a PostgreSQL server");
-    let flags = ["--io-connector".to_owned(), "sink postgresql hstream-destination".to_owned()];
-    let node = IoNode::start_with(Store::default(), &flags).await;
-    for sql in ["CREATE STREAM rides;", VIEW, "INSERT INTO rides (line, delay) VALUES ('U2', 5), ('S1', 2);"]
-    {
-        node.sql(sql).await;
+mod system {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_table_follows_a_view() {
+        let postgres = Postgres::start().expect("a PostgreSQL server");
+        let flags = ["--io-connector".to_owned(), "sink postgresql hstream-destination".to_owned()];
+        let node = IoNode::start_with(Store::default(), &flags).await;
+        for sql in
+            ["CREATE STREAM rides;", VIEW, "INSERT INTO rides (line, delay) VALUES ('U2', 5), ('S1', 2);"]
+        {
+            node.sql(sql).await;
+        }
+        let config = json!({"config": postgres.config(), "view": "worst", "state_every": "100ms"});
+        node.create("table", "SINK", "postgresql", &config).await.expect("it is created");
+        let until = async |expected: [[&str; 2]; 2]| {
+            let exists = || !postgres.query("SELECT 1 FROM pg_tables WHERE tablename = 'worst'").is_empty();
+            let is_there =
+                || exists() && postgres.query("SELECT line, delay FROM worst ORDER BY line") == expected;
+            eventually("the rows of the view", TIMEOUT, || async { is_there().then_some(()) }).await;
+        };
+        until([["S1", "2"], ["U2", "5"]]).await;
+        node.sql("INSERT INTO rides (line, delay) VALUES ('U2', 1), ('S1', -2), ('U8', 3);").await;
+        until([["U2", "6"], ["U8", "3"]]).await;
     }
-    let config = json!({"config": postgres.config(), "view": "worst", "state_every": "100ms"});
-    node.create("table", "SINK", "postgresql", &config).await.expect("it is created");
-    let until = async |expected: [[&str; 2]; 2]| {
-        let exists = || !postgres.query("SELECT 1 FROM pg_tables WHERE tablename = 'worst'").is_empty();
-        let is_there =
-            || exists() && postgres.query("SELECT line, delay FROM worst ORDER BY line") == expected;
-        eventually("the rows of the view", TIMEOUT, || async { is_there().then_some(()) }).await;
-    };
-    until([["S1", "2"], ["U2", "5"]]).await;
-    node.sql("INSERT INTO rides (line, delay) VALUES ('U2', 1), ('S1', -2), ('U8', 3);").await;
-    until([["U2", "6"], ["U8", "3"]]).await;
 }

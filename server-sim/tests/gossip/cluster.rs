@@ -5,11 +5,8 @@ use crate::namespaces::Namespaces;
 use crate::node::View;
 use crate::process::Process;
 use crate::relay::PathConditions;
-use hstream_testkit::eventually_blocking;
+use hstream_testkit::{eventually_blocking, sample};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Seed for the relay's random generator.
-const SEED: u64 = 42;
 
 /// A running cluster. Dropping it removes its processes and namespaces.
 #[derive(Debug)]
@@ -25,16 +22,14 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts nodes `1..=count`, each with all nodes as seeds. Prints the reason and returns `None` if namespaces are unavailable.
-    pub fn start(count: u32, way: PathConditions) -> Option<Cluster> {
-        let namespaces = match Namespaces::create(count) {
-            Ok(namespaces) => namespaces,
-            Err(reason) => {
-                eprintln!("skipped, there are no network namespaces here: {reason}");
-                return None;
-            }
-        };
-        let relay = Process::start(namespaces.relay(), "be_the_relay", &format!("{count} {SEED}"));
+    /// Starts nodes `1..=count`, each with all nodes as seeds.
+    pub fn start(count: u32, way: PathConditions) -> Cluster {
+        let namespaces = Namespaces::create(count);
+        let relay = Process::start(
+            namespaces.relay(),
+            "helper::be_the_relay",
+            &format!("{count} {}", sample::seed()),
+        );
         let mut cluster = Cluster {
             nodes: BTreeMap::new(),
             paused: BTreeSet::new(),
@@ -47,11 +42,14 @@ impl Cluster {
         cluster.await_relay();
         cluster.heal();
         for node in 1..=count {
-            let process =
-                Process::start(cluster._namespaces.node(node), "be_a_node", &format!("{node} {count}"));
+            let process = Process::start(
+                cluster._namespaces.node(node),
+                "helper::be_a_node",
+                &format!("{node} {count}"),
+            );
             cluster.nodes.insert(node, process);
         }
-        Some(cluster)
+        cluster
     }
 
     fn await_relay(&mut self) {

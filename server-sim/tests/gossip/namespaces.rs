@@ -30,20 +30,16 @@ pub struct Namespaces {
 
 impl Namespaces {
     /// Namespaces for nodes `1..=nodes` and for the relay between them.
-    ///
-    /// # Errors
-    /// Returns the reason if this machine cannot create namespaces.
-    pub fn create(nodes: u32) -> Result<Namespaces, String> {
+    pub fn create(nodes: u32) -> Namespaces {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         static SWEPT: Once = Once::new();
         SWEPT.call_once(remove_abandoned);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let name = |which: &str| format!("{PREFIX}{}-{number}-{which}", std::process::id());
         let mut made = Namespaces { relay: name("relay"), nodes: Vec::new() };
-        // If this command succeeds, any later failure is a test failure.
-        ip(&format!("netns add {}", made.relay))?;
         let must = |arguments: String| ip(&arguments).unwrap_or_else(|error| panic!("{error}"));
         let relay = &made.relay;
+        must(format!("netns add {relay}"));
         must(format!("-n {relay} link set lo up"));
         for node in 1..=nodes {
             let (own, [_, _, net, _]) = (name(&node.to_string()), address(node).octets());
@@ -58,7 +54,7 @@ impl Namespaces {
             must(format!("-n {relay} address add {}/32 dev lo", known_as(node)));
             must(format!("-n {own} route add default via 10.77.{net}.1"));
         }
-        Ok(made)
+        made
     }
 
     /// Returns the relay's namespace.

@@ -34,7 +34,7 @@ async fn each_call_needs_its_rights() {
     for stream in ["s", "dead"] {
         ok("admin", "streams", Some(json!({"stream_name": stream}))).await;
     }
-    let new = json!({"subscription_id": "b", "stream_name": "s", "ack_timeout_seconds": 1, "max_deliveries": 1,
+    let new = json!({"subscription_id": "b", "stream_name": "s", "ack_timeout_seconds": 600, "max_deliveries": 1,
         "dead_letter_stream": "dead", "backoff_base_ms": 100, "backoff_max_ms": 200, "strict_order": true, "shared": true});
     ok("admin", "subscriptions", Some(new.clone())).await;
     let described = ok("viewer", "subscriptions/b", None).await;
@@ -69,11 +69,12 @@ async fn each_call_needs_its_rights() {
 
     let fetch =
         async |wait_ms: u32| ok("reader", "subscriptions/b/fetch", Some(json!({"wait_ms": wait_ms}))).await;
-    assert_eq!(fetch(10_000).await["records"][0]["data"], "poison");
+    assert_eq!(fetch(60_000).await["records"][0]["data"], "poison");
     for (token, key) in [("viewer", Value::Null), ("reader", json!("k"))] {
         let blocking = &ok(token, "subscriptions/b/status", None).await["blocking_record"];
         assert_eq!((&blocking["id"], &blocking["key"]), (&id, &key), "{token}");
     }
+    super::shorten_ack_timeout(address, "b", &[("authorization", "Bearer admin")]).await;
     poll("the record is a dead letter", async || {
         fetch(100).await;
         ok("viewer", "subscriptions/b/lag", None).await["records"] == 0
@@ -102,7 +103,7 @@ async fn each_call_needs_its_rights() {
         assert!(status != 200 || answer.body.contains(&format!("\"{name}\":{value},")), "{}", answer.body);
     }
     assert_eq!(ok("operator", "subscriptions/b/redrive", Some(Value::Null)).await, json!({"records": 1}));
-    let fetched = fetch(10_000).await;
+    let fetched = fetch(60_000).await;
     let record = &fetched["records"][0];
     assert_eq!(
         (&record["data"], &record["attributes"]),

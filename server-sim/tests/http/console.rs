@@ -101,46 +101,50 @@ async fn newest_records_are_previewed_and_one_record_is_returned_in_full() {
     node.stop().await;
 }
 
-#[tokio::test]
-async fn any_node_shows_the_whole_cluster_and_when_a_node_went_down() {
-    let dir = tempfile::tempdir().unwrap();
-    let config = NodeConfig { internal_port: 0, ..with_http(dir.path()) };
-    let cluster = TestCluster::builder().config(config).auto_init(true).nodes(3).start().await.unwrap();
-    let mut client = connect(cluster.address(2).unwrap().port()).await;
-    let shard = create(&mut client, "s", 1).await[0];
-    for number in 0..8 {
-        subscribe(&mut client, &format!("sub-{number}"), "s").await;
-    }
-    for payload in ["a", "b", "c"] {
-        append(&mut client, shard, payload).await;
-    }
-    // Every node reports the consumer, whichever node serves it.
-    let mut consumer = Consumer::attach(&client, "sub-0", "<b>").await.unwrap();
-    let received = consumer.next().await;
-    for node in 1..=3 {
-        let address = cluster.http_address(node).unwrap().unwrap();
-        poll("all figures are there", async || {
-            let list = get(address, "subscriptions?sort=records_behind").await;
-            let behind = list["rows"].as_array().unwrap().iter().map(|row| &row["records_behind"]);
-            let overview = get(address, "overview").await;
-            behind.eq([&json!(3); 8]) && overview["traffic"]["records_in"].as_f64().unwrap() > 0.0
+mod system {
+    use super::*;
+
+    #[tokio::test]
+    async fn any_node_shows_the_whole_cluster_and_when_a_node_went_down() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = NodeConfig { internal_port: 0, ..with_http(dir.path()) };
+        let cluster = TestCluster::builder().config(config).auto_init(true).nodes(3).start().await.unwrap();
+        let mut client = connect(cluster.address(2).unwrap().port()).await;
+        let shard = create(&mut client, "s", 1).await[0];
+        for number in 0..8 {
+            subscribe(&mut client, &format!("sub-{number}"), "s").await;
+        }
+        for payload in ["a", "b", "c"] {
+            append(&mut client, shard, payload).await;
+        }
+        // Every node reports the consumer, whichever node serves it.
+        let mut consumer = Consumer::attach(&client, "sub-0", "<b>").await.unwrap();
+        let received = consumer.next().await;
+        for node in 1..=3 {
+            let address = cluster.http_address(node).unwrap().unwrap();
+            poll("all figures are there", async || {
+                let list = get(address, "subscriptions?sort=records_behind").await;
+                let behind = list["rows"].as_array().unwrap().iter().map(|row| &row["records_behind"]);
+                let overview = get(address, "overview").await;
+                behind.eq([&json!(3); 8]) && overview["traffic"]["records_in"].as_f64().unwrap() > 0.0
+            })
+            .await;
+            let one = get(address, "subscriptions/sub-0").await;
+            assert_eq!((&one["missing"], &one["attached"][0]["name"]), (&json!(null), &json!("<b>")));
+            assert_eq!(one["shards"]["rows"][0]["records_behind"], 3);
+        }
+        consumer.ack(received.record_ids).await;
+        let address = cluster.http_address(1).unwrap().unwrap();
+        let state = async |node: usize| get(address, "overview").await["nodes"][node - 1].clone();
+        assert_eq!(state(3).await["state"], "alive");
+        cluster.kill(3).await.unwrap();
+        poll("the node is down", async || {
+            let node = state(3).await;
+            node["state"] == "down" && node["since_ms"].is_u64()
         })
         .await;
-        let one = get(address, "subscriptions/sub-0").await;
-        assert_eq!((&one["missing"], &one["attached"][0]["name"]), (&json!(null), &json!("<b>")));
-        assert_eq!(one["shards"]["rows"][0]["records_behind"], 3);
+        cluster.restart(3).await.unwrap();
+        poll("the node is back", async || state(3).await["traffic"].is_object()).await;
+        cluster.shutdown().await;
     }
-    consumer.ack(received.record_ids).await;
-    let address = cluster.http_address(1).unwrap().unwrap();
-    let state = async |node: usize| get(address, "overview").await["nodes"][node - 1].clone();
-    assert_eq!(state(3).await["state"], "alive");
-    cluster.kill(3).await.unwrap();
-    poll("the node is down", async || {
-        let node = state(3).await;
-        node["state"] == "down" && node["since_ms"].is_u64()
-    })
-    .await;
-    cluster.restart(3).await.unwrap();
-    poll("the node is back", async || state(3).await["traffic"].is_object()).await;
-    cluster.shutdown().await;
 }

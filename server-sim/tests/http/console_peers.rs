@@ -28,7 +28,7 @@ impl Peer {
 
 /// Polls until the console lists three peers that meet the condition.
 async fn peers_when(address: SocketAddr, what: &str, condition: impl Fn(&[Peer]) -> bool) -> Vec<Peer> {
-    eventually(what, DEADLINE * 3, async || {
+    eventually(what, DEADLINE, async || {
         let peers = Vec::<Peer>::deserialize(&get(address, "store").await["peers"]).unwrap();
         (peers.len() == 3 && condition(&peers)).then_some(peers)
     })

@@ -144,65 +144,6 @@ async fn previews_match_the_seek_and_the_trim_that_follow() {
 }
 
 #[tokio::test]
-async fn charts_and_rights_follow_the_token_on_every_node() {
-    let dir = tempfile::tempdir().unwrap();
-    let tokens = Tokens::new(["admin".to_owned(), "guest name=guest read:open".to_owned()]);
-    let config = NodeConfig { internal_port: 0, tokens, ..with_http(dir.path()) };
-    let cluster = TestCluster::builder().config(config).auto_init(true).nodes(2).start().await.unwrap();
-    let [first, second] = [1, 2].map(|node| cluster.http_address(node).unwrap().unwrap());
-    for name in ["s", "open"] {
-        post(first, "/v1/streams", json!({"stream_name": name})).await;
-    }
-    post(first, "/v1/subscriptions", json!({"subscription_id": "sub", "stream_name": "s"})).await;
-    let read =
-        async |token, path: &str| call(second, token, &format!("GET /console/{path}"), Value::Null).await;
-    let is_positive = |series: &Value| {
-        series.as_array().is_some_and(|all| all.iter().any(|value| value.as_f64() > Some(0.0)))
-    };
-    // Each wait covers at most one interval between samples.
-    poll("the other node has taken a sample", async || {
-        append_numbers(first, 0..1).await;
-        read("admin", "charts").await.1["times_ms"][0].is_u64()
-    })
-    .await;
-    poll("the other node has sampled the appends", async || {
-        append_numbers(first, 0..1).await;
-        is_positive(&read("admin", "subscriptions/sub/charts").await.1["series"]["records_behind"])
-    })
-    .await;
-    assert!(is_positive(&read("admin", "streams/s/charts").await.1["series"]["records_in"]));
-    let (all, restricted) = (read("admin", "charts").await.1, read("guest", "charts").await.1);
-    assert!(is_positive(&all["series"]["bytes_in"]), "{all}");
-    assert!(restricted["series"]["bytes_in"][0] == 0.0 && !is_positive(&restricted["series"]["bytes_in"]));
-    let overview = read("guest", "overview").await.1;
-    assert_eq!((&overview["token"], &overview["nodes"][0]["queries"]), (&json!("guest"), &json!(0)));
-    if cfg!(target_os = "linux") {
-        assert!(is_positive(&all["nodes"][0]["resident_bytes"]), "{all}");
-        assert!(overview["nodes"][0]["resident_bytes"].as_u64() > Some(1 << 20), "{overview}");
-    }
-    let open = read("guest", "streams/open").await.1;
-    assert_eq!(["can_read", "can_write", "can_manage"].map(|can| open[can] == true), [true, false, false]);
-    for (token, can_create) in [("admin", true), ("guest", false)] {
-        assert_eq!(read(token, "streams").await.1["can_create"], can_create);
-        for list in ["overview", "streams", "subscriptions", "queries", "connectors"] {
-            assert_eq!(read(token, list).await.1["is_restricted"], token == "guest", "{list}");
-        }
-    }
-    for (token, path) in [("guest", "records/1-1-0"), ("admin", "connectors/missing/log")] {
-        assert_eq!(read(token, path).await.0, 404, "{path}");
-    }
-    for path in ["streams/s/charts", "subscriptions/sub/charts", "streams/open/trim-preview?before=latest"] {
-        assert_eq!(read("guest", path).await.0, 403, "{path}");
-    }
-    for (stream, total) in [("s", 1), ("open", 0)] {
-        assert_eq!(read("admin", &format!("subscriptions?stream={stream}")).await.1["total"], total);
-    }
-    let largest = read("admin", "streams?sort=bytes&descending=true").await.1;
-    assert!(largest["rows"][0]["name"] == "s" && largest["rows"][0]["bytes"].as_u64() > Some(0), "{largest}");
-    cluster.shutdown().await;
-}
-
-#[tokio::test]
 async fn rest_errors_name_the_fields_of_the_route() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start_with(with_http(dir.path())).await;
@@ -222,4 +163,77 @@ async fn rest_errors_name_the_fields_of_the_route() {
         assert!(status == 400 && names_field, "{request}: {problem}");
     }
     node.stop().await;
+}
+
+mod system {
+    use super::*;
+
+    #[tokio::test]
+    async fn charts_and_rights_follow_the_token_on_every_node() {
+        let dir = tempfile::tempdir().unwrap();
+        let tokens = Tokens::new(["admin".to_owned(), "guest name=guest read:open".to_owned()]);
+        let config = NodeConfig { internal_port: 0, tokens, ..with_http(dir.path()) };
+        let cluster = TestCluster::builder().config(config).auto_init(true).nodes(2).start().await.unwrap();
+        let [first, second] = [1, 2].map(|node| cluster.http_address(node).unwrap().unwrap());
+        for name in ["s", "open"] {
+            post(first, "/v1/streams", json!({"stream_name": name})).await;
+        }
+        post(first, "/v1/subscriptions", json!({"subscription_id": "sub", "stream_name": "s"})).await;
+        let read =
+            async |token, path: &str| call(second, token, &format!("GET /console/{path}"), Value::Null).await;
+        let is_positive = |series: &Value| {
+            series.as_array().is_some_and(|all| all.iter().any(|value| value.as_f64() > Some(0.0)))
+        };
+        // Each wait covers at most one interval between samples.
+        poll("the other node has taken a sample", async || {
+            append_numbers(first, 0..1).await;
+            read("admin", "charts").await.1["times_ms"][0].is_u64()
+        })
+        .await;
+        poll("the other node has sampled the appends", async || {
+            append_numbers(first, 0..1).await;
+            is_positive(&read("admin", "subscriptions/sub/charts").await.1["series"]["records_behind"])
+        })
+        .await;
+        assert!(is_positive(&read("admin", "streams/s/charts").await.1["series"]["records_in"]));
+        let (all, restricted) = (read("admin", "charts").await.1, read("guest", "charts").await.1);
+        assert!(is_positive(&all["series"]["bytes_in"]), "{all}");
+        assert!(
+            restricted["series"]["bytes_in"][0] == 0.0 && !is_positive(&restricted["series"]["bytes_in"])
+        );
+        let overview = read("guest", "overview").await.1;
+        assert_eq!((&overview["token"], &overview["nodes"][0]["queries"]), (&json!("guest"), &json!(0)));
+        if cfg!(target_os = "linux") {
+            assert!(is_positive(&all["nodes"][0]["resident_bytes"]), "{all}");
+            assert!(overview["nodes"][0]["resident_bytes"].as_u64() > Some(1 << 20), "{overview}");
+        }
+        let open = read("guest", "streams/open").await.1;
+        assert_eq!(
+            ["can_read", "can_write", "can_manage"].map(|can| open[can] == true),
+            [true, false, false]
+        );
+        for (token, can_create) in [("admin", true), ("guest", false)] {
+            assert_eq!(read(token, "streams").await.1["can_create"], can_create);
+            for list in ["overview", "streams", "subscriptions", "queries", "connectors"] {
+                assert_eq!(read(token, list).await.1["is_restricted"], token == "guest", "{list}");
+            }
+        }
+        for (token, path) in [("guest", "records/1-1-0"), ("admin", "connectors/missing/log")] {
+            assert_eq!(read(token, path).await.0, 404, "{path}");
+        }
+        for path in
+            ["streams/s/charts", "subscriptions/sub/charts", "streams/open/trim-preview?before=latest"]
+        {
+            assert_eq!(read("guest", path).await.0, 403, "{path}");
+        }
+        for (stream, total) in [("s", 1), ("open", 0)] {
+            assert_eq!(read("admin", &format!("subscriptions?stream={stream}")).await.1["total"], total);
+        }
+        let largest = read("admin", "streams?sort=bytes&descending=true").await.1;
+        assert!(
+            largest["rows"][0]["name"] == "s" && largest["rows"][0]["bytes"].as_u64() > Some(0),
+            "{largest}"
+        );
+        cluster.shutdown().await;
+    }
 }

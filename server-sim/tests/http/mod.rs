@@ -30,6 +30,13 @@ async fn status(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> u1
     ask(address, Method::GET, path, headers, "").await.status.as_u16()
 }
 
+/// Lowers a subscription's ack timeout to one second, also for the records in flight. Until then, a test need not hurry.
+pub async fn shorten_ack_timeout(address: SocketAddr, id: &str, headers: &[(&str, &str)]) {
+    let path = format!("/v1/subscriptions/{id}");
+    let answer = ask(address, Method::PATCH, &path, headers, r#"{"ack_timeout_seconds": 1}"#).await;
+    assert_eq!(answer.status, 200, "{}", answer.body);
+}
+
 /// Returns a configuration that serves HTTP on a free loopback port.
 pub fn with_http(data_dir: &Path) -> NodeConfig {
     let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), 0);
@@ -65,7 +72,7 @@ async fn a_connection_that_sends_nothing_is_closed() {
     let dir = tempfile::tempdir().unwrap();
     let node = start_node(with_http(dir.path())).await.unwrap();
     let mut silent = TcpStream::connect(node.http_address().unwrap()).await.unwrap();
-    let read = tokio::time::timeout(Duration::from_secs(60), silent.read(&mut [0])).await;
+    let read = tokio::time::timeout(hstream_testkit::HANG_TIMEOUT, silent.read(&mut [0])).await;
     assert_eq!(read.unwrap().unwrap(), 0);
     node.shutdown(Duration::from_secs(5)).await;
 }

@@ -340,7 +340,7 @@ async fn fetched_records_are_redelivered_unless_acknowledged() {
     let dir = tempfile::tempdir().unwrap();
     let (node, port) = start(&dir).await;
     port.post("/v1/streams", json!({"stream_name": "s"})).await;
-    let subscription = json!({"subscription_id": "b", "stream_name": "s", "ack_timeout_seconds": 1, "offset": "EARLIEST",
+    let subscription = json!({"subscription_id": "b", "stream_name": "s", "ack_timeout_seconds": 600, "offset": "EARLIEST",
         // Fetched records stay with the client and are not redelivered when the connection closes.
         "redeliver_on_disconnect": true});
     port.post("/v1/subscriptions", subscription).await;
@@ -351,19 +351,20 @@ async fn fetched_records_are_redelivered_unless_acknowledged() {
     assert_eq!(fetch(5, 0).await["records"], json!([]));
     // The server splits a single batch to honour the fetch limit.
     port.post("/v1/streams/s/records", json!((0..10).map(|n| json!({"data": n})).collect::<Vec<_>>())).await;
-    let one = fetch(3, 5000).await;
+    let one = fetch(3, 60_000).await;
     assert_eq!(data(&one["records"]), [0, 1, 2]);
-    let two = fetch(4, 5000).await;
+    let two = fetch(4, 60_000).await;
     assert_eq!(data(&two["records"]), [3, 4, 5, 6], "what others have is not given out again");
     assert_eq!(ack(json!({"lease": one["lease"]})).await, 3);
     let some = ids(&two["records"])[..2].to_vec();
     assert_eq!(ack(json!({"lease": two["lease"], "records": some})).await, 2);
     let foreign = json!({"lease": two["lease"], "records": ids(&one["records"])}).to_string();
     assert_eq!(port.refused(Method::POST, "/v1/subscriptions/b/ack", &foreign).await.0, 404);
-    let rest = fetch(100, 5000).await;
+    let rest = fetch(100, 60_000).await;
     assert_eq!(data(&rest["records"]), [7, 8, 9]);
     assert_eq!(ack(json!({"lease": rest["lease"]})).await, 3);
-    let again = fetch(100, 10_000).await;
+    super::shorten_ack_timeout(port.0, "b", &[]).await;
+    let again = fetch(100, 60_000).await;
     assert_eq!(data(&again["records"]), [5, 6], "after the ack timeout");
     assert_eq!(ack(json!({"lease": again["lease"]})).await, 2);
     let offsets = port.get("/v1/subscriptions/b/offsets").await;
@@ -393,7 +394,7 @@ async fn a_client_that_goes_away_leaves_no_consumer_behind() {
     waiting.abort();
     poll("it ends with its client", async || consumers().await == 0).await;
     port.post("/v1/streams/s", json!({"data": 1})).await;
-    let next = port.post("/v1/subscriptions/b/fetch", json!({"wait_ms": 10_000})).await;
+    let next = port.post("/v1/subscriptions/b/fetch", json!({"wait_ms": 60_000})).await;
     assert_eq!(data(&next["records"]), [1]);
     stop(node).await;
 }
@@ -406,79 +407,21 @@ async fn requests_at_the_same_time_share_the_records_of_a_shard() {
     port.post("/v1/subscriptions", json!({"subscription_id": "b", "stream_name": "s", "offset": "EARLIEST"}))
         .await;
     port.post("/v1/streams/s/records", json!((0..60).map(|n| json!({"data": n})).collect::<Vec<_>>())).await;
-    let worker = async || {
-        let mut had = Vec::new();
-        loop {
-            let fetched = port.post("/v1/subscriptions/b/fetch", json!({"limit": 7, "wait_ms": 1000})).await;
-            if fetched["records"] == json!([]) {
-                return had;
-            }
-            had.extend(data(&fetched["records"]));
+    let had = std::cell::RefCell::new(Vec::new());
+    let work = async || {
+        let fetched = port.post("/v1/subscriptions/b/fetch", json!({"limit": 7, "wait_ms": 100})).await;
+        if fetched["records"] != json!([]) {
+            had.borrow_mut().extend(data(&fetched["records"]));
             port.post("/v1/subscriptions/b/ack", json!({"lease": fetched["lease"]})).await;
         }
+        had.borrow().len() >= 60
     };
-    let had = futures::future::join_all((0..3).map(|_| worker())).await;
-    let mut all: Vec<u64> = had.into_iter().flatten().map(|n| n.as_u64().unwrap()).collect();
+    futures::future::join_all((0..3).map(|_| poll("all records are fetched", &work))).await;
+    assert_eq!(port.get("/v1/subscriptions/b/lag").await["records"], 0);
+    let mut all: Vec<u64> = had.take().into_iter().map(|n| n.as_u64().unwrap()).collect();
     all.sort_unstable();
     assert_eq!(all, (0..60).collect::<Vec<_>>(), "each once");
     stop(node).await;
-}
-
-#[tokio::test]
-async fn any_node_serves_subscriptions_owned_by_another_node() {
-    let config = NodeConfig { http: with_http(std::path::Path::new("")).http, ..NodeConfig::default() };
-    let dir = tempfile::tempdir().unwrap();
-    let config = NodeConfig { data_dir: dir.path().to_owned(), port: 0, internal_port: 0, ..config };
-    let cluster = TestCluster::builder().config(config).auto_init(true).nodes(2).start().await.unwrap();
-    let ports: Vec<Port> =
-        cluster.nodes().map(|node| Port(cluster.http_address(node).unwrap().unwrap())).collect();
-    let [one, other] = ports[..] else { panic!("two nodes") };
-    one.post("/v1/streams", json!({"stream_name": "s"})).await;
-    poll("the other node knows the stream", async || {
-        ask(other.0, Method::GET, "/v1/streams/s", &[], "").await.status == 200
-    })
-    .await;
-    other.post("/v1/streams/s/records", json!((0..8).map(|n| json!({"data": n})).collect::<Vec<_>>())).await;
-    let mut owners = std::collections::BTreeSet::new();
-    // Create subscriptions until each node has served one.
-    for n in 0.. {
-        let id = format!("b{n}");
-        one.post(
-            "/v1/subscriptions",
-            json!({"subscription_id": id, "stream_name": "s", "offset": "EARLIEST"}),
-        )
-        .await;
-        poll("the other node knows the subscription", async || {
-            ask(other.0, Method::GET, &format!("/v1/subscriptions/{id}"), &[], "").await.status == 200
-        })
-        .await;
-        let owner =
-            one.get(&format!("/v1/cluster/lookup?kind=subscription&id={id}")).await["id"].as_u64().unwrap();
-        assert_eq!(other.get(&format!("/v1/cluster/lookup?kind=subscription&id={id}")).await["id"], owner);
-        let mut had = Vec::new();
-        for (fetches, acks) in [(one, other), (other, one)] {
-            let body = json!({"limit": 4, "wait_ms": 10_000});
-            let fetched = fetches.post(&format!("/v1/subscriptions/{id}/fetch"), body).await;
-            had.extend(data(&fetched["records"]));
-            let body = json!({"lease": fetched["lease"]});
-            assert_eq!(acks.post(&format!("/v1/subscriptions/{id}/ack"), body).await["acknowledged"], 4);
-        }
-        assert_eq!(had, (0..8).map(Value::from).collect::<Vec<_>>());
-        let offsets = format!("/v1/subscriptions/{id}/offsets");
-        assert_eq!(one.get(&offsets).await, other.get(&offsets).await);
-        for (port, to, records) in [(one, "earliest", 8), (other, "latest", 0)] {
-            port.post(&format!("/v1/subscriptions/{id}/seek"), json!({"to": to, "force": true})).await;
-            assert_eq!(port.get(&format!("/v1/subscriptions/{id}/lag")).await["records"], records);
-        }
-        assert_eq!(one.ask(Method::DELETE, &format!("/v1/subscriptions/{id}"), &[], "").await.0, 200);
-        owners.insert(owner);
-        if owners.len() == 2 {
-            break;
-        }
-    }
-    let stats = one.get("/v1/cluster/stats?category=server_histogram&metrics=append_latency").await;
-    assert_eq!(stats["value"].as_array().unwrap().len(), 2, "a row for each node");
-    cluster.shutdown().await;
 }
 
 #[tokio::test]
@@ -526,4 +469,71 @@ async fn openapi_document_describes_every_operation() {
         assert!(document["components"]["schemas"][name].is_object(), "{name} is described");
     }
     stop(node).await;
+}
+
+mod system {
+    use super::*;
+
+    #[tokio::test]
+    async fn any_node_serves_subscriptions_owned_by_another_node() {
+        let config = NodeConfig { http: with_http(std::path::Path::new("")).http, ..NodeConfig::default() };
+        let dir = tempfile::tempdir().unwrap();
+        let config = NodeConfig { data_dir: dir.path().to_owned(), port: 0, internal_port: 0, ..config };
+        let cluster = TestCluster::builder().config(config).auto_init(true).nodes(2).start().await.unwrap();
+        let ports: Vec<Port> =
+            cluster.nodes().map(|node| Port(cluster.http_address(node).unwrap().unwrap())).collect();
+        let [one, other] = ports[..] else { panic!("two nodes") };
+        one.post("/v1/streams", json!({"stream_name": "s"})).await;
+        poll("the other node knows the stream", async || {
+            ask(other.0, Method::GET, "/v1/streams/s", &[], "").await.status == 200
+        })
+        .await;
+        other
+            .post("/v1/streams/s/records", json!((0..8).map(|n| json!({"data": n})).collect::<Vec<_>>()))
+            .await;
+        let mut owners = std::collections::BTreeSet::new();
+        // Create subscriptions until each node has served one.
+        for n in 0.. {
+            let id = format!("b{n}");
+            one.post(
+                "/v1/subscriptions",
+                json!({"subscription_id": id, "stream_name": "s", "offset": "EARLIEST"}),
+            )
+            .await;
+            poll("the other node knows the subscription", async || {
+                ask(other.0, Method::GET, &format!("/v1/subscriptions/{id}"), &[], "").await.status == 200
+            })
+            .await;
+            let owner = one.get(&format!("/v1/cluster/lookup?kind=subscription&id={id}")).await["id"]
+                .as_u64()
+                .unwrap();
+            assert_eq!(
+                other.get(&format!("/v1/cluster/lookup?kind=subscription&id={id}")).await["id"],
+                owner
+            );
+            let mut had = Vec::new();
+            for (fetches, acks) in [(one, other), (other, one)] {
+                let body = json!({"limit": 4, "wait_ms": 60_000});
+                let fetched = fetches.post(&format!("/v1/subscriptions/{id}/fetch"), body).await;
+                had.extend(data(&fetched["records"]));
+                let body = json!({"lease": fetched["lease"]});
+                assert_eq!(acks.post(&format!("/v1/subscriptions/{id}/ack"), body).await["acknowledged"], 4);
+            }
+            assert_eq!(had, (0..8).map(Value::from).collect::<Vec<_>>());
+            let offsets = format!("/v1/subscriptions/{id}/offsets");
+            assert_eq!(one.get(&offsets).await, other.get(&offsets).await);
+            for (port, to, records) in [(one, "earliest", 8), (other, "latest", 0)] {
+                port.post(&format!("/v1/subscriptions/{id}/seek"), json!({"to": to, "force": true})).await;
+                assert_eq!(port.get(&format!("/v1/subscriptions/{id}/lag")).await["records"], records);
+            }
+            assert_eq!(one.ask(Method::DELETE, &format!("/v1/subscriptions/{id}"), &[], "").await.0, 200);
+            owners.insert(owner);
+            if owners.len() == 2 {
+                break;
+            }
+        }
+        let stats = one.get("/v1/cluster/stats?category=server_histogram&metrics=append_latency").await;
+        assert_eq!(stats["value"].as_array().unwrap().len(), 2, "a row for each node");
+        cluster.shutdown().await;
+    }
 }

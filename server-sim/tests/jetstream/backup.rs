@@ -14,7 +14,6 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Barrier;
@@ -107,7 +106,7 @@ async fn cluster_backed_up_under_load_continues_on_new_servers() {
     }
     consuming.abort();
     let all = read(&client, "rows").await;
-    client.close(Duration::from_secs(10)).await.unwrap();
+    client.close(DEADLINE).await.unwrap();
     cluster_before.shutdown().await;
 
     let servers = Nats::start(NatsOptions::for_nodes()).unwrap();
@@ -156,7 +155,7 @@ async fn cluster_backed_up_under_load_continues_on_new_servers() {
         .await;
         check(&results, &from, into);
     }
-    client.close(Duration::from_secs(10)).await.unwrap();
+    client.close(DEADLINE).await.unwrap();
     cluster_after.shutdown().await;
 }
 

@@ -6,7 +6,6 @@ use hstream_server::store::jetstream::{JetStreamOptions, JetStreamStore};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 const STREAMS: [&str; 2] = ["KV_x_meta", "x_producers"];
 
@@ -40,7 +39,7 @@ async fn open_waits_for_a_nats_stream_that_another_node_is_creating() {
     let nats = Nats::start(NatsOptions { further, ..NatsOptions::for_nodes() }).unwrap();
     let client = async_nats::connect(nats.urls()).await.unwrap();
     let mut options = JetStreamOptions::new(nats.store_url("x").parse().unwrap());
-    options.open_within = Duration::from_secs(20);
+    options.open_within = hstream_testkit::HANG_TIMEOUT;
 
     let honest = tokio::spawn(answer(client.clone(), 0));
     JetStreamStore::open(options.clone()).await.unwrap().close().await;

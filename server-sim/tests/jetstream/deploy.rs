@@ -95,7 +95,7 @@ async fn example_survives_losing_a_peer_and_a_node_and_a_full_restart() {
     })
     .await;
     assert!(said.contains("nats-1 does not run") && said.contains("node-2 runs"), "{said}");
-    eventually("an append without them is acknowledged", DEADLINE * 3, || async {
+    eventually("an append without them is acknowledged", DEADLINE, || async {
         let record = support::batch(vec![support::record("", "without them")]);
         connect(three).await.append(support::append_request(shard, record)).await.ok()
     })

@@ -17,7 +17,7 @@ fn options(nats: &Nats, dir: &Path) -> ServerOptions {
 /// Retries an append until it succeeds and returns the number of failed attempts.
 async fn until_it_works(client: &mut Client, shard: u64, payload: &str) -> usize {
     let mut refused = 0;
-    eventually_mut(&format!("the append of {payload:?}"), DEADLINE * 3, async || {
+    eventually_mut(&format!("the append of {payload:?}"), DEADLINE, async || {
         let request = append_request(shard, batch(vec![record("", payload)]));
         client.append(request).await.inspect_err(|status| {
             assert_eq!(status.code(), Code::Unavailable, "{status}");
@@ -110,7 +110,7 @@ async fn appends_to_a_frozen_store_fail_in_time_and_are_not_duplicated() {
     assert_eq!((refusal(appended).0, refusal(created).0), (Code::Unavailable, Code::Unavailable));
     nats.resume(0).unwrap();
     for sequence in 1..=3 {
-        eventually("the producer's next batch is stored", DEADLINE * 3, || {
+        eventually("the producer's next batch is stored", DEADLINE, || {
             let mut client = client.clone();
             async move { client.append(stamped(shard, 0, sequence, &sequence.to_string())).await.ok() }
         })
@@ -180,7 +180,7 @@ async fn consumer_continues_after_a_store_restart() {
     nats.ready().await.unwrap();
     until_it_works(&mut client, shard, "1").await;
     // The outage may have ended the consumer's call. In that case, reattach as clients do.
-    let deadline = tokio::time::Instant::now() + DEADLINE * 3;
+    let deadline = tokio::time::Instant::now() + DEADLINE;
     loop {
         assert!(tokio::time::Instant::now() < deadline, "the record comes");
         match tokio::time::timeout(DEADLINE, consumer.responses.message()).await.expect("something comes") {
@@ -196,7 +196,7 @@ async fn consumer_continues_after_a_store_restart() {
                     ended.is_err_and(|status| status.code() == Code::Unavailable),
                     "clients attach again"
                 );
-                consumer = eventually("it can attach again", DEADLINE * 3, || {
+                consumer = eventually("it can attach again", DEADLINE, || {
                     let client = client.clone();
                     async move { consumer::Consumer::attach(&client, "sub", "c").await.ok() }
                 })
@@ -238,8 +238,6 @@ async fn node_starts_with_one_peer_down_and_serves_replicated_streams() {
     let (single, consumer) = consumed(&mut client).await;
     consumer.finish().await;
     let peer = nats.only_peer_of(&format!("loss_log_r1_{}", single % 8)).await.unwrap();
-    // NATS does not count the vote of a replica that has not received anything yet.
-    nats.ready().await.unwrap();
     server.kill().unwrap();
     nats.kill(peer).unwrap();
 

@@ -6,7 +6,6 @@ use hstream_testkit::{Port, ServerOptions, ServerProcess, Store};
 use hstreamdb::{Client, Offset, Producer, Record, RecordId, StreamOptions, SubscriptionOptions};
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
 
 const NODES: usize = 3;
 const RECORDS_PER_RUN: u64 = 300;
@@ -71,7 +70,7 @@ async fn producer_runs_interrupted_by_node_kills_store_each_record_once() {
     assert!(run(&last, records, 10).await.is_duplicate());
     last.flush().await.unwrap();
     for producer in earlier {
-        assert_eq!(producer.close(Duration::from_secs(60)).await.unwrap().unresolved, 0);
+        assert_eq!(producer.close(hstream_testkit::HANG_TIMEOUT).await.unwrap().unresolved, 0);
     }
 
     let reader = client.stream_reader("s").until(Offset::Latest).open().await.unwrap();

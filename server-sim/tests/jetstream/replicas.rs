@@ -63,7 +63,7 @@ async fn streams_default_to_three_replicas_and_check_names_degraded_streams() {
         "Records of single cannot be reached: their only copy is on".to_owned(),
         format!("Records of many and usual lack copies: {server} does not answer"),
     ];
-    eventually("the streams are named", DEADLINE * 3, || {
+    eventually("the streams are named", DEADLINE, || {
         let mut client = client.clone();
         let expected = &expected;
         async move {
@@ -106,10 +106,9 @@ async fn check_reports_single_replica_streams_until_replicas_are_raised() {
     let longer = worker::table(client, "server stream alter single -b 6000").await.concat();
     assert!(longer[3] == "true" && longer[4].contains("after 600 seconds"), "{longer:?}");
 
-    nats.ready().await.unwrap();
     nats.kill(peer).unwrap();
     nats.ready().await.unwrap();
-    eventually("the stream accepts appends without its first server", DEADLINE * 3, || {
+    eventually("the stream accepts appends without its first server", DEADLINE, || {
         let mut client = client.clone();
         async move { client.append(stamped(shard, 0, 0, "after")).await.ok() }
     })

@@ -363,6 +363,6 @@ async fn high_latency_producer_continues_after_a_restore() {
     let options = ServerOptions { port, ..embedded(folder, "second") };
     run("restore", &folder.join("backup"), &options).await.unwrap();
     let (_server, near) = start(&options).await;
-    timeout(DEADLINE * 3, futures::future::try_join_all(pending)).await.unwrap().unwrap();
+    timeout(DEADLINE, futures::future::try_join_all(pending)).await.unwrap().unwrap();
     assert_eq!(numbers(&near).await, [0, 2, 3, 4, 5, 6, 7]);
 }

@@ -9,7 +9,6 @@ use hstream_testkit::eventually;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstreamdb_proto::api::*;
 use std::process::Command;
-use std::time::Duration;
 use tonic::{Code, Status};
 
 const RECORDS: usize = 12;
@@ -51,11 +50,11 @@ async fn overfill(nats: &Nats, node: &TestNode, lane: &str) {
     config.num_replicas = 3;
     jetstream.update_stream(config).await.unwrap();
     let has_expired = async || (!has_lease(node)).then_some(());
-    eventually("the lease expires", Duration::from_secs(90), has_expired).await;
+    eventually("the lease expires", DEADLINE, has_expired).await;
 }
 
 async fn assert_recovered(node: &mut TestNode, shard: u64) {
-    eventually("appends succeed again", DEADLINE * 3, || {
+    eventually("appends succeed again", DEADLINE, || {
         let mut client = node.client.clone();
         async move { client.append(stamped(shard, 0, 0, "after")).await.ok() }
     })
@@ -79,7 +78,7 @@ async fn full_store_refuses_raising_replicas_and_allows_lowering_without_lease()
     assert_eq!(worker::table(&mut node.client, "server stream lower-replicas").await, [["big", "1"]]);
     nats.only_peer_of(&lane).await.unwrap();
     assert_recovered(&mut node, shard).await;
-    eventually("the node has a lease again", DEADLINE * 3, async || has_lease(&node).then_some(())).await;
+    eventually("the node has a lease again", DEADLINE, async || has_lease(&node).then_some(())).await;
     node.stop().await;
 }
 
@@ -102,7 +101,7 @@ async fn the_server_program_lowers_replicas_when_no_node_can_start() {
     nats.only_peer_of(&lane).await.unwrap();
 
     let mut node = start(&nats).await;
-    eventually("the replication factor follows", DEADLINE * 3, || {
+    eventually("the replication factor follows", DEADLINE, || {
         let mut client = node.client.clone();
         async move { (worker::table(&mut client, "server stream list").await == [["big", "1"]]).then_some(()) }
     })

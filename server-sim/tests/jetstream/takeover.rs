@@ -27,6 +27,14 @@ async fn subscription_of_a_killed_node_moves_before_its_lease_expires() {
     });
     let nodes = futures::future::join_all(starts.collect::<Vec<_>>()).await;
     let mut nodes: Vec<ServerProcess> = nodes.into_iter().map(Result::unwrap).collect();
+    for node in &nodes {
+        let mut client = connect(node.port()).await;
+        poll("the node sees all nodes running", async || {
+            let seen = client.describe_cluster(()).await.unwrap().into_inner().server_nodes_status;
+            seen.iter().filter(|node| node.state() == NodeState::Running).count() == NODES
+        })
+        .await;
+    }
     let mut client = connect(nodes[0].port()).await;
     let shard = create(&mut client, "s", 1).await[0];
     client.create_subscription(fetch::subscription("sub", "s", 600)).await.unwrap();

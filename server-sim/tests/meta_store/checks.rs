@@ -3,38 +3,41 @@
 use crate::engines::{DEADLINE, namespace, nats, options, value};
 use hstream_server::store::Expect;
 use hstream_server::store::jetstream::{JetStreamOptions, JetStreamStore, OpenError};
+use hstream_testkit::free_port;
 use hstream_testkit::nats::{Nats, NatsOptions, NatsTls};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// Returns the error from opening a store, and asserts that its message is one line without the secret.
 async fn refusal(options: JetStreamOptions) -> (OpenError, String) {
-    let error = JetStreamStore::open(options).await.unwrap_err();
+    let error = tokio::time::timeout(DEADLINE, JetStreamStore::open(options))
+        .await
+        .expect("it is refused")
+        .unwrap_err();
     let text = error.to_string();
     assert!(text.lines().count() == 1 && !text.contains("hunter2"), "{text}");
     assert!(!format!("{error:?}").contains("hunter2"), "{error:?}");
     (error, text)
 }
 
-fn impatient(nats: &Nats) -> JetStreamOptions {
+/// Returns options with which only a refusal can end the attempts before the deadline.
+fn patient(nats: &Nats) -> JetStreamOptions {
     let mut options = options(nats, &namespace());
-    options.open_within = DEADLINE;
+    options.open_within = 10 * DEADLINE;
     options
 }
 
 #[tokio::test]
 async fn server_without_jetstream_is_refused() {
     let nats = Nats::start(NatsOptions { jetstream: false, ..NatsOptions::default() }).unwrap();
-    let began = Instant::now();
-    let (error, text) = refusal(impatient(&nats)).await;
+    let (error, text) = refusal(patient(&nats)).await;
     assert!(matches!(error, OpenError::NoJetStream { .. }), "{error:?}");
     assert!(
         text.starts_with("JetStream is off at nats://127.0.0.1:") && text.contains("store_dir"),
         "{text}"
     );
-    assert!(began.elapsed() < DEADLINE / 2);
 }
 
 #[tokio::test]
@@ -42,7 +45,7 @@ async fn account_without_jetstream_is_refused() {
     let further =
         "accounts { A { users: [{ user: a, password: hunter2 }] }, B { jetstream: enabled, users: [] } }";
     let nats = Nats::start(NatsOptions { further: further.into(), ..NatsOptions::default() }).unwrap();
-    let mut options = impatient(&nats);
+    let mut options = patient(&nats);
     options.url = format!("nats://a:hunter2@127.0.0.1:{}/x", nats.port(0)).parse().unwrap();
     let (error, text) = refusal(options).await;
     assert!(matches!(error, OpenError::NoJetStream { .. }), "{error:?}");
@@ -52,7 +55,7 @@ async fn account_without_jetstream_is_refused() {
 #[tokio::test]
 async fn max_payload_below_the_largest_batch_is_refused() {
     let small = Nats::start(NatsOptions::default()).unwrap();
-    let mut options = impatient(&small);
+    let mut options = patient(&small);
     options.max_batch_bytes = 1 << 20;
     let (error, text) = refusal(options).await;
     assert!(matches!(error, OpenError::SmallPayload { found: 1_048_576, .. }), "{error:?}");
@@ -60,11 +63,11 @@ async fn max_payload_below_the_largest_batch_is_refused() {
         assert!(text.contains(part), "{text}");
     }
     // The value that the error message suggests works.
-    let mut options = impatient(&small);
+    let mut options = patient(&small);
     options.max_batch_bytes = 1_044_480;
     JetStreamStore::open(options).await.unwrap();
     let nats = Nats::start(NatsOptions { max_payload: Some(2_000_000), ..NatsOptions::default() }).unwrap();
-    let mut options = impatient(&nats);
+    let mut options = patient(&nats);
     options.max_batch_bytes = 1 << 20;
     JetStreamStore::open(options).await.unwrap();
 }
@@ -73,9 +76,9 @@ async fn max_payload_below_the_largest_batch_is_refused() {
 async fn wrong_or_missing_credentials_are_refused() {
     let user = Some(("me".to_owned(), "hunter2@/:".to_owned()));
     let nats = Nats::start(NatsOptions { user, ..NatsOptions::default() }).unwrap();
-    JetStreamStore::open(impatient(&nats)).await.unwrap();
+    JetStreamStore::open(patient(&nats)).await.unwrap();
     for login in ["me:hunter22@", "you:hunter2@", "hunter2@", ""] {
-        let mut options = impatient(&nats);
+        let mut options = patient(&nats);
         options.url = format!("nats://{login}127.0.0.1:{}/x", nats.port(0)).parse().unwrap();
         let (error, text) = refusal(options).await;
         assert!(matches!(error, OpenError::Refused { .. }), "{error:?}");
@@ -131,7 +134,7 @@ async fn tls_verifies_the_server_against_a_custom_ca() {
     let nats = authority.servers("127.0.0.1", false);
     let plain = format!("nats://127.0.0.1:{}/x", nats.port(0));
     let trusting = |path: &Path| {
-        let mut options = impatient(&nats);
+        let mut options = patient(&nats);
         options.tls_ca = Some(path.to_owned());
         options
     };
@@ -141,7 +144,7 @@ async fn tls_verifies_the_server_against_a_custom_ca() {
     options.url = plain.parse().unwrap();
     JetStreamStore::open(options).await.unwrap();
     // The certificate comes from an untrusted authority.
-    assert!(tls_refusal(impatient(&nats)).await.contains("UnknownIssuer"));
+    assert!(tls_refusal(patient(&nats)).await.contains("UnknownIssuer"));
     assert!(tls_refusal(trusting(&Authority::new().path("ca.pem"))).await.contains("--store-tls-ca-path"));
     // Invalid and missing certificate files.
     let nothing = authority.path("nothing.pem");
@@ -157,11 +160,11 @@ async fn tls_verifies_the_server_against_a_custom_ca() {
 async fn tls_checks_the_host_name_and_supports_client_certificates() {
     let authority = Authority::new();
     let nats = authority.servers("elsewhere.example.com", false);
-    let mut options = impatient(&nats);
+    let mut options = patient(&nats);
     options.tls_ca = Some(authority.path("ca.pem"));
     assert!(tls_refusal(options).await.contains("not valid for name"));
     let nats = authority.servers("127.0.0.1", true);
-    let mut options = impatient(&nats);
+    let mut options = patient(&nats);
     options.tls_ca = Some(authority.path("ca.pem"));
     let mut known = options.clone();
     known.tls_identity = Some(authority.sign("client", "client"));
@@ -173,7 +176,7 @@ async fn tls_checks_the_host_name_and_supports_client_certificates() {
 
 #[tokio::test]
 async fn tls_url_for_a_plain_text_server_is_refused() {
-    let mut options = impatient(nats());
+    let mut options = patient(nats());
     options.url = format!("tls://127.0.0.1:{}/x", nats().port(0)).parse().unwrap();
     options.open_within = Duration::from_secs(2);
     let (_, text) = refusal(options).await;
@@ -206,7 +209,7 @@ async fn server_of(version: &str) -> u16 {
 #[tokio::test]
 async fn outdated_server_version_is_refused() {
     for version in ["2.9.10", "2.11.8"] {
-        let mut options = impatient(nats());
+        let mut options = patient(nats());
         options.url = format!("nats://127.0.0.1:{}/x", server_of(version).await).parse().unwrap();
         let (error, text) = refusal(options).await;
         assert!(matches!(error, OpenError::TooOld { .. }), "{error:?}");
@@ -216,7 +219,7 @@ async fn outdated_server_version_is_refused() {
 
 #[tokio::test]
 async fn three_replicas_on_a_single_server_are_refused() {
-    let mut options = impatient(nats());
+    let mut options = patient(nats());
     options.replicas = Some(3);
     let (error, text) = refusal(options).await;
     assert!(matches!(error, OpenError::TooFewPeers { replicas: 3, .. }), "{error:?}");
@@ -226,9 +229,9 @@ async fn three_replicas_on_a_single_server_are_refused() {
 #[tokio::test]
 async fn single_server_with_a_leaf_node_uses_one_replica() {
     // With a leaf node configured, the server reports itself as a cluster.
-    let further = "leafnodes { remotes: [{ url: \"nats-leaf://127.0.0.1:1\" }] }".to_owned();
+    let further = format!("leafnodes {{ remotes: [{{ url: \"nats-leaf://127.0.0.1:{}\" }}] }}", free_port());
     let nats = Nats::start(NatsOptions { further, ..NatsOptions::default() }).unwrap();
-    let options = impatient(&nats);
+    let options = patient(&nats);
     for start in ["first", "second"] {
         let store = JetStreamStore::open(options.clone()).await.unwrap();
         store.meta().put(start, value("v"), Expect::Absent).await.unwrap();
@@ -242,7 +245,7 @@ async fn single_server_with_a_leaf_node_uses_one_replica() {
 
 #[tokio::test]
 async fn foreign_bucket_with_the_same_name_is_refused_and_untouched() {
-    let options = impatient(nats());
+    let options = patient(nats());
     let name = options.url.name().to_owned();
     let client = async_nats::connect(nats().urls()).await.unwrap();
     let config = async_nats::jetstream::kv::Config { bucket: format!("{name}_meta"), ..Default::default() };
@@ -260,11 +263,9 @@ async fn open_waits_for_unreachable_servers_until_its_timeout() {
     nats.kill(0).unwrap();
     let mut options = options(&nats, "x");
     options.open_within = Duration::from_secs(1);
-    let began = Instant::now();
     let (error, text) = refusal(options.clone()).await;
     assert!(matches!(error, OpenError::NoAnswer { .. }), "{error:?}");
     assert!(text.contains("within 1s") && text.contains("refused"), "{text}");
-    assert!(began.elapsed() < DEADLINE / 2);
     options.open_within = DEADLINE;
     let opening = tokio::spawn(JetStreamStore::open(options));
     // Long enough for several attempts.
@@ -279,6 +280,8 @@ async fn open_waits_for_unreachable_servers_until_its_timeout() {
 async fn unresolvable_or_unreachable_hosts_do_not_prevent_opening() {
     let mut options = options(nats(), &namespace());
     let port = nats().port(0);
-    options.url = format!("nats://nowhere.invalid,127.0.0.1:1,127.0.0.1:{port}/x").parse().unwrap();
+    // The label is too long for DNS, so resolution fails without querying a name server.
+    let (unknown, closed) = ("x".repeat(64), free_port());
+    options.url = format!("nats://{unknown},127.0.0.1:{closed},127.0.0.1:{port}/x").parse().unwrap();
     JetStreamStore::open(options).await.unwrap();
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for each test step.
-pub const DEADLINE: Duration = Duration::from_secs(60);
+pub const DEADLINE: Duration = hstream_testkit::HANG_TIMEOUT;
 
 /// The storage engine under test.
 pub enum Engine {

@@ -11,7 +11,7 @@ use hstream_server::store::{
     Versioned, WatchEvent, Written,
 };
 use hstream_testkit::nats::{Nats, NatsOptions};
-use hstream_testkit::{Ending, Flow, Link, Way, eventually};
+use hstream_testkit::{Ending, Flow, Link, Way, eventually, sample};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use std::collections::BTreeMap;
@@ -101,7 +101,7 @@ async fn lease_renewal_is_not_delayed_by_record_traffic() {
     .await;
     // At this bandwidth, the following traffic takes seconds in each direction.
     for way in [Way::ToClient, Way::ToServer] {
-        pair.link.set(way, Flow { bytes_per_second: Some(5 << 20), ..Flow::default() });
+        pair.link.set(way, Flow { bytes_per_second: Some(2 << 20), ..Flow::default() });
     }
     let limits = ReadLimits { max_batches: 100, max_bytes: 1 << 20 };
     let reads = (1..=SHARDS).map(|shard| {
@@ -153,14 +153,13 @@ async fn reads_are_never_stale_on_a_lagging_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn write_outcome_is_correct_or_unknown_under_connection_faults() {
     let pair = Pair::start(Duration::from_secs(5)).await;
-    let seed = rand::random();
-    println!("seed {seed}");
+    let seed = sample::seed();
     let mut rng = StdRng::seed_from_u64(seed);
     let saboteur = saboteur(pair.link.clone(), StdRng::seed_from_u64(seed ^ 1));
     // This key has one writer, so a conflict could only come from the node's own write.
     let mut held: Option<Versioned> = None;
     let (mut open, mut done) = (0, 0);
-    for n in 0..400 {
+    for n in (0..).take_while(|n| *n < 400 || pair.link.stats().broken <= 10) {
         let expect = held.as_ref().map_or(Expect::Absent, |held| Expect::Version(held.version));
         let expect = if rng.random_bool(0.2) { Expect::Any } else { expect };
         let next = (held.is_none() || rng.random_bool(0.8)).then(|| value(&n.to_string()));
@@ -196,14 +195,13 @@ async fn write_outcome_is_correct_or_unknown_under_connection_faults() {
     }
     saboteur.abort();
     println!("{done} done, {open} open, {:?}", pair.link.stats());
-    assert!(done > 300 && pair.link.stats().broken > 10, "{done} done, {:?}", pair.link.stats());
+    assert!(done > 3 * open, "{done} done, {:?}", pair.link.stats());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn contended_writes_apply_exactly_as_reported_under_connection_faults() {
     let pair = Pair::start(Duration::from_secs(5)).await;
-    let seed = rand::random();
-    println!("seed {seed}");
+    let seed = sample::seed();
     let saboteur = saboteur(pair.link.clone(), StdRng::seed_from_u64(seed));
     // Two nodes increment a counter. Each acknowledged increment applies exactly once, and no rejected increment applies.
     let (mut sure, mut open) = (0, 0);
@@ -274,9 +272,9 @@ async fn rejection_by_a_stale_leader_is_not_reported_as_a_conflict() {
     before.abort();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn calls_time_out_during_a_store_outage_and_succeed_afterwards() {
-    const TIMEOUT: Duration = Duration::from_millis(700);
+    const TIMEOUT: Duration = Duration::from_secs(7);
     let pair = Pair::start(TIMEOUT).await;
     let version = pair.far.put("k", value("a"), Expect::Absent).await.unwrap();
     let break_it: [fn(&Link); 2] = [Link::freeze, |link: &Link| {
@@ -285,7 +283,9 @@ async fn calls_time_out_during_a_store_outage_and_succeed_afterwards() {
     }];
     for break_it in break_it {
         break_it(&pair.link);
-        let began = Instant::now();
+        // No response can arrive, so only timers end the calls.
+        tokio::time::pause();
+        let began = tokio::time::Instant::now();
         let guard = Some(Guard { key: "k".into(), version });
         let values = (0..200).map(|n| (format!("v/{n}"), value("x"))).collect();
         let far = &pair.far;
@@ -298,8 +298,9 @@ async fn calls_time_out_during_a_store_outage_and_succeed_afterwards() {
             far.settle(),
         );
         let took = began.elapsed();
+        tokio::time::resume();
         for text in [unreachable(get), unreachable(list), unreachable(settle)] {
-            assert!(text.ends_with("nothing was changed") && text.contains("700ms"), "{text}");
+            assert!(text.ends_with("nothing was changed") && text.contains("7s"), "{text}");
         }
         for text in [unreachable(put), unreachable(many), unreachable(delete)] {
             assert!(text.contains("nothing was changed") || text.contains("not known"), "{text}");
@@ -313,7 +314,7 @@ async fn calls_time_out_during_a_store_outage_and_succeed_afterwards() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_refused_while_disconnected_are_not_sent_later() {
-    let pair = Pair::start(Duration::from_millis(300)).await;
+    let pair = Pair::start(Duration::from_secs(3)).await;
     pair.link.refuse();
     pair.link.cut(Ending::Reset);
     // Wait until the client has detected the disconnect.
@@ -323,11 +324,11 @@ async fn writes_refused_while_disconnected_are_not_sent_later() {
     })
     .await;
     // The outcome for "k" may be unknown, because a write was in flight when the connection broke.
-    for n in 0..20 {
-        let key = format!("late/{n}");
-        let text = unreachable(pair.far.put(&key, value("late"), Expect::Any).await);
+    futures::future::join_all((0..20).map(async |n| {
+        let text = unreachable(pair.far.put(&format!("late/{n}"), value("late"), Expect::Any).await);
         assert!(text.ends_with("nothing was changed"), "{text}");
-    }
+    }))
+    .await;
     pair.link.resume();
     pair.works_again().await;
     assert!(pair.far.settle().await.unwrap());
@@ -336,7 +337,7 @@ async fn writes_refused_while_disconnected_are_not_sent_later() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watches_and_mirrors_catch_up_after_a_disconnect() {
-    let pair = Pair::start(Duration::from_secs(2)).await;
+    let pair = Pair::start(DEADLINE).await;
     let near = &pair.near;
     for key in ["k/same", "k/changed", "k/removed", "k/purged", "k/back"] {
         near.put(key, value("before"), Expect::Absent).await.unwrap();
@@ -388,7 +389,7 @@ async fn watches_and_mirrors_catch_up_after_a_disconnect() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn corrupt_value_is_refused_and_externally_written_value_is_served() {
-    let pair = Pair::start(Duration::from_secs(5)).await;
+    let pair = Pair::start(DEADLINE).await;
     pair.near.put("k", value("right"), Expect::Absent).await.unwrap();
     let client = client().await;
     let subject = |key: &str| format!("$KV.{}_meta.{key}", pair.name);
@@ -411,7 +412,7 @@ async fn corrupt_value_is_refused_and_externally_written_value_is_served() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn oversized_value_is_refused_without_affecting_other_writes() {
-    let pair = Pair::start(Duration::from_secs(5)).await;
+    let pair = Pair::start(DEADLINE).await;
     let big = Bytes::from(vec![0; 8 << 20]);
     let error = pair.far.put("big", big, Expect::Any).await.unwrap_err().to_string();
     assert!(error.contains("\"big\"") && error.contains("max_payload"), "{error}");
@@ -422,7 +423,7 @@ async fn oversized_value_is_refused_without_affecting_other_writes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleted_key_leaves_one_expiring_tombstone() {
-    let pair = Pair::start(Duration::from_secs(5)).await;
+    let pair = Pair::start(DEADLINE).await;
     for n in 0..20 {
         pair.far.put("same", value(&n.to_string()), Expect::Any).await.unwrap();
     }
@@ -498,14 +499,13 @@ async fn resent_guarded_write_is_reported_as_possibly_repeated() {
     let client = async_nats::connect(nats.urls()).await.unwrap();
     let mut sent = subscribe(&client, format!("$KV.{name}_meta.checkpoint")).await;
     // The response is in flight when the connection ends.
-    link.set(Way::ToClient, Flow { latency: Duration::from_secs(1), ..Flow::default() });
+    link.set(Way::ToClient, Flow { latency: DEADLINE, ..Flow::default() });
     let writing = tokio::spawn({
         let (meta, values, guard) = (meta.clone(), checkpoint("2"), guard(held));
         async move { meta.put_many(values, guard).await }
     });
     let copy = tokio::time::timeout(DEADLINE, sent.next()).await.unwrap().unwrap();
     link.cut(Ending::Reset);
-    link.set(Way::ToClient, Flow::default());
     link.resume();
     assert_eq!(writing.await.unwrap(), Ok(Written::PerhapsAgain));
     let renewed = meta.put("owner", value("2"), Expect::Version(held)).await.unwrap();

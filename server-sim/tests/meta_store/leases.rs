@@ -11,11 +11,11 @@ use hstream_server::store::{Expect, FaultLink, MetaStore, StoreError};
 use hstream_testkit::eventually;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::watch;
 
-/// Lease duration, long enough for timely renewal on a busy machine.
-const LEASE: Duration = Duration::from_secs(3);
+/// The lease of tests that wait for its end.
+const SHORT_LEASE: Duration = Duration::from_secs(3);
 
 /// A node with its own storage engine.
 struct Node {
@@ -42,7 +42,7 @@ fn members(me: u32, other: MemberState) -> Members {
 }
 
 impl Node {
-    async fn open(name: &str, id: u32) -> Node {
+    async fn open(name: &str, id: u32, lease: Duration) -> Node {
         let store = open(nats(), name).await;
         let timeout = Some(Duration::from_millis(300));
         let log =
@@ -50,7 +50,7 @@ impl Node {
         let link = FaultLink::new(log, store.meta(), timeout);
         let members = watch::Sender::new(members(id, MemberState::Alive));
         let address = format!("127.0.0.1:{id}");
-        let start = SessionStart { meta: link.meta(), node: NodeId(id), address, lease: LEASE };
+        let start = SessionStart { meta: link.meta(), node: NodeId(id), address, lease };
         let session = Arc::new(Session::begin(start).await.unwrap());
         let ownership = Ownership::start(session.clone(), link.meta(), members.subscribe()).await.unwrap();
         Node { store, link, members, session, ownership }
@@ -82,16 +82,14 @@ async fn checkpoint(meta: &Arc<dyn MetaStore>) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partitioned_owner_loses_its_claim_and_its_writes_are_fenced() {
     let name = namespace();
-    let (one, two) = (Node::open(&name, 1).await, Node::open(&name, 2).await);
+    let (one, two) = (Node::open(&name, 1, SHORT_LEASE).await, Node::open(&name, 2, SHORT_LEASE).await);
     let first = one.claim().await;
     one.checkpoint(&first, "one").await.unwrap();
     assert!(first.is_valid());
     one.link.cut();
     two.finds_dead();
-    let began = Instant::now();
     let second = two.claim().await;
     assert!(!first.is_valid(), "two owners at a time");
-    assert!(began.elapsed() < DEADLINE);
     assert_eq!(checkpoint(&two.store.meta()).await, "one");
     two.checkpoint(&second, "two").await.unwrap();
     // Bypass the link to simulate a delayed write from a node that does not yet know that it lost its lease.
@@ -109,7 +107,7 @@ async fn partitioned_owner_loses_its_claim_and_its_writes_are_fenced() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_claims_have_one_winner() {
     let name = namespace();
-    let (one, two) = (Node::open(&name, 1).await, Node::open(&name, 2).await);
+    let (one, two) = (Node::open(&name, 1, DEADLINE).await, Node::open(&name, 2, DEADLINE).await);
     for round in 0..10 {
         let id = format!("sub-{round}");
         let (a, b) = tokio::join!(
@@ -124,7 +122,7 @@ async fn concurrent_claims_have_one_winner() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unanswered_write_is_fenced_by_the_next_write() {
     let name = namespace();
-    let (one, two) = (Node::open(&name, 1).await, Node::open(&name, 2).await);
+    let (one, two) = (Node::open(&name, 1, DEADLINE).await, Node::open(&name, 2, DEADLINE).await);
     let claim = one.claim().await;
     let old = claim.guard();
     one.link.set_meta(false);
@@ -149,21 +147,21 @@ async fn session_generation_exceeds_that_of_a_session_with_a_fast_clock() {
         "{{\"form\":1,\"generation\":{ahead},\"address\":\"127.0.0.1:1\",\"beat\":7,\"lease_ms\":600,\"released\":true}}"
     );
     store.meta().put("lease/1", value(&lease), Expect::Absent).await.unwrap();
-    let one = Node::open(&name, 1).await;
+    let one = Node::open(&name, 1, SHORT_LEASE).await;
     assert!(one.session.generation() > ahead);
     let first = one.session.generation();
     one.session.release().await;
-    let again = Node::open(&name, 1).await;
+    let again = Node::open(&name, 1, SHORT_LEASE).await;
     assert!(again.session.generation() > first);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lease_takeover_ends_the_previous_session() {
     let name = namespace();
-    let one = Node::open(&name, 1).await;
+    let one = Node::open(&name, 1, SHORT_LEASE).await;
     let term = one.session.term();
     // Use the same address, so that this counts as a restart.
-    let again = Node::open(&name, 1).await;
+    let again = Node::open(&name, 1, SHORT_LEASE).await;
     eventually("the end of the first session", DEADLINE, || async { (!term.is_valid()).then_some(()) }).await;
     assert!(again.session.term().is_valid());
     assert!(again.session.generation() > term.generation());

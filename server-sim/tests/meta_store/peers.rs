@@ -128,9 +128,7 @@ async fn leader_changes_cause_no_stale_reads_or_lost_writes() {
 async fn store_recovers_without_loss_after_all_peers_restart() {
     let nats = peers();
     let name = namespace();
-    let mut slow = options(&nats, &name);
-    slow.timeout = Duration::from_secs(1);
-    let store = JetStreamStore::open(slow).await.unwrap();
+    let store = open(&nats, &name).await;
     let meta = store.meta();
     let mut watch = meta.watch("k/");
     let version = meta.put("k/1", value("a"), Expect::Absent).await.unwrap();
@@ -138,9 +136,8 @@ async fn store_recovers_without_loss_after_all_peers_restart() {
     for peer in 0..3 {
         nats.kill(peer).unwrap();
     }
-    let away = meta.put("k/2", value("b"), Expect::Absent).await;
-    assert!(matches!(away, Err(StoreError::Unreachable(_))), "{away:?}");
-    assert!(matches!(meta.get("k/1").await, Err(StoreError::Unreachable(_))));
+    let away = tokio::join!(meta.put("k/2", value("b"), Expect::Absent), meta.get("k/1"));
+    assert!(matches!(away, (Err(StoreError::Unreachable(_)), Err(StoreError::Unreachable(_)))), "{away:?}");
     for peer in 0..3 {
         nats.restart(peer).unwrap();
     }

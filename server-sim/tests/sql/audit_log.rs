@@ -156,38 +156,6 @@ async fn audit_lines_omit_connector_configuration() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_forwarded_call_is_logged_once_by_the_node_that_runs_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let (binary, log) = (env!("CARGO_BIN_EXE_hstream-server").into(), folder.path().join("log"));
-    let flags = vec!["--http-port=none".into(), format!("--token={ADMIN} name=admin all")];
-    let options = ServerOptions::new(folder.path().join("data"));
-    let server =
-        ServerProcess::start(&ServerOptions { binary, flags, nodes: 2, log: Some(log.clone()), ..options })
-            .unwrap();
-    let client = Client::builder().url(server.url()).auth_token(ADMIN).unwrap().connect().await.unwrap();
-    run(&client, &["CREATE STREAM s;"]).await;
-    let create = async || client.execute_query("CREATE STREAM copy AS SELECT * FROM s;").await.ok();
-    eventually("the cluster accepts queries", TIMEOUT, create).await;
-    let addresses = Vec::from_iter(server.ports().iter().map(|port| format!("http://127.0.0.1:{port}")));
-    for address in &addresses {
-        for (sql, succeeds) in [("PAUSE QUERY copy;", true), ("DROP QUERY missing;", false)] {
-            let outcome = call(address, &path("ExecuteQuery"), CommandQuery { stmt_text: sql.into() }).await;
-            assert_eq!(outcome.is_ok(), succeeds, "{sql} {outcome:?}");
-        }
-    }
-    lines_so_far(&addresses[0], || logged(&log, AUDIT)).await;
-    for operation in
-        [r#"pause_query resource="copy" outcome=Ok"#, r#"delete_query resource="missing" outcome=NotFound"#]
-    {
-        let lines = logged(&log, &format!(r#"{AUDIT}token="admin" operation={operation}"#));
-        assert_eq!(lines.len(), 2, "{lines:?}");
-    }
-    let paused = logged(&log, "operation=pause_query");
-    let nodes = Vec::from_iter(paused.iter().map(|line| line.split_once("[node#").unwrap().1));
-    assert_eq!(nodes[0], nodes[1]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_that_a_trim_removes_unread_leave_a_warning() {
     let server = Server::start("");
     let admin = server.client(ADMIN).await;
@@ -206,4 +174,47 @@ async fn records_that_a_trim_removes_unread_leave_a_warning() {
         line.starts_with("[WARNING]") && line.ends_with(r#"subscription="jobs" stream="s" records=3"#),
         "{line}"
     );
+}
+
+mod system {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_forwarded_call_is_logged_once_by_the_node_that_runs_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let (binary, log) = (env!("CARGO_BIN_EXE_hstream-server").into(), folder.path().join("log"));
+        let flags = vec!["--http-port=none".into(), format!("--token={ADMIN} name=admin all")];
+        let options = ServerOptions::new(folder.path().join("data"));
+        let server = ServerProcess::start(&ServerOptions {
+            binary,
+            flags,
+            nodes: 2,
+            log: Some(log.clone()),
+            ..options
+        })
+        .unwrap();
+        let client = Client::builder().url(server.url()).auth_token(ADMIN).unwrap().connect().await.unwrap();
+        run(&client, &["CREATE STREAM s;"]).await;
+        let create = async || client.execute_query("CREATE STREAM copy AS SELECT * FROM s;").await.ok();
+        eventually("the cluster accepts queries", TIMEOUT, create).await;
+        let addresses = Vec::from_iter(server.ports().iter().map(|port| format!("http://127.0.0.1:{port}")));
+        for address in &addresses {
+            for (sql, succeeds) in [("PAUSE QUERY copy;", true), ("DROP QUERY missing;", false)] {
+                let outcome =
+                    call(address, &path("ExecuteQuery"), CommandQuery { stmt_text: sql.into() }).await;
+                assert_eq!(outcome.is_ok(), succeeds, "{sql} {outcome:?}");
+            }
+        }
+        lines_so_far(&addresses[0], || logged(&log, AUDIT)).await;
+        for operation in [
+            r#"pause_query resource="copy" outcome=Ok"#,
+            r#"delete_query resource="missing" outcome=NotFound"#,
+        ] {
+            let lines = logged(&log, &format!(r#"{AUDIT}token="admin" operation={operation}"#));
+            assert_eq!(lines.len(), 2, "{lines:?}");
+        }
+        let paused = logged(&log, "operation=pause_query");
+        let nodes = Vec::from_iter(paused.iter().map(|line| line.split_once("[node#").unwrap().1));
+        assert_eq!(nodes[0], nodes[1]);
+    }
 }

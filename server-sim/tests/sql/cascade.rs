@@ -27,37 +27,6 @@ async fn query_names(client: &Client) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn dependents_are_dropped_in_order_on_all_nodes() {
-    let folder = tempfile::tempdir().unwrap();
-    let (binary, flags) = (env!("CARGO_BIN_EXE_hstream-server").into(), vec!["--http-port=none".into()]);
-    let options = ServerOptions { binary, flags, nodes: 3, ..ServerOptions::new(folder.path()) };
-    let server = ServerProcess::start(&options).unwrap();
-    let client = Client::connect(&server.url()).await.unwrap();
-    rows(&client, &[PIPELINE[0], "CREATE STREAM feed (k INT);"]).await;
-    eventually("the cluster accepts queries", TIMEOUT, async || client.execute_query(PIPELINE[1]).await.ok())
-        .await;
-    rows(&client, &PIPELINE[2..]).await;
-    // The terminated query is what an interrupted statement leaves.
-    rows(&client, &["INSERT INTO s SELECT K FROM feed;", "TERMINATE QUERY c;"]).await;
-    let _push = client.query("SELECT * FROM s EMIT CHANGES;").await.unwrap();
-    assert_refused(&client, "DROP VIEW a RESTRICT;", "CASCADE").await;
-
-    let outcome = rows(&client, &["DROP STREAM s CASCADE;"]).await;
-    assert_eq!(dropped(&outcome), ["query c", "view b", "view a", "query s", "stream s"]);
-    assert_eq!(
-        texts(&outcome, "warning"),
-        ["stream c keeps its records, and query c no longer writes to it"]
-    );
-    eventually("only the reader remains", TIMEOUT, async || {
-        (query_names(&client).await == ["d"]).then_some(())
-    })
-    .await;
-    assert_refused(&client, "DROP STREAM c;", "CASCADE").await;
-    assert_refused(&client, "DROP STREAM s CASCADE;", "StreamNotFound").await;
-    assert_eq!(rows(&client, &["DROP STREAM IF EXISTS s CASCADE;"]).await, json!([]));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_dropped_unless_everything_can_be() {
     let server = Server::start("blind manage:s,a,b\nweak read manage\n");
     let admin = server.client(ADMIN).await;
@@ -106,4 +75,41 @@ async fn a_table_is_dropped_with_its_readers_its_writers_and_its_stream() {
     let outcome = dropped(&rows(&client, &["DROP TABLE t CASCADE;"]).await);
     assert!(outcome[0].starts_with("query t_") && outcome[1..] == ["view total", "table t"], "{outcome:?}");
     assert_eq!(texts(&rows(&client, &["SHOW STREAMS;"]).await[0]["streams"], "streamName"), ["s"]);
+}
+
+mod system {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn dependents_are_dropped_in_order_on_all_nodes() {
+        let folder = tempfile::tempdir().unwrap();
+        let (binary, flags) = (env!("CARGO_BIN_EXE_hstream-server").into(), vec!["--http-port=none".into()]);
+        let options = ServerOptions { binary, flags, nodes: 3, ..ServerOptions::new(folder.path()) };
+        let server = ServerProcess::start(&options).unwrap();
+        let client = Client::connect(&server.url()).await.unwrap();
+        rows(&client, &[PIPELINE[0], "CREATE STREAM feed (k INT);"]).await;
+        eventually("the cluster accepts queries", TIMEOUT, async || {
+            client.execute_query(PIPELINE[1]).await.ok()
+        })
+        .await;
+        rows(&client, &PIPELINE[2..]).await;
+        // The terminated query is what an interrupted statement leaves.
+        rows(&client, &["INSERT INTO s SELECT K FROM feed;", "TERMINATE QUERY c;"]).await;
+        let _push = client.query("SELECT * FROM s EMIT CHANGES;").await.unwrap();
+        assert_refused(&client, "DROP VIEW a RESTRICT;", "CASCADE").await;
+
+        let outcome = rows(&client, &["DROP STREAM s CASCADE;"]).await;
+        assert_eq!(dropped(&outcome), ["query c", "view b", "view a", "query s", "stream s"]);
+        assert_eq!(
+            texts(&outcome, "warning"),
+            ["stream c keeps its records, and query c no longer writes to it"]
+        );
+        eventually("only the reader remains", TIMEOUT, async || {
+            (query_names(&client).await == ["d"]).then_some(())
+        })
+        .await;
+        assert_refused(&client, "DROP STREAM c;", "CASCADE").await;
+        assert_refused(&client, "DROP STREAM s CASCADE;", "StreamNotFound").await;
+        assert_eq!(rows(&client, &["DROP STREAM IF EXISTS s CASCADE;"]).await, json!([]));
+    }
 }

@@ -9,7 +9,6 @@ use serde_json::json;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 use tempfile::TempDir;
 
 const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/sql/fixtures/pipelines-1");
@@ -93,7 +92,7 @@ async fn joins_are_exact_across_repeated_server_kills() {
             (n / ITEMS + 1, of_item.filter(|change| **change <= time).count() as u64);
         assert!((acknowledged..=not_later).contains(&version), "order {n} saw version {version}");
     }
-    client.close(Duration::from_secs(10)).await.unwrap();
+    client.close(TIMEOUT).await.unwrap();
     server.stop().unwrap();
 }
 
@@ -147,7 +146,7 @@ async fn write_pipelines(folder: &Path) {
     for view in ["best", "levels"] {
         read(&client, view).await.unwrap();
     }
-    client.close(Duration::from_secs(10)).await.unwrap();
+    client.close(TIMEOUT).await.unwrap();
     server.stop().unwrap();
 }
 
@@ -180,9 +179,13 @@ async fn pipelines_continue_from_their_first_stored_format() {
     continue_pipelines(folder.path()).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "writes the fixture, which must not change once its format is released"]
-async fn write_the_fixture() {
-    assert!(!Path::new(FIXTURE).exists(), "{FIXTURE} exists");
-    write_pipelines(Path::new(FIXTURE)).await;
+mod helper {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "writes the fixture, which must not change once its format is released"]
+    async fn write_the_fixture() {
+        assert!(!Path::new(FIXTURE).exists(), "{FIXTURE} exists");
+        write_pipelines(Path::new(FIXTURE)).await;
+    }
 }

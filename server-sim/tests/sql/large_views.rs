@@ -6,7 +6,7 @@ use crate::with_tokens::{ADMIN, Server};
 use hstream_server::limits::Limits;
 use hstream_server::local_cluster::TestCluster;
 use hstream_server::node::NodeConfig;
-use hstream_testkit::{eventually, sample};
+use hstream_testkit::eventually;
 use hstreamdb::{Client, Error, ErrorKind, Record, RecordBatch, ResourceKind, Rows};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -112,80 +112,91 @@ async fn large_view_result_streams_and_is_released_on_drop_or_revocation() {
     assert_eq!(numbers(&mut rows).await.unwrap_err().kind(), ErrorKind::PermissionDenied);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn forwarded_result_fails_explicitly_on_a_stall_or_owner_loss() {
-    let folder = TempDir::new().unwrap();
-    let limits = Limits { response_memory: 48 << 20, stall: Duration::from_secs(2), ..Limits::default() };
-    let cluster = start_cluster(&folder, limits).await;
-    let client = Client::connect(&cluster.url()).await.unwrap();
-    fill(&client, GROUPS, WIDE).await;
-    let (owner, forwarded) = through_another_node(&cluster, &client).await;
+mod system {
+    use super::*;
 
-    let mut stalled = forwarded.query(SELECT).await.unwrap();
-    assert_whole(&forwarded, GROUPS).await;
-    let error = numbers(&mut stalled).await.unwrap_err();
-    assert!(error.kind() == ErrorKind::Overloaded && error.to_string().contains("took no rows"), "{error}");
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn forwarded_result_fails_explicitly_on_a_stall_or_owner_loss() {
+        let folder = TempDir::new().unwrap();
+        let limits = Limits { response_memory: 48 << 20, stall: Duration::from_secs(2), ..Limits::default() };
+        let cluster = start_cluster(&folder, limits).await;
+        let client = Client::connect(&cluster.url()).await.unwrap();
+        fill(&client, GROUPS, WIDE).await;
+        let (owner, forwarded) = through_another_node(&cluster, &client).await;
 
-    let mut cut = forwarded.query(SELECT).await.unwrap();
-    cluster.kill(owner).await.unwrap();
-    let error = numbers(&mut cut).await.unwrap_err();
-    assert!(error.kind() == ErrorKind::Unavailable && error.to_string().contains("incomplete"), "{error}");
-    assert!(!error.may_have_been_applied() && cut.next().await.is_err());
-    cluster.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_call_that_reads_a_view_waits_for_its_next_owner() {
-    let folder = TempDir::new().unwrap();
-    let cluster = start_cluster(&folder, Limits::default()).await;
-    let client = Client::connect(&cluster.url()).await.unwrap();
-    fill(&client, 1, 1).await;
-    let (owner, forwarded) = through_another_node(&cluster, &client).await;
-    cluster.kill(owner).await.unwrap();
-    let read = async |client: &Client| {
-        let (rows, statement, unary) = tokio::join!(
-            client.query(SELECT),
-            client.execute_query(SELECT),
-            client.execute_view_query(SELECT)
+        let mut stalled = forwarded.query(SELECT).await.unwrap();
+        assert_whole(&forwarded, GROUPS).await;
+        let error = numbers(&mut stalled).await.unwrap_err();
+        assert!(
+            error.kind() == ErrorKind::Overloaded && error.to_string().contains("took no rows"),
+            "{error}"
         );
-        assert_eq!(all(&mut rows.unwrap()).await, json!([{"k": "0", "c": 1, "n": 0}]));
-        assert_eq!(statement.unwrap()[0]["SELECTVIEW"], json!(unary.unwrap()[0]));
-    };
-    tokio::join!(read(&client), read(&forwarded));
-    cluster.shutdown().await;
+
+        let mut cut = forwarded.query(SELECT).await.unwrap();
+        cluster.kill(owner).await.unwrap();
+        let error = numbers(&mut cut).await.unwrap_err();
+        assert!(
+            error.kind() == ErrorKind::Unavailable && error.to_string().contains("incomplete"),
+            "{error}"
+        );
+        assert!(!error.may_have_been_applied() && cut.next().await.is_err());
+        cluster.shutdown().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn every_call_that_reads_a_view_waits_for_its_next_owner() {
+        let folder = TempDir::new().unwrap();
+        let cluster = start_cluster(&folder, Limits::default()).await;
+        let client = Client::connect(&cluster.url()).await.unwrap();
+        fill(&client, 1, 1).await;
+        let (owner, forwarded) = through_another_node(&cluster, &client).await;
+        cluster.kill(owner).await.unwrap();
+        let read = async |client: &Client| {
+            let (rows, statement, unary) = tokio::join!(
+                client.query(SELECT),
+                client.execute_query(SELECT),
+                client.execute_view_query(SELECT)
+            );
+            assert_eq!(all(&mut rows.unwrap()).await, json!([{"k": "0", "c": 1, "n": 0}]));
+            assert_eq!(statement.unwrap()[0]["SELECTVIEW"], json!(unary.unwrap()[0]));
+        };
+        tokio::join!(read(&client), read(&forwarded));
+        cluster.shutdown().await;
+    }
 }
 
-/// Takes minutes in a debug build, so it runs only in `make test-all`.
 #[cfg(target_os = "linux")]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_million_groups_are_read_within_the_memory_budget() {
-    const MILLION: usize = 1_000_000;
-    if !sample::some_or_all(false, true) {
-        return println!("skipped: it takes minutes; make test-all runs it");
+mod extended {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "takes minutes"]
+    async fn a_million_groups_are_read_within_the_memory_budget() {
+        const MILLION: usize = 1_000_000;
+        let server = Server::start("");
+        let client = server.client(ADMIN).await;
+        fill(&client, MILLION, 10).await;
+        let mebibytes = |name: &str| {
+            let status = std::fs::read_to_string(format!("/proc/{}/status", server.id())).unwrap();
+            let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+            line.trim_end_matches("kB").trim().parse::<usize>().unwrap() >> 10
+        };
+        // This resets the peak to the current size.
+        std::fs::write(format!("/proc/{}/clear_refs", server.id()), "5").unwrap();
+        let before = mebibytes("VmRSS:");
+        // In a debug build on a busy machine, a snapshot can take longer than a read waits.
+        let mut rows =
+            eventually("the result opens", 10 * TIMEOUT, async || client.query(SELECT).await.ok()).await;
+        println!("snapshot: {} MiB", view_memory(&server).await >> 20);
+        assert!(numbers(&mut rows).await.unwrap().into_iter().eq(0..MILLION as u64));
+        let after_grpc = mebibytes("VmHWM:");
+        let post = async || server.try_http(ADMIN, "POST /v1/sql", SELECT).await.ok();
+        let text = eventually("the response starts", 10 * TIMEOUT, post).await.rest().await;
+        assert_eq!(text.matches(r#""c":1,"#).count(), MILLION);
+        let peak = mebibytes("VmHWM:");
+        println!(
+            "resident: {before} MiB before; peak {after_grpc} MiB with client.query, {peak} MiB with REST as well"
+        );
+        assert!(peak - before <= Limits::default().response_memory >> 20);
     }
-    let server = Server::start("");
-    let client = server.client(ADMIN).await;
-    fill(&client, MILLION, 10).await;
-    let mebibytes = |name: &str| {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", server.id())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
-        line.trim_end_matches("kB").trim().parse::<usize>().unwrap() >> 10
-    };
-    // This resets the peak to the current size.
-    std::fs::write(format!("/proc/{}/clear_refs", server.id()), "5").unwrap();
-    let before = mebibytes("VmRSS:");
-    // In a debug build on a busy machine, a snapshot can take longer than a read waits.
-    let mut rows =
-        eventually("the result opens", 10 * TIMEOUT, async || client.query(SELECT).await.ok()).await;
-    println!("snapshot: {} MiB", view_memory(&server).await >> 20);
-    assert!(numbers(&mut rows).await.unwrap().into_iter().eq(0..MILLION as u64));
-    let after_grpc = mebibytes("VmHWM:");
-    let post = async || server.try_http(ADMIN, "POST /v1/sql", SELECT).await.ok();
-    let text = eventually("the response starts", 10 * TIMEOUT, post).await.rest().await;
-    assert_eq!(text.matches(r#""c":1,"#).count(), MILLION);
-    let peak = mebibytes("VmHWM:");
-    println!(
-        "resident: {before} MiB before; peak {after_grpc} MiB with client.query, {peak} MiB with REST as well"
-    );
-    assert!(peak - before <= Limits::default().response_memory >> 20);
 }

@@ -8,7 +8,6 @@ use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
 use hstreamdb_proto::api::{SpecialOffset, StreamOffset, TrimStreamRequest, stream_offset};
 use serde_json::{Value, json};
 use std::collections::HashMap;
-use std::time::Duration;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
@@ -210,7 +209,9 @@ async fn replacement_rebuilds_a_view_or_reports_discarded_state() {
 async fn batch_with_many_results_is_processed_exactly_once_across_a_kill() {
     const WINDOWS: usize = 24 * 60;
     // The batch needs several journal entries, so the kill finds the query within it.
-    let keys = sample::some_or_all(500, 3000);
+    // Under the memory limit, an entry has an eighth of its full size.
+    let (keys, flags) = sample::some_or_all((64, &["--memory-limit=256MiB"][..]), (3000, &[]));
+    let start = |folder: &std::path::Path, port| crate::start_with(folder, port, flags);
     let (folder, port) = (TempDir::new().unwrap(), Port::keep());
     let server = start(folder.path(), port.number());
     let client = Client::connect(&server.url()).await.unwrap();
@@ -250,7 +251,7 @@ async fn batch_with_many_results_is_processed_exactly_once_across_a_kill() {
     let query = shown(&client, "r").await;
     assert_eq!((&query["rowsRead"], &query["rowsWritten"]), (&json!(keys), &json!(seen)), "{query}");
     assert_eq!((&query["status"], &query["trouble"]), (&json!("TASK_RUNNING"), &Value::Null));
-    client.close(Duration::from_secs(10)).await.unwrap();
+    client.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

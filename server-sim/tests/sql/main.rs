@@ -13,6 +13,8 @@ mod lifecycle;
 #[cfg(target_os = "linux")]
 mod memory_limit;
 mod push_queries;
+#[path = "../support/python.rs"]
+mod python;
 mod refused_statements;
 mod replacement;
 mod results;
@@ -36,11 +38,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = hstream_testkit::HANG_TIMEOUT;
 
 fn start(folder: &Path, port: u16) -> ServerProcess {
+    start_with(folder, port, &[])
+}
+
+fn start_with(folder: &Path, port: u16, flags: &[&str]) -> ServerProcess {
     let binary = env!("CARGO_BIN_EXE_hstream-server").into();
-    let flags = vec!["--http-port".into(), "none".into()];
+    let flags = ["--http-port=none"].iter().chain(flags).map(|flag| (*flag).to_owned()).collect();
     let options = ServerOptions { binary, port, flags, ..ServerOptions::new(folder) };
     ServerProcess::start(&options).unwrap_or_else(|error| panic!("{error:#}"))
 }
@@ -126,7 +132,7 @@ async fn results_and_views_are_exact_across_repeated_server_kills() {
         (row["line"].as_str().unwrap().to_owned(), (number(&row, "rides"), number(&row, "total")))
     });
     assert_eq!(view.collect::<BTreeMap<_, _>>(), lines);
-    client.close(Duration::from_secs(10)).await.unwrap();
+    client.close(TIMEOUT).await.unwrap();
     server.stop().unwrap();
 }
 
@@ -187,7 +193,7 @@ async fn upstream_test_statements_give_the_expected_results() {
     let rows = client.execute_view_query("SELECT * FROM v WHERE key3 = FALSE;").await.unwrap();
     let expected = json!({"SUM(key1)": 5, "key2": "hello_00000000000000000000", "key3": false});
     assert_eq!(rows.into_iter().map(|row| Value::Object(plain_row(row))).collect::<Vec<_>>(), [expected]);
-    client.close(Duration::from_secs(10)).await.unwrap();
+    client.close(TIMEOUT).await.unwrap();
     server.stop().unwrap();
 }
 

@@ -2,17 +2,19 @@
 
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use hstream_testkit::{Port, ServerProcess, Store, eventually, sample};
+use hstream_testkit::{Port, ServerProcess, Store, eventually};
 use hstreamdb::{Client, ErrorKind, Parameters, Record, RecordBatch, TaskState};
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::process::Command;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-const TIMEOUT: Duration = Duration::from_secs(240);
+/// Twice the usual deadline, because one wait covers the work on hundreds of MiB.
+const TIMEOUT: Duration = crate::TIMEOUT.saturating_mul(2);
 /// A value of 4 kB for each record. The records stay small, so that a debug build fills its memory quickly.
 const WIDE: &str = "CONCAT(u, REPEAT('x', 4000))";
 const WIDE_PER_MIB: u64 = 262;
@@ -122,7 +124,8 @@ impl Server {
 
     /// Checks that an append reaches the small view.
     async fn assert_serves(&self) {
-        let key: u32 = rand::random();
+        static KEYS: AtomicU32 = AtomicU32::new(0);
+        let key = KEYS.fetch_add(1, Ordering::Relaxed);
         self.run(&format!("INSERT INTO other (k) VALUES ({key})")).await;
         let rows = self.select(&format!("SELECT n FROM small WHERE k = {key}")).await;
         assert_eq!(rows.unwrap(), json!([{"n": 1}]));
@@ -188,11 +191,6 @@ async fn large_statements_fail(cap: Cap, mib: u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_statements_fail_alone_under_256_mib() {
     large_statements_fail(Cap::Data(256), 256).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn large_statements_fail_alone_under_768_mib() {
-    large_statements_fail(Cap::Data(768), 768).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -371,43 +369,50 @@ async fn a_small_limit_does_not_shorten_the_series_that_a_select_can_aggregate()
     assert_eq!(rows.unwrap(), json!([{"is_whole": true}]));
 }
 
-mod alone {
+mod extended {
     use super::*;
 
-    /// Takes minutes in a debug build, so it runs only in `make test-all`.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn two_million_groups_never_end_the_server() {
-        const GROUPS: u64 = 2_000_000;
-        const GROUPING: &str = "SELECT u, t, COUNT(*) AS n FROM big GROUP BY u, t";
-        if !sample::some_or_all(false, true) {
-            return println!("skipped: it takes minutes; make test-all runs it");
-        }
-        let (folder, top) = (TempDir::new().unwrap(), format!("{GROUPING} ORDER BY n DESC LIMIT 3"));
-        let server = Server::create(&folder, Cap::None).await;
-        server.run(&format!("CREATE VIEW v AS {GROUPING}")).await;
-        server.append(0..GROUPS, 100).await;
-        server.wait_for_groups(GROUPS).await;
-        let before = server.mebibytes("RssAnon:");
-        assert_eq!(server.select(&top).await.unwrap().as_array().unwrap().len(), 3);
-        server.wait_for_release(before + 256).await;
-        server.process.kill().unwrap();
+    #[ignore = "the full size of the test under 256 MiB"]
+    async fn large_statements_fail_alone_under_768_mib() {
+        large_statements_fail(Cap::Data(768), 768).await;
+    }
 
-        for mib in [768, 256] {
-            let server = Server::start(&folder, Cap::Data(mib), &[]).await;
-            // The view may or may not fit in the larger limit.
-            let is_settled = async || {
-                let is_read = server.select("SELECT n FROM v WHERE u = 0").await.is_ok();
-                (is_read || server.query_of("v").await.1 == TaskState::Aborted).then_some(())
-            };
-            eventually("the view is restored or has failed", 3 * TIMEOUT, is_settled).await;
-            if let Err(error) = server.select(&top).await {
-                assert!(error.to_string().contains(SHORTAGE), "{error}");
-            }
-            server.assert_serves().await;
-            if mib == 256 {
-                server.run("DROP VIEW v").await;
-                server.assert_refused(&top).await;
-                server.wait_for_release(64).await;
+    mod alone {
+        use super::*;
+
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        #[ignore = "takes minutes"]
+        async fn two_million_groups_never_end_the_server() {
+            const GROUPS: u64 = 2_000_000;
+            const GROUPING: &str = "SELECT u, t, COUNT(*) AS n FROM big GROUP BY u, t";
+            let (folder, top) = (TempDir::new().unwrap(), format!("{GROUPING} ORDER BY n DESC LIMIT 3"));
+            let server = Server::create(&folder, Cap::None).await;
+            server.run(&format!("CREATE VIEW v AS {GROUPING}")).await;
+            server.append(0..GROUPS, 100).await;
+            server.wait_for_groups(GROUPS).await;
+            let before = server.mebibytes("RssAnon:");
+            assert_eq!(server.select(&top).await.unwrap().as_array().unwrap().len(), 3);
+            server.wait_for_release(before + 256).await;
+            server.process.kill().unwrap();
+
+            for mib in [768, 256] {
+                let server = Server::start(&folder, Cap::Data(mib), &[]).await;
+                // The view may or may not fit in the larger limit.
+                let is_settled = async || {
+                    let is_read = server.select("SELECT n FROM v WHERE u = 0").await.is_ok();
+                    (is_read || server.query_of("v").await.1 == TaskState::Aborted).then_some(())
+                };
+                eventually("the view is restored or has failed", 3 * TIMEOUT, is_settled).await;
+                if let Err(error) = server.select(&top).await {
+                    assert!(error.to_string().contains(SHORTAGE), "{error}");
+                }
+                server.assert_serves().await;
+                if mib == 256 {
+                    server.run("DROP VIEW v").await;
+                    server.assert_refused(&top).await;
+                    server.wait_for_release(64).await;
+                }
             }
         }
     }

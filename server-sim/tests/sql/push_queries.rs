@@ -14,8 +14,6 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-const CLOSE: Duration = Duration::from_secs(30);
-
 async fn append(client: &Client, stream: &str, numbers: Range<u64>) {
     let mut batch = RecordBatch::with_capacity(100, 4096);
     for n in numbers {
@@ -78,7 +76,7 @@ async fn closing_the_client_removes_dropped_and_cancelled_queries() {
         drop(timeout(Duration::from_micros(round * 500), client.query("SELECT n FROM orders")).await);
     }
     drop(client.query("SELECT n FROM orders").await.unwrap());
-    client.close(CLOSE).await.unwrap();
+    client.close(TIMEOUT).await.unwrap();
     assert_eq!(push_queries(&server).await, 0);
     admin.delete_stream("orders", DeleteStreamOptions::new()).await.unwrap();
     drop(open);
@@ -122,7 +120,7 @@ async fn rows_continue_through_kills(store: Store) {
         assert!(count > last && count <= rounds * 100, "{count} after {last}");
         last = count;
     }
-    client.close(CLOSE).await.unwrap();
+    client.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -130,67 +128,72 @@ async fn rows_continue_without_gaps_or_duplicates_when_the_server_is_killed() {
     rows_continue_through_kills(Store::Embedded).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_continue_without_gaps_or_duplicates_when_a_node_over_nats_is_killed() {
-    let url = Nats::shared().unwrap().store_url(&format!("push_{}", std::process::id()));
-    rows_continue_through_kills(Store::At(url)).await;
+mod system {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn rows_continue_without_gaps_or_duplicates_when_a_node_over_nats_is_killed() {
+        let url = Nats::shared().unwrap().store_url(&format!("push_{}", std::process::id()));
+        rows_continue_through_kills(Store::At(url)).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn rows_continue_and_the_query_is_removed_after_any_node_fails() {
+        let folder = TempDir::new().unwrap();
+        let (data_dir, sql) = (folder.path().to_owned(), Some(Arc::new(hstream_sql::Sql) as _));
+        let config = NodeConfig { port: 0, internal_port: 0, data_dir, sql, ..NodeConfig::default() };
+        let cluster = TestCluster::builder().config(config).auto_init(true).nodes(3).start().await.unwrap();
+        let client = Client::connect(&cluster.url()).await.unwrap();
+        client.create_stream("orders", StreamOptions::new().shard_count(1)).await.unwrap();
+        let mut rows = client.query("SELECT n FROM orders").await.unwrap();
+        for node in 1..=3 {
+            let first = u64::from(node - 1) * 20;
+            append(&client, "orders", first..first + 10).await;
+            cluster.kill(node).await.unwrap();
+            append(&client, "orders", first + 10..first + 20).await;
+            expect(&mut rows, first..first + 20).await;
+            cluster.restart(node).await.unwrap();
+            cluster.await_ready(TIMEOUT).await.unwrap();
+        }
+        rows.close().await.unwrap();
+        client.delete_stream("orders", DeleteStreamOptions::new()).await.unwrap();
+        client.close(TIMEOUT).await.unwrap();
+        cluster.shutdown().await;
+    }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_continue_and_the_query_is_removed_after_any_node_fails() {
-    let folder = TempDir::new().unwrap();
-    let (data_dir, sql) = (folder.path().to_owned(), Some(Arc::new(hstream_sql::Sql) as _));
-    let config = NodeConfig { port: 0, internal_port: 0, data_dir, sql, ..NodeConfig::default() };
-    let cluster = TestCluster::builder().config(config).auto_init(true).nodes(3).start().await.unwrap();
-    let client = Client::connect(&cluster.url()).await.unwrap();
-    client.create_stream("orders", StreamOptions::new().shard_count(1)).await.unwrap();
-    let mut rows = client.query("SELECT n FROM orders").await.unwrap();
-    for node in 1..=3 {
-        let first = u64::from(node - 1) * 20;
-        append(&client, "orders", first..first + 10).await;
-        cluster.kill(node).await.unwrap();
-        append(&client, "orders", first + 10..first + 20).await;
-        expect(&mut rows, first..first + 20).await;
-        cluster.restart(node).await.unwrap();
-        cluster.await_ready(TIMEOUT).await.unwrap();
-    }
-    rows.close().await.unwrap();
-    client.delete_stream("orders", DeleteStreamOptions::new()).await.unwrap();
-    client.close(CLOSE).await.unwrap();
-    cluster.shutdown().await;
-}
+mod extended {
+    use super::*;
 
-/// Takes five minutes, so it runs only in `make test-all`.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn idle_and_unread_queries_outlast_their_expiry_time_and_a_restart() {
-    if !sample::some_or_all(false, true) {
-        return println!("passed over: it takes five minutes; make test-all runs it");
-    }
-    let (folder, port) = (TempDir::new().unwrap(), Port::keep());
-    let server = crate::start(folder.path(), port.number());
-    let client = Client::connect(&server.url()).await.unwrap();
-    for stream in ["quiet", "busy"] {
-        client.create_stream(stream, StreamOptions::new().shard_count(1)).await.unwrap();
-    }
-    let reader = client.stream_reader("quiet").open().await.unwrap();
-    let mut idle = client.query("SELECT n FROM quiet").await.unwrap();
-    let mut unread = client.query("SELECT n FROM busy").await.unwrap();
-    // Append more batches than the client prefetches, so that it stops reading its connection.
-    let mut witness = client.query("SELECT n FROM busy").await.unwrap();
-    for n in 0..150 {
-        append(&client, "busy", n..n + 1).await;
-        expect(&mut witness, n..n + 1).await;
-    }
-    // Wait longer than the client's reconnect timeout: idle time must not count as an outage.
-    assert!(timeout(Duration::from_secs(65), idle.next()).await.is_err());
-    server.kill().unwrap();
-    let _server = crate::start(folder.path(), port.number());
-    assert!(timeout(Duration::from_secs(250), idle.next()).await.is_err());
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "takes five minutes"]
+    async fn idle_and_unread_queries_outlast_their_expiry_time_and_a_restart() {
+        let (folder, port) = (TempDir::new().unwrap(), Port::keep());
+        let server = crate::start(folder.path(), port.number());
+        let client = Client::connect(&server.url()).await.unwrap();
+        for stream in ["quiet", "busy"] {
+            client.create_stream(stream, StreamOptions::new().shard_count(1)).await.unwrap();
+        }
+        let reader = client.stream_reader("quiet").open().await.unwrap();
+        let mut idle = client.query("SELECT n FROM quiet").await.unwrap();
+        let mut unread = client.query("SELECT n FROM busy").await.unwrap();
+        // Append more batches than the client prefetches, so that it stops reading its connection.
+        let mut witness = client.query("SELECT n FROM busy").await.unwrap();
+        for n in 0..150 {
+            append(&client, "busy", n..n + 1).await;
+            expect(&mut witness, n..n + 1).await;
+        }
+        // Wait longer than the client's reconnect timeout: idle time must not count as an outage.
+        assert!(timeout(Duration::from_secs(65), idle.next()).await.is_err());
+        server.kill().unwrap();
+        let _server = crate::start(folder.path(), port.number());
+        assert!(timeout(Duration::from_secs(250), idle.next()).await.is_err());
 
-    append(&client, "quiet", 0..1).await;
-    append(&client, "busy", 150..151).await;
-    expect(&mut idle, 0..1).await;
-    expect(&mut unread, 0..151).await;
-    let read = timeout(TIMEOUT, reader.next_batch()).await.unwrap().unwrap().unwrap();
-    assert_eq!(read.records().unwrap()[0].deserialize::<Value>().unwrap(), json!({"n": 0}));
+        append(&client, "quiet", 0..1).await;
+        append(&client, "busy", 150..151).await;
+        expect(&mut idle, 0..1).await;
+        expect(&mut unread, 0..151).await;
+        let read = timeout(TIMEOUT, reader.next_batch()).await.unwrap().unwrap().unwrap();
+        assert_eq!(read.records().unwrap()[0].deserialize::<Value>().unwrap(), json!({"n": 0}));
+    }
 }

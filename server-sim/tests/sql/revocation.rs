@@ -6,7 +6,6 @@ use hstream_testkit::eventually;
 use hstreamdb::{AuthToken, Client, Consumer, Error, ErrorKind, Reader, Record, Rows, SubscriptionOptions};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 use tokio::time::timeout;
 
 const GRANTED: &str = "read:orders,copy manage:orders,copy,totals write:copy";
@@ -202,5 +201,5 @@ async fn tasks_and_reads_of_an_unrestricted_token_survive_token_rotation() {
     tasks_reach(&server, &admin, 1).await;
     assert_eq!(timeout(TIMEOUT, rows.next()).await.unwrap().unwrap().unwrap()["n"], 1);
     assert_eq!(timeout(TIMEOUT, reader.next_batch()).await.unwrap().unwrap().unwrap().len(), 1);
-    client.close(Duration::from_secs(10)).await.unwrap();
+    client.close(TIMEOUT).await.unwrap();
 }

@@ -275,40 +275,47 @@ async fn a_large_scan_streams_ends_at_its_tail_and_stops_with_its_caller() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_scan_has_a_memory_limit_and_reads_views_of_other_nodes() {
-    let folder = TempDir::new().unwrap();
-    let limits = Limits { response_memory: 2 << 20, stall: Duration::from_secs(2), ..Limits::default() };
-    let cluster = start_cluster(&folder, limits).await;
-    let client = Client::connect(&cluster.url()).await.unwrap();
-    for sql in [
-        "CREATE STREAM s WITH (SHARDS = 3)",
-        "CREATE STREAM t",
-        "CREATE VIEW v AS SELECT n % 2 AS odd, COUNT(*) AS c FROM t GROUP BY n % 2",
-    ] {
-        run(&client, sql).await;
-    }
-    fill(&client, "s", 0..MANY / 2, WIDE).await;
-    let error = failure(&client, "SELECT text FROM s ORDER BY text").await;
-    assert!(error.kind() == ErrorKind::InvalidArgument && error.to_string().contains("16 MiB"), "{error}");
-    assert_eq!(scan(&client, "SELECT n FROM s ORDER BY text DESC LIMIT 1").await.0, json!([{"n": 9}]));
+mod system {
+    use super::*;
 
-    let (owner, forwarded) = through_another_node(&cluster, &client).await;
-    let sql = "SELECT s.n AS n, v.c AS c FROM s JOIN v ON s.n = v.odd ORDER BY n";
-    for appended in [5, 10] {
-        fill(&client, "t", appended - 5..appended, 0).await;
-        let expected = json!([{"n": 0, "c": appended.div_ceil(2)}, {"n": 1, "c": appended / 2}]);
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_scan_has_a_memory_limit_and_reads_views_of_other_nodes() {
+        let folder = TempDir::new().unwrap();
+        let limits = Limits { response_memory: 2 << 20, stall: Duration::from_secs(2), ..Limits::default() };
+        let cluster = start_cluster(&folder, limits).await;
+        let client = Client::connect(&cluster.url()).await.unwrap();
+        for sql in [
+            "CREATE STREAM s WITH (SHARDS = 3)",
+            "CREATE STREAM t",
+            "CREATE VIEW v AS SELECT n % 2 AS odd, COUNT(*) AS c FROM t GROUP BY n % 2",
+        ] {
+            run(&client, sql).await;
+        }
+        fill(&client, "s", 0..MANY / 2, WIDE).await;
+        let error = failure(&client, "SELECT text FROM s ORDER BY text").await;
+        assert!(
+            error.kind() == ErrorKind::InvalidArgument && error.to_string().contains("16 MiB"),
+            "{error}"
+        );
+        assert_eq!(scan(&client, "SELECT n FROM s ORDER BY text DESC LIMIT 1").await.0, json!([{"n": 9}]));
+
+        let (owner, forwarded) = through_another_node(&cluster, &client).await;
+        let sql = "SELECT s.n AS n, v.c AS c FROM s JOIN v ON s.n = v.odd ORDER BY n";
+        for appended in [5, 10] {
+            fill(&client, "t", appended - 5..appended, 0).await;
+            let expected = json!([{"n": 0, "c": appended.div_ceil(2)}, {"n": 1, "c": appended / 2}]);
+            assert_eq!(scan(&forwarded, sql).await.0, expected);
+        }
+        let expected = json!([{"n": 0, "c": 5}, {"n": 1, "c": 5}]);
+        run(&client, "PAUSE QUERY v").await;
+        let is_paused = async || {
+            let mut rows = select(&forwarded, sql).await;
+            assert_eq!(all(&mut rows).await, expected);
+            rows.warnings().iter().any(|warning| warning.reason == "paused").then_some(())
+        };
+        eventually("the scan warns of the paused view", TIMEOUT, is_paused).await;
+        cluster.kill(owner).await.unwrap();
         assert_eq!(scan(&forwarded, sql).await.0, expected);
+        cluster.shutdown().await;
     }
-    let expected = json!([{"n": 0, "c": 5}, {"n": 1, "c": 5}]);
-    run(&client, "PAUSE QUERY v").await;
-    let is_paused = async || {
-        let mut rows = select(&forwarded, sql).await;
-        assert_eq!(all(&mut rows).await, expected);
-        rows.warnings().iter().any(|warning| warning.reason == "paused").then_some(())
-    };
-    eventually("the scan warns of the paused view", TIMEOUT, is_paused).await;
-    cluster.kill(owner).await.unwrap();
-    assert_eq!(scan(&forwarded, sql).await.0, expected);
-    cluster.shutdown().await;
 }

@@ -6,7 +6,6 @@ use hstream_query::engine::{Command, Context, Dialect, Engine as _, Kind, Statem
 use hstreamdb::{Client, ErrorKind};
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 macro_rules! kinds {
     ($($pattern:pat,)*) => {
@@ -253,20 +252,26 @@ async fn each_statement_takes_exactly_its_rights() {
         "each kind of statement has a case"
     );
 
-    let mut prepared = None;
+    let (mut prepared, mut before) = (None, None);
     for (number, Attempt { case, scene, rights, is_allowed }) in attempts.iter().enumerate() {
         if prepared.replace(*scene) != Some(*scene) {
+            before = None;
             for sql in case.setup.iter().map(|sql| text(&server, sql, *scene)) {
                 admin.execute_query(&sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
             }
         }
         let (sql, client) = (text(&server, case.sql, *scene), server.client(&format!("token{number}")).await);
-        let before = state(&admin).await;
-        assert_eq!(is_served(&client, &sql, *scene).await, *is_allowed, "{sql} with {rights:?}");
-        if !is_allowed {
-            assert_eq!(state(&admin).await, before, "{sql} with {rights:?} has changed something");
+        // Consecutive refusals share a scene and its state.
+        if *is_allowed {
+            before = None;
+        } else if before.is_none() {
+            before = Some(state(&admin).await);
         }
-        client.close(Duration::from_secs(10)).await.unwrap();
+        assert_eq!(is_served(&client, &sql, *scene).await, *is_allowed, "{sql} with {rights:?}");
+        if let Some(before) = &before {
+            assert_eq!(state(&admin).await, *before, "{sql} with {rights:?} has changed something");
+        }
+        client.close(crate::TIMEOUT).await.unwrap();
     }
 }
 

@@ -1,6 +1,7 @@
 //! A server process with a token file, an HTTP port and the connector programs of the server's tests.
 
 use crate::TIMEOUT;
+use crate::python::python;
 use hstream_testkit::{Port, ServerOptions, ServerProcess};
 use hstreamdb::Client;
 use serde_json::json;
@@ -35,8 +36,14 @@ impl Server {
             ["--http-port".into(), http.number().to_string()],
             ["--token-path".into(), path("tokens")],
             ["--io-tasks-path".into(), path("tasks")],
-            ["--io-connector".into(), format!("source fixture {} -S -E {FIXTURES}/source.py", python())],
-            ["--io-connector".into(), format!("sink fixture {} -S -E {FIXTURES}/destination.py", python())],
+            [
+                "--io-connector".into(),
+                format!("source fixture {} -S -E {FIXTURES}/source.py", python().display()),
+            ],
+            [
+                "--io-connector".into(),
+                format!("sink fixture {} -S -E {FIXTURES}/destination.py", python().display()),
+            ],
         ];
         let flags =
             flags.into_iter().flatten().chain(further.iter().map(|flag| (*flag).to_owned())).collect();
@@ -154,11 +161,4 @@ fn write_tokens(folder: &TempDir, tokens: &str) {
     let next = folder.path().join("tokens.next");
     std::fs::write(&next, format!("{ADMIN} name=admin all\n{tokens}")).unwrap();
     std::fs::rename(next, folder.path().join("tokens")).unwrap();
-}
-
-/// The path of the interpreter itself: connectors run without the `PATH` that a version manager needs.
-fn python() -> String {
-    let output =
-        std::process::Command::new("python3").args(["-c", "import sys; print(sys.executable)"]).output();
-    String::from_utf8(output.expect("Python is installed").stdout).unwrap().trim().to_owned()
 }

@@ -49,6 +49,16 @@ pub async fn consumers(client: &mut Client, id: &str) -> Vec<hstreamdb_proto::ap
     client.list_consumers(request).await.unwrap().into_inner().consumers
 }
 
+/// Waits until the subscription of a single-shard stream has committed the batch of `last`.
+pub async fn wait_for_checkpoint(client: &mut Client, id: &str, last: RecordId) {
+    let wanted = [SubscriptionOffset { shard_id: last.shard_id, batch_id: last.batch_id }];
+    eventually_mut("the checkpoint", DEADLINE, async || {
+        let request = GetSubscriptionRequest { id: id.into() };
+        client.get_subscription(request).await.unwrap().into_inner().offsets == wanted
+    })
+    .await;
+}
+
 /// Waits until exactly these consumers are attached.
 pub async fn wait_for_consumers(client: &mut Client, id: &str, names: &[&str]) {
     eventually_mut(&format!("the attachment of exactly {names:?}"), DEADLINE, async || {

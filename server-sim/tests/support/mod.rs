@@ -1,8 +1,11 @@
 //! An in-process node and a raw gRPC client for protocol tests.
 #![allow(dead_code, reason = "every test file uses its own part")]
 
+pub mod clock;
 pub mod consumer;
 pub mod fetch;
+pub mod old_server;
+pub mod python;
 pub mod worker;
 
 use bytes::Bytes;
@@ -22,7 +25,7 @@ use tonic::{Code, Request, Status, Streaming};
 pub type Client = HStreamApiClient<Channel>;
 
 /// Timeout for each call. Only a hung server should exceed it.
-pub const DEADLINE: Duration = Duration::from_secs(20);
+pub const DEADLINE: Duration = hstream_testkit::HANG_TIMEOUT;
 
 pub struct TestNode {
     pub node: Node,

@@ -1,38 +1,28 @@
 //! Upstream behaviour of delivery and acknowledgements.
 
+use crate::subscription_faults::Stack;
 use crate::support::fetch::{
     Consumer, attach, fetch_request, refused, subscribe, subscription, unsubscribe, wait_for_consumers,
 };
 use crate::support::*;
 use bytes::Bytes;
+use hstream_server::store::disk::FaultDisk;
 use hstreamdb_proto::api::*;
 use hstreamdb_proto::compression::{compress, decompress};
 use prost::Message as _;
-use std::time::{Duration, Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 use tonic::metadata::MetadataMap;
 
-#[tokio::test]
+/// The upstream server assigns shards once a second.
+#[tokio::test(start_paused = true)]
 async fn surprise_17_is_fixed_the_first_delivery_does_not_wait_for_a_tick() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut node = TestNode::start(dir.path()).await;
-    let client = &mut node.client;
-    let shard = create(client, "s", 1).await[0];
-    append(client, shard, "x").await;
-    let mut fastest = Duration::MAX;
-    // The upstream server assigns shards once a second. Take the fastest of several attempts to exclude the effect of machine load.
-    for number in 0..10 {
-        let id = format!("sub{number}");
-        subscribe(client, &id, "s").await;
-        let start = Instant::now();
-        let mut consumer = attach(client, &id, "c").await;
-        assert_eq!(consumer.take().await, ["x"]);
-        fastest = fastest.min(start.elapsed());
-        consumer.finish().await;
-    }
-    assert!(fastest < Duration::from_millis(500), "{fastest:?}");
-    node.stop().await;
+    clock::without_timers(async {
+        let (stack, shard) = Stack::fresh(&FaultDisk::new()).await;
+        let lsn = stack.append(shard).await;
+        assert_eq!(stack.attach(vec![]).await.next_id().await.batch_id, lsn);
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -6,15 +6,15 @@ use crate::{DEADLINE, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{RpcProxy, server_binary};
 use hstreamdb::{Client, ReceivedBatch, Record, StartFrom, StreamOptions, SubscriptionOptions};
-use std::time::Duration;
 
 async fn next(batch: impl Future<Output = hstreamdb::Result<Option<ReceivedBatch>>>) -> ReceivedBatch {
     tokio::time::timeout(DEADLINE, batch).await.expect("a batch comes").unwrap().expect("it goes on")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn delivery_reports_pass_through_a_node_of_the_earlier_release() {
-    let Some(old) = old_server() else { return };
+    let old = old_server();
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
@@ -55,7 +55,7 @@ async fn delivery_reports_pass_through_a_node_of_the_earlier_release() {
     for records in [3, 1] {
         let consumer = client.consumer(&id).start().await.unwrap();
         assert_eq!(next(consumer.next_batch()).await.len(), records);
-        assert!(consumer.stop(Duration::from_secs(30)).await.unwrap().clean);
+        assert!(consumer.stop(DEADLINE).await.unwrap().clean);
     }
     let consumer = client.consumer(&id).start().await.unwrap();
     for payload in ["a", "b"] {

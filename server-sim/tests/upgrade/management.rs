@@ -17,8 +17,9 @@ use hstreamdb_proto::metadata::SHARED;
 use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn node_and_client_fall_back_to_admin_commands_for_an_earlier_owner() {
-    let Some(old) = old_server_with(&[Feature::WorkQueues]).await else { return };
+    let old = old_server_with(&[Feature::WorkQueues]).await;
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());

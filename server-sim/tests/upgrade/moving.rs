@@ -8,8 +8,9 @@ use std::process::Command;
 
 /// The earlier release would serve the imported records with other ids.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn an_old_data_directory_moves_to_nats_where_the_earlier_release_does_not_start() {
-    let Some(old) = old_server() else { return };
+    let old = old_server();
     let (nats, folder) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let (data, backup) = (folder.path().join("data"), folder.path().join("backup"));
     let mut options = ServerOptions { binary: old, store: Store::Embedded, ..ServerOptions::new(&data) };

@@ -19,8 +19,9 @@ async fn run(url: &str, end: u64) -> hstreamdb::Result<Vec<bool>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn sequence_numbers_survive_a_rollback_of_the_data_directory() {
-    let Some(old) = old_server_that(&[Feature::Sql], &[Feature::NamedProducers]).await else { return };
+    let old = old_server_that(&[Feature::Sql], &[Feature::NamedProducers]).await;
     let dir = tempfile::tempdir().unwrap();
     let mut options = ServerOptions { store: Store::Embedded, ..ServerOptions::new(dir.path()) };
     let mut start = async |binary| {
@@ -49,8 +50,9 @@ async fn sequence_numbers_survive_a_rollback_of_the_data_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn names_are_refused_until_the_last_node_is_upgraded() {
-    let Some(old) = old_server_that(&[], &[Feature::NamedProducers]).await else { return };
+    let old = old_server_that(&[], &[Feature::NamedProducers]).await;
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
@@ -77,10 +79,9 @@ async fn names_are_refused_until_the_last_node_is_upgraded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn earlier_release_keeps_a_deletion_and_the_limits_set_at_creation() {
-    let Some(old) = old_server_that(&[Feature::NamedProducers, Feature::RetentionChanges], &[]).await else {
-        return;
-    };
+    let old = old_server_that(&[Feature::NamedProducers, Feature::RetentionChanges], &[]).await;
     let dir = tempfile::tempdir().unwrap();
     let mut options = ServerOptions { store: Store::Embedded, ..ServerOptions::new(dir.path()) };
     let mut start = async |binary| {

@@ -25,8 +25,9 @@ async fn replace(seats: &mut [NodeSlot], at: usize, release: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn queries_keep_the_first_plan_and_tables_wait_for_the_last_node() {
-    let Some(old) = old_server_that(&[Feature::StandardSql], &[Feature::Tables]).await else { return };
+    let old = old_server_that(&[Feature::StandardSql], &[Feature::Tables]).await;
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let (mut seats, new) = (seats(&nats, logs.path()), server_binary());
     std::thread::scope(|scope| seats.iter_mut().for_each(|seat| drop(scope.spawn(|| seat.start(&old)))));

@@ -15,8 +15,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Nodes of a release without queries would let clients trim a query's persisted state.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn query_creation_is_refused_until_all_nodes_support_sql() {
-    let Some(old) = old_server_that(&[], &[Feature::Sql]).await else { return };
+    let old = old_server_that(&[], &[Feature::Sql]).await;
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
@@ -112,8 +113,9 @@ async fn expect_rows(rows: &mut Rows, numbers: Range<u64>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn running_queries_and_views_of_an_earlier_release_continue_from_its_data_directory() {
-    let Some(old) = old_server_with(&[Feature::Sql]).await else { return };
+    let old = old_server_with(&[Feature::Sql]).await;
     let (dir, port) = (tempfile::tempdir().unwrap(), Port::keep());
     let flags = ["--token", "admin-token", "--token", "board-token name=board read:rides"]
         .map(str::to_owned)
@@ -184,8 +186,9 @@ pub(crate) async fn until_all_run(seats: &[NodeSlot]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn queries_views_and_push_queries_continue_while_nodes_are_replaced_one_by_one() {
-    let Some(old) = old_server_with(&[Feature::Sql]).await else { return };
+    let old = old_server_with(&[Feature::Sql]).await;
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
     std::thread::scope(|scope| seats.iter_mut().for_each(|seat| drop(scope.spawn(|| seat.start(&old)))));
@@ -270,8 +273,9 @@ async fn append_and_check(seat: &NodeSlot, numbers: Range<u64>, at_ms: u64, view
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn queries_that_chose_the_first_dialect_run_on_earlier_nodes() {
-    let Some(old) = old_server_with(&[Feature::StandardSql]).await else { return };
+    let old = old_server_with(&[Feature::StandardSql]).await;
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let (mut seats, new) = (seats(&nats, logs.path()), server_binary());
     seats[0].options.flags.extend(["--sql-dialect".into(), "1".into()]);
@@ -303,8 +307,9 @@ async fn queries_that_chose_the_first_dialect_run_on_earlier_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn queries_keep_their_dialect_and_new_syntax_waits_for_the_last_node() {
-    let Some(old) = old_server_that(&[Feature::Sql], &[Feature::StandardSql]).await else { return };
+    let old = old_server_that(&[Feature::Sql], &[Feature::StandardSql]).await;
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
     std::thread::scope(|scope| seats.iter_mut().for_each(|seat| drop(scope.spawn(|| seat.start(&old)))));
@@ -368,10 +373,11 @@ async fn queries_keep_their_dialect_and_new_syntax_waits_for_the_last_node() {
 
 /// The earlier release knows only positions at the start of a batch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn earlier_release_aborts_a_mid_batch_query_instead_of_counting_twice() {
     // The first results are written together with the second journal entry, so the batch must need several entries.
     const KEYS: usize = 600;
-    let Some(old) = old_server_that(&[Feature::Sql], &[Feature::StandardSql]).await else { return };
+    let old = old_server_that(&[Feature::Sql], &[Feature::StandardSql]).await;
     let (dir, port) = (tempfile::tempdir().unwrap(), Port::keep());
     let options =
         ServerOptions { store: Store::Embedded, port: port.number(), ..ServerOptions::new(dir.path()) };
@@ -418,6 +424,6 @@ async fn earlier_release_aborts_a_mid_batch_query_instead_of_counting_twice() {
     let _server = start(&server_binary());
     client.resume_query("r").await.unwrap();
     let is_done = async || shown_with("rowsBehind", 0.into()).await;
-    let done = eventually("the query finishes the batch", 3 * DEADLINE, is_done).await;
+    let done = eventually("the query finishes the batch", DEADLINE, is_done).await;
     assert_eq!((&done["rowsRead"], &done["rowsWritten"]), (&json!(KEYS), &json!(KEYS * 24 * 60)), "{done}");
 }

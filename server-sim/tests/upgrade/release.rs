@@ -1,6 +1,8 @@
 //! The server of the earlier release, and its features.
 
 use crate::support::connect;
+pub(crate) use crate::support::old_server::old_server;
+use crate::support::old_server::skip;
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
 use hstreamdb_proto::api::{CommandQuery, ListQueriesRequest};
 use hstreamdb_proto::metadata;
@@ -64,30 +66,20 @@ impl Feature {
     }
 }
 
-/// Returns the path of the older server binary, if configured.
-pub(crate) fn old_server() -> Option<PathBuf> {
-    let named = std::env::var_os("HSTREAM_OLD_SERVER").map(PathBuf::from);
-    if named.is_none() {
-        println!("passed over: HSTREAM_OLD_SERVER names no older server; dev/upgrade.sh builds one");
-    }
-    named
-}
-
-/// Returns the older server binary, if it has the features `with` and lacks the features `without`.
-pub(crate) async fn old_server_that(with: &[Feature], without: &[Feature]) -> Option<PathBuf> {
-    let old = old_server()?;
+/// Returns the older server binary. Skips the test unless it has the features `with` and lacks the features `without`.
+pub(crate) async fn old_server_that(with: &[Feature], without: &[Feature]) -> PathBuf {
+    let old = old_server();
     for (features, wanted, word) in [(with, true, "with"), (without, false, "without")] {
         for feature in features {
             if feature.is_in(&old).await != wanted {
-                println!("passed over: the test is for releases {word} {feature:?}");
-                return None;
+                skip(&format!("the test is for releases {word} {feature:?}"));
             }
         }
     }
-    Some(old)
+    old
 }
 
-pub(crate) async fn old_server_with(features: &[Feature]) -> Option<PathBuf> {
+pub(crate) async fn old_server_with(features: &[Feature]) -> PathBuf {
     old_server_that(features, &[]).await
 }
 

@@ -10,8 +10,9 @@ use hstreamdb_proto::api::{AdminCommandRequest, GetStreamRequest};
 use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn the_earlier_release_opens_a_data_directory_with_a_changed_retention() {
-    let Some(old) = old_server_with(&[Feature::Sql]).await else { return };
+    let old = old_server_with(&[Feature::Sql]).await;
     let dir = tempfile::tempdir().unwrap();
     let mut options = ServerOptions::new(dir.path());
     options.store = Store::Embedded;
@@ -35,8 +36,9 @@ async fn the_earlier_release_opens_a_data_directory_with_a_changed_retention() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn older_node_serves_an_altered_stream_and_blocks_unsupported_retention() {
-    let Some(old) = old_server() else { return };
+    let old = old_server();
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());

@@ -200,8 +200,9 @@ fn start(binary: &Path, data_dir: &Path, store: Store) -> ServerProcess {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn stored_state_survives_upgrade_and_rollback_of_a_data_directory() {
-    let Some(old) = old_server_with(&FEATURES).await else { return };
+    let old = old_server_with(&FEATURES).await;
     let (new, folder) = (server_binary(), tempfile::tempdir().unwrap());
     let mut server = start(&old, folder.path(), Store::Embedded);
     let mut workload = Workload::start(server.port()).await;
@@ -214,8 +215,9 @@ async fn stored_state_survives_upgrade_and_rollback_of_a_data_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn stored_state_survives_an_import_by_the_earlier_release() {
-    let Some(old) = old_server_with(&[&FEATURES[..], &[Feature::Imports]].concat()).await else { return };
+    let old = old_server_with(&[&FEATURES[..], &[Feature::Imports]].concat()).await;
     let (nats, folder) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let (data, backup, url) =
         (folder.path().join("data"), folder.path().join("backup"), nats.store_url("moved"));
@@ -234,8 +236,9 @@ async fn stored_state_survives_an_import_by_the_earlier_release() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn stored_state_survives_a_rolling_upgrade_and_rollback() {
-    let Some(old) = old_server_with(&FEATURES).await else { return };
+    let old = old_server_with(&FEATURES).await;
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());

@@ -10,8 +10,9 @@ use serde_json::json;
 const WITH_PARAMETER: &str = "SELECT * FROM v0 WHERE k = $1";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn query_reads_a_view_across_releases_with_either_as_owner() {
-    let Some(old) = old_server_with(&[Feature::Sql]).await else { return };
+    let old = old_server_with(&[Feature::Sql]).await;
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
@@ -64,8 +65,9 @@ async fn query_reads_a_view_across_releases_with_either_as_owner() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn query_reads_a_view_of_the_earlier_release_but_binds_no_parameters() {
-    let Some(binary) = old_server_that(&[Feature::Sql], &[Feature::StandardSql]).await else { return };
+    let binary = old_server_that(&[Feature::Sql], &[Feature::StandardSql]).await;
     let folder = tempfile::tempdir().unwrap();
     let options = ServerOptions { binary, store: Store::Embedded, ..ServerOptions::new(folder.path()) };
     let server = ServerProcess::start(&options).unwrap();

@@ -15,8 +15,9 @@ use std::time::{Duration, Instant};
 use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn the_earlier_release_rewrites_a_subscription_and_its_queue_settings_remain() {
-    let Some(old) = old_server_that(&[Feature::Sql], &[Feature::WorkQueues]).await else { return };
+    let old = old_server_that(&[Feature::Sql], &[Feature::WorkQueues]).await;
     let dir = tempfile::tempdir().unwrap();
     let mut options = ServerOptions::new(dir.path());
     options.store = Store::Embedded;
@@ -47,8 +48,9 @@ async fn the_earlier_release_rewrites_a_subscription_and_its_queue_settings_rema
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn a_node_of_the_earlier_release_relays_nacks_and_prevents_strict_order() {
-    let Some(old) = old_server_that(&[Feature::Sql], &[Feature::WorkQueues]).await else { return };
+    let old = old_server_that(&[Feature::Sql], &[Feature::WorkQueues]).await;
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
@@ -97,9 +99,10 @@ async fn a_node_of_the_earlier_release_relays_nacks_and_prevents_strict_order() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn delays_and_acknowledgements_outlast_an_upgrade_and_the_first_page_outlasts_a_downgrade() {
     const NACK_FOR_AN_HOUR: Directive = Directive::Nack(Some(3_600_000));
-    let Some(old) = old_server_with(&[Feature::WorkQueues]).await else { return };
+    let old = old_server_with(&[Feature::WorkQueues]).await;
     let dir = tempfile::tempdir().unwrap();
     let mut options = ServerOptions::new(dir.path());
     options.store = Store::Embedded;

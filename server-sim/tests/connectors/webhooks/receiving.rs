@@ -143,55 +143,60 @@ async fn webhook_is_tested_and_described_like_any_source() {
     assert!(streams.to_string().contains("events"), "{streams}");
 }
 
-#[tokio::test]
-async fn every_node_follows_changes_at_once_and_outlives_the_owner() {
-    let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
-    let internal = [free_port(), free_port()];
-    let seeds = format!("127.0.0.1:{},127.0.0.1:{}", internal[0], internal[1]);
-    let start = async |at: usize| {
-        let id = (at + 1).to_string();
-        let flags = ["--server-id", &id, "--seed-nodes", &seeds, "--auto-init", "--lease-ms", "3000"];
-        let node = Node::start_with(&flags, |options| {
-            (options.store, options.internal_port) = (Store::At(nats.store_url("webhooks")), internal[at]);
-        });
-        node.await
-    };
-    let mut nodes = futures::future::join_all([start(0), start(1)]).await;
-    let statuses = async |nodes: &[Node], secret: &str| {
-        let posts =
-            nodes.iter().map(async |node| node.github("gh", secret, &[JSON], "{}").await.status.as_u16());
-        futures::future::join_all(posts).await
-    };
-    let change = async |method, path: &str, body: Value| {
-        nodes[0].call(method, &format!("/v1/connectors/gh{path}"), &body.to_string()).await;
-    };
-    nodes[0].webhook("gh", json!({"signature": "github", "secret": "first"})).await;
-    assert_eq!(statuses(&nodes, "first").await, [200, 200]);
+mod system {
+    use super::*;
 
-    change(Method::POST, "/pause", json!({})).await;
-    assert_eq!(
-        (statuses(&nodes, "first").await, statuses(&nodes, "wrong").await),
-        (vec![503; 2], vec![403; 2])
-    );
-    assert_eq!(nodes[1].github("gh", "first", &[], "{}").await.headers["retry-after"], "5");
-    change(Method::POST, "/resume", json!({})).await;
+    #[tokio::test]
+    async fn every_node_follows_changes_at_once_and_outlives_the_owner() {
+        let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
+        let internal = [free_port(), free_port()];
+        let seeds = format!("127.0.0.1:{},127.0.0.1:{}", internal[0], internal[1]);
+        let start = async |at: usize| {
+            let id = (at + 1).to_string();
+            let flags = ["--server-id", &id, "--seed-nodes", &seeds, "--auto-init", "--lease-ms", "3000"];
+            let node = Node::start_with(&flags, |options| {
+                (options.store, options.internal_port) =
+                    (Store::At(nats.store_url("webhooks")), internal[at]);
+            });
+            node.await
+        };
+        let mut nodes = futures::future::join_all([start(0), start(1)]).await;
+        let statuses = async |nodes: &[Node], secret: &str| {
+            let posts =
+                nodes.iter().map(async |node| node.github("gh", secret, &[JSON], "{}").await.status.as_u16());
+            futures::future::join_all(posts).await
+        };
+        let change = async |method, path: &str, body: Value| {
+            nodes[0].call(method, &format!("/v1/connectors/gh{path}"), &body.to_string()).await;
+        };
+        nodes[0].webhook("gh", json!({"signature": "github", "secret": "first"})).await;
+        assert_eq!(statuses(&nodes, "first").await, [200, 200]);
 
-    change(Method::PATCH, "", json!({"config": {"secret": "second", "previous_secret": "first"}})).await;
-    assert_eq!(
-        (statuses(&nodes, "first").await, statuses(&nodes, "second").await),
-        (vec![200; 2], vec![200; 2])
-    );
-    change(Method::PATCH, "", json!({"config": {"secret": "second", "previous_secret": null}})).await;
-    assert_eq!(statuses(&nodes, "first").await, [403, 403]);
+        change(Method::POST, "/pause", json!({})).await;
+        assert_eq!(
+            (statuses(&nodes, "first").await, statuses(&nodes, "wrong").await),
+            (vec![503; 2], vec![403; 2])
+        );
+        assert_eq!(nodes[1].github("gh", "first", &[], "{}").await.headers["retry-after"], "5");
+        change(Method::POST, "/resume", json!({})).await;
 
-    let shown = nodes[0].until_shown("gh", "only for node").await;
-    nodes.remove(usize::from(shown.contains("only for node 2"))).kill();
-    assert_eq!(statuses(&nodes, "second").await, [200]);
-    assert_eq!(nodes[0].records("gh").await.len(), 7);
-    eventually("the deletion", TIMEOUT, async || {
-        let answer = ask(nodes[0].address, Method::DELETE, "/v1/connectors/gh", &[], "").await;
-        if answer.status == 200 { Ok(()) } else { Err(answer.body) }
-    })
-    .await;
-    assert_eq!(statuses(&nodes, "second").await, [403]);
+        change(Method::PATCH, "", json!({"config": {"secret": "second", "previous_secret": "first"}})).await;
+        assert_eq!(
+            (statuses(&nodes, "first").await, statuses(&nodes, "second").await),
+            (vec![200; 2], vec![200; 2])
+        );
+        change(Method::PATCH, "", json!({"config": {"secret": "second", "previous_secret": null}})).await;
+        assert_eq!(statuses(&nodes, "first").await, [403, 403]);
+
+        let shown = nodes[0].until_shown("gh", "only for node").await;
+        nodes.remove(usize::from(shown.contains("only for node 2"))).kill();
+        assert_eq!(statuses(&nodes, "second").await, [200]);
+        assert_eq!(nodes[0].records("gh").await.len(), 7);
+        eventually("the deletion", TIMEOUT, async || {
+            let answer = ask(nodes[0].address, Method::DELETE, "/v1/connectors/gh", &[], "").await;
+            if answer.status == 200 { Ok(()) } else { Err(answer.body) }
+        })
+        .await;
+        assert_eq!(statuses(&nodes, "second").await, [403]);
+    }
 }

@@ -3,7 +3,7 @@
 use super::super::io_node::TIMEOUT;
 use super::node::Node;
 use axum::http::Method;
-use hstream_testkit::eventually;
+use hstream_testkit::{eventually, sample};
 use serde_json::{Value, json};
 use std::ops::Range;
 
@@ -39,18 +39,18 @@ async fn until_received(receiver: &Node, number: usize) {
 }
 
 #[tokio::test]
-#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
 async fn no_record_is_lost_or_reordered_when_either_server_is_killed() {
     let (mut sender, mut receiver) = start(json!({})).await;
-    append(&sender, orders(0..600)).await;
-    until_received(&receiver, 150).await;
+    let half = sample::some_or_all(200, 600);
+    append(&sender, orders(0..half)).await;
+    until_received(&receiver, half / 4).await;
     sender.kill();
     sender.start_again().await;
-    append(&sender, orders(600..1200)).await;
-    until_received(&receiver, 700).await;
+    append(&sender, orders(half..2 * half)).await;
+    until_received(&receiver, half + half / 6).await;
     receiver.kill();
     receiver.start_again().await;
-    until_received(&receiver, 1199).await;
+    until_received(&receiver, 2 * half - 1).await;
 
     let mut keys = std::collections::HashSet::new();
     let received = receiver.records("inbox").await.into_iter();
@@ -66,7 +66,6 @@ async fn no_record_is_lost_or_reordered_when_either_server_is_killed() {
 }
 
 #[tokio::test]
-#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
 async fn sink_waits_for_a_paused_webhook_and_keeps_dead_letters() {
     let (sender, receiver) = start(json!({"error_stream": "failed"})).await;
     receiver.sql("PAUSE CONNECTOR inbox;").await;
@@ -84,7 +83,6 @@ async fn sink_waits_for_a_paused_webhook_and_keeps_dead_letters() {
 }
 
 #[tokio::test]
-#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
 async fn bodies_and_dead_letters_have_the_values_of_sql_and_the_text_of_others() {
     let (sender, receiver) = start(json!({"error_stream": "failed"})).await;
     let large = "x".repeat(5000);
@@ -100,7 +98,6 @@ async fn bodies_and_dead_letters_have_the_values_of_sql_and_the_text_of_others()
 }
 
 #[tokio::test]
-#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
 async fn wrong_secret_stops_the_sink_without_skipping_a_record() {
     let (sender, receiver) = start(json!({"error_stream": "failed", "secret": "whsec_b3RoZXI="})).await;
     append(&sender, orders(0..3)).await;
@@ -119,7 +116,6 @@ async fn wrong_secret_stops_the_sink_without_skipping_a_record() {
 }
 
 #[tokio::test]
-#[ignore = "run by dev/connectors.sh, which builds hstream-destination"]
 async fn blackhole_consumes_a_stream() {
     let node = Node::start(&[]).await;
     node.sql("CREATE STREAM orders;").await;
