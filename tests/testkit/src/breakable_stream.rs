@@ -1,5 +1,6 @@
-//! A TCP stream that another task can break.
+//! A stream that another task can break.
 
+use crate::net::Stream;
 use std::{
     io,
     pin::Pin,
@@ -7,23 +8,22 @@ use std::{
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
     sync::watch,
 };
-use tonic::transport::server::{Connected, TcpConnectInfo};
+use tonic::transport::server::Connected;
 
 type Cut = Pin<Box<dyn std::future::Future<Output = ()> + Send>>;
 
-/// A TCP stream whose reads and writes fail once the watched counter changes.
+/// A stream whose reads and writes fail once the watched counter changes.
 pub struct BreakableStream {
-    inner: TcpStream,
+    inner: Stream,
     cut: Cut,
     is_cut: bool,
 }
 
 impl BreakableStream {
     /// Wraps `inner`. The next change of `cuts` breaks the connection.
-    pub fn new(inner: TcpStream, mut cuts: watch::Receiver<u64>) -> Self {
+    pub fn new(inner: Stream, mut cuts: watch::Receiver<u64>) -> Self {
         cuts.mark_unchanged();
         let cut = Box::pin(async move {
             // An error means that the proxy was dropped, which also breaks the connection.
@@ -67,9 +67,7 @@ impl AsyncWrite for BreakableStream {
 }
 
 impl Connected for BreakableStream {
-    type ConnectInfo = TcpConnectInfo;
+    type ConnectInfo = ();
 
-    fn connect_info(&self) -> TcpConnectInfo {
-        self.inner.connect_info()
-    }
+    fn connect_info(&self) {}
 }

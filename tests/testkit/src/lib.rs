@@ -2,7 +2,7 @@
 //!
 //! - Real servers on free ports, killed on drop: [`ServerProcess`], [`nats`], [`Postgres`] and [`Nginx`].
 //! - Polling with a deadline instead of sleeping.
-//! - Fault injection for the network ([`Link`]) and for gRPC calls ([`RpcProxy`]).
+//! - Fault injection for the network ([`Link`]) and for gRPC calls ([`RpcProxy`]), on TCP or in memory ([`net`]).
 //! - A checker that compares a recorded run with the delivery contract ([`history`]).
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -13,6 +13,7 @@ pub mod history;
 mod link;
 mod messages;
 pub mod nats;
+pub mod net;
 mod nginx;
 mod poll;
 mod port;
@@ -25,6 +26,7 @@ mod signal;
 mod store;
 
 pub use faults::Fault;
+pub use hstream_testkit_macros::simulated_test;
 pub use link::{Ending, Flow, Link, LinkStats, Way};
 pub use nginx::Nginx;
 pub use poll::{Checked, HANG_TIMEOUT, eventually, eventually_blocking, eventually_mut};

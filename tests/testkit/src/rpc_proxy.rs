@@ -6,14 +6,14 @@
 use crate::{
     faults::{Fault, decoded, forget, respond},
     messages::{Change, MessageBody},
+    net::{Listener, channel},
 };
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use futures::future::BoxFuture;
 use hstreamdb_proto::api;
 use parking_lot::Mutex;
 use std::{
     convert::Infallible,
-    net::SocketAddr,
     sync::{
         Arc,
         atomic::{AtomicU16, AtomicUsize, Ordering},
@@ -21,8 +21,7 @@ use std::{
     task::{Context, Poll},
     time::Duration,
 };
-use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
-use tokio_stream::wrappers::TcpListenerStream;
+use tokio::{sync::watch, task::JoinHandle};
 use tonic::{Code, Status, body::Body, codegen::http, transport::Channel};
 use tower::Service;
 
@@ -99,16 +98,16 @@ impl RpcProxy {
     /// # Errors
     /// As [`RpcProxy::start`].
     pub async fn start_broken(upstream_port: u16, broken: Fault) -> Result<RpcProxy> {
-        let listener = TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await?;
-        let port = listener.local_addr()?.port();
-        let upstream = Mutex::new(channel(upstream_port)?);
+        let listener = Listener::bind(0)?;
+        let port = listener.address().port();
+        let upstream = Mutex::new(channel(upstream_port));
         let (fault, canned) = (Mutex::new(Fault::None), Mutex::new(None));
         let (late, announced) = (AtomicUsize::new(0), AtomicU16::new(port));
         let shared = Arc::new(Shared { upstream, fault, broken, canned, late, announced });
         let (cut, cuts) = watch::channel(0);
         let service = Proxy { shared: shared.clone() };
         let task = tokio::spawn(async move {
-            let connections = futures::StreamExt::map(TcpListenerStream::new(listener), move |connection| {
+            let connections = futures::StreamExt::map(listener, move |connection| {
                 connection.map(|stream| crate::breakable_stream::BreakableStream::new(stream, cuts.clone()))
             });
             // Ends only when the task is aborted.
@@ -126,7 +125,7 @@ impl RpcProxy {
     /// # Errors
     /// As [`RpcProxy::start`].
     pub fn point_at(&self, upstream_port: u16) -> Result<()> {
-        *self.shared.upstream.lock() = channel(upstream_port)?;
+        *self.shared.upstream.lock() = channel(upstream_port);
         Ok(())
     }
 
@@ -164,12 +163,6 @@ impl RpcProxy {
     pub fn cut_connections(&self) {
         self.cut.send_modify(|cuts| *cuts += 1);
     }
-}
-
-/// Connects lazily, because the server may be down at the moment.
-fn channel(port: u16) -> Result<Channel> {
-    let address = format!("http://127.0.0.1:{port}");
-    Ok(tonic::transport::Endpoint::from_shared(address).context("the upstream address")?.connect_lazy())
 }
 
 impl Drop for RpcProxy {

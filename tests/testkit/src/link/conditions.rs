@@ -21,6 +21,8 @@ pub enum Ending {
     Reset,
     /// The server gets an RST and the client gets nothing, as when a host or a NAT entry on the path disappears.
     Silence,
+    /// The client gets an RST and the server gets nothing.
+    Orphan,
     /// Neither side gets anything, as behind a hung proxy. Both sockets stay open until the next cut.
     Stall,
 }

@@ -3,6 +3,7 @@
 use super::bottleneck::Bottlenecks;
 use super::conditions::{Conditions, Ending, Flow, Way};
 use super::stats::Counters;
+use crate::net::Stream;
 use bytes::{Buf as _, Bytes};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use std::sync::{
@@ -10,11 +11,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::{
-        TcpStream,
-        tcp::{ReadHalf, WriteHalf},
-    },
+    io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split},
     sync::{mpsc, watch},
     time::{Instant, sleep_until},
 };
@@ -27,7 +24,9 @@ type DelayedChunk = (Instant, Bytes);
 
 /// A connection that the link has accepted.
 pub(super) struct Accepted {
-    pub(super) client: TcpStream,
+    pub(super) client: Stream,
+    /// The connection to the server. With `None`, the link connects to its target.
+    pub(super) server: Option<Stream>,
     /// Its position among the link's connections.
     pub(super) number: u64,
     /// The number of earlier cuts, which do not affect it.
@@ -49,7 +48,7 @@ pub(super) async fn carry(
 }
 
 async fn forward(accepted: Accepted, mut conditions: watch::Receiver<Conditions>, counters: &Counters) {
-    let Accepted { mut client, number, cuts, seed, bottlenecks } = accepted;
+    let Accepted { mut client, server, number, cuts, seed, bottlenecks } = accepted;
     let cut = cut(conditions.clone(), cuts);
     tokio::pin!(cut);
     let thaw = async { conditions.wait_for(|now| !now.frozen).await.map(|now| now.target) };
@@ -63,18 +62,23 @@ async fn forward(accepted: Accepted, mut conditions: watch::Receiver<Conditions>
         Ok(target) => target,
         Err(ending) => {
             count(&counters.broken);
-            return end(client, None, ending, conditions).await;
+            return end(client, server, ending, conditions).await;
         }
     };
-    let Ok(mut server) = TcpStream::connect(target).await else {
+    let server = match server {
+        Some(server) => Ok(server),
+        None => Stream::connect(target).await,
+    };
+    let Ok(mut server) = server else {
         finish(&client, Ending::Reset);
         return;
     };
-    // Disable Nagle's algorithm so that only the link adds latency.
-    let _ = (client.set_nodelay(true), server.set_nodelay(true));
+    // Only the link may add latency.
+    client.send_without_delay();
+    server.send_without_delay();
     let ending = {
-        let (from_client, to_client) = client.split();
-        let (from_server, to_server) = server.split();
+        let (from_client, to_client) = split(&mut client);
+        let (from_server, to_server) = split(&mut server);
         let up = Pump {
             way: Way::ToServer,
             conditions: conditions.clone(),
@@ -104,8 +108,8 @@ async fn forward(accepted: Accepted, mut conditions: watch::Receiver<Conditions>
 
 /// Ends both sides of a connection.
 async fn end(
-    mut client: TcpStream,
-    server: Option<TcpStream>,
+    client: Stream,
+    server: Option<Stream>,
     mut ending: Ending,
     conditions: watch::Receiver<Conditions>,
 ) {
@@ -113,25 +117,28 @@ async fn end(
         let cuts = conditions.borrow().cuts;
         ending = cut(conditions.clone(), cuts).await;
     }
-    if let Some(server) = server {
-        finish(&server, ending);
+    let (first, last) =
+        if ending == Ending::Orphan { (Some(client), server) } else { (server, Some(client)) };
+    if let Some(first) = first {
+        finish(&first, ending);
     }
-    if ending == Ending::Silence {
-        swallow(&mut client).await;
+    if let Some(mut last) = last {
+        if matches!(ending, Ending::Silence | Ending::Orphan) {
+            swallow(&mut last).await;
+        }
+        finish(&last, ending);
     }
-    finish(&client, ending);
 }
 
 /// Discards input until the peer closes the connection.
-async fn swallow(client: &mut TcpStream) {
+async fn swallow(stream: &mut Stream) {
     let mut buffer = vec![0; MAX_CHUNK_BYTES];
-    while let Ok(1..) = client.read(&mut buffer).await {}
+    while let Ok(1..) = stream.read(&mut buffer).await {}
 }
 
-fn finish(socket: &TcpStream, ending: Ending) {
+fn finish(socket: &Stream, ending: Ending) {
     if ending != Ending::Close {
-        // The socket is about to be dropped, which then sends RST instead of FIN.
-        let _ = socket.set_zero_linger();
+        socket.reset_on_drop();
     }
 }
 
@@ -158,7 +165,12 @@ struct Pump<'a> {
 
 impl Pump<'_> {
     /// Returns `Ok` after forwarding the end of the stream. An error says how to end the whole connection.
-    async fn run(self, from: ReadHalf<'_>, to: WriteHalf<'_>, random: StdRng) -> Result<(), Ending> {
+    async fn run(
+        self,
+        from: ReadHalf<&mut Stream>,
+        to: WriteHalf<&mut Stream>,
+        random: StdRng,
+    ) -> Result<(), Ending> {
         // `held` bounds the channel in bytes.
         let (sender, receiver) = mpsc::unbounded_channel();
         let held = watch::Sender::new(0);
@@ -176,7 +188,7 @@ impl Pump<'_> {
     /// Reads chunks and assigns each an arrival time.
     async fn take(
         mut self,
-        mut from: ReadHalf<'_>,
+        mut from: ReadHalf<&mut Stream>,
         sender: mpsc::UnboundedSender<DelayedChunk>,
         held: &watch::Sender<usize>,
         mut random: StdRng,
@@ -205,7 +217,7 @@ impl Pump<'_> {
     /// Writes each chunk when it is due, subject to the direction's conditions.
     async fn give(
         mut self,
-        mut to: WriteHalf<'_>,
+        mut to: WriteHalf<&mut Stream>,
         mut receiver: mpsc::UnboundedReceiver<DelayedChunk>,
         held: &watch::Sender<usize>,
     ) -> Result<(), Ending> {

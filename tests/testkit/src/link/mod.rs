@@ -1,4 +1,4 @@
-//! A TCP proxy that injects network faults.
+//! A proxy that injects network faults, on TCP or on the [simulated network](crate::net).
 //!
 //! It works on bytes and does not parse the protocol. Put an [`RpcProxy`](crate::RpcProxy) behind it to inject faults into calls
 //! as well:
@@ -27,7 +27,8 @@ mod stats;
 pub use conditions::{Ending, Flow, Way};
 pub use stats::LinkStats;
 
-use crate::eventually;
+use crate::net::{self, Listener, Stream, local};
+use crate::{HANG_TIMEOUT, eventually};
 use anyhow::Result;
 use conditions::Conditions;
 use connection::Accepted;
@@ -35,17 +36,12 @@ use stats::Counters;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 use tokio::{
-    net::{TcpListener, TcpSocket},
+    io::{DuplexStream, duplex},
+    net::TcpSocket,
     sync::watch,
     task::{JoinHandle, JoinSet},
 };
-
-/// The listen backlog.
-const BACKLOG: u32 = 128;
-/// Maximum wait for the listener to close or open.
-const LISTENER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A running link. Dropping it closes its connections. Per connection and direction, it buffers 512 KiB plus the
 /// bandwidth-delay product.
@@ -54,9 +50,11 @@ pub struct Link {
     address: SocketAddr,
     conditions: watch::Sender<Conditions>,
     counters: Arc<Counters>,
-    task: JoinHandle<()>,
-    /// Bound but never listening. Reserves the port while the link refuses connections.
-    _keeper: TcpSocket,
+    forwarder: Forwarder,
+    /// Accepts the connections to the port.
+    task: Option<JoinHandle<()>>,
+    /// Bound but never listening. Reserves a TCP port while the link refuses connections.
+    _keeper: Option<TcpSocket>,
 }
 
 impl Link {
@@ -76,10 +74,21 @@ impl Link {
         Link::open(target, 0).expect("a free port for the link")
     }
 
+    /// Creates a link without a port, for [`Link::attach`].
+    pub fn unbound() -> Link {
+        Link::new(local(0), 0)
+    }
+
     fn open(target: SocketAddr, seed: u64) -> Result<Link> {
-        let keeper = bind(local(0))?;
-        let address = keeper.local_addr()?;
-        let listener = bind(address)?.listen(BACKLOG)?;
+        let (mut link, listener) = (Link::new(target, seed), Listener::bind(0)?);
+        link.address = listener.address();
+        link._keeper = (!net::is_simulated()).then(|| net::shared_socket(link.port())).transpose()?;
+        link.counters.is_listening.store(true, Ordering::Release);
+        link.task = Some(tokio::spawn(accept(listener, link.forwarder.clone())));
+        Ok(link)
+    }
+
+    fn new(target: SocketAddr, seed: u64) -> Link {
         let conditions = watch::Sender::new(Conditions {
             to_server: Flow::default(),
             to_client: Flow::default(),
@@ -89,9 +98,21 @@ impl Link {
             cut: Ending::Reset,
             target,
         });
-        let counters = Arc::new(Counters { is_listening: true.into(), ..Counters::default() });
-        let task = tokio::spawn(accept(address, listener, conditions.subscribe(), counters.clone(), seed));
-        Ok(Link { address, conditions, counters, task, _keeper: keeper })
+        let counters = Arc::<Counters>::default();
+        let forwarder = Forwarder {
+            conditions: conditions.subscribe(),
+            counters: counters.clone(),
+            bottlenecks: Arc::default(),
+            seed,
+        };
+        Link { address: local(0), conditions, counters, forwarder, task: None, _keeper: None }
+    }
+
+    /// Extends an open connection to a server through this link, and returns the client's end.
+    pub fn attach(&self, server: Stream) -> DuplexStream {
+        let (client, near) = duplex(net::BUFFER_BYTES);
+        tokio::spawn(self.forwarder.forward(Stream::Memory(near), Some(server)));
+        client
     }
 
     /// Port clients connect to.
@@ -150,7 +171,7 @@ impl Link {
 
     async fn wait_for_listener(&self, is_open: bool) {
         let is_done = async || self.counters.is_listening.load(Ordering::Acquire) == is_open;
-        eventually("the change of the link's port", LISTENER_TIMEOUT, is_done).await;
+        eventually("the change of the link's port", HANG_TIMEOUT, is_done).await;
     }
 
     /// Restores a healthy network. Frozen connections continue, and those that lost bytes are reset.
@@ -191,49 +212,46 @@ impl Link {
 
 impl Drop for Link {
     fn drop(&mut self) {
-        self.task.abort();
+        self.task.iter().for_each(JoinHandle::abort);
     }
 }
 
-fn local(port: u16) -> SocketAddr {
-    ([127, 0, 0, 1], port).into()
+/// The state that the connections of a link share.
+#[derive(Debug, Clone)]
+struct Forwarder {
+    conditions: watch::Receiver<Conditions>,
+    counters: Arc<Counters>,
+    bottlenecks: Arc<bottleneck::Bottlenecks>,
+    seed: u64,
 }
 
-/// The sockets of a link share its port, so that one can listen while another reserves it.
-fn bind(address: SocketAddr) -> std::io::Result<TcpSocket> {
-    let socket = TcpSocket::new_v4()?;
-    socket.set_reuseaddr(true)?;
-    socket.set_reuseport(true)?;
-    socket.bind(address)?;
-    Ok(socket)
+impl Forwarder {
+    /// Counts a new connection, and returns the task that forwards it.
+    fn forward(&self, client: Stream, server: Option<Stream>) -> impl Future<Output = ()> + use<> {
+        let number = self.counters.accepted.fetch_add(1, Ordering::Relaxed);
+        let seed = self.seed.wrapping_add(number.wrapping_mul(2));
+        let (cuts, bottlenecks) = (self.conditions.borrow().cuts, self.bottlenecks.clone());
+        let accepted = Accepted { client, server, number, cuts, seed, bottlenecks };
+        connection::carry(accepted, self.conditions.clone(), self.counters.clone())
+    }
 }
 
 /// Accepts connections until the link is dropped, which also closes them.
-async fn accept(
-    address: SocketAddr,
-    listener: TcpListener,
-    mut conditions: watch::Receiver<Conditions>,
-    counters: Arc<Counters>,
-    seed: u64,
-) {
+async fn accept(listener: Listener, forwarder: Forwarder) {
+    let (port, mut conditions) = (listener.address().port(), forwarder.conditions.clone());
     let mut listener = Some(listener);
     let mut connections = JoinSet::new();
-    let bottlenecks = Arc::new(bottleneck::Bottlenecks::default());
     loop {
         let refusing = conditions.borrow_and_update().refusing;
         if refusing {
             listener = None;
         } else if listener.is_none() {
-            listener = bind(address).and_then(|socket| socket.listen(BACKLOG)).ok();
+            listener = Listener::bind(port).ok();
         }
-        counters.is_listening.store(listener.is_some(), Ordering::Release);
+        forwarder.counters.is_listening.store(listener.is_some(), Ordering::Release);
         tokio::select! {
-            Some(accepted) = incoming(&listener) => if let Ok((client, _)) = accepted {
-                let number = counters.accepted.fetch_add(1, Ordering::Relaxed);
-                let seed = seed.wrapping_add(number.wrapping_mul(2));
-                let (cuts, bottlenecks) = (conditions.borrow().cuts, bottlenecks.clone());
-                let accepted = Accepted { client, number, cuts, seed, bottlenecks };
-                connections.spawn(connection::carry(accepted, conditions.clone(), counters.clone()));
+            Some(accepted) = incoming(&mut listener) => if let Ok(client) = accepted {
+                connections.spawn(forwarder.forward(client, None));
             },
             changed = conditions.changed() => if changed.is_err() {
                 return;
@@ -243,9 +261,7 @@ async fn accept(
     }
 }
 
-async fn incoming(
-    listener: &Option<TcpListener>,
-) -> Option<std::io::Result<(tokio::net::TcpStream, SocketAddr)>> {
+async fn incoming(listener: &mut Option<Listener>) -> Option<std::io::Result<Stream>> {
     match listener {
         Some(listener) => Some(listener.accept().await),
         None => None,

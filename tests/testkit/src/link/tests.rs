@@ -1,24 +1,23 @@
 use super::*;
 use crate::Port;
 use std::io::{self, ErrorKind};
+use std::time::Duration;
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
+    io::{AsyncReadExt as _, AsyncWriteExt as _, split},
     time::{Instant, timeout},
 };
 
-const TIMEOUT: Duration = Duration::from_secs(20);
 /// Long enough for anything that is going to happen on loopback.
 const SETTLE_TIME: Duration = Duration::from_millis(100);
 
 /// Starts an echo server and a link to it.
 async fn echo() -> Link {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = listener.local_addr().unwrap().port();
+    let mut listener = Listener::bind(0).unwrap();
+    let port = listener.address().port();
     tokio::spawn(async move {
-        while let Ok((mut socket, _)) = listener.accept().await {
+        while let Ok(mut socket) = listener.accept().await {
             tokio::spawn(async move {
-                let (mut from, mut to) = socket.split();
+                let (mut from, mut to) = split(&mut socket);
                 let _ = tokio::io::copy(&mut from, &mut to).await;
             });
         }
@@ -26,25 +25,25 @@ async fn echo() -> Link {
     Link::start(port, 7).await.unwrap()
 }
 
-async fn connect(link: &Link) -> TcpStream {
-    TcpStream::connect(link.address()).await.unwrap()
+async fn connect(link: &Link) -> Stream {
+    Stream::connect(link.address()).await.unwrap()
 }
 
-async fn say(socket: &mut TcpStream, words: &[u8]) -> io::Result<Vec<u8>> {
+async fn say(socket: &mut Stream, words: &[u8]) -> io::Result<Vec<u8>> {
     socket.write_all(words).await?;
     let mut back = vec![0; words.len()];
-    timeout(TIMEOUT, socket.read_exact(&mut back)).await.expect("an answer within 20 seconds")?;
+    timeout(HANG_TIMEOUT, socket.read_exact(&mut back)).await.expect("an answer")?;
     Ok(back)
 }
 
 /// Reads the socket to its end and returns the data or the error.
-async fn end(socket: &mut TcpStream) -> Result<Vec<u8>, ErrorKind> {
+async fn end(socket: &mut Stream) -> Result<Vec<u8>, ErrorKind> {
     let mut rest = Vec::new();
-    let read = timeout(TIMEOUT, socket.read_to_end(&mut rest)).await.expect("an end within 20 seconds");
+    let read = timeout(HANG_TIMEOUT, socket.read_to_end(&mut rest)).await.expect("an end");
     read.map(|_| rest).map_err(|error| error.kind())
 }
 
-async fn is_silent(socket: &mut TcpStream) -> bool {
+async fn is_silent(socket: &mut Stream) -> bool {
     timeout(SETTLE_TIME, socket.read_u8()).await.is_err()
 }
 
@@ -53,7 +52,7 @@ async fn healthy_link_forwards_all_bytes_and_both_shutdowns() {
     let link = echo().await;
     let mut socket = connect(&link).await;
     let much: Vec<u8> = (0..1_000_000u32).map(|n| n as u8).collect();
-    let (mut from, mut to) = socket.split();
+    let (mut from, mut to) = split(&mut socket);
     let (sent, back) = tokio::join!(
         async {
             to.write_all(&much).await.unwrap();
@@ -72,8 +71,9 @@ async fn healthy_link_forwards_all_bytes_and_both_shutdowns() {
     assert_eq!((stats.to_server, stats.to_client), (1_000_000, 1_000_000));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn latency_and_jitter_delay_each_way_and_keep_the_order() {
+    net::simulate();
     let link = echo().await;
     let mut socket = connect(&link).await;
     let slow =
@@ -82,7 +82,7 @@ async fn latency_and_jitter_delay_each_way_and_keep_the_order() {
     link.set(Way::ToClient, slow);
     let started = Instant::now();
     let words: Vec<u8> = (0..40).collect();
-    let (mut from, mut to) = socket.split();
+    let (mut from, mut to) = split(&mut socket);
     let mut back = vec![0; words.len()];
     let (_, read) = tokio::join!(
         async {
@@ -91,15 +91,16 @@ async fn latency_and_jitter_delay_each_way_and_keep_the_order() {
                 tokio::task::yield_now().await;
             }
         },
-        timeout(TIMEOUT, from.read_exact(&mut back))
+        timeout(HANG_TIMEOUT, from.read_exact(&mut back))
     );
     read.unwrap().unwrap();
     assert_eq!(back, words);
     assert!(started.elapsed() >= Duration::from_millis(120), "{:?}", started.elapsed());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn throttle_limits_throughput() {
+    net::simulate();
     let link = echo().await;
     let mut socket = connect(&link).await;
     link.set(Way::ToServer, Flow { bytes_per_second: Some(10_000), ..Flow::default() });
@@ -112,8 +113,9 @@ async fn throttle_limits_throughput() {
     assert!(started.elapsed() < Duration::from_secs(10), "30 s when throttled");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn connections_share_the_rate_limit() {
+    net::simulate();
     let link = echo().await;
     let (mut first, mut second) = (connect(&link).await, connect(&link).await);
     link.set(Way::ToServer, Flow { bytes_per_second: Some(10_000), ..Flow::default() });
@@ -127,6 +129,7 @@ async fn cut_resets_or_closes_connections_as_requested() {
     let link = echo().await;
     let (mut reset, mut closed) = (connect(&link).await, connect(&link).await);
     say(&mut reset, b"a").await.unwrap();
+    say(&mut closed, b"a").await.unwrap();
     link.cut(Ending::Reset);
     assert_eq!(end(&mut reset).await, Err(ErrorKind::ConnectionReset));
     // Both were open.
@@ -148,10 +151,12 @@ async fn a_connection_ends_after_the_bytes_it_is_given() {
         link.set(Way::ToClient, Flow { ends_after: Some((5, ending)), ..Flow::default() });
         socket.write_all(b"hello world").await.unwrap();
         let mut back = [0; 5];
-        timeout(TIMEOUT, socket.read_exact(&mut back)).await.unwrap().unwrap();
+        timeout(HANG_TIMEOUT, socket.read_exact(&mut back)).await.unwrap().unwrap();
         assert_eq!(&back, b"hello");
         match ending {
-            Ending::Reset => assert_eq!(end(&mut socket).await, Err(ErrorKind::ConnectionReset)),
+            Ending::Reset | Ending::Orphan => {
+                assert_eq!(end(&mut socket).await, Err(ErrorKind::ConnectionReset))
+            }
             Ending::Close => assert_eq!(end(&mut socket).await, Ok(Vec::new())),
             Ending::Silence | Ending::Stall => assert!(is_silent(&mut socket).await),
         }
@@ -167,7 +172,7 @@ async fn half_open_link_drops_one_direction_and_resets_on_resume() {
     link.set(Way::ToClient, Flow { swallow: true, ..Flow::default() });
     let before = link.stats();
     socket.write_all(b"lost on the way back").await.unwrap();
-    eventually("the bytes at the server", TIMEOUT, || async {
+    eventually("the bytes at the server", HANG_TIMEOUT, || async {
         (link.stats().to_server == before.to_server + 20).then_some(())
     })
     .await;
@@ -202,8 +207,8 @@ async fn frozen_link_holds_all_bytes_until_resumed() {
     new.write_all(b"c").await.unwrap();
     assert!(is_silent(&mut old).await && is_silent(&mut new).await);
     link.resume();
-    assert_eq!(timeout(TIMEOUT, old.read_u8()).await.unwrap().unwrap(), b'b');
-    assert_eq!(timeout(TIMEOUT, new.read_u8()).await.unwrap().unwrap(), b'c');
+    assert_eq!(timeout(HANG_TIMEOUT, old.read_u8()).await.unwrap().unwrap(), b'b');
+    assert_eq!(timeout(HANG_TIMEOUT, new.read_u8()).await.unwrap().unwrap(), b'c');
 }
 
 #[tokio::test]
@@ -213,8 +218,10 @@ async fn frozen_connections_can_be_cut() {
     say(&mut old, b"a").await.unwrap();
     link.freeze();
     let mut new = connect(&link).await;
-    eventually("the second connection", TIMEOUT, || async { (link.stats().accepted == 2).then_some(()) })
-        .await;
+    eventually("the second connection", HANG_TIMEOUT, || async {
+        (link.stats().accepted == 2).then_some(())
+    })
+    .await;
     link.cut(Ending::Reset);
     assert!(end(&mut old).await.is_err() && end(&mut new).await.is_err());
 }
@@ -225,8 +232,8 @@ async fn refusing_link_rejects_new_connections_and_keeps_its_port() {
     let mut open = connect(&link).await;
     say(&mut open, b"a").await.unwrap();
     link.refuse();
-    eventually("a refusal", TIMEOUT, || async {
-        TcpStream::connect(link.address())
+    eventually("a refusal", HANG_TIMEOUT, || async {
+        Stream::connect(link.address())
             .await
             .err()
             .filter(|error| error.kind() == ErrorKind::ConnectionRefused)
@@ -235,7 +242,8 @@ async fn refusing_link_rejects_new_connections_and_keeps_its_port() {
     say(&mut open, b"still there").await.unwrap();
     link.resume();
     let mut again =
-        eventually("a connection", TIMEOUT, || async { TcpStream::connect(link.address()).await.ok() }).await;
+        eventually("a connection", HANG_TIMEOUT, || async { Stream::connect(link.address()).await.ok() })
+            .await;
     say(&mut again, b"back").await.unwrap();
 }
 
@@ -266,12 +274,12 @@ async fn a_stalled_reader_stops_the_sender() {
 
 #[tokio::test]
 async fn silent_cut_resets_only_the_server_side() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let link = Link::start(listener.local_addr().unwrap().port(), 7).await.unwrap();
+    let mut listener = Listener::bind(0).unwrap();
+    let link = Link::start(listener.address().port(), 7).await.unwrap();
     let mut client = connect(&link).await;
-    let (mut server, _) = listener.accept().await.unwrap();
+    let mut server = listener.accept().await.unwrap();
     client.write_all(b"x").await.unwrap();
-    assert_eq!(timeout(TIMEOUT, server.read_u8()).await.unwrap().unwrap(), b'x');
+    assert_eq!(timeout(HANG_TIMEOUT, server.read_u8()).await.unwrap().unwrap(), b'x');
     link.cut(Ending::Silence);
     assert_eq!(end(&mut server).await, Err(ErrorKind::ConnectionReset));
     client.write_all(b"into the void").await.unwrap();
@@ -279,15 +287,15 @@ async fn silent_cut_resets_only_the_server_side() {
     link.resume();
     assert!(is_silent(&mut client).await, "it is for good");
     connect(&link).await;
-    timeout(TIMEOUT, listener.accept()).await.expect("new ones work").unwrap();
+    timeout(HANG_TIMEOUT, listener.accept()).await.expect("new ones work").unwrap();
 }
 
 #[tokio::test]
 async fn stalled_connection_keeps_both_sides_open_until_the_next_cut() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let link = Link::to(listener.local_addr().unwrap());
+    let mut listener = Listener::bind(0).unwrap();
+    let link = Link::to(listener.address());
     let mut client = connect(&link).await;
-    let (mut server, _) = listener.accept().await.unwrap();
+    let mut server = listener.accept().await.unwrap();
     link.cut(Ending::Stall);
     client.write_all(b"lost").await.unwrap();
     drop(client);
@@ -320,5 +328,17 @@ async fn link_counts_open_connections_and_records_each_one() {
     assert_eq!(link.recorded(), [&b"ac"[..], b"b"]);
     assert_eq!(link.stats().open, 2);
     drop(first);
-    eventually("the end of the first connection", TIMEOUT, async || link.stats().open == 1).await;
+    eventually("the end of the first connection", HANG_TIMEOUT, async || link.stats().open == 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn orphaning_an_attached_connection_ends_only_the_client_side() {
+    let (link, (far, server)) = (Link::unbound(), duplex(16));
+    let (mut client, mut server) = (Stream::Memory(link.attach(Stream::Memory(far))), Stream::Memory(server));
+    client.write_all(b"x").await.unwrap();
+    assert_eq!(server.read_u8().await.unwrap(), b'x');
+    link.cut(Ending::Orphan);
+    assert_eq!(end(&mut client).await, Ok(Vec::new()));
+    server.write_all(&[0; 100]).await.unwrap();
+    assert!(is_silent(&mut server).await);
 }
