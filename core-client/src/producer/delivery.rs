@@ -179,6 +179,7 @@ impl Delivery {
                 Ok(Err(error)) => error,
                 Err(_) => return Delivered::Failed(self.out_of_time(*tries)),
             };
+            tracing::debug!(%error, "an attempt to append failed");
             self.batch_progress.failed(&error);
             let class = match classify(&error) {
                 // The server also reports the producer as unknown while its first batch is in flight.

@@ -62,16 +62,20 @@ impl Pacing {
         (self.waiting, self.granted) = (None, None);
     }
 
+    /// Records the state of the link that a permit reports.
+    pub fn observe(&mut self, permit: &UplinkPermit) {
+        self.bandwidth_delay_product = permit.bandwidth_delay_product;
+        self.is_slow = permit.max_batch_bytes.is_some();
+    }
+
     /// Cuts the batch to the size that the permit asks for, and returns the rest.
     pub fn split(
-        &mut self,
+        &self,
         shared: &ProducerShared,
         batch: &mut Batch,
         permit: &UplinkPermit,
         max_in_flight: usize,
     ) -> Option<Batch> {
-        self.bandwidth_delay_product = permit.bandwidth_delay_product;
-        self.is_slow = permit.max_batch_bytes.is_some();
         let bytes = permit.max_batch_bytes.filter(|_| splits(shared, max_in_flight))?;
         let (content, sent) = self.previous_batch;
         batch.split_off((bytes as f64 * (content.max(1) as f64 / sent.max(1) as f64)) as usize)
@@ -90,6 +94,11 @@ impl Pacing {
             }
             _ => 0,
         }
+    }
+
+    /// Whether the link was slow at the latest permit.
+    pub fn is_slow(&self) -> bool {
+        self.is_slow
     }
 
     /// Records the outcome of a batch.

@@ -189,6 +189,7 @@ impl Pipeline {
         while self.has_free_place()
             && !self.in_flight_batches.iter().any(failed)
             && !self.awaits_size_verdict()
+            && !self.awaits_first_batch()
         {
             if let Some(ready_batch) = self.to_resend.pop_front() {
                 self.launch(ready_batch, None);
@@ -227,7 +228,7 @@ impl Pipeline {
         };
         let limit = self.in_flight_limit();
         let permit = match self.pacing.permit(&self.shared, &batch, limit) {
-            Poll::Ready(permit) => permit,
+            Poll::Ready(permit) => permit.inspect(|permit| self.pacing.observe(permit)),
             Poll::Pending => {
                 let deadline = self.pacing.deadline(&self.shared, &batch);
                 let deadline = batch.waiters.end().map_or(deadline, |end| end.min(deadline));
@@ -240,12 +241,25 @@ impl Pipeline {
                 None
             }
         };
+        // The permit may be the first to report a slow link.
+        if self.awaits_first_batch() {
+            self.unsent = Some(batch);
+            return None;
+        }
         self.unsent =
             permit.as_ref().and_then(|permit| self.pacing.split(&self.shared, &mut batch, permit, limit));
         if let Some(ready_batch) = self.pack(batch) {
             self.launch(ready_batch, permit);
         }
         None
+    }
+
+    /// Whether the first batch of the epoch is in flight on a slow link. The server holds back an early batch only for a
+    /// producer that it knows, so a batch that overtook the first one would cross the link twice. On a fast link, that
+    /// rare resend costs less than the wait.
+    fn awaits_first_batch(&self) -> bool {
+        let in_flight = self.in_flight_batches.len() as u64;
+        self.pacing.is_slow() && in_flight > 0 && in_flight == self.next_sequence
     }
 
     /// Whether a named producer has just sent a record that the server may refuse for its size. Only the server knows
