@@ -186,7 +186,8 @@ impl Cluster {
             if state.last_heard().received_at() > from {
                 continue;
             }
-            let (probed_at, first) = state.last_heard().claim_probe(from);
+            // The last data may be the answer to a probe from the same tick of the clock.
+            let (probed_at, first) = state.last_heard().claim_probe(from + Duration::from_nanos(1));
             if first {
                 self.send_probe(node_client);
             }
