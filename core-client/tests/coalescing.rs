@@ -1,9 +1,8 @@
 //! Tests that coalesced batches behave like batches sent in separate calls.
 
-use crate::{
-    members::{Member, Script},
-    node_under_test::soon,
-};
+use crate::members::{Member, Script};
+use crate::node_under_test::{connect_to, soon};
+use hstream_testkit::simulated_test;
 use hstreamdb::{Client, Offset, RecordBatch, RecordId, StreamOptions};
 use std::collections::HashMap;
 
@@ -16,7 +15,7 @@ async fn append_and_check(member: &Member, script: &Script, shards: u32) -> Clie
     // Otherwise calls would bypass the gateway that counts them.
     script.running(&[member]);
     script.owner(member);
-    let client = soon(Client::connect(&format!("hstream://{}", member.address()))).await.unwrap();
+    let client = soon(connect_to(&format!("hstream://{}", member.address()))).await.unwrap();
     soon(client.create_stream("s", StreamOptions::new().shard_count(shards))).await.unwrap();
     let producer = soon(client.producer("s").build()).await.unwrap();
     let mut reported: HashMap<RecordId, String> = HashMap::new();
@@ -43,7 +42,7 @@ async fn append_and_check(member: &Member, script: &Script, shards: u32) -> Clie
     client
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn batches_of_many_shards_share_calls() {
     let script = Script::default();
     let member = Member::start(1, &script).await;
@@ -56,7 +55,7 @@ async fn batches_of_many_shards_share_calls() {
     );
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn coalescing_falls_back_to_single_appends() {
     let script = Script::default();
     script.known_calls_only();

@@ -1,12 +1,12 @@
 //! Tests of the compatibility layer: programs for the upstream Rust API run, without the upstream client's
 //! defects.
 
-use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
+use crate::node_under_test::{TestNode, soon};
 use hstream_server::{
     node::{Node, NodeConfig},
     tls::TlsFiles,
 };
-use hstream_testkit::{Fault, RpcProxy, eventually};
+use hstream_testkit::{Fault, HANG_TIMEOUT, RpcProxy, eventually};
 use hstreamdb::ErrorKind;
 use hstreamdb::compat::{
     ChannelProviderSettings, Client, CompressionType, ListValue, Payload, Record, SpecialOffset, Stream,
@@ -260,12 +260,12 @@ async fn dropping_the_stream_ends_the_consumer_once_its_responders_are_gone() {
         responder.ack().unwrap();
     }
     let gone = async || client.list_consumers("sub").await.unwrap().is_empty().then_some(());
-    eventually("leaving", WAIT_TIMEOUT, gone).await;
+    eventually("leaving", HANG_TIMEOUT, gone).await;
     let acknowledged = async || {
         let offsets = client.inner().subscription_offsets("sub").await.unwrap();
         offsets.iter().find(|(_, batch)| *batch == ids[2].batch_id).copied()
     };
-    eventually("the acknowledgement", WAIT_TIMEOUT, acknowledged).await;
+    eventually("the acknowledgement", HANG_TIMEOUT, acknowledged).await;
 }
 
 /// R4: the upstream crate only logs the reason.

@@ -1,42 +1,31 @@
 //! Tests of connecting to a cluster, surviving node failures and closing the client.
 
-use crate::node_under_test::{TestNode, soon};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, client_builder, closed_address, connect_to, soon};
 use hstream_server::{
     auth::Tokens,
     node::{Node, NodeConfig},
 };
-use hstream_testkit::Link;
-use hstreamdb::{Client, ClientEvent, ErrorKind, StreamOptions};
-use std::{
-    net::SocketAddr,
-    time::{Duration, Instant},
-};
-use tokio::net::{TcpListener, TcpSocket};
-
-/// Reserves an address without a listener for as long as the returned socket lives.
-fn deaf_address() -> (TcpSocket, SocketAddr) {
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let address = socket.local_addr().unwrap();
-    (socket, address)
-}
+use hstream_testkit::{Link, eventually, net, simulated_test};
+use hstreamdb::{ClientEvent, ErrorKind, StreamOptions};
+use std::time::Duration;
+use tokio::time::Instant;
 
 #[tokio::test]
 async fn refused_connection_is_a_one_line_error_with_advice() {
-    let (_socket, address) = deaf_address();
-    let error = soon(Client::connect(&format!("hstream://{address}"))).await.unwrap_err();
+    let address = closed_address();
+    let error = soon(connect_to(&format!("hstream://{address}"))).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
     let text = error.to_string();
     assert!(text.starts_with(&format!("connect to \"{address}\": unavailable: ")), "{text}");
     assert!(text.contains("refused") && text.contains("check the address") && !text.contains('\n'), "{text}");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_silent_server_is_given_up_within_the_connect_timeout() {
-    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let silent = net::Listener::bind(0).unwrap();
     let started = Instant::now();
-    let result = Client::builder()
-        .url(format!("hstream://{}", silent.local_addr().unwrap()))
+    let result = client_builder()
+        .url(format!("hstream://{}", silent.address()))
         .connect_timeout(Duration::from_millis(200))
         .unwrap()
         .connect();
@@ -46,20 +35,20 @@ async fn a_silent_server_is_given_up_within_the_connect_timeout() {
     assert!(started.elapsed() < Duration::from_secs(5));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn one_address_that_answers_suffices() {
     let node = TestNode::start().await;
-    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (_socket, deaf) = deaf_address();
-    let addresses = format!("hstream://{deaf},{},{}", silent.local_addr().unwrap(), node.address());
-    let client = soon(Client::connect(&addresses)).await.unwrap();
+    let silent = net::Listener::bind(0).unwrap();
+    let deaf = closed_address();
+    let addresses = format!("hstream://{deaf},{},{}", silent.address(), node.address());
+    let client = soon(connect_to(&addresses)).await.unwrap();
     assert_eq!(client.echo("hello").await.unwrap(), "hello");
     let nodes = client.nodes();
     assert_eq!(nodes.len(), 1);
     assert_eq!(nodes[0].address.to_string(), node.address().to_string());
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn many_calls_at_once_share_one_connection() {
     let node = TestNode::start().await;
     let client = node.client().await;
@@ -83,7 +72,7 @@ async fn wrong_token_is_unauthenticated_and_not_shown_in_the_error() {
         ..NodeConfig::default()
     };
     let node = Node::start(config).await.unwrap();
-    let builder = || Client::builder().url(format!("hstream://{}", node.address()));
+    let builder = || client_builder().url(format!("hstream://{}", node.address()));
     assert!(soon(builder().auth_token("open-sesame").unwrap().connect()).await.is_ok());
     let error = soon(builder().auth_token("hunter2").unwrap().connect()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unauthenticated);
@@ -91,7 +80,7 @@ async fn wrong_token_is_unauthenticated_and_not_shown_in_the_error() {
     assert_eq!(soon(builder().connect()).await.unwrap_err().kind(), ErrorKind::Unauthenticated);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn calls_work_again_after_the_node_came_back() {
     let mut node = TestNode::start().await;
     let client = node.client().await;
@@ -104,11 +93,11 @@ async fn calls_work_again_after_the_node_came_back() {
     assert!(client.metrics().get("connects") >= Some(2));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn on_silence_reads_fail_over_and_writes_have_an_unknown_outcome() {
     let node = TestNode::start().await;
     let link = Link::to(node.address());
-    let client = Client::builder().url(link.url()).request_timeout(Duration::from_secs(3)).unwrap().connect();
+    let client = client_builder().url(link.url()).request_timeout(Duration::from_secs(3)).unwrap().connect();
     let client = soon(client).await.unwrap();
     let mut events = client.events();
     client.create_stream("before", StreamOptions::new()).await.unwrap();
@@ -133,22 +122,17 @@ async fn on_silence_reads_fail_over_and_writes_have_an_unknown_outcome() {
     assert_eq!(suspect.await.to_string(), link.address().to_string());
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn close_fails_in_flight_and_later_calls() {
     let node = TestNode::start().await;
     let link = Link::to(node.address());
-    let client = Client::connect(&link.url()).await.unwrap();
+    let client = connect_to(&link.url()).await.unwrap();
     link.freeze();
     let waiting = tokio::spawn({
         let client = client.clone();
         async move { client.list_streams().await }
     });
-    soon(async {
-        while client.metrics().get("calls") == Some(0) {
-            tokio::task::yield_now().await;
-        }
-    })
-    .await;
+    eventually("the call", WAIT_TIMEOUT, async || client.metrics().get("calls") > Some(0)).await;
     soon(client.close(Duration::from_secs(5))).await.unwrap();
     assert_eq!(soon(waiting).await.unwrap().unwrap_err().kind(), ErrorKind::Closed);
     soon(client.close(Duration::from_secs(5))).await.unwrap();
@@ -156,12 +140,12 @@ async fn close_fails_in_flight_and_later_calls() {
     assert_eq!(client.echo("x").await.unwrap_err().kind(), ErrorKind::Closed);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn host_mapping_applies_to_discovered_nodes() {
     let node = TestNode::start().await;
     let link = Link::to(node.address());
     let mapping = vec![(node.address().to_string(), link.address().to_string())];
-    let client = Client::builder()
+    let client = client_builder()
         .url(format!("hstream://{}", node.address()))
         .set("host_mapping", mapping)
         .unwrap()
@@ -170,22 +154,18 @@ async fn host_mapping_applies_to_discovered_nodes() {
     assert_eq!(client.nodes()[0].address.to_string(), link.address().to_string());
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn dropping_the_last_client_ends_its_background_work() {
     let node = TestNode::start().await;
-    let client = Client::builder()
+    let client = client_builder()
         .url(format!("hstream://{}", node.address()))
         .discovery_interval(Duration::from_millis(10))
         .unwrap()
         .connect();
     let client = soon(client).await.unwrap();
     let mut events = client.events();
-    soon(async {
-        while client.metrics().get("discovery_refreshes") < Some(3) {
-            tokio::task::yield_now().await;
-        }
-    })
-    .await;
+    eventually("refreshes", WAIT_TIMEOUT, async || client.metrics().get("discovery_refreshes") >= Some(3))
+        .await;
     drop(client);
     // The event stream ends only when the last reference to the client's shared state is dropped.
     soon(async { while events.next().await.is_some() {} }).await;

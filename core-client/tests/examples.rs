@@ -6,6 +6,7 @@ use hstream_server::{
     node::{Node, NodeConfig},
     tls::TlsFiles,
 };
+use hstream_testkit::HANG_TIMEOUT;
 use hstreamdb::ErrorKind;
 use std::{path::PathBuf, sync::Arc};
 
@@ -45,10 +46,7 @@ async fn quickstart_runs_twice() {
 #[tokio::test(flavor = "multi_thread")]
 async fn batching_runs() {
     let node = TestNode::start().await;
-    tokio::time::timeout(std::time::Duration::from_secs(120), batching::run(&url(&node)))
-        .await
-        .unwrap()
-        .unwrap();
+    tokio::time::timeout(HANG_TIMEOUT, batching::run(&url(&node))).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,15 +1,14 @@
 //! Tests of a client behind an HTTP/2 gateway that answers by itself when it has no node.
 
-use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
-use hstream_testkit::eventually;
-use hstreamdb::{AuthToken, Client, ClientBuilder, ErrorKind, Record};
+use crate::node_under_test::{TestNode, client_builder, soon};
+use hstream_testkit::{HANG_TIMEOUT, eventually, net, simulated_test};
+use hstreamdb::{AuthToken, ClientBuilder, ErrorKind, Record};
 use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use tokio::{net::TcpListener, task::JoinHandle};
-use tokio_stream::wrappers::TcpListenerStream;
+use tokio::task::JoinHandle;
 use tonic::body::Body;
 use tonic::transport::{Channel, Server};
 use tower::Service as _;
@@ -55,21 +54,21 @@ impl Behaviour {
 
 impl Gateway {
     async fn start(node: SocketAddr) -> Gateway {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let channel = Channel::from_shared(format!("http://{node}")).unwrap().connect_lazy();
+        let listener = net::Listener::bind(0).unwrap();
+        let address = listener.address();
+        let channel = net::channel(node.port());
         let behaviour = Arc::<Behaviour>::default();
         let shared = behaviour.clone();
         let service = tower::service_fn(move |request| {
             let (behaviour, channel) = (shared.clone(), channel.clone());
             async move { Ok::<_, Infallible>(behaviour.respond(channel, request).await) }
         });
-        let serving = Server::builder().serve_with_incoming(service, TcpListenerStream::new(listener));
+        let serving = Server::builder().serve_with_incoming(service, listener);
         Gateway { address, node, behaviour, task: tokio::spawn(async { serving.await.unwrap() }) }
     }
 
     fn client(&self) -> ClientBuilder {
-        let builder = Client::builder().url(format!("hstream://{}", self.address));
+        let builder = client_builder().url(format!("hstream://{}", self.address));
         builder
             .host_mapping(self.node.to_string(), self.address.to_string())
             .set("retry_max_ms", 100)
@@ -83,7 +82,7 @@ impl Drop for Gateway {
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn http_statuses_are_mapped_as_the_grpc_specification_says() {
     let node = TestNode::start().await;
     let gateway = Gateway::start(node.address()).await;
@@ -114,7 +113,7 @@ async fn http_statuses_are_mapped_as_the_grpc_specification_says() {
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_token_that_the_gateway_refuses_is_renewed() {
     let node = TestNode::start().await;
     let gateway = Gateway::start(node.address()).await;
@@ -130,7 +129,7 @@ async fn a_token_that_the_gateway_refuses_is_renewed() {
     assert_eq!(tokens.load(Ordering::Relaxed), 2);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_response_that_ends_without_a_status_counts_as_a_lost_connection() {
     let node = TestNode::start().await;
     let gateway = Gateway::start(node.address()).await;
@@ -167,7 +166,7 @@ async fn appends_consumers_readers_and_push_queries_survive_a_restart() {
             // More failures than any of them tolerates of an internal error.
             let has_failed =
                 async || (gateway.behaviour.failures.load(Ordering::Relaxed) >= 60).then_some(());
-            eventually("the gateway responds with 502", WAIT_TIMEOUT, has_failed).await;
+            eventually("the gateway responds with 502", HANG_TIMEOUT, has_failed).await;
             node.start_again().await;
         }
         let id = soon(receipt).await.unwrap();

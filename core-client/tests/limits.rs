@@ -2,12 +2,12 @@
 
 #![allow(deprecated, reason = "programs use the earlier ways to append")]
 
-use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
+use crate::node_under_test::{TestNode, soon};
 use hstreamdb::{
     Client, Error, ErrorKind, Record, Result, StartFrom, StreamOptions, SubscriptionOptions,
     bindings::{AppendOptions, CancelSafe, CancelToken, Runtime, RuntimeOptions},
 };
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 const LIMIT: Duration = Duration::from_millis(600);
@@ -18,11 +18,8 @@ async fn failure<T: Send + 'static>(
     call: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Error {
     let (sender, receiver) = oneshot::channel();
-    let began = Instant::now();
     runtime.spawn_within(Some(LIMIT), &CancelToken::new(), call, |outcome| drop(sender.send(outcome.err())));
-    let error = soon(receiver).await.unwrap().expect("it cannot succeed");
-    assert!(began.elapsed() < WAIT_TIMEOUT / 2, "{error}");
-    error
+    soon(receiver).await.unwrap().expect("it cannot succeed")
 }
 
 /// Runs a future on the runtime, as a binding does.

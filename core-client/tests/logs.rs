@@ -1,7 +1,7 @@
 //! Log output of a client during an outage.
 
 use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
-use hstream_testkit::eventually;
+use hstream_testkit::{eventually, simulated_test};
 use hstreamdb::ConsumerState;
 use std::{
     io::{self, Write},
@@ -31,7 +31,7 @@ impl Written {
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn outage_logs_one_line_for_the_client_and_one_for_all_consumers() {
     let written = Written::default();
     let output = written.clone();

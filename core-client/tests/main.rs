@@ -1,10 +1,11 @@
-//! Integration tests of the client against real nodes.
+//! Integration tests of the client against real nodes. Most run on the clock and network of `simulation`.
 //!
 //! The tests form one binary, because each binary links the client and the whole server. `cluster` and
 //! `histories` are separate: the first runs one cluster at a time, and the second starts itself as a server.
 
 mod members;
 mod node_under_test;
+mod simulation;
 mod wire_peer;
 
 mod acceptance;
@@ -19,6 +20,7 @@ mod limits;
 mod liveness;
 mod logs;
 mod managing;
+mod memory_log_contract;
 mod named_producer;
 #[cfg(feature = "opentelemetry")]
 mod opentelemetry;

@@ -1,16 +1,14 @@
 //! Tests of stream, subscription, lookup and cluster calls against a real node.
 
-use crate::{
-    members::{Member, Script},
-    node_under_test::{TestNode, soon},
-};
-use hstream_testkit::{Fault, RpcProxy};
+use crate::members::{Member, Script};
+use crate::node_under_test::{TestNode, connect_to, soon};
+use hstream_testkit::{Fault, RpcProxy, simulated_test};
 use hstreamdb::{
     DeleteStreamOptions, ErrorKind, NodeState, Record, StartFrom, StreamOptions, SubscriptionOptions,
 };
 use std::time::Duration;
 
-#[tokio::test]
+#[simulated_test]
 async fn oversized_name_is_an_invalid_argument() {
     let node = TestNode::start().await;
     let client = node.client().await;
@@ -22,7 +20,7 @@ async fn oversized_name_is_an_invalid_argument() {
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_stream_lives_from_create_to_delete() {
     let node = TestNode::start().await;
     let client = node.client().await;
@@ -52,7 +50,7 @@ async fn a_stream_lives_from_create_to_delete() {
     client.delete_stream("orders", DeleteStreamOptions::new().ignore_missing(true)).await.unwrap();
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn shards_cover_the_key_space_in_order() {
     let node = TestNode::start().await;
     let client = node.client().await;
@@ -67,7 +65,7 @@ async fn shards_cover_the_key_space_in_order() {
     assert_eq!(owner.address.to_string(), node.address().to_string());
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn the_shard_of_a_key_is_the_one_its_records_go_to() {
     let node = TestNode::start().await;
     let client = node.client().await;
@@ -84,7 +82,7 @@ async fn the_shard_of_a_key_is_the_one_its_records_go_to() {
     assert_eq!(client.shard_for_key("none", "k").await.unwrap_err().kind(), ErrorKind::NotFound);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_subscription_lives_from_create_to_delete() {
     let node = TestNode::start().await;
     let client = node.client().await;
@@ -115,7 +113,7 @@ async fn a_subscription_lives_from_create_to_delete() {
     assert_eq!(client.get_subscription("sub").await.unwrap_err().kind(), ErrorKind::NotFound);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_redelivery_policy_reaches_the_server() {
     let mut node = TestNode::start().await;
     let client = node.client().await;
@@ -147,13 +145,13 @@ async fn a_redelivery_policy_reaches_the_server() {
     assert!(records[0].attributes.contains(&("dead-letter-record-id".to_owned(), ids[0].to_string())));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_redelivery_policy_is_refused_where_the_server_would_ignore_it() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
     node.stream("dead", 1).await;
     let proxy = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
-    let client = hstreamdb::Client::connect(&proxy.url()).await.unwrap();
+    let client = connect_to(&proxy.url()).await.unwrap();
     for options in [
         SubscriptionOptions::new().dead_letter("dead", 3),
         SubscriptionOptions::new().dead_letter("dead", 3).if_not_exists(true),
@@ -167,7 +165,7 @@ async fn a_redelivery_policy_is_refused_where_the_server_would_ignore_it() {
     client.create_subscription("sub", "s", SubscriptionOptions::new()).await.unwrap();
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn the_cluster_describes_itself_and_answers() {
     let node = TestNode::start().await;
     let client = node.client().await;
@@ -183,11 +181,11 @@ async fn the_cluster_describes_itself_and_answers() {
     assert!(error.message().contains("unrecognized subcommand 'dance'"), "{error}");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn size_limit_at_creation_is_set_or_refused_by_a_server_without_the_call() {
     let node = TestNode::start().await;
     let proxy = RpcProxy::start_broken(node.address().port(), Fault::None).await.unwrap();
-    let client = hstreamdb::Client::connect(&proxy.url()).await.unwrap();
+    let client = connect_to(&proxy.url()).await.unwrap();
     let limited = StreamOptions::new().retention_bytes(5000);
     proxy.answer("CreateLimitedStream", tonic::Code::Unimplemented as i32, "");
     client.create_stream("s", limited).await.unwrap();
@@ -208,7 +206,7 @@ async fn size_limit_at_creation_is_set_or_refused_by_a_server_without_the_call()
 
     let upstream = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
     upstream.answer("SendAdminCommand", tonic::Code::Unimplemented as i32, "");
-    let client = hstreamdb::Client::connect(&upstream.url()).await.unwrap();
+    let client = connect_to(&upstream.url()).await.unwrap();
     let refused = client.create_stream("other", limited).await.unwrap_err();
     assert!(
         refused.kind() == ErrorKind::Unimplemented && refused.message().contains("nothing was created"),
@@ -224,7 +222,7 @@ async fn size_limit_at_creation_is_set_or_refused_by_a_server_without_the_call()
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn subscription_of_a_deleted_stream_does_not_pass_for_one_of_its_successor() {
     let mut node = TestNode::start().await;
     let (shard, client) = (node.stream("s", 1).await[0], node.client().await);
@@ -237,7 +235,7 @@ async fn subscription_of_a_deleted_stream_does_not_pass_for_one_of_its_successor
     assert_eq!(refused.kind(), ErrorKind::FailedPrecondition, "{refused}");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn times_out_of_range_are_refused_with_their_limits() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
@@ -252,13 +250,13 @@ async fn times_out_of_range_are_refused_with_their_limits() {
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn idempotent_creation_with_a_policy_outlasts_the_failure_of_its_node() {
     let script = Script::default();
     let first = Member::start(1, &script).await;
     let second = first.another(2, &script, None).await;
     script.running(&[&first, &second]);
-    let client = hstreamdb::Client::connect(&first.link.url()).await.unwrap();
+    let client = connect_to(&first.link.url()).await.unwrap();
     client.create_stream("s", StreamOptions::new()).await.unwrap();
     script.slow("CreateSubscription", Duration::from_secs(60));
     let fail = async {

@@ -1,8 +1,8 @@
 //! Tests of named producers, which skip the records that an earlier instance has stored.
 
-use crate::node_under_test::{TestNode, soon};
+use crate::node_under_test::{TestNode, connect_to, soon};
 use futures::FutureExt as _;
-use hstream_testkit::{Fault, RpcProxy};
+use hstream_testkit::{Fault, RpcProxy, simulated_test};
 use hstreamdb::{
     AppendOutcome, Client, Compression, DeleteStreamOptions, ErrorKind, Offset, Producer, ProducerBuilder,
     Record, RecordBatch, RecordId, StreamOptions, WhenFull,
@@ -49,7 +49,7 @@ async fn stored(client: &Client) -> Vec<u64> {
     numbers
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_second_run_with_other_batches_stores_only_the_missing_records() {
     let mut node = TestNode::start().await;
     node.stream("s", 4).await;
@@ -69,7 +69,7 @@ async fn a_second_run_with_other_batches_stores_only_the_missing_records() {
     assert_eq!(append(&other, [0]).await.unwrap(), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_new_instance_fences_the_old_one_before_it_appends() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
@@ -85,12 +85,12 @@ async fn a_new_instance_fences_the_old_one_before_it_appends() {
     assert_eq!(stored(&client).await, [1, 2, 3]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn no_record_overtakes_one_that_failed() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
     let proxy = RpcProxy::start_broken(node.address().port(), Fault::None).await.unwrap();
-    let client = Client::connect(&proxy.url()).await.unwrap();
+    let client = connect_to(&proxy.url()).await.unwrap();
     let first = job(&client).batch_max_records(2).retry_max_attempts(1).build().await.unwrap();
     append(&first, [0]).await.unwrap();
     proxy.set(Fault::LoseReplies(1));
@@ -107,7 +107,7 @@ async fn no_record_overtakes_one_that_failed() {
     assert_eq!(stored(&client).await, (0..=100).collect::<Vec<_>>());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_cancelled_append_stops_the_producer() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
@@ -123,7 +123,7 @@ async fn a_cancelled_append_stops_the_producer() {
     assert_eq!(stored(&client).await, [1]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_dropped_or_refused_call_stops_the_producer_and_a_large_record_does_not() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
@@ -146,7 +146,7 @@ async fn a_dropped_or_refused_call_stops_the_producer_and_a_large_record_does_no
     assert_eq!(stored(&client).await, [1, 2]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn wrong_sequence_numbers_are_refused_and_stop_the_producer() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
@@ -182,7 +182,7 @@ async fn wrong_sequence_numbers_are_refused_and_stop_the_producer() {
     assert_eq!(stored(&client).await, [5]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_recreated_stream_has_no_sequence_numbers_and_stops_the_old_producer() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
@@ -198,20 +198,20 @@ async fn a_recreated_stream_has_no_sequence_numbers_and_stops_the_old_producer()
     assert_eq!(stored(&client).await, [1, 2]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn an_upstream_server_refuses_a_name() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
     let proxy = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
     proxy.answer("OpenProducer", tonic::Code::Unimplemented as i32, "");
-    let refused = job(&Client::connect(&proxy.url()).await.unwrap()).build().await.unwrap_err();
+    let refused = job(&connect_to(&proxy.url()).await.unwrap()).build().await.unwrap_err();
     assert!(
         refused.kind() == ErrorKind::Unimplemented && refused.message().contains("named producers"),
         "{refused}"
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_record_that_is_too_large_after_compression_fails_alone() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;

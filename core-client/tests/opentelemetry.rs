@@ -2,8 +2,8 @@
 //!
 //! The tracer provider is global, so each test uses its own names for its stream and its subscription.
 
-use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
-use hstream_testkit::eventually;
+use crate::node_under_test::{TestNode, client_builder, soon};
+use hstream_testkit::{HANG_TIMEOUT, eventually};
 use hstreamdb::{
     Client, Error, FailureAction, Offset, ReceivedRecord, Record, RecordBatch, RunOptions, Serde,
     SubscriptionOptions,
@@ -30,7 +30,7 @@ async fn traced(name: &str) -> (TestNode, Client) {
     let mut node = TestNode::start().await;
     node.stream(name, 1).await;
     node.subscription(name, name).await;
-    let client = Client::builder().url(format!("hstream://{}", node.address())).tracing(true);
+    let client = client_builder().url(format!("hstream://{}", node.address())).tracing(true);
     (node, client.connect().await.unwrap())
 }
 
@@ -39,7 +39,7 @@ fn finished(name: &str) -> Vec<SpanData> {
 }
 
 async fn wait_for(name: &str, count: usize) -> Vec<SpanData> {
-    eventually(name, WAIT_TIMEOUT, || async { Some(finished(name)).filter(|spans| spans.len() >= count) })
+    eventually(name, HANG_TIMEOUT, || async { Some(finished(name)).filter(|spans| spans.len() >= count) })
         .await
 }
 
@@ -82,7 +82,7 @@ async fn a_trace_continues_from_the_append_into_the_handler() {
     let consumer = client.consumer("reading-one").start().await.unwrap();
     let handle = consumer.clone();
     let run = consumer.run_records(move |_, _| {
-        handle.drain(WAIT_TIMEOUT);
+        handle.drain(HANG_TIMEOUT);
         async {
             tokio::task::yield_now().await;
             drop(global::tracer("application").start("work of one"));
@@ -154,7 +154,7 @@ async fn forwarded_records_keep_their_context_and_a_batch_handler_links_to_each(
     let consumer = client.consumer("links").start().await.unwrap();
     let handle = consumer.clone();
     let run = consumer.run(move |_, _| {
-        handle.drain(WAIT_TIMEOUT);
+        handle.drain(HANG_TIMEOUT);
         async { Ok::<_, Error>(()) }
     });
     soon(run).await.unwrap();
@@ -222,7 +222,7 @@ async fn a_failed_append_has_the_kind_of_its_error() {
     producer.append(Record::raw("a")).await.unwrap().await.unwrap_err();
     client.append("deleted", Record::raw("a")).await.unwrap_err();
     client.append_batch("deleted", one()).await.unwrap_err();
-    producer.close(WAIT_TIMEOUT).await.unwrap();
+    producer.close(HANG_TIMEOUT).await.unwrap();
     producer.append(Record::raw("a")).await.unwrap_err();
     producer.append_many(one()).await.unwrap_err();
     let _posted = producer.post(one(), Box::new(drop));

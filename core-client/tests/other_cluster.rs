@@ -1,11 +1,11 @@
 //! Tests of advertised addresses that are unreachable or lead to another cluster.
 
-use crate::node_under_test::{TestNode, soon};
+use crate::node_under_test::{TestNode, client_builder, closed_address, connect_to, soon};
 use hstream_server::{
     local_cluster::TestCluster,
     node::{Node, NodeConfig},
 };
-use hstream_testkit::{Fault, Port, RpcProxy, eventually};
+use hstream_testkit::{Fault, HANG_TIMEOUT, Port, RpcProxy, eventually, simulated_test};
 use hstreamdb::{
     Client, ClientEvent, Consumer, ConsumerEvent, ErrorKind, Offset, Record, StreamOptions,
     SubscriptionOptions,
@@ -32,7 +32,7 @@ async fn fill(node: &mut TestNode, payload: &str) {
 /// Connects a client to `given`, whose advertised address is mapped to `leads_to`.
 async fn misled(given: SocketAddr, leads_to: SocketAddr) -> Client {
     let mapping = vec![(given.to_string(), leads_to.to_string())];
-    let client = Client::builder().url(format!("hstream://{given}")).set("host_mapping", mapping).unwrap();
+    let client = client_builder().url(format!("hstream://{given}")).set("host_mapping", mapping).unwrap();
     soon(client.connect()).await.unwrap()
 }
 
@@ -53,7 +53,7 @@ async fn read(client: &Client) -> Vec<String> {
     payloads
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn consumer_refuses_a_node_of_another_cluster() {
     let (mut a, mut b) = (TestNode::start().await, TestNode::start().await);
     fill(&mut a, "A").await;
@@ -78,7 +78,7 @@ async fn consumer_refuses_a_node_of_another_cluster() {
     assert_eq!(payload(&own).await, "B", "what the other cluster has is still there for its own consumers");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn producers_readers_and_managing_calls_stay_with_their_cluster() {
     let (mut a, mut b) = (TestNode::start().await, TestNode::start().await);
     fill(&mut a, "A").await;
@@ -97,7 +97,7 @@ async fn producers_readers_and_managing_calls_stay_with_their_cluster() {
     soon(b.client().await.get_subscription("sub")).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn server_without_a_cluster_identity_is_accepted() {
     let mut node = TestNode::start().await;
     fill(&mut node, "A").await;
@@ -116,50 +116,17 @@ async fn server_without_a_cluster_identity_is_accepted() {
     assert_eq!(seen.lock().unwrap().clone(), Some(announced.to_string()));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_consumer_behind_a_forwarded_port_needs_no_announced_address() {
     let mut node = TestNode::start().await;
     fill(&mut node, "A").await;
-    let closed = Port::keep();
-    let client = misled(node.address(), ([127, 0, 0, 1], closed.number()).into()).await;
+    let client = misled(node.address(), closed_address()).await;
     let consumer = soon(client.consumer("sub").start()).await.unwrap();
     assert_eq!(payload(&consumer).await, "A");
     soon(client.get_subscription("sub")).await.unwrap();
     let shard = soon(client.list_shards("s")).await.unwrap()[0].id;
     let polled = soon(client.polled_reader("s", shard).open()).await.unwrap();
     assert_eq!(soon(polled.read(1)).await.unwrap().len(), 1);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_behind_a_forwarded_port_passes_consumers_on_to_the_owners() {
-    let cluster = soon(TestCluster::builder().nodes(2).start()).await.unwrap();
-    let closed = [Port::keep(), Port::keep()];
-    let given = cluster.addresses()[0];
-    let lead_to = closed.iter().map(|port| format!("127.0.0.1:{}", port.number()));
-    let mapping: Vec<_> = cluster.addresses().iter().map(ToString::to_string).zip(lead_to).collect();
-    let client = Client::builder().url(format!("hstream://{given}")).set("host_mapping", mapping).unwrap();
-    let client = soon(client.connect()).await.unwrap();
-    soon(client.create_stream("s", StreamOptions::new())).await.unwrap();
-    let mut wire = HStreamApiClient::connect(format!("http://{given}")).await.unwrap();
-    let mut by_owner = BTreeMap::new();
-    for number in 0.. {
-        let subscription_id = format!("sub{number}");
-        let options = SubscriptionOptions::new();
-        soon(client.create_subscription(&subscription_id, "s", options)).await.unwrap();
-        let request = LookupSubscriptionRequest { subscription_id: subscription_id.clone() };
-        let owner = wire.lookup_subscription(request).await.unwrap().into_inner().server_node.unwrap();
-        by_owner.insert(owner.port, subscription_id);
-        if by_owner.len() == 2 {
-            break;
-        }
-    }
-    for id in by_owner.values() {
-        let consumer = soon(client.consumer(id).start()).await.unwrap();
-        soon(client.append("s", Record::raw(id.clone()))).await.unwrap();
-        while payload(&consumer).await != *id {}
-        assert!(soon(consumer.stop(Duration::from_secs(5))).await.unwrap().clean);
-    }
-    soon(client.get_subscription(&by_owner[&u32::from(given.port())])).await.unwrap();
 }
 
 /// A node whose directory the test can copy.
@@ -195,7 +162,7 @@ async fn a_restored_backup_is_the_same_cluster_and_a_named_copy_is_another_one()
     let [data, backup, beside] = ["data", "backup", "beside"].map(|name| dir.path().join(name));
     let node = start(&data, port.number(), None).await;
     let first = identity(&node).await;
-    let client = soon(Client::connect(&node.url())).await.unwrap();
+    let client = soon(connect_to(&node.url())).await.unwrap();
     soon(client.create_stream("s", StreamOptions::new())).await.unwrap();
     soon(client.append("s", Record::raw("A"))).await.unwrap();
     node.shutdown(Duration::from_secs(2)).await;
@@ -217,7 +184,7 @@ async fn a_restored_backup_is_the_same_cluster_and_a_named_copy_is_another_one()
     for name in [None, Some("staging")] {
         let copied = start(&beside, 0, name).await;
         assert_eq!(identity(&copied).await, second, "{name:?}");
-        assert_eq!(read(&soon(Client::connect(&copied.url())).await.unwrap()).await, ["A"]);
+        assert_eq!(read(&soon(connect_to(&copied.url())).await.unwrap()).await, ["A"]);
         copied.shutdown(Duration::from_secs(2)).await;
     }
 }
@@ -226,7 +193,7 @@ async fn a_restored_backup_is_the_same_cluster_and_a_named_copy_is_another_one()
 async fn a_client_follows_the_address_that_the_user_gave_to_another_cluster() {
     let (dir, port) = (tempfile::tempdir().unwrap(), Port::keep());
     let node = start(&dir.path().join("old"), port.number(), None).await;
-    let client = soon(Client::connect(&node.url())).await.unwrap();
+    let client = soon(connect_to(&node.url())).await.unwrap();
     let set_up = async || {
         soon(client.create_stream("s", StreamOptions::new())).await.unwrap();
         soon(client.create_subscription("sub", "s", SubscriptionOptions::new())).await.unwrap();
@@ -243,9 +210,45 @@ async fn a_client_follows_the_address_that_the_user_gave_to_another_cluster() {
     drop(consumer);
     let consumer = soon(client.consumer("sub").start()).await.unwrap();
     soon(client.append("s", Record::raw("C"))).await.unwrap();
-    eventually("a record of the new cluster", Duration::from_secs(10), || async {
+    eventually("a record of the new cluster", HANG_TIMEOUT, || async {
         (payload(&consumer).await == "C").then_some(())
     })
     .await;
     node.shutdown(Duration::from_secs(2)).await;
+}
+
+mod system {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_node_behind_a_forwarded_port_passes_consumers_on_to_the_owners() {
+        let cluster = soon(TestCluster::builder().nodes(2).start()).await.unwrap();
+        let closed = [Port::keep(), Port::keep()];
+        let given = cluster.addresses()[0];
+        let lead_to = closed.iter().map(|port| format!("127.0.0.1:{}", port.number()));
+        let mapping: Vec<_> = cluster.addresses().iter().map(ToString::to_string).zip(lead_to).collect();
+        let client = client_builder().url(format!("hstream://{given}")).set("host_mapping", mapping).unwrap();
+        let client = soon(client.connect()).await.unwrap();
+        soon(client.create_stream("s", StreamOptions::new())).await.unwrap();
+        let mut wire = HStreamApiClient::connect(format!("http://{given}")).await.unwrap();
+        let mut by_owner = BTreeMap::new();
+        for number in 0.. {
+            let subscription_id = format!("sub{number}");
+            let options = SubscriptionOptions::new();
+            soon(client.create_subscription(&subscription_id, "s", options)).await.unwrap();
+            let request = LookupSubscriptionRequest { subscription_id: subscription_id.clone() };
+            let owner = wire.lookup_subscription(request).await.unwrap().into_inner().server_node.unwrap();
+            by_owner.insert(owner.port, subscription_id);
+            if by_owner.len() == 2 {
+                break;
+            }
+        }
+        for id in by_owner.values() {
+            let consumer = soon(client.consumer(id).start()).await.unwrap();
+            soon(client.append("s", Record::raw(id.clone()))).await.unwrap();
+            while payload(&consumer).await != *id {}
+            assert!(soon(consumer.stop(HANG_TIMEOUT)).await.unwrap().clean);
+        }
+        soon(client.get_subscription(&by_owner[&u32::from(given.port())])).await.unwrap();
+    }
 }

@@ -1,8 +1,8 @@
 //! Tests of polled readers against a real node.
 
-use crate::node_under_test::{TestNode, soon};
-use hstream_testkit::{Fault, RpcProxy, eventually};
-use hstreamdb::{Client, ErrorKind, Offset, PolledReader, RecordId};
+use crate::node_under_test::{TestNode, client_builder, connect_to, soon};
+use hstream_testkit::{Fault, RpcProxy, eventually, simulated_test};
+use hstreamdb::{ErrorKind, Offset, PolledReader, RecordId};
 use hstreamdb_proto::{api::ErrorCode, error_body::ErrorBody};
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ async fn ids(reader: &PolledReader, at_a_time: u32) -> Vec<RecordId> {
     batches.iter().flat_map(|batch| batch.ids()).copied().collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn read_returns_the_next_batches_and_waits_only_at_the_tail() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -35,7 +35,7 @@ async fn read_returns_the_next_batches_and_waits_only_at_the_tail() {
     assert_eq!(ids(&middle, 2).await, expected[9..12]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn reader_id_stays_on_the_server_until_close_or_drop() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -69,7 +69,7 @@ async fn reader_id_stays_on_the_server_until_close_or_drop() {
     assert_eq!(soon(named.read(1)).await.unwrap_err().kind(), ErrorKind::Closed);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_read_that_is_dropped_loses_nothing() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -95,7 +95,7 @@ async fn a_read_that_is_dropped_loses_nothing() {
     assert_eq!(seen, expected);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn positions_survive_a_server_that_starts_again() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -116,13 +116,13 @@ async fn positions_survive_a_server_that_starts_again() {
     reader.close().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn every_kind_of_gap_ends_a_read_within_bounds() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let expected = node.append_batches("s", shard, 3, 1).await;
     let proxy = RpcProxy::start(node.address().port()).await.unwrap();
-    let client = Client::connect(&proxy.url()).await.unwrap();
+    let client = connect_to(&proxy.url()).await.unwrap();
     let reader = client.polled_reader("s", shard).open().await.unwrap();
     let answer = |status, code: ErrorCode| {
         let body = ErrorBody::new(code, "Gap", "of some kind").to_json();
@@ -146,7 +146,7 @@ async fn every_kind_of_gap_ends_a_read_within_bounds() {
     assert_eq!(ids(&reader, 5).await, expected);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn an_answer_too_large_to_be_received_is_asked_for_in_parts() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -154,7 +154,7 @@ async fn an_answer_too_large_to_be_received_is_asked_for_in_parts() {
     for _ in 0..8 {
         expected.extend(node.append("s", shard, &[("k", vec![7; 100 * 1024])]).await);
     }
-    let client = Client::builder()
+    let client = client_builder()
         .url(format!("hstream://{}", node.address()))
         .set("max_receive_bytes", 256 * 1024)
         .unwrap()
@@ -170,13 +170,13 @@ async fn an_answer_too_large_to_be_received_is_asked_for_in_parts() {
     reader.close().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn outage_fails_the_read_and_the_reader_recovers() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let expected = node.append_batches("s", shard, 3, 1).await;
     let proxy = RpcProxy::start(node.address().port()).await.unwrap();
-    let client = Client::builder().url(proxy.url()).set("retry_base_ms", 1).unwrap().connect().await.unwrap();
+    let client = client_builder().url(proxy.url()).set("retry_base_ms", 1).unwrap().connect().await.unwrap();
     let reader = client.polled_reader("s", shard).open().await.unwrap();
     proxy.answer("ReadShard", 14, "away");
     let error = soon(reader.read(1)).await.unwrap_err();
@@ -188,13 +188,13 @@ async fn outage_fails_the_read_and_the_reader_recovers() {
     assert_eq!(client.list_shard_readers().await.unwrap(), [] as [String; 0]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn lost_create_reply_reuses_the_reader_only_for_a_generated_id() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let expected = node.append_batches("s", shard, 3, 1).await;
     let proxy = RpcProxy::start(node.address().port()).await.unwrap();
-    let client = Client::connect(&proxy.url()).await.unwrap();
+    let client = connect_to(&proxy.url()).await.unwrap();
     proxy.set(Fault::LoseReaderReplies(1));
     let reader = client.polled_reader("s", shard).open().await.unwrap();
     assert_eq!(client.list_shard_readers().await.unwrap(), [reader.reader_id().unwrap()]);
@@ -215,7 +215,7 @@ async fn lost_create_reply_reuses_the_reader_only_for_a_generated_id() {
     assert_eq!(client.list_shard_readers().await.unwrap(), ["left", "mine"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_reader_that_is_left_on_the_server_is_read_by_its_id_from_anywhere() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -240,7 +240,7 @@ async fn a_reader_that_is_left_on_the_server_is_read_by_its_id_from_anywhere() {
     assert_eq!((gone.kind(), gone.may_have_been_applied()), (ErrorKind::NotFound, false));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn read_by_id_with_a_failed_lookup_is_not_marked_as_applied() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];

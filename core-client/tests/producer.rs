@@ -2,9 +2,10 @@
 
 #![allow(deprecated, reason = "programs use the earlier ways to append")]
 
+use crate::node_under_test::{TestNode, client_builder, connect_to, soon};
 use crate::wire_peer::{Reply, WirePeer};
 use hstream_server::node::{Node, NodeConfig};
-use hstream_testkit::{Ending, Flow, Link, Way, free_port};
+use hstream_testkit::{Ending, Flow, HANG_TIMEOUT, Link, Way, free_port, simulated_test};
 use hstreamdb::{
     Client, Compression, ErrorKind, Offset, PayloadKind, Producer, Record, RecordBatch, RecordId,
     StreamOptions, bindings::AppendOptions,
@@ -20,20 +21,13 @@ use std::{
     time::Duration,
 };
 
-/// A timeout that only a hang exceeds.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
-
-async fn soon<F: Future>(future: F) -> F::Output {
-    tokio::time::timeout(WAIT_TIMEOUT, future).await.expect("nothing happened for 30 seconds")
-}
-
 async fn start(directory: &tempfile::TempDir) -> Node {
     let data_dir = directory.path().join("data");
     Node::start(NodeConfig { port: 0, data_dir, ..NodeConfig::default() }).await.unwrap()
 }
 
 async fn connect(node: &Node) -> Client {
-    Client::connect(&format!("hstream://{}", node.address())).await.unwrap()
+    connect_to(&format!("hstream://{}", node.address())).await.unwrap()
 }
 
 async fn create(client: &Client, stream: &str, shard_count: u32) {
@@ -98,7 +92,7 @@ async fn order_is_kept_with_many_batches_in_flight() {
     let producer = producer.batch_max_age(Duration::ZERO).build().await.unwrap();
     let ids = append_numbered(&producer, 0, 1500).await;
     check(&stored(&client, "s").await, &ids);
-    let report = soon(producer.close(WAIT_TIMEOUT)).await.unwrap();
+    let report = soon(producer.close(HANG_TIMEOUT)).await.unwrap();
     assert_eq!((report.acknowledged, report.failed, report.unresolved), (1500, 0, 0));
     node.shutdown(Duration::from_secs(2)).await;
 }
@@ -145,7 +139,7 @@ async fn nothing_is_lost_or_doubled_when_connections_break_before_the_answer() {
     let node = start(&directory).await;
     let link = Link::to(node.address());
     let mapping = vec![(node.address().to_string(), link.address().to_string())];
-    let client = Client::builder()
+    let client = client_builder()
         .url(link.url())
         .set("host_mapping", mapping)
         .unwrap()
@@ -176,11 +170,10 @@ async fn nothing_is_lost_or_doubled_when_connections_break_before_the_answer() {
     node.shutdown(Duration::from_secs(2)).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn every_receipt_resolves_when_the_server_is_gone() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = start(&directory).await;
-    let client = connect(&node).await;
+    let mut node = TestNode::start().await;
+    let client = node.client().await;
     create(&client, "s", 2).await;
     let producer = client.producer("s").batch_max_records(2).delivery_timeout(Duration::from_millis(1500));
     let producer = producer.build().await.unwrap();
@@ -190,7 +183,7 @@ async fn every_receipt_resolves_when_the_server_is_gone() {
         let record = Record::raw(number.to_string()).with_key(format!("key{}", number % 11));
         receipts.push(producer.append(record).await.unwrap());
     }
-    node.shutdown(Duration::from_millis(100)).await;
+    node.stop().await;
     for number in 60..100 {
         let record = Record::raw(number.to_string()).with_key(format!("key{}", number % 11));
         receipts.push(producer.append(record).await.unwrap());
@@ -210,13 +203,12 @@ async fn every_receipt_resolves_when_the_server_is_gone() {
     assert!(failed > 0, "what came after the end cannot be stored");
     assert_eq!(producer.pending().records, 0);
     // After a restart, acknowledged records are present and definitely failed ones are absent.
-    let node = start(&directory).await;
-    let client = connect(&node).await;
+    node.start_again().await;
+    let client = node.client().await;
     let stored: Vec<RecordId> =
         stored(&client, "s").await.into_values().flatten().map(|(id, _)| id).collect();
     assert!(ids.iter().all(|id| stored.contains(id)));
     assert!(stored.len() <= ids.len() + unclear, "{} stored", stored.len());
-    node.shutdown(Duration::from_secs(2)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -225,7 +217,7 @@ async fn server_restart_loses_no_records() {
     let (port, data_dir) = (free_port(), directory.path().join("data"));
     let config = NodeConfig { port, data_dir, ..NodeConfig::default() };
     let node = Node::start(config.clone()).await.unwrap();
-    let client = Client::builder()
+    let client = client_builder()
         .url(format!("hstream://{}", node.address()))
         .set("retry_max_ms", 100)
         .unwrap()
@@ -259,7 +251,7 @@ async fn closing_the_client_flushes_its_producers() {
     let to = reported.clone();
     let done = Box::new(move |outcome: hstreamdb::AppendOutcome| to.lock().unwrap().push(outcome));
     assert!(producer.try_append_many(batch, done).is_ok());
-    soon(client.close(WAIT_TIMEOUT)).await.unwrap();
+    soon(client.close(HANG_TIMEOUT)).await.unwrap();
     let outcomes = std::mem::take(&mut *reported.lock().unwrap());
     assert_eq!(outcomes.len(), 1, "the completion is called once");
     let ids = outcomes.into_iter().next().unwrap().into_result().unwrap();
@@ -340,7 +332,7 @@ async fn a_stream_that_does_not_exist_is_not_found() {
 async fn recreated_stream_fails_stale_appends_and_accepts_new_ones() {
     let directory = tempfile::tempdir().unwrap();
     let node = start(&directory).await;
-    let client = Client::builder()
+    let client = client_builder()
         .url(format!("hstream://{}", node.address()))
         .set("retry_base_ms", 5)
         .unwrap()
@@ -365,7 +357,7 @@ async fn recreated_stream_fails_stale_appends_and_accepts_new_ones() {
 
 /// Only a refused HTTP/2 stream is certain to be unprocessed. Any other reset leaves the outcome unknown, whatever its gRPC
 /// status.
-#[tokio::test]
+#[simulated_test]
 async fn without_deduplication_only_refused_streams_are_retried() {
     for (reason, again) in [
         (h2::Reason::REFUSED_STREAM, true),
@@ -408,7 +400,7 @@ async fn without_deduplication_only_refused_streams_are_retried() {
         })
         .await;
         address.set(peer.address()).unwrap();
-        let client = soon(Client::connect(&format!("hstream://{}", peer.address()))).await.unwrap();
+        let client = soon(connect_to(&format!("hstream://{}", peer.address()))).await.unwrap();
         let producer = soon(client.producer("s").build()).await.unwrap();
         let appended = soon(soon(producer.append(Record::raw("x"))).await.unwrap()).await.map(drop);
         let called = soon(client.admin_command("server status")).await.map(drop);

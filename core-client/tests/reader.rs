@@ -1,9 +1,9 @@
 //! Tests of readers against a real node.
 
 use crate::members::{Member, Script};
-use crate::node_under_test::{TestNode, soon};
+use crate::node_under_test::{TestNode, client_builder, connect_to, soon};
 use futures::StreamExt as _;
-use hstream_testkit::{Fault, RpcProxy, eventually};
+use hstream_testkit::{Fault, RpcProxy, eventually, simulated_test};
 use hstreamdb::{
     Client, ErrorKind, GapKind, Offset, ReadFrom, Reader, RecordBatch, RecordId, StreamOptions,
     StreamPosition,
@@ -24,7 +24,7 @@ fn counter(client: &Client, name: &str) -> u64 {
     client.metrics().counters.iter().find(|(known, _)| *known == name).unwrap().1
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn bounded_shard_reader_returns_all_records_and_ends() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -38,14 +38,14 @@ async fn bounded_shard_reader_returns_all_records_and_ends() {
     assert_eq!(read_to_end(&limited).await, ids[..21]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn read_bounds_can_lie_inside_a_batch() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let ids = node.append_batches("s", shard, 8, 5).await;
     let client = node.client().await;
     let proxy = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
-    let published = Client::connect(&proxy.url()).await.unwrap();
+    let published = connect_to(&proxy.url()).await.unwrap();
     for client in [&client, &published] {
         let readers = || {
             [client.shard_reader("s", shard), client.single_shard_reader("s"), client.key_reader("s", "k")]
@@ -80,7 +80,7 @@ async fn read_bounds_can_lie_inside_a_batch() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn reader_of_many_shards_uses_several_connections() {
     const RECORDS: usize = 2200;
     // Simulate a server without the multi-shard call.
@@ -90,13 +90,13 @@ async fn reader_of_many_shards_uses_several_connections() {
     script.running(&[&member]);
     script.owner(&member);
     // Write to the node directly. The old server needs one append per shard, which can time out on a busy machine.
-    let writer = soon(Client::connect(&format!("hstream://{}", member.node_address()))).await.unwrap();
+    let writer = soon(connect_to(&format!("hstream://{}", member.node_address()))).await.unwrap();
     soon(writer.create_stream("s", StreamOptions::new().shard_count(1100))).await.unwrap();
     let mut records = RecordBatch::default();
     (0..RECORDS).for_each(|number| records.push(&number.to_string(), b"x"));
     soon(writer.append_batch("s", records)).await.unwrap().into_result().unwrap();
 
-    let client = soon(Client::connect(&format!("hstream://{}", member.address()))).await.unwrap();
+    let client = soon(connect_to(&format!("hstream://{}", member.address()))).await.unwrap();
     let before = counter(&client, "connects");
     let reader = soon(client.stream_reader("s").open()).await.unwrap();
     let mut read = BTreeSet::new();
@@ -107,7 +107,7 @@ async fn reader_of_many_shards_uses_several_connections() {
     assert!((2..=4).contains(&connections), "{connections}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn bounded_reader_of_an_empty_stream_ends_at_once() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 3).await;
@@ -122,7 +122,7 @@ async fn bounded_reader_of_an_empty_stream_ends_at_once() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_stream_reader_gives_all_shards_each_in_order() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 4).await;
@@ -147,7 +147,7 @@ async fn a_stream_reader_gives_all_shards_each_in_order() {
     assert_eq!(batches.len(), 9);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_key_reader_gives_the_records_of_its_key_only_and_ends() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -175,7 +175,7 @@ async fn a_key_reader_gives_the_records_of_its_key_only_and_ends() {
 async fn readers_and_queries_fail_after_the_maximum_outage() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
-    let builder = hstreamdb::Client::builder().url(format!("hstream://{}", node.address()));
+    let builder = client_builder().url(format!("hstream://{}", node.address()));
     let client = builder.max_outage(Duration::from_millis(300)).unwrap().connect().await.unwrap();
     let reader = client.stream_reader("s").open().await.unwrap();
     let mut rows = client.query("SELECT * FROM s").await.unwrap();
@@ -186,7 +186,7 @@ async fn readers_and_queries_fail_after_the_maximum_outage() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn an_unreadable_source_is_a_typed_error_until_the_reader_is_closed() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 2).await;
@@ -204,7 +204,7 @@ async fn an_unreadable_source_is_a_typed_error_until_the_reader_is_closed() {
     assert_eq!(other.unwrap_err().kind(), ErrorKind::InvalidArgument);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn waiting_ends_with_the_timeout_and_with_close() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -226,7 +226,7 @@ async fn waiting_ends_with_the_timeout_and_with_close() {
     closed.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn single_shard_reader_needs_no_shard_id() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -257,7 +257,7 @@ async fn single_shard_reader_needs_no_shard_id() {
     assert!(matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidArgument), "{error}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn timestamp_bound_includes_all_records_up_to_that_time() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -283,8 +283,7 @@ async fn timestamp_bound_includes_all_records_up_to_that_time() {
     assert_eq!(times.len(), 40);
     let ids: Vec<_> = times.iter().map(|(_, id)| *id).collect();
     let proxy = RpcProxy::start(node.address().port()).await.unwrap();
-    let cut_off =
-        Client::builder().url(proxy.url()).set("retry_base_ms", 1).unwrap().connect().await.unwrap();
+    let cut_off = client_builder().url(proxy.url()).set("retry_base_ms", 1).unwrap().connect().await.unwrap();
     for end in [0, 10, 20, 30, 39] {
         let end = Offset::Timestamp(times[end].0);
         let Offset::Timestamp(ms) = end else { unreachable!() };
@@ -316,7 +315,7 @@ async fn timestamp_bound_includes_all_records_up_to_that_time() {
     assert_eq!(read_to_end(&before).await, []);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn trimmed_records_are_skipped_and_reported_as_a_gap() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -333,7 +332,7 @@ async fn trimmed_records_are_skipped_and_reported_as_a_gap() {
 
     let missing = |first: RecordId| Some((first.batch_id, left[0].batch_id - 1));
     let proxy = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
-    let published = Client::connect(&proxy.url()).await.unwrap();
+    let published = connect_to(&proxy.url()).await.unwrap();
     for (client, kind) in [(&client, GapKind::Trimmed), (&published, GapKind::Unknown)] {
         for (from, first) in
             [(ReadFrom::from(&position), ids[5]), (ReadFrom::from(Offset::Record(ids[3])), ids[3])]
@@ -395,13 +394,13 @@ async fn lost_records_are_skipped_and_reported_as_a_gap() {
 
     // An upstream server skips the gap silently.
     let proxy = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
-    let published = Client::connect(&proxy.url()).await.unwrap();
+    let published = connect_to(&proxy.url()).await.unwrap();
     let reader = published.shard_reader("s", shard).until(Offset::Latest).open().await.unwrap();
     assert_eq!(read_to_end(&reader).await, ids);
     assert_eq!(reader.gap_count(), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn idle_reader_bounds_its_prefetch_and_blocks_no_other_reader() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 2).await;
@@ -431,7 +430,7 @@ async fn idle_reader_bounds_its_prefetch_and_blocks_no_other_reader() {
     assert_eq!(counter(&client, "reader_reconnects"), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn dropping_the_batch_stream_loses_no_batch() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -448,7 +447,7 @@ async fn dropping_the_batch_stream_loses_no_batch() {
     assert_eq!(failed[0].as_ref().unwrap_err().kind(), ErrorKind::NotFound);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn key_reader_resumes_and_skips_undecodable_batches() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -474,7 +473,7 @@ async fn key_reader_resumes_and_skips_undecodable_batches() {
         }
     }
     let proxy = RpcProxy::start(node.address().port()).await.unwrap();
-    let client = Client::builder().url(proxy.url()).set("retry_base_ms", 1).unwrap().connect().await.unwrap();
+    let client = client_builder().url(proxy.url()).set("retry_base_ms", 1).unwrap().connect().await.unwrap();
     let reader = client.key_reader("s", "odd").prefetch_batches(1).unwrap().open().await.unwrap();
     let (mut seen, mut batches) = (Vec::new(), 0);
     while let Some(batch) = soon(reader.next_batch()).await.unwrap() {

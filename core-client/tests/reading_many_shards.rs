@@ -1,10 +1,8 @@
 //! Tests that multiplexed reads of many shards behave like one call per shard.
 
-use crate::{
-    members::{Member, Script},
-    node_under_test::soon,
-};
-use hstream_testkit::Ending;
+use crate::members::{Member, Script};
+use crate::node_under_test::{connect_to, soon};
+use hstream_testkit::{Ending, simulated_test};
 use hstreamdb::{Client, DeleteStreamOptions, ErrorKind, Reader, RecordBatch, StreamOptions};
 use std::collections::HashSet;
 
@@ -35,12 +33,12 @@ async fn start(script: &Script) -> (Member, Client) {
     // Otherwise calls would bypass the gateway that counts them.
     script.running(&[&member]);
     script.owner(&member);
-    let client = soon(Client::connect(&format!("hstream://{}", member.address()))).await.unwrap();
+    let client = soon(connect_to(&format!("hstream://{}", member.address()))).await.unwrap();
     soon(client.create_stream("s", StreamOptions::new().shard_count(SHARDS))).await.unwrap();
     (member, client)
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn reader_resumes_all_shards_after_a_lost_connection() {
     let (member, client) = start(&Script::default()).await;
     append(&client, 0).await;
@@ -56,7 +54,7 @@ async fn reader_resumes_all_shards_after_a_lost_connection() {
     assert_eq!(member.calls("ReadShardStream"), 0);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn reader_of_a_deleted_stream_fails_with_not_found() {
     let (_member, client) = start(&Script::default()).await;
     append(&client, 0).await;
@@ -67,7 +65,7 @@ async fn reader_of_a_deleted_stream_fails_with_not_found() {
     assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn reader_falls_back_to_one_call_per_shard() {
     let script = Script::default();
     script.known_calls_only();

@@ -1,15 +1,15 @@
 //! Tests that readers return the requested records exactly once and in order, for any contents, bounds and
 //! faults.
 
-use crate::node_under_test::{TestNode, soon};
+use crate::node_under_test::{TestNode, client_builder, soon};
+use crate::simulation;
 use futures::future::BoxFuture;
-use hstream_testkit::{Fault, RpcProxy};
+use hstream_testkit::{Fault, RpcProxy, sample};
 use hstreamdb::{Client, Offset, PolledReader, ReadFrom, Reader, ReceivedBatch, RecordId, StreamPosition};
 use hstreamdb_proto::api;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 const KEYS: [&str; 2] = ["a", "b"];
 
@@ -141,6 +141,8 @@ impl World {
                 })
                 .collect();
             self.node.append(stream, shards[shard % shards.len()], &records).await;
+            // Some batches share their append time.
+            tokio::time::sleep(std::time::Duration::from_millis((number % 2).into())).await;
         }
         // Read the stored records with the raw gRPC client.
         let mut stored = Vec::new();
@@ -300,32 +302,23 @@ impl World {
 
 #[test]
 fn stored_records_are_read_once_and_in_order() {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    let mut world = runtime.block_on(async {
-        let node = TestNode::start().await;
-        let proxy = RpcProxy::start(node.address().port()).await.unwrap();
-        let client = Client::builder()
-            .url(proxy.url())
-            .set("retry_base_ms", 2)
-            .and_then(|builder| builder.set("retry_max_ms", 50))
-            .and_then(|builder| builder.set("retry_max_attempts", 20))
-            .unwrap();
-        let client = client.connect().await.unwrap();
-        World { node, proxy, client }
-    });
-    let cases_to_run = std::env::var("READER_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(48);
-    let mut runner = TestRunner::new(Config {
-        cases: cases_to_run,
-        failure_persistence: None,
-        max_shrink_iters: 20,
-        ..Config::default()
-    });
-    let number = AtomicU32::new(0);
-    let world = std::cell::RefCell::new(&mut world);
-    runner
-        .run(&cases(), |case| {
-            let stream = format!("s{}", number.fetch_add(1, Ordering::Relaxed));
-            runtime.block_on(world.borrow_mut().check(case, &stream))
-        })
+    let default = sample::some_or_all(24, 200);
+    let cases_to_run =
+        std::env::var("READER_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(default);
+    let mut runner =
+        TestRunner::new(Config { cases: cases_to_run, max_shrink_iters: 20, ..sample::seeded() });
+    runner.run(&cases(), |case| simulation::run_seed(sample::seed(), || check_on_new_node(case))).unwrap();
+}
+
+async fn check_on_new_node(case: Case) -> Result<(), TestCaseError> {
+    let node = TestNode::start().await;
+    let proxy = RpcProxy::start(node.address().port()).await.unwrap();
+    let client = client_builder()
+        .url(proxy.url())
+        .set("retry_base_ms", 2)
+        .and_then(|builder| builder.set("retry_max_ms", 50))
+        .and_then(|builder| builder.set("retry_max_attempts", 20))
         .unwrap();
+    let client = client.connect().await.unwrap();
+    World { node, proxy, client }.check(case, "s").await
 }

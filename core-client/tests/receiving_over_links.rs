@@ -2,14 +2,22 @@
 //!
 //! The limits on time are several times what the link needs, and far below what a limit per round trip would cost.
 
-use crate::node_under_test::{TestNode, soon};
-use hstream_testkit::{Flow, Link, Way, eventually};
+use crate::node_under_test::{TestNode, batch_of, client_builder, soon};
+use crate::simulation;
+use hstream_server::{
+    node::NodeConfig,
+    store::{LogStore, NewBatch},
+};
+use hstream_testkit::{Flow, Link, Way, eventually, simulated_test};
 use hstreamdb::{
     Client, Consumer, HandlerContext, Offset, ReceivedRecord, RecordId, StartFrom, StreamOptions,
     SubscriptionOptions,
 };
-use std::time::{Duration, Instant};
+use prost::Message as _;
+use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc::unbounded_channel;
+use tokio::time::Instant;
 
 const ROUND_TRIP: Duration = Duration::from_millis(200);
 const GRACE: Duration = Duration::from_secs(20);
@@ -20,15 +28,18 @@ const LARGE_BYTES: usize = 1_000_000;
 /// A node with the stream `s`, and a link to it.
 struct Remote {
     node: TestNode,
+    log: Arc<dyn LogStore>,
     shard: u64,
     link: Link,
 }
 
 impl Remote {
     async fn new() -> Self {
-        let mut node = TestNode::start().await;
+        let stores = simulation::stores(Duration::ZERO);
+        let log = stores.log.clone();
+        let mut node = TestNode::simulate(NodeConfig::default(), stores).await;
         let (shard, link) = (node.stream("s", 1).await[0], Link::to(node.address()));
-        Remote { node, shard, link }
+        Remote { node, log, shard, link }
     }
 
     async fn subscribe(&self, options: SubscriptionOptions) {
@@ -37,13 +48,15 @@ impl Remote {
         client.create_subscription("sub", "s", options.offset(StartFrom::Earliest)).await.unwrap();
     }
 
-    /// Appends each record as its own batch, with `keys` keys in turn.
+    /// Appends each record as its own batch, with `keys` keys in turn. Thousands of calls would take seconds, so it
+    /// writes to the log.
     async fn append_singly(&mut self, records: usize, keys: usize) -> Vec<RecordId> {
         let mut ids = Vec::new();
         for number in 0..records {
-            ids.extend(
-                self.node.append("s", self.shard, &[(&(number % keys).to_string(), vec![7; 10])]).await,
-            );
+            let bytes = batch_of(&[(&(number % keys).to_string(), vec![7; 10])]).encode_to_vec().into();
+            let appended =
+                self.log.append(self.shard, NewBatch { bytes, records: 1, producer: None }).await.unwrap();
+            ids.push(RecordId { shard_id: self.shard, batch_id: appended.lsn, batch_index: 0 });
         }
         ids
     }
@@ -57,7 +70,7 @@ impl Remote {
 
     async fn client(&self, request_timeout_ms: i64) -> Client {
         let mapping = vec![(self.node.address().to_string(), self.link.address().to_string())];
-        let builder = Client::builder().url(self.link.url()).set("host_mapping", mapping).unwrap();
+        let builder = client_builder().url(self.link.url()).set("host_mapping", mapping).unwrap();
         builder.set("request_timeout_ms", request_timeout_ms).unwrap().connect().await.unwrap()
     }
 
@@ -91,7 +104,7 @@ async fn consume(consumer: &Consumer, count: usize) -> (Vec<RecordId>, u32) {
     (ids, began.unwrap().elapsed().div_duration_f64(ROUND_TRIP) as u32)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn singly_appended_records_are_merged_and_not_limited_to_a_hundred_per_round_trip() {
     let mut remote = Remote::new().await;
     remote.subscribe(SubscriptionOptions::new()).await;
@@ -106,7 +119,7 @@ async fn singly_appended_records_are_merged_and_not_limited_to_a_hundred_per_rou
     assert!(bytes < 45, "{bytes} bytes per record");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn an_explicit_prefetch_limit_holds_for_a_fast_application() {
     let mut remote = Remote::new().await;
     remote.subscribe(SubscriptionOptions::new()).await;
@@ -118,7 +131,7 @@ async fn an_explicit_prefetch_limit_holds_for_a_fast_application() {
     assert_eq!(consumer.stats().buffered_batches, 100);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn under_strict_order_all_keys_advance_in_each_round_trip() {
     let mut remote = Remote::new().await;
     remote.subscribe(SubscriptionOptions::new().strict_order(true)).await;
@@ -131,7 +144,7 @@ async fn under_strict_order_all_keys_advance_in_each_round_trip() {
     assert!(round_trips < 30, "{round_trips} round trips");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn the_prefetched_records_of_a_crashed_worker_cost_no_round_trip_each() {
     let mut remote = Remote::new().await;
     remote.subscribe(SubscriptionOptions::new().dead_letter("dead", 5)).await;
@@ -148,7 +161,7 @@ async fn the_prefetched_records_of_a_crashed_worker_cost_no_round_trip_each() {
     assert!(round_trips < 30, "{round_trips} round trips");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_handler_keeps_its_lease_while_a_large_batch_crosses_a_slow_link() {
     let mut remote = Remote::new().await;
     remote.subscribe(SubscriptionOptions::new().strict_order(true)).await;
@@ -173,7 +186,7 @@ async fn a_handler_keeps_its_lease_while_a_large_batch_crosses_a_slow_link() {
     remote.assert_sent_once(LARGE_BYTES);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_reader_does_not_reconnect_while_its_probe_waits_behind_a_large_batch() {
     let mut remote = Remote::new().await;
     let payload = remote.append_large().await;
@@ -185,7 +198,7 @@ async fn a_reader_does_not_reconnect_while_its_probe_waits_behind_a_large_batch(
     remote.assert_sent_once(LARGE_BYTES);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_poll_does_not_time_out_while_its_response_arrives() {
     let mut remote = Remote::new().await;
     let payload = remote.append_large().await;

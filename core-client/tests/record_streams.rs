@@ -1,8 +1,8 @@
 //! Tests of streams of records, and of the outcomes on records, batches and handler contexts.
 
-use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, client_builder, soon};
 use futures::{StreamExt as _, TryStreamExt as _};
-use hstream_testkit::eventually;
+use hstream_testkit::{eventually, simulated_test};
 use hstreamdb::{
     Bytes, Client, Consumer, ConsumerStream, DeleteSubscriptionOptions, Delivery, ErrorKind, HandlerResult,
     Offset, Record, SeekOptions, Serde, StartFrom, SubscriptionOptions,
@@ -15,7 +15,7 @@ async fn queue(payloads: &[&'static str]) -> (TestNode, Client) {
     let mut node = TestNode::start().await;
     node.stream("jobs", 1).await;
     node.stream("dead", 1).await;
-    let client = Client::builder().url(format!("hstream://{}", node.address())).await.unwrap();
+    let client = client_builder().url(format!("hstream://{}", node.address())).await.unwrap();
     let options = SubscriptionOptions::new().offset(StartFrom::Earliest).dead_letter("dead", 9);
     client.create_subscription("work", "jobs", options.ack_timeout(Duration::from_secs(300))).await.unwrap();
     let records: Vec<Record> = payloads.iter().map(|text| Record::raw(Bytes::from(*text))).collect();
@@ -46,13 +46,14 @@ async fn dead_letter(client: &Client) -> (Bytes, String) {
     (record.payload.clone(), record.attribute("dead-letter-reason").unwrap().to_owned())
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn each_record_of_a_stream_has_its_own_outcome() {
-    let before = SystemTime::now() - Duration::from_millis(1);
+    let now = || SystemTime::UNIX_EPOCH + Duration::from_millis(hstream_server::store::now_ms());
+    let before = now() - Duration::from_millis(1);
     let (_node, client) = queue(&["ack", "reject", "nack"]).await;
     let mut records = client.consumer("work").await.unwrap().records();
     let first = next(&mut records).await;
-    assert!((before..=SystemTime::now()).contains(&first.publish_time()));
+    assert!((before..=now()).contains(&first.publish_time()));
     first.ack().unwrap();
     next(&mut records).await.reject("wrong").unwrap();
     let nacked = next(&mut records).await;
@@ -73,7 +74,7 @@ async fn each_record_of_a_stream_has_its_own_outcome() {
     assert_eq!(dead_letter(&client).await, ("reject".into(), "wrong".into()));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_stop_ends_the_stream_and_returns_the_records_without_an_outcome() {
     let (_node, client) = queue(&["dropped", "late", "unseen"]).await;
     let consumer = client.consumer("work").await.unwrap();
@@ -90,7 +91,7 @@ async fn a_stop_ends_the_stream_and_returns_the_records_without_an_outcome() {
     assert_eq!(attempts, [("dropped", Some(2)), ("late", Some(2)), ("unseen", Some(1))]);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_seek_voids_the_outcome_of_an_earlier_record() {
     let (_node, client) = queue(&["only"]).await;
     let consumer = client.consumer("work").await.unwrap();
@@ -106,7 +107,7 @@ async fn a_seek_voids_the_outcome_of_an_earlier_record() {
     assert_eq!(attempt(&next(&mut records).await), ("only", Some(2)));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_typed_stream_lets_the_application_reject_an_invalid_record() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct Job {
@@ -129,7 +130,7 @@ async fn a_typed_stream_lets_the_application_reject_an_invalid_record() {
     assert!(dead_letter(&client).await.1.starts_with(r#"field "n""#));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn batches_and_handler_contexts_have_the_same_outcomes() {
     let (_node, client) = queue(&["good", "bad"]).await;
     let consumer: Consumer = client.consumer("work").await.unwrap();
@@ -147,7 +148,7 @@ async fn batches_and_handler_contexts_have_the_same_outcomes() {
     assert_eq!(dead_letter(&client).await, ("bad".into(), "attempt Some(2)".into()));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_subscription_is_described_and_deleted_with_named_options() {
     let (_node, client) = queue(&["job"]).await;
     let details = client.describe_subscription("work").await.unwrap();

@@ -1,9 +1,9 @@
 //! Tests of a client that is used from several runtimes, or outside any runtime.
 
-use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
+use crate::node_under_test::{TestNode, client_builder, connect_to, soon};
 use futures::{executor::block_on, future::try_join_all};
-use hstream_testkit::eventually_blocking;
-use hstreamdb::{Client, ConsumerState, Record, StartFrom, StreamOptions, SubscriptionOptions, WhenFull};
+use hstream_testkit::{HANG_TIMEOUT, eventually_blocking};
+use hstreamdb::{ConsumerState, Record, StartFrom, StreamOptions, SubscriptionOptions, WhenFull};
 use std::{convert::Infallible, sync::mpsc, thread, time::Duration};
 use tokio::runtime::{Builder, Runtime};
 
@@ -26,7 +26,7 @@ fn a_shared_client_outlives_the_runtime_that_it_was_made_in() {
     for round in 0..5 {
         let first = runtime();
         let client = first.block_on(async {
-            let client = Client::builder()
+            let client = client_builder()
                 .url(&url)
                 .discovery_interval(Duration::from_millis(10))
                 .unwrap()
@@ -53,12 +53,12 @@ fn a_shared_client_outlives_the_runtime_that_it_was_made_in() {
             });
             try_join_all(work).await
         });
-        is_ready.recv_timeout(WAIT_TIMEOUT).unwrap();
+        is_ready.recv_timeout(HANG_TIMEOUT).unwrap();
         first.shutdown_timeout(Duration::ZERO);
         second.block_on(soon(calls)).unwrap().unwrap();
         let refreshes = || client.metrics().get("discovery_refreshes").unwrap();
         let before = refreshes();
-        eventually_blocking("the node list is refreshed in the background", WAIT_TIMEOUT, || {
+        eventually_blocking("the node list is refreshed in the background", HANG_TIMEOUT, || {
             refreshes() > before + 2
         });
     }
@@ -69,12 +69,12 @@ fn every_call_works_outside_of_a_runtime() {
     let (_serving, node) = node();
     let url = format!("hstream://{}", node.address());
     let calls = thread::spawn(move || block_on(use_everything(&url)));
-    eventually_blocking("all calls end", WAIT_TIMEOUT, || calls.is_finished());
+    eventually_blocking("all calls end", HANG_TIMEOUT, || calls.is_finished());
     calls.join().unwrap();
 }
 
 async fn use_everything(url: &str) {
-    let client = Client::connect(url).await.unwrap();
+    let client = connect_to(url).await.unwrap();
     client.create_stream("s", StreamOptions::new()).await.unwrap();
     assert!(client.stream_exists("s").await.unwrap());
     client.refresh_nodes().await.unwrap();
@@ -82,7 +82,7 @@ async fn use_everything(url: &str) {
     client.append("s", Record::raw("x")).await.unwrap();
     let producer = client
         .producer("s")
-        .when_full(WhenFull::WaitTimeout(WAIT_TIMEOUT))
+        .when_full(WhenFull::WaitTimeout(HANG_TIMEOUT))
         .flow_control_records(1)
         .build()
         .await
@@ -91,9 +91,9 @@ async fn use_everything(url: &str) {
         let _receipt = producer.append(Record::raw("x")).await.unwrap();
     }
     producer.flush().await.unwrap();
-    producer.close(WAIT_TIMEOUT).await.unwrap();
+    producer.close(HANG_TIMEOUT).await.unwrap();
 
-    let reader = client.stream_reader("s").timeout(WAIT_TIMEOUT).open().await.unwrap();
+    let reader = client.stream_reader("s").timeout(HANG_TIMEOUT).open().await.unwrap();
     assert!(reader.next_batch().await.unwrap().is_some());
     reader.close();
     let shard = client.list_shards("s").await.unwrap()[0].id;
@@ -113,7 +113,7 @@ async fn use_everything(url: &str) {
         async { Ok::<_, Infallible>(()) }
     });
     running.await.unwrap();
-    consumer.stop(WAIT_TIMEOUT).await.unwrap();
+    consumer.stop(HANG_TIMEOUT).await.unwrap();
     assert_eq!(consumer.state(), ConsumerState::Closed);
-    client.close(WAIT_TIMEOUT).await.unwrap();
+    client.close(HANG_TIMEOUT).await.unwrap();
 }

@@ -1,11 +1,18 @@
 //! Tests of producers on slow and distant links.
 
-use crate::node_under_test::{TestNode, soon};
-use hstream_testkit::{Flow, Link, Way, eventually};
+use crate::node_under_test::{TestNode, client_builder, soon};
+use crate::simulation;
+use hstream_server::{
+    node::NodeConfig,
+    store::{Appended, Layer, Layered, LogStore, NewBatch, ShardId, StoreError},
+};
+use hstream_testkit::{Flow, HANG_TIMEOUT, Link, Way, eventually, simulated_test};
 use hstreamdb::{Client, ClientBuilder, ErrorKind, Offset, Record, RecordBatch, RecordId, StreamOptions};
 use std::collections::HashMap;
 use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
 
 const RECORD_BYTES: usize = 1000;
 const GRACE: Duration = Duration::from_secs(20);
@@ -18,7 +25,15 @@ struct Remote {
 
 impl Remote {
     async fn new(shards: u32, round_trip_ms: u64, bytes_per_second: Option<u64>) -> Self {
-        let mut node = TestNode::start().await;
+        Remote::behind(TestNode::start().await, shards, round_trip_ms, bytes_per_second).await
+    }
+
+    async fn behind(
+        mut node: TestNode,
+        shards: u32,
+        round_trip_ms: u64,
+        bytes_per_second: Option<u64>,
+    ) -> Self {
         node.stream("s", shards).await;
         let link = Link::to(node.address());
         for way in [Way::ToServer, Way::ToClient] {
@@ -29,7 +44,7 @@ impl Remote {
     }
 
     fn client(&self) -> ClientBuilder {
-        Client::builder()
+        client_builder()
             .url(self.link.url())
             .host_mapping(self.node.address().to_string(), self.link.address().to_string())
     }
@@ -64,9 +79,37 @@ async fn assert_stored(client: &Client, ids: &[RecordId]) {
     assert_eq!(count, ids.len());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn many_shards_share_a_slow_link_in_small_batches_without_resending() {
-    let remote = Remote::new(4, 20, Some(400_000)).await;
+    share_a_slow_link(TestNode::start().await).await;
+}
+
+/// Delays each producer's first batch of a shard, as a node does whose thread is preempted.
+#[derive(Debug)]
+struct LateFirstBatch(Arc<dyn LogStore>);
+
+impl Layer for LateFirstBatch {
+    fn log(&self) -> &Arc<dyn LogStore> {
+        &self.0
+    }
+
+    async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended, StoreError> {
+        if batch.producer.is_some_and(|stamp| stamp.sequence == 0) {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+        self.0.append(shard, batch).await
+    }
+}
+
+#[simulated_test]
+async fn on_a_slow_link_no_batch_overtakes_the_first_of_its_shard() {
+    let mut stores = simulation::stores(Duration::ZERO);
+    stores.log = Arc::new(Layered(LateFirstBatch(stores.log)));
+    share_a_slow_link(TestNode::simulate(NodeConfig::default(), stores).await).await;
+}
+
+async fn share_a_slow_link(node: TestNode) {
+    let remote = Remote::behind(node, 4, 20, Some(400_000)).await;
     let client = remote.client().set("request_timeout_ms", 4000).unwrap().connect().await.unwrap();
     let producer = client.producer("s").build().await.unwrap();
     let many = producer.append_many(records(0..2000)).await.unwrap();
@@ -83,7 +126,7 @@ async fn many_shards_share_a_slow_link_in_small_batches_without_resending() {
     assert_stored(&remote.node.client().await, &ids).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_named_producer_continues_after_the_last_part_of_a_split_batch() {
     let remote = Remote::new(1, 20, Some(500_000)).await;
     let numbered = || records(0..4000).with_sequences(0..4000);
@@ -108,7 +151,7 @@ async fn a_named_producer_continues_after_the_last_part_of_a_split_batch() {
     assert_stored(&client, &ids).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn an_upload_may_take_longer_than_the_request_timeout_and_stays_one_batch() {
     let remote = Remote::new(1, 20, Some(250_000)).await;
     let client =
@@ -120,7 +163,7 @@ async fn an_upload_may_take_longer_than_the_request_timeout_and_stays_one_batch(
     assert_eq!(client.metrics().get("node_suspects"), Some(0));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn records_that_exceed_the_window_pass_one_at_a_time() {
     let remote = Remote::new(4, 20, Some(600_000)).await;
     let client = remote.client().connect().await.unwrap();
@@ -130,7 +173,7 @@ async fn records_that_exceed_the_window_pass_one_at_a_time() {
     remote.assert_sent_once(&client, 8 * 900_000);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_node_that_falls_silent_during_an_upload_is_suspected_after_the_silence_timeout() {
     let remote = Remote::new(1, 20, Some(250_000)).await;
     let client = remote.client().set("request_timeout_ms", 60_000).unwrap().connect().await.unwrap();
@@ -144,7 +187,7 @@ async fn a_node_that_falls_silent_during_an_upload_is_suspected_after_the_silenc
     assert_stored(&remote.node.client().await, &ids).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn an_explicit_delivery_timeout_holds_for_records_that_wait_for_the_link() {
     let remote = Remote::new(1, 20, Some(100_000)).await;
     let client = remote.client().connect().await.unwrap();
@@ -159,7 +202,7 @@ async fn an_explicit_delivery_timeout_holds_for_records_that_wait_for_the_link()
 /// Waits until `carried` grows by more than five full batches, and more than 2 MiB, within one round trip.
 async fn exceeds_standard_window(round_trip: Duration, carried: impl Fn() -> u64) {
     let mut samples = Vec::new();
-    eventually("3 MB in a round trip", 3 * GRACE, || {
+    eventually("3 MB in a round trip", HANG_TIMEOUT, || {
         let (began, bytes) = (Instant::now(), carried());
         samples.push((began, bytes));
         let is_reached =
@@ -169,8 +212,19 @@ async fn exceeds_standard_window(round_trip: Duration, carried: impl Fn() -> u64
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// Advances a paused clock with the real one, but only while the runtime is idle.
+async fn count_idle_time() {
+    const TICK: Duration = Duration::from_millis(1);
+    loop {
+        tokio::time::sleep(TICK).await;
+        tokio::task::spawn_blocking(|| std::thread::sleep(TICK)).await.unwrap();
+    }
+}
+
+/// This test uses TCP, because a node grants large windows only on sockets. The machine's speed does not limit the link.
+#[tokio::test(start_paused = true)]
 async fn a_long_link_carries_more_than_the_standard_window_per_round_trip() {
+    tokio::spawn(count_idle_time());
     let round_trip = Duration::from_millis(800);
     let remote = Remote::new(1, 800, None).await;
     let client = remote.client().connect().await.unwrap();
@@ -188,7 +242,7 @@ async fn a_long_link_carries_more_than_the_standard_window_per_round_trip() {
     exceeds_standard_window(round_trip, || remote.link.stats().to_client).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn bulk_and_single_appends_to_many_shards_keep_their_order() {
     let node = TestNode::start().await;
     let client = node.client().await;

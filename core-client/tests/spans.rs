@@ -3,9 +3,9 @@
 //! They need their own process: a concurrent test without a subscriber can make `tracing` cache a span as
 //! disabled. Each test therefore installs a subscriber first.
 
-use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
-use hstream_testkit::{Fault, RpcProxy, eventually};
-use hstreamdb::{Client, Offset, Record, RecordBatch};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, client_builder, connect_to, soon};
+use hstream_testkit::{Fault, RpcProxy, eventually, simulated_test};
+use hstreamdb::{Offset, Record, RecordBatch};
 use std::{
     io::{self, Write},
     sync::{Arc, Mutex},
@@ -59,11 +59,11 @@ impl Written {
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p20_a_call_is_one_span_with_its_node_and_tries_and_without_secrets() {
     let (written, _listening) = Written::listen();
     let node = TestNode::start().await;
-    let client = Client::builder()
+    let client = client_builder()
         .url(format!("hstream://{}", node.address()))
         .auth_token("hunter2")
         .unwrap()
@@ -75,13 +75,13 @@ async fn p20_a_call_is_one_span_with_its_node_and_tries_and_without_secrets() {
     assert!(!written.text().contains("hunter"), "{}", written.text());
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn each_batch_is_one_span_and_no_record_is() {
     let (written, _listening) = Written::listen();
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let proxy = RpcProxy::start(node.address().port()).await.unwrap();
-    let client = soon(Client::connect(&proxy.url())).await.unwrap();
+    let client = soon(connect_to(&proxy.url())).await.unwrap();
     let producer = client.producer("s").batch_max_records(4).max_inflight_per_shard(1).build().await.unwrap();
     proxy.set(Fault::LoseReplies(1));
     let batch: RecordBatch = vec![Record::raw("secret"); 6].iter().collect();
@@ -98,7 +98,7 @@ async fn each_batch_is_one_span_and_no_record_is() {
     assert!(!text.contains("secret"), "{text}");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn each_call_of_a_reader_is_a_span_with_its_stream_shard_and_node() {
     let (written, _listening) = Written::listen();
     let mut node = TestNode::start().await;
@@ -113,7 +113,7 @@ async fn each_call_of_a_reader_is_a_span_with_its_stream_shard_and_node() {
     written.closed(&format!("hstreamdb.read{{{fields}}}"), 2).await;
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn each_session_of_a_consumer_is_a_span() {
     let (written, _listening) = Written::listen();
     let mut node = TestNode::start().await;

@@ -39,25 +39,15 @@ async fn start_failure_reports_its_cause() {
     assert!(missing.contains("HSTREAM_SERVER_BINARY"), "{missing}");
 }
 
-/// Runs in a process of its own, whose environment names the server.
-#[tokio::test]
-#[ignore = "a part of the test below"]
-async fn documented_program() -> Result<(), Box<dyn std::error::Error>> {
-    let server = hstreamdb::testing::Server::start().await?;
-    let client = hstreamdb::Client::connect(server.url()).await?;
-    client.create_stream("orders", Default::default()).await?;
-    Ok(())
-}
-
 #[test]
 fn the_program_of_the_documentation_runs() {
     let (page, source) =
         (include_str!("../../docs/reference/clients/testing.md"), include_str!("testing.rs"));
-    let program = source.split("async fn documented_program").nth(1).unwrap();
+    let program = source.split("async fn documented_program").last().unwrap();
     let lines: Vec<&str> =
         program.lines().skip(1).map(str::trim).take_while(|line| *line != "Ok(())").collect();
     assert!(lines.len() == 3 && page.contains(&lines.join("\n")), "{lines:?}");
-    let part = ["testing::documented_program", "--exact", "--ignored"];
+    let part = ["testing::helper::documented_program", "--exact", "--ignored"];
     let binary = hstream_testkit::server_binary();
     let run = Command::new(std::env::current_exe().unwrap())
         .args(part)
@@ -65,4 +55,16 @@ fn the_program_of_the_documentation_runs() {
         .output();
     let run = run.unwrap();
     assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stdout));
+}
+
+mod helper {
+    /// Runs in a process of its own, whose environment names the server.
+    #[tokio::test]
+    #[ignore = "a part of the test above"]
+    async fn documented_program() -> Result<(), Box<dyn std::error::Error>> {
+        let server = hstreamdb::testing::Server::start().await?;
+        let client = hstreamdb::Client::connect(server.url()).await?;
+        client.create_stream("orders", Default::default()).await?;
+        Ok(())
+    }
 }

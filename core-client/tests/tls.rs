@@ -1,11 +1,11 @@
 //! Tests of TLS against a real node.
 
-use crate::node_under_test::{TestNode, soon};
+use crate::node_under_test::{TestNode, client_builder, connect_to, soon};
 use hstream_server::{
     node::{Node, NodeConfig},
     tls::TlsFiles,
 };
-use hstreamdb::{Client, ClientBuilder, ErrorKind};
+use hstreamdb::{ClientBuilder, ErrorKind};
 use std::{net::SocketAddr, path::PathBuf};
 
 const CA: &str = include_str!("certificates/ca.pem");
@@ -43,7 +43,7 @@ impl TlsNode {
 }
 
 fn builder(address: SocketAddr) -> ClientBuilder {
-    Client::builder()
+    client_builder()
         .url(format!("hstreams://{address}"))
         .set("tls_ca_pem", CA)
         .unwrap()
@@ -72,7 +72,7 @@ async fn a_wrong_name_an_unknown_authority_and_plain_text_are_refused_with_a_rea
     let error = soon(unknown.connect()).await.unwrap_err();
     assert!(error.to_string().contains("tls_ca_path"), "{error}");
 
-    assert!(soon(Client::connect(&format!("hstream://{address}"))).await.is_err());
+    assert!(soon(connect_to(&format!("hstream://{address}"))).await.is_err());
     let plain = TestNode::start().await;
     let error = soon(builder(plain.address()).connect()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable);

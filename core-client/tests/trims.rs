@@ -1,7 +1,7 @@
 //! Tests of trimming against a real node, including one limited to the upstream protocol.
 
-use crate::node_under_test::{TestNode, soon};
-use hstream_testkit::{Fault, RpcProxy};
+use crate::node_under_test::{TestNode, connect_to, soon};
+use hstream_testkit::{Fault, RpcProxy, simulated_test};
 use hstreamdb::{Client, ErrorKind, Offset, RecordId};
 
 /// The records that can be read, with their times, shard by shard.
@@ -19,11 +19,11 @@ async fn stored(client: &Client, shards: &[u64]) -> Vec<(RecordId, i64)> {
 /// Returns clients for this server with and without its protocol extensions.
 async fn clients(node: &TestNode) -> (RpcProxy, [Client; 2]) {
     let proxy = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
-    let published = Client::connect(&proxy.url()).await.unwrap();
+    let published = connect_to(&proxy.url()).await.unwrap();
     (proxy, [node.client().await, published])
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn trim_by_time_is_idempotent_and_keeps_newer_records() {
     let mut node = TestNode::start().await;
     let (_proxy, clients) = clients(&node).await;
@@ -35,14 +35,10 @@ async fn trim_by_time_is_idempotent_and_keeps_newer_records() {
             old.extend(node.append_batches("s", *shard, 3, 2).await);
         }
         let newest = stored(&client, &shards).await.iter().map(|(_, time)| *time).max().unwrap();
-        // Repeat until the clock has advanced.
-        let (first, time) = loop {
-            node.append_batches("s", shards[0], 1, 2).await;
-            let all = stored(&client, &shards[..1]).await;
-            if let Some(first) = all.iter().position(|(_, time)| *time > newest) {
-                break (all[first].0, all[first].1);
-            }
-        };
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        node.append_batches("s", shards[0], 1, 2).await;
+        let (first, time) =
+            stored(&client, &shards[..1]).await.into_iter().find(|(_, time)| *time > newest).unwrap();
         node.append_batches("s", shards[0], 2, 2).await;
         let expected: Vec<_> =
             stored(&client, &shards).await.into_iter().filter(|(_, at)| *at >= time).collect();
@@ -68,7 +64,7 @@ async fn trim_by_time_is_idempotent_and_keeps_newer_records() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn trim_before_a_record_keeps_that_record() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 2).await;
@@ -98,7 +94,7 @@ async fn trim_before_a_record_keeps_that_record() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn trims_of_missing_streams_and_shards_are_not_found() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];

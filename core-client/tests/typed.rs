@@ -2,7 +2,7 @@
 
 use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use chrono::{DateTime, Utc};
-use hstream_testkit::eventually;
+use hstream_testkit::{eventually, simulated_test};
 use hstreamdb::{
     Client, Error, ErrorKind, FailureAction, FailureReason, Parameters, Protobuf, Record, RunOptions, Serde,
     TypedConsumer, TypedProducer, TypedRecord,
@@ -66,7 +66,7 @@ async fn append_with_invalid(client: &Client, producer: &TypedProducer<Order>) {
     client.append_batch("orders", records.iter().collect()).await.unwrap().into_result().unwrap();
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn values_arrive_unchanged_and_can_be_forwarded() {
     let (_node, client, producer) = shop().await;
     let id = producer.append("a", &order(1)).await.unwrap().await.unwrap();
@@ -91,7 +91,7 @@ async fn values_arrive_unchanged_and_can_be_forwarded() {
     assert_eq!(Record::from(again), Record::from(records[2].clone()));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn protobuf_messages_use_the_same_interface() {
     let (_node, client, _) = shop().await;
     let message = prost_types::Timestamp { seconds: i64::MAX, nanos: 7 };
@@ -101,7 +101,7 @@ async fn protobuf_messages_use_the_same_interface() {
     assert_eq!(receive(&consumer.unwrap(), 1).await[0].value, message);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn an_invalid_record_follows_on_error_without_retries() {
     let (_node, client, producer) = shop().await;
     append_with_invalid(&client, &producer).await;
@@ -129,7 +129,7 @@ async fn an_invalid_record_follows_on_error_without_retries() {
     assert_eq!(receive(&self::consumer::<Order>(&client, "billing").await, 1).await[0].value, order(3));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_batch_handler_that_returns_the_decoding_error_fails_as_invalid() {
     let (_node, client, producer) = shop().await;
     append_with_invalid(&client, &producer).await;

@@ -1,13 +1,12 @@
 //! Tests that a producer reports the failed appends that the program has not seen, and no others.
 
-use crate::node_under_test::{TestNode, soon};
+use crate::node_under_test::{TestNode, connect_to, soon};
+use hstream_testkit::{HANG_TIMEOUT, simulated_test};
 use hstreamdb::{
-    Client, DeleteStreamOptions, ErrorKind, Producer, Record, RecordBatch,
+    DeleteStreamOptions, ErrorKind, Producer, Record, RecordBatch,
     bindings::{close_unlogged, unseen_failures},
 };
-use std::time::Duration;
 
-const GRACE: Duration = Duration::from_secs(30);
 /// Set in the child process: the server's URL.
 const PROGRAM_URL: &str = "HSTREAM_TEST_UNSEEN_URL";
 
@@ -18,10 +17,10 @@ fn with_oversized() -> RecordBatch {
 
 /// Closes the producer, and returns the number of failed records and the summary of the unseen ones.
 async fn close(producer: &Producer) -> (u64, Option<hstreamdb::Error>) {
-    (close_unlogged(producer, GRACE).await.failed, unseen_failures(producer).take())
+    (close_unlogged(producer, HANG_TIMEOUT).await.failed, unseen_failures(producer).take())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn receipts_callbacks_and_flushes_show_a_failure() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
@@ -54,16 +53,16 @@ async fn receipts_callbacks_and_flushes_show_a_failure() {
 
 /// Ignores one failure in each way of ending a producer.
 async fn program(url: &str) {
-    let client = Client::connect(url).await.unwrap();
+    let client = connect_to(url).await.unwrap();
     let mut producers = Vec::new();
     for stream in ["closed", "dropped", "left-open"] {
         let producer = client.producer(stream).build().await.unwrap();
         drop(producer.append_many(with_oversized()).await.unwrap());
         producers.push(producer);
     }
-    producers[0].close(GRACE).await.unwrap();
+    producers[0].close(HANG_TIMEOUT).await.unwrap();
     drop(producers.remove(1));
-    client.close(GRACE).await.unwrap();
+    client.close(HANG_TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

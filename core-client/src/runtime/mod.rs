@@ -342,7 +342,7 @@ mod tests {
     use super::*;
     use std::sync::mpsc;
 
-    const LONG: Duration = Duration::from_secs(20);
+    const LONG: Duration = hstream_testkit::HANG_TIMEOUT;
 
     fn runtime() -> Arc<Runtime> {
         Runtime::start(RuntimeOptions::default()).unwrap()

@@ -1,7 +1,7 @@
 //! Tests that every operation terminates under prolonged network faults.
 
-use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
-use hstream_testkit::{Ending, Flow, Link, Way, eventually};
+use crate::node_under_test::{TestNode, client_builder, soon};
+use hstream_testkit::{Ending, Flow, Link, Way, simulated_test};
 use hstreamdb::{Client, Consumer, ErrorKind, Offset, Producer, Reader, Record, RecordBatch};
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ impl Program {
     async fn start(node: &TestNode, number: usize) -> Program {
         let link = Link::start(node.address().port(), number as u64).await.unwrap();
         let mapping = vec![(node.address().to_string(), link.address().to_string())];
-        let builder = Client::builder()
+        let builder = client_builder()
             .url(link.url())
             .set("host_mapping", mapping)
             .unwrap()
@@ -41,9 +41,7 @@ impl Program {
             .unwrap()
             .set("retry_max_ms", 50)
             .unwrap();
-        // Retry, because the short timeouts may expire on a busy machine.
-        let client =
-            eventually("a client", WAIT_TIMEOUT, || async { builder.clone().connect().await.ok() }).await;
+        let client = soon(builder.connect()).await.unwrap();
         let producer = client.producer("s").delivery_timeout(Duration::from_millis(800));
         let producer = producer.batch_max_age(Duration::ZERO).build().await.unwrap();
         let subscription = format!("sub{number}");
@@ -147,7 +145,7 @@ impl Program {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p01_all_operations_end_under_permanent_network_faults() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];

@@ -1,10 +1,9 @@
 //! Points 16 and 20: record ids, metrics and the user agent.
 
-use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
-use hstream_testkit::{Fault, RpcProxy, eventually};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, client_builder, soon};
+use hstream_testkit::{Fault, RpcProxy, eventually, simulated_test};
 use hstreamdb::{
-    Client, MetricSpec, MetricsRecorder, Record, RecordId, StartFrom, StreamOptions, SubscriptionOptions,
-    VERSION,
+    MetricSpec, MetricsRecorder, Record, RecordId, StartFrom, StreamOptions, SubscriptionOptions, VERSION,
 };
 use std::{
     collections::BTreeMap,
@@ -31,12 +30,12 @@ impl Sums {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[simulated_test]
 async fn p20_recorder_gets_batches_bytes_retries_lookups_acks_and_reconnects() {
     let node = TestNode::start().await;
     let proxy = RpcProxy::start(node.address().port()).await.unwrap();
     let sums = Arc::new(Sums::default());
-    let client = Client::builder()
+    let client = client_builder()
         .url(format!("hstream://127.0.0.1:{}", proxy.port()))
         .set("retry_base_ms", 10)
         .unwrap()
@@ -94,11 +93,11 @@ async fn p20_recorder_gets_batches_bytes_retries_lookups_acks_and_reconnects() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[simulated_test]
 async fn p20_servers_see_the_language_and_the_version() {
     let node = TestNode::start().await;
     for (language, agent) in [("rust", "hstreamdb-rust"), ("python", "hstreamdb-python")] {
-        let client = Client::builder()
+        let client = client_builder()
             .url(format!("hstream://{}", node.address()))
             .set("user_agent_lang", language)
             .unwrap()

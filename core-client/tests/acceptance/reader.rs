@@ -1,13 +1,13 @@
 //! Point 21: readers resume after the last delivered record following any failure.
 
-use crate::node_under_test::{TestNode, soon};
-use hstream_testkit::{Fault, Flow, Link, RpcProxy, Way, eventually};
+use crate::node_under_test::{TestNode, client_builder, soon};
+use hstream_testkit::{Fault, Flow, Link, RpcProxy, Way, eventually, simulated_test};
 use hstreamdb::{Client, ErrorKind, Offset, PolledReader, Reader, RecordId, StreamPosition};
 use hstreamdb_proto::api;
 use std::time::Duration;
 
 async fn client_of(url: String) -> Client {
-    Client::builder().url(url).set("retry_max_ms", 300).unwrap().connect().await.unwrap()
+    client_builder().url(url).set("retry_max_ms", 300).unwrap().connect().await.unwrap()
 }
 
 async fn take(reader: &Reader, records: usize) -> Vec<RecordId> {
@@ -35,7 +35,7 @@ fn counter(client: &Client, name: &str) -> u64 {
     client.metrics().counters.iter().find(|(known, _)| *known == name).unwrap().1
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p21_a_following_reader_resumes_without_a_repeat_or_a_hole() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -63,7 +63,7 @@ async fn p21_a_following_reader_resumes_without_a_repeat_or_a_hole() {
     assert!(readers.iter().all(|reader| reader.gap_count() == 0));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p21_a_reader_from_latest_misses_nothing_appended_while_it_was_cut_off() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -78,7 +78,7 @@ async fn p21_a_reader_from_latest_misses_nothing_appended_while_it_was_cut_off()
     assert_eq!(poll(&polled, 5, 2).await, later);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p21_a_lost_reply_to_a_poll_makes_no_hole() {
     let mut node = TestNode::start().await;
     let proxy = RpcProxy::start(node.address().port()).await.unwrap();
@@ -106,7 +106,7 @@ async fn p21_a_lost_reply_to_a_poll_makes_no_hole() {
 }
 
 /// A node that takes over a polled reader starts at the reader's initial position.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p21_polled_reader_repeats_no_record_after_a_server_side_reset() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -137,7 +137,7 @@ async fn p21_polled_reader_repeats_no_record_after_a_server_side_reset() {
     assert_eq!(client.list_shard_readers().await.unwrap(), [] as [String; 0]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p21_another_client_resumes_from_a_position_inside_a_batch() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 3).await;
@@ -190,13 +190,13 @@ async fn p21_another_client_resumes_from_a_position_inside_a_batch() {
     assert_eq!(refused.kind(), ErrorKind::InvalidArgument);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p21_a_reader_that_is_closed_or_dropped_ends_its_call_on_the_wire() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 2).await;
     node.append_batches("s", shards[0], 3, 1).await;
     let link = Link::to(node.address());
-    let client = Client::builder()
+    let client = client_builder()
         .url(link.url())
         .set("host_mapping", vec![(node.address().to_string(), link.address().to_string())])
         .unwrap()
@@ -220,7 +220,7 @@ async fn p21_a_reader_that_is_closed_or_dropped_ends_its_call_on_the_wire() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p21_closing_a_polled_reader_fails_its_pending_read() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -236,13 +236,13 @@ async fn p21_closing_a_polled_reader_fails_its_pending_read() {
     assert_eq!(client.list_shard_readers().await.unwrap(), [] as [String; 0]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p21_reader_detects_a_silent_connection_and_resumes() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 2).await;
     let mut expected = node.append_batches("s", shards[0], 3, 1).await;
     let link = Link::start(node.address().port(), 7).await.unwrap();
-    let client = Client::builder()
+    let client = client_builder()
         .url(link.url())
         .set("host_mapping", vec![(node.address().to_string(), link.address().to_string())])
         .and_then(|client| client.set("request_timeout_ms", 1500))

@@ -1,15 +1,16 @@
 //! Tests of the lag, the seek and the policy of a subscription, also on servers that lack them.
 
-use crate::node_under_test::{TestNode, soon};
+use crate::node_under_test::{TestNode, connect_to, soon};
 use crate::wire_peer::{Reply, WirePeer};
-use hstream_testkit::{Fault, RpcProxy};
-use hstreamdb::{Client, ErrorKind, Offset, RecordId, SubscriptionOptions, SubscriptionPolicy};
+use hstream_server::store::now_ms;
+use hstream_testkit::{Fault, RpcProxy, simulated_test};
+use hstreamdb::{ErrorKind, Offset, RecordId, SubscriptionOptions, SubscriptionPolicy};
 use hstreamdb_proto::{api, management::RedriveSubscriptionResponse};
 use prost::Message as _;
 use serde_json::{Value, json};
 use std::sync::{Arc, OnceLock};
 
-#[tokio::test]
+#[simulated_test]
 async fn the_lag_has_every_shard_and_the_age_of_the_oldest_record() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 2).await;
@@ -18,13 +19,13 @@ async fn the_lag_has_every_shard_and_the_age_of_the_oldest_record() {
     let empty = soon(client.subscription_lag("sub")).await.unwrap();
     assert_eq!((empty.records, empty.oldest_ms, empty.is_estimate, empty.shards.len()), (0, None, false, 2));
 
-    let before = chrono::Utc::now().timestamp_millis();
+    let before = now_ms() as i64;
     let ids = node.append_batches("s", shards[0], 3, 4).await;
     node.append_batches("s", shards[1], 1, 5).await;
     let lag = client.subscription_lag("sub").await.unwrap();
     let of_shards: Vec<_> = lag.shards.iter().map(|shard| (shard.shard_id, shard.records)).collect();
     assert_eq!((lag.records, of_shards), (17, vec![(shards[0], 12), (shards[1], 5)]));
-    assert!((before..=chrono::Utc::now().timestamp_millis()).contains(&lag.oldest_ms.unwrap()), "{lag:?}");
+    assert!((before..=now_ms() as i64).contains(&lag.oldest_ms.unwrap()), "{lag:?}");
 
     for (to, records) in [
         (Offset::Record(ids[10]), 7),
@@ -39,7 +40,7 @@ async fn the_lag_has_every_shard_and_the_age_of_the_oldest_record() {
     assert_eq!(client.seek_subscription("sub", Offset::Earliest, false).await.unwrap()[0], ids[0]);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn wrong_arguments_change_nothing() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -64,14 +65,14 @@ async fn wrong_arguments_change_nothing() {
     assert!(error.to_string().contains("has no dead-letter stream"), "{error}");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_server_without_the_commands_is_refused_by_name() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
     node.subscription("sub", "s").await;
     let proxy = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
     proxy.answer("SendAdminCommand", 13, "Invalid argument `lag' Usage: server sub COMMAND");
-    let client = Client::connect(&proxy.url()).await.unwrap();
+    let client = connect_to(&proxy.url()).await.unwrap();
     let strict = SubscriptionOptions::new().strict_order(true);
     for (error, says) in [
         (client.subscription_lag("sub").await.unwrap_err(), "`sub lag`"),
@@ -99,7 +100,7 @@ async fn a_server_without_the_commands_is_refused_by_name() {
     assert_eq!((listed.as_array().unwrap().len(), &listed[0]["policy"]), (1, &Value::Null));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_redrive_continues_until_the_server_has_reached_the_end() {
     let port = Arc::new(OnceLock::new());
     let steps = std::sync::Mutex::new(vec![(2, true), (0, false), (40, false)]);
@@ -119,11 +120,11 @@ async fn a_redrive_continues_until_the_server_has_reached_the_end() {
     })
     .await;
     port.set(u32::from(peer.address().port())).unwrap();
-    let client = Client::connect(&format!("hstream://{}", peer.address())).await.unwrap();
+    let client = connect_to(&format!("hstream://{}", peer.address())).await.unwrap();
     assert_eq!(soon(client.redrive_subscription("sub")).await.unwrap(), 42);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn create_get_and_list_report_the_policy() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
@@ -153,7 +154,7 @@ async fn create_get_and_list_report_the_policy() {
     );
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn admin_command_replaces_an_rpc_that_a_server_or_a_proxy_refuses() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -161,7 +162,7 @@ async fn admin_command_replaces_an_rpc_that_a_server_or_a_proxy_refuses() {
     let ids = node.append_batches("s", shard, 2, 3).await;
     let direct = node.client().await;
     let proxy = RpcProxy::start_broken(node.address().port(), Fault::None).await.unwrap();
-    let client = Client::connect(&proxy.url()).await.unwrap();
+    let client = connect_to(&proxy.url()).await.unwrap();
     for (code, first) in [(tonic::Code::Unimplemented, 4), (tonic::Code::PermissionDenied, 1)] {
         proxy.answer("SeekSubscription", code as i32, "");
         let next = client.seek_subscription("sub", Offset::Record(ids[first]), true).await.unwrap();

@@ -2,6 +2,7 @@
 
 use super::published::Published;
 use crate::node_under_test::soon;
+use hstream_testkit::simulated_test;
 use hstreamdb::{ConnectorKind, ConnectorState, ErrorKind};
 use hstreamdb_proto::api::ResourceType;
 use serde_json::json;
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 const CONFIG: &str = r#"{"host":"db","password":"hunter2"}"#;
 
-#[tokio::test]
+#[simulated_test]
 async fn a_connector_lives_from_create_to_delete() {
     let published = Published::start(1).await;
     let client = published.client().await;
@@ -44,7 +45,7 @@ async fn a_connector_lives_from_create_to_delete() {
     assert_eq!(client.delete_connector("c").await.unwrap_err().kind(), ErrorKind::NotFound);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn refusals_keep_the_servers_code_and_detail() {
     let published = Published::start(1).await;
     let client = published.client().await;
@@ -68,7 +69,7 @@ async fn refusals_keep_the_servers_code_and_detail() {
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn calls_go_to_the_owner_and_follow_it_when_it_moves() {
     let published = Published::start(3).await;
     published.state().put_owner(ResourceType::ResConnector, "c", 2);
@@ -91,7 +92,7 @@ async fn calls_go_to_the_owner_and_follow_it_when_it_moves() {
     );
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn only_slow_connector_calls_outlast_the_request_timeout() {
     let published = Published::start(1).await;
     let builder = published.builder().request_timeout(Duration::from_millis(400)).unwrap();

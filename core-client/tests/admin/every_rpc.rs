@@ -2,6 +2,7 @@
 
 use super::published::Published;
 use crate::node_under_test::{TestNode, soon};
+use hstream_testkit::HANG_TIMEOUT;
 use hstreamdb::{
     ConnectorKind, DeleteStreamOptions, NodeAddress, Offset, Record, ResourceKind, Schema, StartFrom, Stat,
     StreamOptions, StreamRate, SubscriptionOptions,
@@ -60,7 +61,7 @@ async fn every_rpc_of_the_service_is_called_by_the_client() {
     let consumer = client.consumer("sub").start().await.unwrap();
     soon(consumer.next_batch()).await.unwrap().unwrap();
     client.list_consumers("sub").await.unwrap();
-    consumer.stop(Duration::from_secs(5)).await.unwrap();
+    consumer.stop(HANG_TIMEOUT).await.unwrap();
     client.lookup_subscription("sub").await.unwrap();
     client.delete_subscription("sub", true).await.unwrap();
 

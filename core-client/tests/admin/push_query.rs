@@ -3,7 +3,7 @@
 
 use super::published::Published;
 use crate::node_under_test::{TestNode, soon};
-use hstream_testkit::eventually;
+use hstream_testkit::{eventually, simulated_test};
 use hstreamdb::{Client, ErrorKind, HRecord, Offset, Record, Rows};
 use hstreamdb_proto::api::TaskStatusPb;
 use serde_json::json;
@@ -33,7 +33,7 @@ async fn left(client: &Client) -> (usize, usize) {
     (streams.len(), client.list_subscriptions().await.unwrap().len())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn rows_are_plain_json_and_close_removes_temporary_resources() {
     let node = TestNode::start().await;
     let published = Published::start_before(node.address().port()).await;
@@ -72,7 +72,7 @@ async fn rows_are_plain_json_and_close_removes_temporary_resources() {
     assert!(published.state().queries.is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn each_row_comes_once_and_in_order_when_the_server_is_started_again() {
     let mut node = TestNode::start().await;
     let published = Published::start_before(node.address().port()).await;
@@ -90,7 +90,7 @@ async fn each_row_comes_once_and_in_order_when_the_server_is_started_again() {
     assert_eq!(numbers(&mut rows, 15).await, (5..20).collect::<Vec<_>>());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_dropped_query_and_those_of_a_closed_client_are_removed() {
     let node = TestNode::start().await;
     let published = Published::start_before(node.address().port()).await;
@@ -108,7 +108,7 @@ async fn a_dropped_query_and_those_of_a_closed_client_are_removed() {
     assert!(published.state().queries.is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_lost_answer_starts_no_second_query() {
     let node = TestNode::start().await;
     let published = Published::start_before(node.address().port()).await;
@@ -124,7 +124,7 @@ async fn a_lost_answer_starts_no_second_query() {
     assert!(published.state().queries.is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn aborted_query_fails_after_its_last_row() {
     let node = TestNode::start().await;
     let published = Published::start_before(node.address().port()).await;
@@ -146,7 +146,7 @@ async fn aborted_query_fails_after_its_last_row() {
     soon(rows.close()).await.unwrap();
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn unsupported_queries_and_other_statements_are_refused() {
     let node = TestNode::start_without_sql().await;
     let client = node.client().await;
@@ -157,7 +157,7 @@ async fn unsupported_queries_and_other_statements_are_refused() {
     assert_eq!((error.kind(), error.node()), (ErrorKind::InvalidArgument, None));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn closing_the_client_waits_for_queries_that_were_dropped_or_cancelled_while_they_started() {
     let node = TestNode::start().await;
     let published = Published::start_before(node.address().port()).await;
@@ -171,7 +171,7 @@ async fn closing_the_client_waits_for_queries_that_were_dropped_or_cancelled_whi
     assert!(published.state().queries.is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn received_rows_are_trimmed_and_the_others_are_kept() {
     let node = TestNode::start().await;
     let published = Published::start_before(node.address().port()).await;

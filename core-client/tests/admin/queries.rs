@@ -2,12 +2,13 @@
 
 use super::published::Published;
 use crate::node_under_test::soon;
+use hstream_testkit::simulated_test;
 use hstreamdb::{ErrorKind, ParsedSql, QueryKind, TaskState};
 use hstreamdb_proto::api::{ResourceType, TaskStatusPb};
 
 const SQL: &str = "CREATE STREAM hot AS SELECT * FROM weather WHERE t > 30";
 
-#[tokio::test]
+#[simulated_test]
 async fn a_query_lives_from_create_to_delete() {
     let published = Published::start(1).await;
     let client = published.client().await;
@@ -34,7 +35,7 @@ async fn a_query_lives_from_create_to_delete() {
     assert_eq!((error.kind(), error.code(), error.resource()), (ErrorKind::NotFound, Some(400), Some("q")));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn terminating_an_aborted_query_fails_without_retries() {
     let published = Published::start(1).await;
     let client = published.client().await;
@@ -47,7 +48,7 @@ async fn terminating_an_aborted_query_fails_without_retries() {
     assert_eq!(client.get_query("q").await.unwrap().state, TaskState::Running);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn names_in_a_namespace_are_prefixed() {
     let published = Published::start(1).await;
     let client = published.client().await;
@@ -58,7 +59,7 @@ async fn names_in_a_namespace_are_prefixed() {
     );
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn unknown_query_states_and_kinds_are_preserved() {
     let published = Published::start(1).await;
     let client = published.client().await;
@@ -75,7 +76,7 @@ async fn unknown_query_states_and_kinds_are_preserved() {
     );
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn calls_go_to_the_owner_and_follow_it_when_it_moves() {
     let published = Published::start(3).await;
     published.state().put_owner(ResourceType::ResQuery, "q", 2);
@@ -90,7 +91,7 @@ async fn calls_go_to_the_owner_and_follow_it_when_it_moves() {
     assert_eq!(published.nodes_of("GetQuery"), [2, 2, 1], "the old owner refuses, the new one is looked up");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_change_whose_answer_is_lost_is_not_repeated() {
     let published = Published::start(1).await;
     let client = published.client().await;
@@ -113,7 +114,7 @@ async fn a_change_whose_answer_is_lost_is_not_repeated() {
     soon(client.list_queries()).await.unwrap();
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn invalid_query_name_is_refused_before_the_lookup() {
     let published = Published::start(1).await;
     let client = published.client().await;
@@ -133,7 +134,7 @@ async fn invalid_query_name_is_refused_before_the_lookup() {
     assert_eq!(published.nodes_of("LookupResource").len(), 0);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn statements_are_carried_out_or_refused_without_being_repeated_in_errors() {
     let published = Published::start(1).await;
     let client = published.client().await;

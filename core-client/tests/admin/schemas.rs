@@ -2,9 +2,10 @@
 
 use super::published::Published;
 use crate::node_under_test::soon;
+use hstream_testkit::simulated_test;
 use hstreamdb::{Column, ErrorKind, Schema};
 
-#[tokio::test]
+#[simulated_test]
 async fn a_schema_is_kept_until_it_is_unregistered() {
     let published = Published::start(1).await;
     let client = published.client().await;

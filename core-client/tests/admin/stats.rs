@@ -2,6 +2,7 @@
 
 use super::published::Published;
 use crate::node_under_test::{TestNode, soon};
+use hstream_testkit::simulated_test;
 use hstreamdb::{AdminAnswer, Client, ErrorKind, NodeAddress, Record, Stat, StreamOptions, StreamRate};
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ fn address(node: &TestNode) -> NodeAddress {
     NodeAddress::new("127.0.0.1", node.address().port())
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn node_returns_a_value_or_refusal_for_every_stat() {
     let node = TestNode::start().await;
     let client = node.client().await;
@@ -45,7 +46,7 @@ async fn node_returns_a_value_or_refusal_for_every_stat() {
     assert_eq!(error.kind(), ErrorKind::InvalidArgument, "{error}");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn rates_of_one_stream_and_of_all_are_per_second() {
     let node = TestNode::start().await;
     let client = node.client().await;
@@ -78,7 +79,7 @@ async fn rates_of_one_stream_and_of_all_are_per_second() {
 }
 
 /// The mock upstream nodes keep no statistics, so each forwards to its own real node. The client sees one cluster.
-#[tokio::test]
+#[simulated_test]
 async fn cluster_stats_sum_all_nodes_and_list_the_failed_ones() {
     // The client names each node by the id under which the cluster lists it.
     let second = hstream_server::node::NodeConfig { server_id: 2, ..Default::default() };
@@ -116,7 +117,7 @@ async fn cluster_stats_sum_all_nodes_and_list_the_failed_ones() {
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn admin_command_answers_are_parsed() {
     let node = TestNode::start().await;
     let client = node.client().await;

@@ -1,7 +1,8 @@
 //! Tests of the status of a subscription, and of changes to its settings.
 
 use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
-use hstream_testkit::eventually;
+use hstream_server::store::now_ms;
+use hstream_testkit::{eventually, simulated_test};
 use hstreamdb::{
     AlterSubscriptionOptions, Client, Consumer, DeleteStreamOptions, ErrorKind, RecordId,
     SubscriptionOptions, SubscriptionStatus,
@@ -35,7 +36,7 @@ async fn status_with(client: &Client, holds: impl Fn(&SubscriptionStatus) -> boo
     eventually("the expected status", WAIT_TIMEOUT, matching).await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn the_blocking_record_holds_back_the_most_also_after_a_restart() {
     let key = format!("\u{1b}{}", "ä".repeat(200));
     let keys = ["a", &key, "a", &key, &key, "done"];
@@ -65,11 +66,11 @@ async fn the_blocking_record_holds_back_the_most_also_after_a_restart() {
             (ids[1], "delayed", 1, 2)
         );
         assert_eq!((record.key.as_deref(), record.due_ms), (Some(&key[..255]), status.next_due_ms));
-        assert!(record.due_ms.unwrap() > chrono::Utc::now().timestamp_millis() + 3_000_000);
+        assert!(record.due_ms.unwrap() > now_ms() as i64 + 3_000_000);
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_larger_window_and_a_shorter_timeout_apply_to_a_running_consumer() {
     let (_node, client, ids) = queue(SubscriptionOptions::new().max_unacked_records(2), &["k"; 3]).await;
     let consumer = client.consumer("sub").set("name", "worker").unwrap().start().await.unwrap();
@@ -92,7 +93,7 @@ async fn a_larger_window_and_a_shorter_timeout_apply_to_a_running_consumer() {
     status_with(&client, |status| status.dead_letters == 3 && status.reasons == ["dead_letters"]).await;
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn an_invalid_change_changes_nothing() {
     let (_node, client, _) = queue(SubscriptionOptions::new().shared(true), &["k"]).await;
     let before = client.call("get_subscription", [("subscription".to_owned(), "sub".into())]).await.unwrap();
@@ -116,7 +117,7 @@ async fn an_invalid_change_changes_nothing() {
     assert!(client.alter_subscription("sub", valid()).await.unwrap().policy.shared);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn dead_letters_are_counted_for_each_subscription_until_a_redrive() {
     let options = SubscriptionOptions::new().dead_letter("dead", 5);
     let (_node, client, ids) = queue(options.clone(), &["k"; 3]).await;

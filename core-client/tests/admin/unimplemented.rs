@@ -2,13 +2,14 @@
 //! schemas.
 
 use crate::node_under_test::{TestNode, soon};
+use hstream_testkit::simulated_test;
 use hstreamdb::{ConnectorKind, Error, ErrorKind, Result, Schema};
 
 fn unimplemented<T: std::fmt::Debug>(answers: &mut Vec<Error>, answer: Result<T>) {
     answers.push(answer.unwrap_err());
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn unimplemented_errors_name_the_call() {
     let node = TestNode::start_without_sql().await;
     let client = node.client().await;
@@ -51,7 +52,7 @@ async fn unimplemented_errors_name_the_call() {
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn server_without_connector_programs_returns_typed_errors() {
     let node = TestNode::start().await;
     let client = node.client().await;

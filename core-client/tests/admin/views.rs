@@ -2,6 +2,7 @@
 
 use super::published::Published;
 use crate::node_under_test::soon;
+use hstream_testkit::simulated_test;
 use hstreamdb::{ErrorKind, Parameters, TaskState, bindings::plain_row};
 use hstreamdb_proto::api::ResourceType;
 use serde_json::json;
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 const SQL: &str = "CREATE VIEW totals AS SELECT city, COUNT(*) AS n FROM weather GROUP BY city";
 
-#[tokio::test]
+#[simulated_test]
 async fn a_view_lives_from_create_to_delete() {
     let published = Published::start(1).await;
     let client = published.client().await;
@@ -36,7 +37,7 @@ async fn a_view_lives_from_create_to_delete() {
     assert_eq!(client.get_view("7").await.unwrap_err().code(), Some(503));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_select_goes_to_the_node_that_has_the_view_and_follows_it() {
     let published = Published::start(3).await;
     published.state().put_owner(ResourceType::ResQuery, "q", 2);
@@ -58,7 +59,7 @@ async fn a_select_goes_to_the_node_that_has_the_view_and_follows_it() {
     assert_eq!(published.nodes_of("ExecuteViewQuery"), [2, 1]);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_select_in_a_namespace_finds_the_view_by_its_whole_name() {
     let published = Published::start(2).await;
     published.state().put_owner(ResourceType::ResQuery, "q", 1);
@@ -70,7 +71,7 @@ async fn a_select_in_a_namespace_finds_the_view_by_its_whole_name() {
     assert_eq!((error.kind(), error.resource()), (ErrorKind::NotFound, Some("totals")), "{error}");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn failed_select_returns_a_typed_error() {
     let published = Published::start(1).await;
     let client = published.client().await;
@@ -86,7 +87,7 @@ async fn failed_select_returns_a_typed_error() {
     assert!(error.to_string().contains("division by zero") && !error.may_have_been_applied(), "{error}");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn query_reads_a_view_of_a_server_without_the_select_call_but_binds_no_parameters() {
     let published = Published::start(1).await;
     let client = published.client().await;
@@ -105,7 +106,7 @@ async fn query_reads_a_view_of_a_server_without_the_select_call_but_binds_no_par
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn only_a_statement_that_reads_is_repeated_after_a_lost_response() {
     let published = Published::start(1).await;
     let client = published.client().await;
@@ -134,7 +135,7 @@ const WRITES: [&str; 7] = [
     "DELETE FROM t WHERE k = 1",
 ];
 
-#[tokio::test]
+#[simulated_test]
 async fn every_form_of_a_read_is_retried_and_writes_are_sent_once() {
     let published = Published::start(1).await;
     let client = published.client().await;
@@ -152,7 +153,7 @@ async fn every_form_of_a_read_is_retried_and_writes_are_sent_once() {
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn reads_outlast_the_request_timeout_and_writes_do_not() {
     let published = Published::start(1).await;
     let client = published.builder().set("request_timeout_ms", 1000).unwrap().connect().await.unwrap();

@@ -3,15 +3,13 @@
 use super::{alone, load::Load};
 use futures::future::join_all;
 use hstream_server::local_cluster::{TestCluster, TestClusterError};
-use hstream_testkit::eventually;
+use hstream_testkit::{HANG_TIMEOUT, eventually};
 use hstreamdb::{Client, Consumer, Record, StartFrom, StreamOptions, SubscriptionOptions};
 use hstreamdb_proto::api::{
     GetSubscriptionRequest, LookupSubscriptionRequest, h_stream_api_client::HStreamApiClient,
 };
 use std::time::Duration;
 use tokio::time::sleep;
-
-const READY: Duration = Duration::from_secs(60);
 
 /// Checks that the load makes progress before, during and after a fault on each node in turn.
 async fn goes_on_through(
@@ -27,7 +25,7 @@ async fn goes_on_through(
         begin(&cluster, node).await.unwrap();
         load.goes_on().await;
         end(&cluster, node).await.unwrap();
-        cluster.await_ready(READY).await.unwrap();
+        cluster.await_ready(HANG_TIMEOUT).await.unwrap();
         load.note_fault();
         load.goes_on().await;
     }
@@ -102,7 +100,7 @@ async fn appends_avoid_a_node_that_lost_the_store() {
     let builder = Client::builder().url(cluster.url());
     let client = builder.discovery_interval(Duration::from_secs(3600)).unwrap().connect().await.unwrap();
     client.create_stream("t", StreamOptions::new().shard_count(12)).await.unwrap();
-    let producer = client.producer("t").delivery_timeout(READY).build().await.unwrap();
+    let producer = client.producer("t").delivery_timeout(HANG_TIMEOUT).build().await.unwrap();
     let append_to_all = async |round: u32| {
         let records = (0..60).map(|key| Record::raw(format!("{round}")).with_key(format!("{key}")));
         for appended in join_all(records.map(|record| producer.append(record))).await {
@@ -113,7 +111,7 @@ async fn appends_avoid_a_node_that_lost_the_store() {
     cluster.cut_off_store(1).await.unwrap();
     for other in [2, 3] {
         let address = cluster.address(other).unwrap();
-        eventually("the node says that it cannot serve", READY, || async move {
+        eventually("the node says that it cannot serve", HANG_TIMEOUT, || async move {
             let mut other = HStreamApiClient::connect(format!("http://{address}")).await.ok()?;
             let seen = other.describe_cluster(()).await.ok()?.into_inner();
             seen.server_nodes.iter().all(|node| node.id != 1).then_some(())
@@ -121,7 +119,7 @@ async fn appends_avoid_a_node_that_lost_the_store() {
         .await;
     }
     append_to_all(1).await;
-    client.close(READY).await.unwrap();
+    client.close(HANG_TIMEOUT).await.unwrap();
     cluster.shutdown().await;
 }
 
@@ -132,7 +130,7 @@ async fn move_on(client: &Client, consumer: &Consumer, before: u64) -> u64 {
         let batch = consumer.next_batch().await.unwrap().unwrap();
         consumer.ack_batch(&batch).unwrap();
     }
-    eventually("a checkpoint", READY, || async {
+    eventually("a checkpoint", HANG_TIMEOUT, || async {
         let (_, checkpoints) = client.get_subscription("t").await.ok()?;
         checkpoints.first().map(|(_, batch)| *batch).filter(|batch| *batch > before)
     })
@@ -168,6 +166,6 @@ async fn resumed_node_reports_no_stale_checkpoint() {
         let reported: Vec<u64> = answer.into_inner().offsets.iter().map(|offset| offset.batch_id).collect();
         assert!(reported.iter().all(|batch| *batch >= after), "{reported:?} after {after} had been told");
     }
-    client.close(READY).await.unwrap();
+    client.close(HANG_TIMEOUT).await.unwrap();
     cluster.shutdown().await;
 }

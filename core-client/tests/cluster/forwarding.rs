@@ -2,7 +2,7 @@
 
 use super::alone;
 use hstream_server::local_cluster::TestCluster;
-use hstream_testkit::{RpcProxy, eventually};
+use hstream_testkit::{HANG_TIMEOUT, RpcProxy, eventually};
 use hstreamdb::{Client, ConsumerEvent, Record, StreamOptions, SubscriptionOptions};
 use std::{
     sync::{Arc, Mutex},
@@ -31,18 +31,18 @@ async fn forwarded_consumer_stays_attached_and_reports_its_owner() {
     });
     let consumer = consumer.start().await.unwrap();
     let known = || std::future::ready(served.lock().unwrap().clone());
-    assert_eq!(eventually("a node", Duration::from_secs(10), known).await, owner);
+    assert_eq!(eventually("a node", HANG_TIMEOUT, known).await, owner);
     // A node that is not the owner reports that on every probe.
     let (reconnects, probes) =
         (consumer.stats().reconnects, || client.metrics().get("consumer_probes").unwrap());
     let enough = probes() + 4;
     let asked = || std::future::ready((probes() >= enough).then_some(()));
-    eventually("questions", Duration::from_secs(10), asked).await;
+    eventually("questions", HANG_TIMEOUT, asked).await;
     let producer = direct.producer("s").build().await.unwrap();
     producer.append(Record::raw("a")).await.unwrap().await.unwrap();
     let batch = consumer.next_batch().await.unwrap().unwrap();
     assert_eq!((batch.len(), consumer.stats().reconnects), (1, reconnects));
     consumer.ack_batch(&batch).unwrap();
-    consumer.stop(Duration::from_secs(10)).await.unwrap();
+    consumer.stop(HANG_TIMEOUT).await.unwrap();
     cluster.shutdown().await;
 }

@@ -2,14 +2,11 @@
 
 use super::{alone, load::Load};
 use hstream_server::local_cluster::{NodeStatus, TestCluster};
+use hstream_testkit::HANG_TIMEOUT;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-const READY: Duration = Duration::from_secs(60);
-
-/// The environment variable that sets the first seed, to reproduce a failure.
-const SEED: &str = "HSTREAM_CLUSTER_SEED";
 /// The environment variable that sets the duration of the faults, in seconds.
 const LASTING: &str = "HSTREAM_CLUSTER_SECONDS";
 
@@ -20,8 +17,7 @@ fn number(name: &str) -> Option<u64> {
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_records_survive_random_node_faults() {
     let _alone = alone().await;
-    let seed = number(SEED).unwrap_or_else(rand::random);
-    println!("{SEED}={seed}");
+    let seed = hstream_testkit::sample::seed();
     let mut random = StdRng::seed_from_u64(seed);
     let cluster = TestCluster::builder().nodes(3).seed(seed).start().await.unwrap();
     let load = Load::start(&cluster).await;
@@ -83,5 +79,5 @@ async fn calm(cluster: &TestCluster) {
             _ => cluster.restart(node).await.unwrap(),
         }
     }
-    cluster.await_ready(READY).await.unwrap();
+    cluster.await_ready(HANG_TIMEOUT).await.unwrap();
 }

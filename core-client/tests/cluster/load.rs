@@ -1,6 +1,7 @@
 //! The workload of the cluster tests, which keeps every kind of client handle busy.
 
 use hstream_server::local_cluster::TestCluster;
+use hstream_testkit::HANG_TIMEOUT;
 use hstream_testkit::history::{Event, History, Id, Outcome, Promise, payload, record_of};
 use hstreamdb::{
     Client, Consumer, ErrorKind, Offset, PolledReader, Reader, ReceivedBatch, Record, StartFrom,
@@ -25,8 +26,6 @@ const SUBSCRIPTION: &str = "sub";
 const SHARDS: u32 = 3;
 /// Interval between the appends of one producer.
 const PAUSE: Duration = Duration::from_millis(30);
-/// Maximum time to recover from any fault.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The number of the newest record handled, plus one.
 #[derive(Debug, Default)]
@@ -130,7 +129,7 @@ impl Load {
             if behind.is_empty() {
                 return;
             }
-            assert!(begun.elapsed() < WAIT_TIMEOUT, "for {WAIT_TIMEOUT:?} nothing came of {behind:?}");
+            assert!(begun.elapsed() < HANG_TIMEOUT, "for {HANG_TIMEOUT:?} nothing came of {behind:?}");
             sleep(Duration::from_millis(20)).await;
         }
     }
@@ -139,7 +138,7 @@ impl Load {
     pub async fn end(self) -> hstream_testkit::history::Summary {
         self.stop_appending.cancel();
         for task in self.appending {
-            timeout(WAIT_TIMEOUT, task).await.expect("a producer hangs").unwrap();
+            timeout(HANG_TIMEOUT, task).await.expect("a producer hangs").unwrap();
         }
         let stored = everything(&self.url).await;
         let begun = Instant::now();
@@ -151,23 +150,23 @@ impl Load {
             if left == 0 {
                 break;
             }
-            assert!(begun.elapsed() < WAIT_TIMEOUT, "{left} of {} records were not consumed", stored.len());
+            assert!(begun.elapsed() < HANG_TIMEOUT, "{left} of {} records were not consumed", stored.len());
             sleep(Duration::from_millis(20)).await;
         }
         self.history.note(Event::Drained { subscription: 0 });
         self.history.keep(&stored);
         self.stop.cancel();
         for task in self.others {
-            timeout(WAIT_TIMEOUT, task).await.expect("a consumer or reader hangs").unwrap();
+            timeout(HANG_TIMEOUT, task).await.expect("a consumer or reader hangs").unwrap();
         }
         // A key reader ends at the current tail.
         let keyed = self.client.key_reader(STREAM, "key-0").until(Offset::Latest).open().await.unwrap();
         let mut seen = 0;
-        while let Some(batch) = timeout(WAIT_TIMEOUT, keyed.next_batch()).await.unwrap().unwrap() {
+        while let Some(batch) = timeout(HANG_TIMEOUT, keyed.next_batch()).await.unwrap().unwrap() {
             seen += batch.len();
         }
         assert!(seen > 0, "the key reader gave nothing");
-        self.client.close(WAIT_TIMEOUT).await.unwrap();
+        self.client.close(HANG_TIMEOUT).await.unwrap();
         self.history.check().unwrap_or_else(|violations| panic!("{violations}"))
     }
 }
@@ -221,7 +220,7 @@ async fn consume(
         records.iter().for_each(|(_, record)| mark.set(*record));
     }
     history.leave(number);
-    assert!(consumer.stop(WAIT_TIMEOUT).await.unwrap().clean);
+    assert!(consumer.stop(HANG_TIMEOUT).await.unwrap().clean);
     history.confirm(number);
 }
 
@@ -282,10 +281,10 @@ async fn everything(url: &str) -> Vec<(Id, u64)> {
     let mut stored = Vec::new();
     for shard in client.list_shards(STREAM).await.unwrap() {
         let reader = client.shard_reader(STREAM, shard.id).until(Offset::Latest).open().await.unwrap();
-        while let Some(batch) = timeout(WAIT_TIMEOUT, reader.next_batch()).await.unwrap().unwrap() {
+        while let Some(batch) = timeout(HANG_TIMEOUT, reader.next_batch()).await.unwrap().unwrap() {
             stored.extend(records_of(&batch));
         }
     }
-    client.close(WAIT_TIMEOUT).await.unwrap();
+    client.close(HANG_TIMEOUT).await.unwrap();
     stored
 }

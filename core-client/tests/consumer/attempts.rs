@@ -2,7 +2,7 @@
 
 use super::queue::{Queue, TIMEOUT, limit};
 use super::{GRACE, receive, soon};
-use hstream_testkit::eventually;
+use hstream_testkit::{eventually, simulated_test};
 use hstreamdb::{
     Consumer, FailureAction, ReceivedBatch, RecordId, RunOptions, SubscriptionOptions, bindings::CancelSafe,
 };
@@ -28,7 +28,7 @@ fn run(consumer: &Consumer, options: RunOptions, each: Duration, bad: Option<Rec
     handled
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_paused_consumer_loses_no_record_to_the_dead_letter_stream() {
     let mut queue = Queue::new(1, limit(1)).await;
     let ids = queue.append(10, 1).await;
@@ -50,17 +50,17 @@ async fn slow_records_are_handled_once(batches: u32, records: u32) {
     assert_eq!(*handled.lock().unwrap(), ids);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn waiting_behind_other_batches_is_not_an_attempt() {
     slow_records_are_handled_once(60, 1).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn waiting_behind_records_of_the_same_batch_is_not_an_attempt() {
     slow_records_are_handled_once(1, 60).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn records_behind_a_long_retry_are_not_dead_lettered() {
     let mut queue = Queue::new(1, limit(2)).await;
     let ids = queue.append(2, 5).await;
@@ -75,7 +75,7 @@ async fn records_behind_a_long_retry_are_not_dead_lettered() {
     assert_eq!(healthy(&handled.lock().unwrap(), ids[1]), healthy(&ids, ids[1]));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_batch_handler_that_fails_on_one_record_loses_only_that_one() {
     let mut queue = Queue::new(1, limit(3)).await;
     let ids = queue.append(1, 40).await;
@@ -87,7 +87,7 @@ async fn a_batch_handler_that_fails_on_one_record_loses_only_that_one() {
     assert_eq!(queue.dead_letters(&ids).await, [bad]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn short_jobs_get_the_records_at_once_and_in_order() {
     for on_disconnect in [false, true] {
         let options =
@@ -105,7 +105,7 @@ async fn short_jobs_get_the_records_at_once_and_in_order() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn the_records_of_a_paused_consumer_go_to_another_one_after_the_ack_timeout() {
     let mut queue = Queue::new(2, limit(1)).await;
     let mut ids = queue.append(3, 2).await;
@@ -120,9 +120,9 @@ async fn the_records_of_a_paused_consumer_go_to_another_one_after_the_ack_timeou
     // The resumed consumer is assigned a shard again.
     paused.resume();
     let old = std::mem::take(&mut ids);
-    let deadline = std::time::Instant::now() + GRACE;
+    let deadline = tokio::time::Instant::now() + GRACE;
     while late.lock().unwrap().is_empty() {
-        assert!(std::time::Instant::now() < deadline, "the consumer got no shard back");
+        assert!(tokio::time::Instant::now() < deadline, "the consumer got no shard back");
         for shard in queue.shards.clone() {
             ids.extend(queue.node.append_batches("s", shard, 1, 1).await);
         }
@@ -131,7 +131,7 @@ async fn the_records_of_a_paused_consumer_go_to_another_one_after_the_ack_timeou
     assert!(late.lock().unwrap().iter().all(|id| !old.contains(id)));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_paused_consumer_loses_nothing_when_the_server_restarts() {
     let mut queue = Queue::new(1, limit(1)).await;
     let ids = queue.append(5, 2).await;
@@ -149,7 +149,7 @@ async fn a_paused_consumer_loses_nothing_when_the_server_restarts() {
     assert_eq!(*handled.lock().unwrap(), ids);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_run_that_is_dropped_returns_the_running_record_and_the_rest_of_its_batch() {
     let mut queue = Queue::new(1, SubscriptionOptions::new().dead_letter("dead", 1)).await;
     let ids = queue.append(1, 5).await;
@@ -166,7 +166,7 @@ async fn a_run_that_is_dropped_returns_the_running_record_and_the_rest_of_its_ba
     assert_eq!(receive(&consumer, 5).await, ids);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_batch_that_never_reached_its_caller_in_another_language_does_not_count() {
     let mut queue = Queue::new(1, limit(1)).await;
     let ids = queue.append(2, 1).await;
@@ -181,7 +181,7 @@ async fn a_batch_that_never_reached_its_caller_in_another_language_does_not_coun
 }
 
 /// Suspects are the records that the application was handling concurrently when it stopped.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn last_attempts_of_suspects_run_one_at_a_time() {
     let mut queue = Queue::new(4, SubscriptionOptions::new().dead_letter("dead", 1)).await;
     let mut ids = Vec::new();
@@ -208,7 +208,7 @@ async fn last_attempts_of_suspects_run_one_at_a_time() {
     assert_eq!(*calls.lock().unwrap(), [(1, 1); 12]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn an_application_that_collects_records_waits_for_one_last_attempt_only() {
     let mut queue = Queue::new(1, limit(1).ack_timeout_secs(6)).await;
     let ids = queue.append(1, 20).await;
@@ -222,7 +222,7 @@ async fn an_application_that_collects_records_waits_for_one_last_attempt_only() 
 }
 
 /// Runs on one thread, so that the server's receipt cannot arrive during the first poll of the call.
-#[tokio::test]
+#[simulated_test]
 async fn a_suspect_does_not_count_if_the_call_for_it_was_dropped() {
     let mut queue = Queue::new(1, limit(1).ack_timeout_secs(2)).await;
     let ids = queue.append(1, 2).await;

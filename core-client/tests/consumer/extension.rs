@@ -2,6 +2,7 @@
 
 use super::queue::{Queue, TIMEOUT, limit};
 use super::{GRACE, soon};
+use hstream_testkit::simulated_test;
 use hstreamdb::{Consumer, RunOptions};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::sleep;
@@ -30,7 +31,7 @@ async fn queue() -> Queue {
     Queue::new(1, limit(1).ack_timeout_secs(2)).await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_slow_batch_handler_keeps_its_records_and_its_shard() {
     let mut queue = queue().await;
     let ids = queue.append(1, 3).await;
@@ -41,7 +42,7 @@ async fn a_slow_batch_handler_keeps_its_records_and_its_shard() {
     assert_eq!((calls.len(), other.stats().buffered_batches), (0, 0));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn the_extension_continues_while_a_stop_waits_for_the_handler() {
     let mut queue = queue().await;
     let ids = queue.append(1, 1).await;
@@ -52,7 +53,7 @@ async fn the_extension_continues_while_a_stop_waits_for_the_handler() {
     assert_eq!(queue.dead_letters(&ids).await, []);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_handler_that_outlasts_the_limit_loses_its_record() {
     let mut queue = queue().await;
     let ids = queue.append(1, 1).await;

@@ -1,6 +1,7 @@
 //! Tests of the reports of handler failures, and of the actions that follow them.
 
 use super::queue::{Queue, limit};
+use hstream_testkit::simulated_test;
 use hstreamdb::{
     Error, ErrorKind, FailureAction, FailureReason, ReceivedRecord, RunOptions, bindings::InvalidRecord,
 };
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn every_failure_is_reported_with_its_action_and_an_invalid_record_is_not_retried() {
     let mut queue = Queue::new(1, limit(5).ack_timeout_secs(600)).await;
     let ids = queue.append(1, 3).await;

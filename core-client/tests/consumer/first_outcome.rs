@@ -2,6 +2,7 @@
 
 use super::queue::{Queue, limit};
 use super::{GRACE, soon};
+use hstream_testkit::simulated_test;
 use hstreamdb::{Consumer, HandlerContext, ReceivedBatch};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -16,7 +17,7 @@ async fn next(consumer: &Consumer) -> ReceivedBatch {
     soon(consumer.next_batch()).await.unwrap().unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn no_later_call_erases_a_rejection() {
     let mut queue = queue().await;
     let ids = queue.append(50, 3).await;
@@ -42,7 +43,7 @@ async fn no_later_call_erases_a_rejection() {
     assert_eq!(dead, rejected);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_nack_settles_its_delivery_and_the_redelivery_has_its_own_outcome() {
     let mut queue = queue().await;
     let ids = queue.append(1, 2).await;
@@ -63,7 +64,7 @@ async fn a_nack_settles_its_delivery_and_the_redelivery_has_its_own_outcome() {
     assert_eq!(queue.dead_letters(&ids).await, []);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn handler_cannot_acknowledge_a_nacked_record() {
     let mut queue = queue().await;
     let ids = queue.append(1, 2).await;

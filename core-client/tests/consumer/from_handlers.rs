@@ -1,9 +1,11 @@
 //! Tests of handlers that stop their consumer or close the client.
 
 use super::{GRACE, TestNode, receive, soon};
+use hstream_testkit::simulated_test;
 use hstreamdb::{Client, Consumer, HandlerContext, Result};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// Handlers get three quarters of this timeout. A call that waited for its own handler would block for that long.
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -31,7 +33,7 @@ async fn called(call: Call, client: Client, consumer: Consumer, context: Handler
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_handler_stops_its_consumer_or_client_without_waiting_for_itself() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -63,7 +65,7 @@ async fn a_handler_stops_its_consumer_or_client_without_waiting_for_itself() {
 }
 
 /// A handler's context may outlive the handler. A call in that context then waits like any other call.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn stop_in_the_scope_of_a_finished_handler_waits_as_usual() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -85,7 +87,7 @@ async fn stop_in_the_scope_of_a_finished_handler_waits_as_usual() {
     soon(run).await.unwrap().unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn stop_and_close_take_effect_before_their_futures_are_polled() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];

@@ -2,11 +2,12 @@
 
 use super::queue::{Queue, limit};
 use super::{GRACE, receive, soon};
+use hstream_testkit::simulated_test;
 use hstreamdb::{FailureAction, HandlerContext, ReceivedBatch, ReceivedRecord, RunOptions};
 use std::future::pending;
 use tokio::sync::mpsc;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn error_during_a_stop_returns_the_record_regardless_of_options() {
     // A counted attempt would dead-letter the record.
     let mut queue = Queue::new(1, limit(1).ack_timeout_secs(600)).await;
@@ -37,7 +38,7 @@ async fn error_during_a_stop_returns_the_record_regardless_of_options() {
     assert_eq!(queue.dead_letters(&ids).await, []);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_dropped_run_returns_the_records_that_have_no_outcome() {
     let mut queue = Queue::new(1, limit(1).ack_timeout_secs(600)).await;
     let ids = queue.append(1, 3).await;
@@ -56,7 +57,7 @@ async fn a_dropped_run_returns_the_records_that_have_no_outcome() {
     assert_eq!(queue.dead_letters(&ids).await, ids[..1]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_stop_right_after_a_dropped_run_acknowledges_finished_records_and_returns_the_running_one() {
     let mut queue = Queue::new(1, limit(1).ack_timeout_secs(600)).await;
     for _ in 0..20 {

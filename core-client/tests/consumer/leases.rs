@@ -2,19 +2,20 @@
 
 use super::queue::{Queue, TIMEOUT, limit};
 use super::{GRACE, receive, soon};
-use hstream_testkit::eventually;
+use hstream_testkit::{eventually, simulated_test};
 use hstreamdb::{
     Consumer, ErrorKind, HandlerContext, Offset, ReceivedRecord, RecordId, RunOptions, SubscriptionOptions,
 };
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::mpsc::unbounded_channel;
+use tokio::time::Instant;
 use tokio::time::sleep;
 
 async fn reconnected(consumer: &Consumer) {
     eventually("the next session", GRACE, || async { (consumer.stats().reconnects > 0).then_some(()) }).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn pulled_records_stay_with_their_consumer_across_a_restart() {
     let mut queue = Queue::new(1, SubscriptionOptions::new()).await;
     let ids = queue.append(3, 2).await;
@@ -29,7 +30,7 @@ async fn pulled_records_stay_with_their_consumer_across_a_restart() {
     assert_eq!(consumer.stats().redelivered_records, 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_restart_repeats_only_the_failed_record_and_keeps_its_count() {
     let mut queue = Queue::new(1, SubscriptionOptions::new()).await;
     let ids = queue.append(20, 100).await;
@@ -47,7 +48,7 @@ async fn a_restart_repeats_only_the_failed_record_and_keeps_its_count() {
     assert_eq!(receive(&second, 1).await, marker);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_forced_seek_empties_the_buffer() {
     let mut queue = Queue::new(1, SubscriptionOptions::new()).await;
     let ids = queue.append(20, 10).await;
@@ -59,7 +60,7 @@ async fn a_forced_seek_empties_the_buffer() {
     assert_eq!(receive(&consumer, 1).await, marker);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_handler_is_signalled_when_a_seek_skips_its_record() {
     let mut queue = Queue::new(1, SubscriptionOptions::new()).await;
     let ids = queue.append(1, 5).await;
@@ -78,7 +79,7 @@ async fn a_handler_is_signalled_when_a_seek_skips_its_record() {
     assert_eq!(soon(called.recv()).await, Some(marker[0]));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn postponing_uses_no_attempt() {
     let mut queue = Queue::new(1, limit(1).ack_timeout_secs(600)).await;
     let ids = queue.append(1, 1).await;
@@ -95,7 +96,7 @@ async fn postponing_uses_no_attempt() {
     assert_eq!(queue.dead_letters(&ids).await, []);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn postponing_needs_a_lease() {
     let mut queue = Queue::new(1, SubscriptionOptions::new()).await;
     let ids = queue.append(1, 1).await;
@@ -105,7 +106,7 @@ async fn postponing_needs_a_lease() {
     assert!(refused.kind() != ErrorKind::Internal && refused.message().contains("lease"), "{refused}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn only_the_extended_record_outlasts_the_ack_timeout() {
     let mut queue = Queue::new(1, limit(1).ack_timeout_secs(2)).await;
     let ids = queue.append(1, 2).await;
@@ -119,7 +120,7 @@ async fn only_the_extended_record_outlasts_the_ack_timeout() {
     assert_eq!(queue.dead_letters(&ids).await, ids[1..]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn auto_extend_keeps_pulled_records_until_its_limit() {
     let mut queue = Queue::new(1, limit(1).ack_timeout_secs(2)).await;
     let ids = queue.append(1, 2).await;
@@ -130,7 +131,7 @@ async fn auto_extend_keeps_pulled_records_until_its_limit() {
     assert_eq!(queue.dead_letters(&ids).await, ids[1..]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_handler_that_exceeds_the_extension_is_cancelled_and_its_attempt_fails() {
     let mut queue = Queue::new(1, limit(2).ack_timeout_secs(600)).await;
     let ids = queue.append(1, 3).await;
@@ -150,7 +151,7 @@ async fn a_handler_that_exceeds_the_extension_is_cancelled_and_its_attempt_fails
     assert_eq!(reported, [hstreamdb::FailureReason::Timeout; 2]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn delayed_records_do_not_fill_the_window() {
     let mut queue = Queue::new(1, SubscriptionOptions::new().max_unacked_records(10)).await;
     let ids = queue.append(20, 5).await;
@@ -161,7 +162,7 @@ async fn delayed_records_do_not_fill_the_window() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_seek_in_another_shard_keeps_the_attempt_count() {
     let mut queue = Queue::new(2, SubscriptionOptions::new()).await;
     let ids = queue.append(1, 1).await;
@@ -178,7 +179,7 @@ async fn a_seek_in_another_shard_keeps_the_attempt_count() {
     assert_eq!((again.ids(), again.delivery_count()), (&ids[..], Some(2)));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_trim_removes_the_records_that_the_server_has_read_ahead() {
     let mut queue = Queue::new(1, SubscriptionOptions::new().max_unacked_records(10)).await;
     queue.append(10, 10).await;

@@ -1,23 +1,28 @@
-//! Tests of one client with many concurrent consumers and calls, against a server process.
+//! Tests of one client with many concurrent consumers and calls.
 
 use super::{GRACE, soon};
+use crate::node_under_test::{TestNode, client_builder};
+use crate::simulation;
 use futures::future::{join_all, try_join_all};
-use hstream_testkit::{ServerOptions, ServerProcess};
+use hstream_server::node::NodeConfig;
+use hstream_testkit::simulated_test;
 use hstreamdb::{Client, Record, StreamOptions, SubscriptionOptions};
 use std::time::Duration;
 
-fn server() -> (ServerProcess, tempfile::TempDir) {
-    let directory = tempfile::tempdir().unwrap();
-    let server = ServerProcess::start(&ServerOptions::new(directory.path().join("data"))).unwrap();
-    (server, directory)
+/// Connects to a node on which a metadata write takes 10 ms.
+async fn connect() -> (TestNode, Client) {
+    let node = TestNode::simulate(NodeConfig::default(), simulation::stores(Duration::from_millis(10))).await;
+    let builder = client_builder()
+        .url(format!("hstream://{}", node.address()))
+        .request_timeout(Duration::from_secs(5))
+        .unwrap();
+    (node, soon(builder.connect()).await.unwrap())
 }
 
-/// If each creation takes a few milliseconds, the last ones queue for longer than the request timeout.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// The last creations queue for longer than the request timeout.
+#[simulated_test]
 async fn many_streams_created_at_once_are_all_created() {
-    let (server, _directory) = server();
-    let builder = Client::builder().url(server.url()).request_timeout(Duration::from_secs(5)).unwrap();
-    let client = soon(builder.connect()).await.unwrap();
+    let (_node, client) = connect().await;
     let names: Vec<String> = (0..600).map(|number| format!("s{number}")).collect();
     let created =
         soon(join_all(names.iter().map(|name| client.create_stream(name, StreamOptions::new())))).await;
@@ -25,34 +30,25 @@ async fn many_streams_created_at_once_are_all_created() {
     assert!(failed.is_empty(), "{} of them: {}", failed.len(), failed[0]);
 }
 
-mod alone {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn many_consumers_opened_at_once_lose_no_session_and_hold_up_no_append() {
-        const COUNT: usize = 300;
-        let (server, _directory) = server();
-        let client = Client::connect(&server.url()).await.unwrap();
-        let names: Vec<String> = (0..COUNT).map(|number| format!("s{number}")).collect();
-        soon(try_join_all(names.iter().map(|name| client.create_stream(name, StreamOptions::new()))))
-            .await
-            .unwrap();
-        let subscriptions =
-            names.iter().map(|name| client.create_subscription(name, name, SubscriptionOptions::new()));
-        soon(try_join_all(subscriptions)).await.unwrap();
-        let consumers =
-            soon(try_join_all(names.iter().map(|name| client.consumer(name).start()))).await.unwrap();
-        soon(try_join_all(names.iter().map(|name| client.append(name, Record::raw("x"))))).await.unwrap();
-        let received = soon(join_all(consumers.iter().map(|consumer| consumer.next_batch()))).await;
-        assert!(received.into_iter().all(|batch| batch.unwrap().unwrap().len() == 1));
-        let metrics = client.metrics();
-        let count = |name| metrics.get(name).unwrap();
-        assert_eq!(
-            (count("node_suspects"), count("consumer_reconnects"), count("append_retries")),
-            (0, 0, 0)
-        );
-        // One connection for each consumer and one for the calls.
-        assert_eq!(count("connects"), COUNT as u64 + 1);
-        client.close(GRACE).await.unwrap();
-    }
+#[simulated_test]
+async fn many_consumers_opened_at_once_lose_no_session_and_hold_up_no_append() {
+    const COUNT: usize = 300;
+    let (_node, client) = connect().await;
+    let names: Vec<String> = (0..COUNT).map(|number| format!("s{number}")).collect();
+    soon(try_join_all(names.iter().map(|name| client.create_stream(name, StreamOptions::new()))))
+        .await
+        .unwrap();
+    let subscriptions =
+        names.iter().map(|name| client.create_subscription(name, name, SubscriptionOptions::new()));
+    soon(try_join_all(subscriptions)).await.unwrap();
+    let consumers = soon(try_join_all(names.iter().map(|name| client.consumer(name).start()))).await.unwrap();
+    soon(try_join_all(names.iter().map(|name| client.append(name, Record::raw("x"))))).await.unwrap();
+    let received = soon(join_all(consumers.iter().map(|consumer| consumer.next_batch()))).await;
+    assert!(received.into_iter().all(|batch| batch.unwrap().unwrap().len() == 1));
+    let metrics = client.metrics();
+    let count = |name| metrics.get(name).unwrap();
+    assert_eq!((count("node_suspects"), count("consumer_reconnects"), count("append_retries")), (0, 0, 0));
+    // One connection for each consumer and one for the calls.
+    assert_eq!(count("connects"), COUNT as u64 + 1);
+    client.close(GRACE).await.unwrap();
 }

@@ -15,8 +15,8 @@ mod scheduling;
 mod sharing;
 mod shutdown;
 
-use crate::node_under_test::{TestNode, soon};
-use hstream_testkit::{Fault, RpcProxy, eventually};
+use crate::node_under_test::{TestNode, connect_to, soon};
+use hstream_testkit::{Fault, RpcProxy, eventually, simulated_test};
 use hstreamdb::{
     Consumer, ConsumerEvent, ConsumerState, Error, ErrorKind, HandlerContext, ReceivedBatch, RecordId,
     StartFrom, SubscriptionOptions,
@@ -24,7 +24,8 @@ use hstreamdb::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 const GRACE: Duration = Duration::from_secs(10);
 
@@ -38,7 +39,7 @@ async fn receive(consumer: &Consumer, count: usize) -> Vec<RecordId> {
     ids
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn all_records_are_delivered_in_order_per_shard() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 3).await;
@@ -56,7 +57,7 @@ async fn all_records_are_delivered_in_order_per_shard() {
     assert_eq!(seen, expected);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn acks_are_released_once_the_server_confirms_durability() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -78,14 +79,14 @@ async fn acks_are_released_once_the_server_confirms_durability() {
     assert_eq!(consumer.stats().redelivered_records, 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_server_of_the_published_protocol_is_asked_for_its_checkpoints() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;
     node.append_batches("s", shard, 5, 2).await;
     let proxy = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
-    let client = hstreamdb::Client::connect(&proxy.url()).await.unwrap();
+    let client = connect_to(&proxy.url()).await.unwrap();
     let consumer = client.consumer("sub").start().await.unwrap();
     let ids = receive(&consumer, 10).await;
     consumer.ack(&ids).unwrap();
@@ -98,7 +99,7 @@ async fn a_server_of_the_published_protocol_is_asked_for_its_checkpoints() {
     assert!(report.clean, "{report:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_clean_stop_leaves_nothing_to_deliver_again() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -125,7 +126,7 @@ async fn a_clean_stop_leaves_nothing_to_deliver_again() {
     assert_eq!(receive(&consumer, 1).await, marker);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn unacked_records_of_a_stopped_consumer_go_to_the_next() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -141,7 +142,7 @@ async fn unacked_records_of_a_stopped_consumer_go_to_the_next() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn acks_survive_reconnects() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -172,7 +173,7 @@ async fn acks_survive_reconnects() {
     assert_eq!(receive(&next, 1).await, marker, "acknowledgements were lost");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_batch_acked_before_a_reconnect_is_not_shown_again() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -197,7 +198,7 @@ async fn a_batch_acked_before_a_reconnect_is_not_shown_again() {
     assert_eq!(receive(&next, 1).await, last);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn an_unknown_subscription_is_a_typed_error_at_once() {
     let node = TestNode::start().await;
     let client = node.client().await;
@@ -210,7 +211,7 @@ async fn an_unknown_subscription_is_a_typed_error_at_once() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn deleting_the_subscription_ends_the_consumer_with_one_error() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
@@ -227,7 +228,7 @@ async fn deleting_the_subscription_ends_the_consumer_with_one_error() {
     assert!(!soon(consumer.stop(GRACE)).await.unwrap().clean);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn prefetch_stays_bounded() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -250,7 +251,7 @@ async fn prefetch_stays_bounded() {
 }
 
 /// The consumer needs a session to send its acknowledgements and to remain a member of the subscription.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn unread_consumer_reconnects_and_sends_its_acks() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -275,7 +276,7 @@ async fn unread_consumer_reconnects_and_sends_its_acks() {
     assert!(consumer.stats().buffered_batches >= 2, "no batch has been taken");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_consumer_that_is_not_read_does_not_hold_up_other_calls() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -303,7 +304,7 @@ async fn a_consumer_that_is_not_read_does_not_hold_up_other_calls() {
     assert_eq!(batches, 100);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_dropped_wait_loses_no_batch() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -323,7 +324,7 @@ async fn a_dropped_wait_loses_no_batch() {
     assert_eq!(seen, expected);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_name_that_stays_taken_gets_a_suffix() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
@@ -340,7 +341,7 @@ async fn a_name_that_stays_taken_gets_a_suffix() {
     assert_eq!(first.state(), ConsumerState::Connected);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_name_that_must_be_free_ends_the_consumer_when_it_stays_taken() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -365,7 +366,7 @@ async fn a_name_that_must_be_free_ends_the_consumer_when_it_stays_taken() {
     assert_eq!(third.name(), "worker");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn stopping_is_bounded_when_the_server_is_gone() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -382,7 +383,7 @@ async fn stopping_is_bounded_when_the_server_is_gone() {
     assert!(started.elapsed() < Duration::from_secs(5));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn stop_does_not_wait_for_a_server_lost_during_the_last_handler() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -417,7 +418,7 @@ async fn stop_does_not_wait_for_a_server_lost_during_the_last_handler() {
     assert_eq!(report.unsent_acks, 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn dropped_consumer_flushes_its_acks() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -434,7 +435,7 @@ async fn dropped_consumer_flushes_its_acks() {
 }
 
 /// One message holds a thousand acknowledgements.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn all_due_acks_are_sent_together() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -449,7 +450,7 @@ async fn all_due_acks_are_sent_together() {
     eventually("all acknowledgements on their way", GRACE, sent).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn invalid_consumer_name_is_refused_before_any_call() {
     let node = TestNode::start().await;
     let client = node.client().await;
@@ -462,7 +463,7 @@ async fn invalid_consumer_name_is_refused_before_any_call() {
     assert_eq!(client.metrics().get("calls"), calls);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn redeliveries_are_flagged_and_counted() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -495,7 +496,7 @@ async fn redeliveries_are_flagged_and_counted() {
     assert_eq!(metrics.get("consumer_redelivered_acked_records"), Some(0));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn session_and_ack_gauges_return_to_zero() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -525,7 +526,7 @@ impl ConsumerSink for NullSink {
     fn closed(&self, _: Option<Error>) {}
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_consumer_that_feeds_a_sink_runs_no_handlers() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
@@ -535,7 +536,7 @@ async fn a_consumer_that_feeds_a_sink_runs_no_handlers() {
     assert_eq!(error.kind(), ErrorKind::FailedPrecondition, "{error}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn panicking_listener_does_not_affect_the_consumer() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -547,7 +548,7 @@ async fn panicking_listener_does_not_affect_the_consumer() {
     assert!(soon(consumer.stop(GRACE)).await.unwrap().clean);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn dropped_run_drops_its_handlers_and_keeps_the_consumer() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];

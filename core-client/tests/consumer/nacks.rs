@@ -2,14 +2,15 @@
 
 use super::queue::{Queue, limit};
 use super::{GRACE, receive, soon};
-use hstream_testkit::{Fault, RpcProxy};
+use crate::node_under_test::connect_to;
+use hstream_testkit::{Fault, RpcProxy, simulated_test};
 use hstreamdb::{
-    Client, ErrorKind, FailureAction, HandlerContext, ReceivedBatch, ReceivedRecord, RunOptions,
-    SubscriptionOptions,
+    ErrorKind, FailureAction, HandlerContext, ReceivedBatch, ReceivedRecord, RunOptions, SubscriptionOptions,
 };
 use std::future::ready;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 const DELAY: Duration = Duration::from_millis(300);
 
@@ -18,7 +19,7 @@ fn patient(max_deliveries: u32) -> SubscriptionOptions {
     limit(max_deliveries).ack_timeout_secs(600)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_nacked_record_returns_after_its_delay_with_a_higher_count() {
     let mut queue = Queue::new(1, SubscriptionOptions::new()).await;
     let ids = queue.append(1, 3).await;
@@ -48,7 +49,7 @@ async fn a_nacked_record_returns_after_its_delay_with_a_higher_count() {
     assert_eq!(consumer.acker().nack(&ids, None).unwrap_err().kind(), ErrorKind::Closed);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn nacks_and_rejections_just_before_a_stop_take_effect() {
     let mut queue = Queue::new(1, patient(5)).await;
     let ids = queue.append(1, 3).await;
@@ -66,7 +67,7 @@ async fn nacks_and_rejections_just_before_a_stop_take_effect() {
     assert_eq!(queue.reasons(&ids).await, [(ids[0], "first reason".into()), (ids[2], "x".repeat(1024))]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_record_that_its_handler_nacks_or_rejects_is_neither_acknowledged_nor_retried() {
     let mut queue = Queue::new(1, patient(5)).await;
     let ids = queue.append(1, 4).await;
@@ -88,7 +89,7 @@ async fn a_record_that_its_handler_nacks_or_rejects_is_neither_acknowledged_nor_
     assert_eq!(*calls.lock().unwrap(), [(0, 1), (1, 1), (2, 1), (3, 1), (0, 2), (1, 2)]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn the_policy_of_a_batch_handler_applies_only_to_its_open_records() {
     let mut queue = Queue::new(1, patient(5)).await;
     let ids = queue.append(1, 3).await;
@@ -107,7 +108,7 @@ async fn the_policy_of_a_batch_handler_applies_only_to_its_open_records() {
     assert_eq!(*calls.lock().unwrap(), [&ids[..], &ids[1..2]]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn with_a_strict_order_a_failing_record_is_overtaken_only_by_other_keys() {
     let mut queue = Queue::new(1, patient(3).strict_order(true).backoff_base_ms(200)).await;
     let records = ["a", "a", "b", "b"].map(|key| (key, Vec::new()));
@@ -129,7 +130,7 @@ async fn with_a_strict_order_a_failing_record_is_overtaken_only_by_other_keys() 
     assert_eq!(consumer.stats().redelivered_records, 2);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn an_acknowledgement_from_before_a_seek_does_not_skip_a_held_back_record() {
     let mut queue = Queue::new(1, patient(3).strict_order(true)).await;
     let records = ["a", "a", "b"].map(|key| (key, Vec::new()));
@@ -139,7 +140,7 @@ async fn an_acknowledgement_from_before_a_seek_does_not_skip_a_held_back_record(
     assert_eq!(next().await, [ids[0], ids[2]]);
     consumer.ack(&ids[..1]).unwrap();
     assert_eq!(next().await, [ids[1]]);
-    let admin = Client::connect(&format!("hstream://{}", queue.node.address())).await.unwrap();
+    let admin = connect_to(&format!("hstream://{}", queue.node.address())).await.unwrap();
     admin.seek_subscription("sub", hstreamdb::Offset::Earliest, true).await.unwrap();
     assert_eq!(next().await, [ids[0], ids[2]]);
     // The second id is from the delivery before the seek.
@@ -147,13 +148,13 @@ async fn an_acknowledgement_from_before_a_seek_does_not_skip_a_held_back_record(
     assert_eq!(next().await, [ids[1]]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn without_server_support_a_nack_waits_for_the_ack_timeout_and_a_rejection_is_refused() {
     for fault in [Fault::DropReports, Fault::Published] {
         let mut queue = Queue::new(1, limit(5)).await;
         let ids = queue.append(1, 1).await;
         let proxy = RpcProxy::start_broken(queue.node.address().port(), fault).await.unwrap();
-        let consumer = Client::connect(&proxy.url()).await.unwrap().consumer("sub").start().await.unwrap();
+        let consumer = connect_to(&proxy.url()).await.unwrap().consumer("sub").start().await.unwrap();
         let refused = consumer.reject(&ids, "bad").unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::FailedPrecondition);
         assert!(refused.message().contains("work-queues"), "{refused}");

@@ -2,7 +2,7 @@
 
 use super::queue::{Queue, TIMEOUT, limit};
 use super::{GRACE, receive, soon};
-use hstream_testkit::eventually;
+use hstream_testkit::{eventually, simulated_test};
 use hstreamdb::{HandlerContext, ReceivedRecord, RunOptions, bindings::admit_handler};
 use std::future::ready;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use tokio::time::sleep;
 /// The time in which a call that ignored the pause would arrive.
 const QUIET: Duration = Duration::from_millis(100);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_pause_holds_back_the_next_record_and_the_next_retry() {
     let mut queue = Queue::new(1, limit(1).ack_timeout_secs(2)).await;
     let ids = queue.append(1, 3).await;
@@ -37,7 +37,7 @@ async fn a_pause_holds_back_the_next_record_and_the_next_retry() {
     assert_eq!(queue.dead_letters(&ids).await, []);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_call_that_waited_for_another_language_is_repeated_after_the_pause() {
     let mut queue = Queue::new(1, limit(1).ack_timeout_secs(600)).await;
     let ids = queue.append(1, 1).await;
@@ -59,7 +59,7 @@ async fn a_call_that_waited_for_another_language_is_repeated_after_the_pause() {
     assert_eq!(consumer.stats().handler_failures, 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_stop_during_a_pause_returns_the_rest_of_the_batch_uncounted() {
     let mut queue = Queue::new(1, limit(1).ack_timeout_secs(600)).await;
     let ids = queue.append(1, 5).await;

@@ -2,7 +2,7 @@
 
 use super::queue::Queue;
 use super::{GRACE, soon};
-use hstream_testkit::eventually;
+use hstream_testkit::{eventually, simulated_test};
 use hstreamdb::{Consumer, OrderBy, ReceivedRecord, RecordId, RunOptions, SubscriptionOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -62,7 +62,7 @@ impl Gate {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn the_records_of_one_batch_run_concurrently() {
     let mut queue = Queue::new(1, SubscriptionOptions::new()).await;
     let ids = queue.append(1, 40).await;
@@ -79,7 +79,7 @@ async fn the_records_of_one_batch_run_concurrently() {
     assert_eq!(queue.dead_letters(&ids).await, []);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn order_by_key_runs_one_record_of_each_key() {
     let (mut queue, mut ids, gate) =
         (Queue::new(1, SubscriptionOptions::new()).await, Vec::new(), Gate::closed());
@@ -93,7 +93,7 @@ async fn order_by_key_runs_one_record_of_each_key() {
     gate.finish_in_key_order(&ids).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn workers_of_a_shared_subscription_share_one_batch() {
     let mut queue = Queue::new(1, SubscriptionOptions::new().shared(true)).await;
     let (ids, gate) = (queue.append_keys(200).await, Gate::closed());
@@ -105,7 +105,7 @@ async fn workers_of_a_shared_subscription_share_one_batch() {
     gate.finish_in_key_order(&ids).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_new_worker_gets_the_records_that_a_busy_worker_has_prefetched() {
     let mut queue = Queue::new(1, SubscriptionOptions::new().shared(true)).await;
     let (ids, gate) = (queue.append_keys(4).await, Gate::closed());
@@ -118,7 +118,7 @@ async fn a_new_worker_gets_the_records_that_a_busy_worker_has_prefetched() {
     gate.finish_in_key_order(&ids).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_shared_subscription_with_strict_order_keeps_each_key_in_order_across_a_restart() {
     let mut queue = Queue::new(1, SubscriptionOptions::new().shared(true).strict_order(true)).await;
     let (mut ids, gate, mut consumers) = (Vec::new(), Gate::closed(), Vec::new());

@@ -1,7 +1,7 @@
 //! Tests of work distribution among the handlers of one consumer, and among consumers.
 
 use super::{GRACE, TestNode, receive, soon};
-use hstream_testkit::eventually;
+use hstream_testkit::{eventually, simulated_test};
 use hstreamdb::{ErrorKind, ReceivedBatch, RunOptions, StartFrom, SubscriptionOptions};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -13,7 +13,7 @@ use tokio::sync::Barrier;
 
 /// The backlog exceeds the prefetch limit, and there is one handler per shard. Each call waits until all handlers are
 /// running.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_backlog_of_many_shards_keeps_all_handlers_at_work() {
     const SHARDS: usize = 8;
     const BATCHES: usize = 30;
@@ -45,7 +45,7 @@ async fn a_backlog_of_many_shards_keeps_all_handlers_at_work() {
 }
 
 /// A byte limit such as the HTTP/2 window would let all of these batches through.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn batches_beyond_a_slow_consumers_prefetch_go_to_another() {
     const BATCHES: usize = 60;
     let mut node = TestNode::start().await;
@@ -74,7 +74,7 @@ async fn batches_beyond_a_slow_consumers_prefetch_go_to_another() {
 
 /// Each record is delivered only after the previous one is acknowledged, so batching acknowledgements only adds delay. At 100
 /// ms per record the test would time out.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn acks_are_sent_at_once_when_the_ack_window_is_full() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -92,7 +92,7 @@ async fn acks_are_sent_at_once_when_the_ack_window_is_full() {
     soon(one_by_one).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_batch_and_its_acker_keep_no_consumer_attached() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];

@@ -2,8 +2,9 @@
 
 use super::queue::{Queue, limit};
 use super::{GRACE, receive, soon};
-use hstream_testkit::eventually;
-use hstreamdb::{Client, ConsumerState, HandlerContext, ReceivedRecord, Record};
+use crate::node_under_test::connect_to;
+use hstream_testkit::{HANG_TIMEOUT, eventually, simulated_test};
+use hstreamdb::{ConsumerState, HandlerContext, ReceivedRecord, Record};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 use tokio::sync::mpsc::unbounded_channel;
@@ -16,7 +17,7 @@ async fn queue() -> Queue {
     Queue::new(1, limit(2).ack_timeout_secs(600)).await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_drained_consumer_ends_the_loop_but_accepts_acknowledgements() {
     let mut queue = queue().await;
     let ids = queue.append(3, 1).await;
@@ -31,7 +32,7 @@ async fn a_drained_consumer_ends_the_loop_but_accepts_acknowledgements() {
     assert_eq!((next.ids(), next.delivery_count()), (&ids[1..2], Some(1)));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_drain_stops_the_consumer_at_its_timeout() {
     let mut queue = queue().await;
     queue.append(1, 1).await;
@@ -49,7 +50,7 @@ async fn a_drain_stops_the_consumer_at_its_timeout() {
     eventually("the stop", GRACE, || async { (idle.state() == ConsumerState::Closed).then_some(()) }).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn a_closing_client_keeps_its_producers_open_for_running_handlers() {
     let mut queue = queue().await;
     let ids = queue.append(1, 2).await;
@@ -74,9 +75,9 @@ async fn a_closing_client_keeps_its_producers_open_for_running_handlers() {
 
 /// Fails on the first record, and finishes the second only after a signal.
 async fn serve(url: &str) -> hstreamdb::Result<()> {
-    let client = Client::connect(url).await?;
+    let client = connect_to(url).await?;
     let consumer = client.consumer("sub").start().await?;
-    consumer.stop_on_signal(GRACE)?;
+    consumer.stop_on_signal(HANG_TIMEOUT)?;
     let handler = move |record: ReceivedRecord, context: HandlerContext| {
         let client = client.clone();
         async move {
@@ -95,7 +96,7 @@ async fn serve(url: &str) -> hstreamdb::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_service_prints_its_failures_and_finishes_its_handler_on_sigterm() {
     if let Ok(url) = std::env::var(SERVICE_URL) {
-        return tokio::time::timeout(6 * GRACE, serve(&url)).await.unwrap().unwrap();
+        return tokio::time::timeout(HANG_TIMEOUT, serve(&url)).await.unwrap().unwrap();
     }
     let mut queue = queue().await;
     let ids = queue.append(1, 3).await;

@@ -5,14 +5,12 @@ use crate::{
     history::{Entry, Event, WorkerEvent},
     plan::Plan,
     seeds::SEEDS,
+    simulation,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
     fmt::Write as _,
 };
-use tokio::time::Instant;
-use tracing_subscriber::fmt::{format::Writer, time::FormatTime};
 
 /// A tracing filter, such as `history=info,hstreamdb=debug,hstream_streams=debug`.
 const TRACE: &str = "HSTREAM_CONSUMER_TRACE";
@@ -21,19 +19,8 @@ const VIOLATED: &str = "violated: ";
 /// The number of events shown up to a violation, and after it.
 const SHOWN: (usize, usize) = (60, 6);
 
-struct RoundTime(Instant);
-
-impl FormatTime for RoundTime {
-    fn format_time(&self, writer: &mut Writer<'_>) -> fmt::Result {
-        write!(writer, "{:8.3}", self.0.elapsed().as_secs_f64())
-    }
-}
-
 pub fn start_tracing() {
-    let filter = std::env::var(TRACE).unwrap_or_else(|_| "off".into());
-    let output =
-        tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr);
-    let _ = output.with_timer(RoundTime(Instant::now())).try_init();
+    simulation::start_tracing(&std::env::var(TRACE).unwrap_or_else(|_| "off".into()));
 }
 
 /// Checks a history. Returns the first violation of each kind with its events, or an empty text.

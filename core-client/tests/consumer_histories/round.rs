@@ -3,7 +3,7 @@
 use crate::{
     check::{LEASE, RECOVERY},
     history::{Entry, Event, History, WorkerEvent},
-    network::{Link, Network},
+    network::{Machine, Network},
     plan::{DEAD_LETTERS, Plan, Position, STREAM, SUBSCRIPTION, Step, ms},
     server::Server,
     worker::{Worker, number_of},
@@ -44,9 +44,12 @@ pub async fn run(plan: &Plan, server: Server) -> Vec<Entry> {
 }
 
 async fn play(plan: &Plan, mut server: Server, history: &History, workers: &mut Vec<Worker>) -> Result<()> {
-    let network = Network::new(plan.latency, server.ports);
+    let network = Network::new(server.ports);
     server.start(&network, false).await;
-    let admin = network.client(&Link::default()).retry_max_attempts(100)?.retry_backoff(ms(100), ms(500))?;
+    let admin = network
+        .client(&Machine::new(plan.latency))
+        .retry_max_attempts(100)?
+        .retry_backoff(ms(100), ms(500))?;
     let admin = admin.connect().await?;
     admin.create_stream(STREAM, StreamOptions::new().shard_count(plan.shards)).await?;
     if plan.subscription.max_deliveries.is_some() {
@@ -110,9 +113,9 @@ impl Round<'_> {
                 Step::Crash { worker, silent } => workers[worker].crash(silent),
                 Step::Link { worker, fault, lasting } => {
                     self.history.note(Event::Worker(worker, WorkerEvent::LinkFault { fault, lasting }));
-                    let link = workers[worker].link.clone();
+                    let machine = workers[worker].machine.clone();
                     link_faults.spawn(async move {
-                        link.disturb(fault, lasting).await;
+                        machine.disturb(fault, lasting).await;
                         sleep(fault.aftermath()).await;
                     });
                 }

@@ -2,24 +2,20 @@
 //!
 //! A new process makes a run independent of earlier seeds: tokio derives its randomness from a global counter.
 
-use crate::{plan::Plan, repeatable, report, round, server::Server};
+use crate::{plan::Plan, report, round, server::Server, simulation};
 use hstream_testkit::sample;
 use std::{
     env,
     process::{Command, Stdio},
-    sync::mpsc,
     thread,
-    time::Duration,
 };
 
 /// One seed (`17`) or a range (`0..500`).
 pub const SEEDS: &str = "HSTREAM_CONSUMER_SEEDS";
 /// Passes the seed to `simulate_one_seed`.
 const CHILD_SEED: &str = "HSTREAM_CONSUMER_CHILD_SEED";
-/// Separates the report from the output of the test harness.
+/// Separates the report, the history and the output of the test harness.
 const MARKER: &str = "<report>";
-/// Real time after which a simulation counts as a busy loop.
-const REAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the seeds that the environment selects.
 pub fn selected() -> Option<Vec<u64>> {
@@ -37,7 +33,7 @@ pub fn simulate(seeds: Vec<u64>) {
     // The few seeds of a sample run beside other tests. All seeds take much longer than those, and need every core.
     let workers = sample::some_or_all(1, thread::available_parallelism().map_or(1, usize::from));
     let reports = thread::scope(|scope| {
-        let run = |seeds: &[u64]| Vec::from_iter(seeds.iter().map(|&seed| (seed, report_of_child(seed))));
+        let run = |seeds: &[u64]| Vec::from_iter(seeds.iter().map(|&seed| (seed, run_child(seed).0)));
         let parts = seeds.chunks(seeds.len().div_ceil(workers).max(1));
         let running = Vec::from_iter(parts.map(|part| scope.spawn(move || run(part))));
         running.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
@@ -45,49 +41,47 @@ pub fn simulate(seeds: Vec<u64>) {
     report::conclude(reports);
 }
 
-fn report_of_child(seed: u64) -> String {
+/// Simulates a seed, and returns its report and its history.
+pub fn run_child(seed: u64) -> (String, String) {
     let output = Command::new(env::current_exe().unwrap())
-        .args(["seeds::simulate_one_seed", "--exact", "--nocapture"])
+        .args(["seeds::helper::simulate_one_seed", "--exact", "--ignored", "--nocapture"])
         .env(CHILD_SEED, seed.to_string())
         .stderr(Stdio::inherit())
         .output()
         .unwrap();
-    match String::from_utf8_lossy(&output.stdout).split(MARKER).nth(1) {
-        Some(report) => report.to_owned(),
-        None => report::describe_abort(&Plan::new(seed), &format!("see stderr; {}", output.status)),
+    match String::from_utf8_lossy(&output.stdout).split(MARKER).collect::<Vec<_>>()[..] {
+        [_, report, history, ..] => (report.to_owned(), history.to_owned()),
+        _ => (
+            report::describe_abort(&Plan::new(seed), &format!("see stderr; {}", output.status)),
+            String::new(),
+        ),
     }
 }
 
-/// The body of the child process. It does nothing in an ordinary test run.
-#[test]
-fn simulate_one_seed() {
-    let Ok(seed) = env::var(CHILD_SEED) else { return };
-    let seed: u64 = seed.parse().unwrap();
-    // tokio would hide the panic of a background task.
-    let print_panic = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        print_panic(panic);
-        finish(&report::describe_abort(&Plan::new(seed), &panic.to_string()));
-    }));
-    let (sender, finished) = mpsc::channel();
-    let simulation = move || {
-        let runtime = repeatable::runtime(seed);
-        let plan = Plan::new(seed);
-        let entries = runtime.block_on(async {
-            hstream_server::store::follow_tokio_clock(1_800_000_000_000);
+mod helper {
+    use super::*;
+
+    #[test]
+    #[ignore = "the child process of a simulated seed"]
+    fn simulate_one_seed() {
+        let seed: u64 = env::var(CHILD_SEED).expect("the parent passes a seed").parse().unwrap();
+        // tokio would hide the panic of a background task.
+        let print_panic = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            print_panic(panic);
+            finish(&report::describe_abort(&Plan::new(seed), &panic.to_string()), "");
+        }));
+        let entries = simulation::run_seed(seed, move || async move {
+            let plan = Plan::new(seed);
             report::start_tracing();
             round::run(&plan, Server::simulated(&plan)).await
         });
-        sender.send(report::describe(&plan, &entries)).unwrap();
-        // The process exits next, and the blocking thread may be waiting for its turn.
-        std::mem::forget(runtime);
-    };
-    thread::Builder::new().stack_size(16 << 20).spawn(simulation).unwrap();
-    let busy = |_| report::describe_abort(&Plan::new(seed), "out of real time; a task may be in a busy loop");
-    finish(&finished.recv_timeout(REAL_TIMEOUT).unwrap_or_else(busy));
-}
+        let history = Vec::from_iter(entries.iter().map(ToString::to_string)).join("\n");
+        finish(&report::describe(&Plan::new(seed), &entries), &history);
+    }
 
-fn finish(report: &str) -> ! {
-    println!("{MARKER}{report}{MARKER}");
-    std::process::exit(0)
+    fn finish(report: &str, history: &str) -> ! {
+        println!("{MARKER}{report}{MARKER}{history}{MARKER}");
+        std::process::exit(0)
+    }
 }

@@ -1,19 +1,14 @@
 //! The server of a round: a node on simulated time, or a process. One of two nodes runs at a time.
 
 use crate::{
-    memory_log::MemoryLog,
-    memory_meta::MemoryMeta,
-    network::{Link, Network},
+    network::{Machine, Network},
     plan::{Exit, Plan},
+    simulation::{self, SimulatedNode},
 };
-use hstream_server::{
-    node::{Node, NodeConfig, Stores},
-    store::FaultLink,
-};
+use hstream_server::node::{NodeConfig, Stores};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, free_port};
-use parking_lot::Mutex;
-use std::{sync::Arc, time::Duration};
-use tokio::{io::copy_bidirectional, net::TcpStream, task::spawn_blocking};
+use std::time::Duration;
+use tokio::task::spawn_blocking;
 
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -21,50 +16,43 @@ pub struct Server {
     pub ports: [u16; 2],
     /// The index of the current node in `ports`.
     current: usize,
-    link: Link,
+    machine: Machine,
     backend: Backend,
 }
 
 enum Backend {
-    Simulated { stores: Stores, exclusive: bool, running: Option<(Arc<Mutex<Option<Node>>>, FaultLink)> },
+    Simulated { stores: Stores, exclusive: bool, running: Option<SimulatedNode> },
     Process { store: Store, directory: tempfile::TempDir, running: Option<ServerProcess> },
 }
 
 impl Server {
     pub fn simulated(plan: &Plan) -> Server {
-        let stores = Stores {
-            log: Arc::new(MemoryLog::default()),
-            meta: Arc::new(MemoryMeta::new(plan.store_latency)),
-        };
+        let stores = simulation::stores(plan.store_latency);
         let backend = Backend::Simulated { stores, exclusive: plan.exclusive_store, running: None };
-        Server { ports: [1, 2], current: 0, link: Link::default(), backend }
+        Server { ports: [1, 2], current: 0, machine: Machine::new(Duration::ZERO), backend }
     }
 
     pub fn process(store: Store) -> Server {
         let backend = Backend::Process { store, directory: tempfile::tempdir().unwrap(), running: None };
-        Server { ports: [free_port(), free_port()], current: 0, link: Link::default(), backend }
+        Server {
+            ports: [free_port(), free_port()],
+            current: 0,
+            machine: Machine::new(Duration::ZERO),
+            backend,
+        }
     }
 
     /// Starts the same node again or, with `new_owner`, the other one.
     pub async fn start(&mut self, network: &Network, new_owner: bool) {
         // After a power loss, the peers learn only now that their connections are gone.
         network.close(self.ports[self.current]);
-        std::mem::take(&mut self.link).cut(false);
+        std::mem::replace(&mut self.machine, Machine::new(Duration::ZERO)).cut();
         self.current ^= usize::from(new_owner);
         let (port, server_id) = (self.ports[self.current], self.current as u32 + 1);
         match &mut self.backend {
             Backend::Simulated { stores, exclusive, running } => {
-                let store_link = FaultLink::new(stores.log.clone(), stores.meta.clone(), None);
-                let stores = Stores { log: store_link.log(), meta: store_link.meta() };
                 let config = NodeConfig { port, server_id, ..NodeConfig::default() };
-                let node = Node::start_in_memory(config, stores, *exclusive).await.unwrap();
-                let node = Arc::new(Mutex::new(Some(node)));
-                *running = Some((node.clone(), store_link));
-                network.listen(port, self.link.clone(), move |stream| {
-                    if let Some(node) = &*node.lock() {
-                        node.accept_in_memory(stream);
-                    }
-                });
+                *running = Some(SimulatedNode::start(config, stores, *exclusive).await);
             }
             Backend::Process { store, directory, running } => {
                 let flags = vec!["--server-id".into(), server_id.to_string()];
@@ -72,35 +60,26 @@ impl Server {
                 let options = ServerOptions { store: store.clone(), port, flags, ..defaults };
                 *running =
                     Some(spawn_blocking(move || ServerProcess::start(&options)).await.unwrap().unwrap());
-                network.listen(port, self.link.clone(), move |mut stream| {
-                    tokio::spawn(async move {
-                        let mut socket = TcpStream::connect(("127.0.0.1", port)).await?;
-                        socket.set_nodelay(true)?;
-                        copy_bidirectional(&mut stream, &mut socket).await
-                    });
-                });
             }
         }
+        network.open(port, self.machine.clone());
     }
 
     pub async fn exit(&mut self, network: &Network, exit: Exit) {
         if exit == Exit::PowerLoss {
-            self.link.destroy();
+            self.machine.destroy();
         } else {
             network.close(self.ports[self.current]);
         }
         if exit == Exit::Crash {
-            self.link.cut(false);
+            self.machine.cut();
         }
         match &mut self.backend {
             Backend::Simulated { running, .. } => {
-                let (node, store_link) = running.take().unwrap();
-                let node = node.lock().take().unwrap();
+                let node = running.take().unwrap();
                 if exit == Exit::Orderly {
                     node.shutdown(SHUTDOWN_TIMEOUT).await;
                 }
-                // The node's remaining tasks share the runtime with the test, so isolate them from the store.
-                store_link.cut();
             }
             Backend::Process { running, .. } => {
                 let process = running.take().unwrap();
@@ -111,7 +90,7 @@ impl Server {
         if exit == Exit::Orderly {
             // Let the last responses arrive.
             tokio::time::sleep(Duration::from_millis(20)).await;
-            self.link.cut(false);
+            self.machine.cut();
         }
     }
 }

@@ -1,8 +1,8 @@
-//! A worker: an application with its own client, link and consumer.
+//! A worker: an application with its own client, machine and consumer.
 
 use crate::{
     history::{Event, History, Outcome, WorkerEvent},
-    network::{Link, Network},
+    network::{Machine, Network},
     plan::{Api, Plan, RecordPlan, SUBSCRIPTION, WorkerPlan, ms},
 };
 use futures::future::try_join_all;
@@ -17,7 +17,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_PULL_TIME: Duration = Duration::from_secs(1);
 
 pub struct Worker {
-    pub link: Link,
+    pub machine: Machine,
     application: Arc<Application>,
     task: JoinHandle<()>,
 }
@@ -45,9 +45,9 @@ impl Worker {
             stop: CancellationToken::new(),
         });
         application.note(WorkerEvent::Joined);
-        let link = Link::default();
-        let task = tokio::spawn(application.clone().main(network.clone(), link.clone()));
-        Worker { link, application, task }
+        let machine = Machine::new(plan.latency);
+        let task = tokio::spawn(application.clone().main(network.clone(), machine.clone()));
+        Worker { machine, application, task }
     }
 
     /// Begins a graceful stop.
@@ -63,9 +63,9 @@ impl Worker {
 
     /// Ends the application, and isolates the client's remaining tasks from the network.
     pub fn isolate(&self, silent: bool) {
-        self.link.destroy();
+        self.machine.destroy();
         if !silent {
-            self.link.cut(false);
+            self.machine.cut();
         }
         self.task.abort();
     }
@@ -80,9 +80,9 @@ impl Application {
         self.history.note(Event::Worker(self.number, event));
     }
 
-    async fn main(self: Arc<Self>, network: Network, link: Link) {
+    async fn main(self: Arc<Self>, network: Network, machine: Machine) {
         let consumer = loop {
-            match self.clone().attach(&network, &link).await {
+            match self.clone().attach(&network, &machine).await {
                 Ok(consumer) => break consumer,
                 Err(error) => self.note(WorkerEvent::Other(format!("cannot start: {error}"))),
             }
@@ -99,8 +99,8 @@ impl Application {
         });
     }
 
-    async fn attach(self: Arc<Self>, network: &Network, link: &Link) -> Result<Consumer> {
-        let client = network.client(link).connect().await?;
+    async fn attach(self: Arc<Self>, network: &Network, machine: &Machine) -> Result<Consumer> {
+        let client = network.client(machine).connect().await?;
         let builder = client.consumer(SUBSCRIPTION).name(format!("w{}", self.number));
         // The default is at least 100, and grows with the worker's pace.
         let is_default = self.plan.prefetch_batches == 100 && self.number.is_multiple_of(2);

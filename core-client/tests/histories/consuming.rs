@@ -4,6 +4,7 @@ use super::{
     plan::{Plan, SubscriptionPlan},
     producing::id,
 };
+use hstream_testkit::HANG_TIMEOUT;
 use hstream_testkit::history::{History, Id, record_of};
 use hstreamdb::{Client, Consumer, RecordId};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
@@ -17,8 +18,6 @@ use std::{
 };
 use tokio::{sync::watch, time::timeout};
 
-/// Timeout for a consumer's graceful stop at the end of a round.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Idle time after which a session is probed.
 const PROBE_MS: u32 = 200;
 /// How long the final consumer waits for unexpected redeliveries.
@@ -124,7 +123,7 @@ impl Consuming {
         let mut member = Member { all: self, consumer, number, restarts, later: Vec::new() };
         let end = tokio::time::Instant::now() + QUIET;
         while tokio::time::timeout_at(end, member.next()).await == Ok(true) {}
-        member.leave(WAIT_TIMEOUT).await;
+        member.leave(HANG_TIMEOUT).await;
     }
 }
 
@@ -146,7 +145,7 @@ impl Member<'_> {
                 Phase::Drain => self.ack_all(),
                 Phase::Leave => {
                     self.ack_all();
-                    return self.leave(WAIT_TIMEOUT).await;
+                    return self.leave(HANG_TIMEOUT).await;
                 }
             }
             // A cancelled wait loses no records.
@@ -224,7 +223,7 @@ impl Member<'_> {
 
     async fn leave(&mut self, limit: Duration) {
         self.all.history.leave(self.number);
-        let stopped = timeout(limit + WAIT_TIMEOUT, self.consumer.stop(limit)).await;
+        let stopped = timeout(limit + HANG_TIMEOUT, self.consumer.stop(limit)).await;
         let Ok(Ok(report)) = stopped else {
             return self.all.complain(format!("consumer {} did not stop: {stopped:?}", self.number));
         };
@@ -232,7 +231,7 @@ impl Member<'_> {
             if self.restarts == self.all.restarts.count() {
                 self.all.history.confirm(self.number);
             }
-        } else if limit == WAIT_TIMEOUT {
+        } else if limit == HANG_TIMEOUT {
             let complaint = format!("consumer {} did not leave cleanly: {report:?}", self.number);
             self.all.complain(complaint);
         }

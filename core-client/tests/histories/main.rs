@@ -2,9 +2,8 @@
 //! on a seeded schedule. The recorded history is then checked against the delivery contract
 //! (`hstream_testkit::history`).
 //!
-//! `HSTREAM_HISTORY_ROUNDS=100` runs that many rounds of each test from a random seed, instead of a few fixed
-//! seeds. A failure prints its seed and schedule, and `HSTREAM_HISTORY_SEED=<seed>` reruns that schedule.
-//! Only the schedule is deterministic, so a rare failure may need several rounds of its seed.
+//! `HSTREAM_HISTORY_ROUNDS=100` runs that many rounds of each test, with consecutive seeds from `HSTREAM_TEST_SEED`. A
+//! failure prints its seed and schedule. Only the schedule is deterministic, so a rare failure may need several runs.
 //!
 //! `HSTREAM_HISTORY_DUMP=<file>` writes the events of a failed round as JSON lines.
 //! `RUST_LOG=hstreamdb=debug` shows the client and server logs.
@@ -41,17 +40,21 @@ async fn histories_hold_without_capabilities_when_server_processes_are_killed() 
     rounds(ServerKind::Process, false).await;
 }
 
-/// The body of the server process, not a real test.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by histories_hold_when_server_processes_are_killed"]
-async fn serve_until_killed() {
-    let Some(data_dir) = std::env::var_os(server::DIRECTORY) else { return };
-    let config = NodeConfig { port: 0, data_dir: data_dir.into(), ..NodeConfig::default() };
-    let node = Node::start(config).await.unwrap();
-    hstream_testkit::announce_ready(node.address().port());
-    // Exit if the parent test is killed.
-    let parent = std::os::unix::process::parent_id();
-    while std::os::unix::process::parent_id() == parent {
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+mod helper {
+    use super::*;
+
+    /// The body of the server process, not a real test.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "run by histories_hold_when_server_processes_are_killed"]
+    async fn serve_until_killed() {
+        let data_dir = std::env::var_os(server::DIRECTORY).expect("the parent passes a directory");
+        let config = NodeConfig { port: 0, data_dir: data_dir.into(), ..NodeConfig::default() };
+        let node = Node::start(config).await.unwrap();
+        hstream_testkit::announce_ready(node.address().port());
+        // Exit if the parent test is killed.
+        let parent = std::os::unix::process::parent_id();
+        while std::os::unix::process::parent_id() == parent {
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        }
     }
 }

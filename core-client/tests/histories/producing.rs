@@ -5,7 +5,7 @@
 use super::plan::{Plan, ProducerPlan};
 use futures::FutureExt as _;
 use hstream_testkit::{
-    eventually,
+    HANG_TIMEOUT, eventually,
     history::{History, Id, Outcome, Promise, payload},
 };
 use hstreamdb::{AppendOutcome, Client, Producer, Record, RecordBatch, RecordId, Result};
@@ -20,8 +20,6 @@ use std::{
 };
 use tokio::{sync::watch, time::timeout};
 
-/// Maximum time for every append to resolve after the faults end.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for closing a producer during the fault phase.
 const SHORT: Duration = Duration::from_millis(300);
 
@@ -93,7 +91,7 @@ impl Producing {
             .delivery_timeout(plan.delivery_timeout)
             .allow_duplicates(plan.allow_duplicates);
         let producer =
-            eventually("a producer", WAIT_TIMEOUT, || producer.clone().build().map(Result::ok)).await;
+            eventually("a producer", HANG_TIMEOUT, || producer.clone().build().map(Result::ok)).await;
         let ledger =
             Ledger { history: history.clone(), accepted: AtomicU64::new(0), open: AtomicUsize::new(0) };
         Producing { producer, number, closes_early: plan.closes_early, ledger: Arc::new(ledger) }
@@ -124,7 +122,7 @@ impl Producing {
     /// Closes the producer before the fault phase ends.
     pub async fn close_early(&self) {
         if self.closes_early {
-            let closed = timeout(WAIT_TIMEOUT, self.producer.close(SHORT)).await;
+            let closed = timeout(HANG_TIMEOUT, self.producer.close(SHORT)).await;
             closed.expect("a close with a deadline ends").unwrap();
         }
     }
@@ -132,14 +130,14 @@ impl Producing {
     /// Closes the producer, and checks that every append has resolved and nothing is pending.
     pub async fn finish(self) {
         // Ignore the result: a flush returns the first error of any record.
-        let _ = timeout(WAIT_TIMEOUT, self.producer.flush()).await.expect("a flush ends");
-        eventually("an answer for every append", WAIT_TIMEOUT, || async {
+        let _ = timeout(HANG_TIMEOUT, self.producer.flush()).await.expect("a flush ends");
+        eventually("an answer for every append", HANG_TIMEOUT, || async {
             (self.ledger.open.load(Ordering::Acquire) == 0).then_some(())
         })
         .await;
         let pending = self.producer.pending();
         self.ledger.history.idle(self.number, pending.records, pending.bytes);
-        let report = timeout(WAIT_TIMEOUT, self.producer.close(SHORT))
+        let report = timeout(HANG_TIMEOUT, self.producer.close(SHORT))
             .await
             .expect("a close with a deadline ends")
             .unwrap();

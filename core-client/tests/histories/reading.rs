@@ -1,6 +1,7 @@
 //! The readers of a round: one tails the stream, and the others read its current contents.
 
 use super::producing::id;
+use hstream_testkit::HANG_TIMEOUT;
 use hstream_testkit::history::{Event, History, Id, record_of};
 use hstreamdb::{Client, Offset, ReaderBuilder, ReceivedBatch};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
@@ -12,9 +13,6 @@ use std::{
     time::Duration,
 };
 use tokio::{sync::watch, time::timeout};
-
-/// Maximum time for a bounded reader to finish, despite faults.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Reading {
     pub client: Client,
@@ -84,7 +82,7 @@ impl Reading {
                 }
                 Ok::<_, hstreamdb::Error>(())
             };
-            match timeout(WAIT_TIMEOUT, read).await.expect("a read of what there is comes to its end") {
+            match timeout(HANG_TIMEOUT, read).await.expect("a read of what there is comes to its end") {
                 Ok(()) => {
                     self.history.note(Event::Finished { reader: number });
                     self.finished.fetch_add(1, Ordering::AcqRel);
@@ -116,7 +114,7 @@ pub async fn everything(client: &Client, stream: &str) -> Vec<(Id, u64)> {
                 all.extend(records(&batch));
             }
         };
-        timeout(WAIT_TIMEOUT, read).await.expect("the final look comes to its end");
+        timeout(HANG_TIMEOUT, read).await.expect("the final look comes to its end");
     }
     all
 }

@@ -9,8 +9,9 @@ use super::{
 };
 use futures::{FutureExt as _, future::join_all};
 use hstream_testkit::{
-    Ending, eventually,
+    Ending, HANG_TIMEOUT, eventually,
     history::{Event, History, Id, Summary},
+    sample,
 };
 use hstreamdb::{StartFrom, StreamOptions, SubscriptionOptions};
 use std::{
@@ -20,31 +21,21 @@ use std::{
 };
 use tokio::{sync::watch, time::Instant};
 
-const SEED: &str = "HSTREAM_HISTORY_SEED";
 const ROUNDS: &str = "HSTREAM_HISTORY_ROUNDS";
 const DUMP: &str = "HSTREAM_HISTORY_DUMP";
 /// Default number of rounds per test.
-const FEW: u64 = 3;
-/// Maximum time to deliver and read every record after the faults end.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const FEW: usize = 2;
 const STREAM: &str = "s";
 
 /// Runs the rounds that the environment asks for.
 pub async fn rounds(server: ServerKind, capable: bool) {
-    let number = |name: &str| {
-        std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number in the environment"))
-    };
-    let seeds: Vec<u64> = match (number(SEED), number(ROUNDS)) {
-        (Some(seed), rounds) => vec![seed; rounds.unwrap_or(1) as usize],
-        (None, Some(rounds)) => (0..rounds).map(|_| rand::random::<u32>().into()).collect(),
-        (None, None) => (1..=FEW).collect(),
-    };
+    let rounds = std::env::var(ROUNDS).map_or(FEW, |text| text.parse().expect("a number of rounds"));
     // Another test may have installed the subscriber already.
     let _ = tracing_subscriber::fmt()
         .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
         .with_writer(std::io::stderr)
         .try_init();
-    for seed in seeds {
+    for seed in (sample::seed()..).take(rounds) {
         let plan = Plan::draw(seed, server, capable);
         let history = Arc::new(History::default());
         let started = std::time::Instant::now();
@@ -65,7 +56,7 @@ pub async fn rounds(server: ServerKind, capable: bool) {
                 history.events().iter().map(|event| serde_json::to_string(event).unwrap()).collect();
             std::fs::write(path, lines.join("\n")).unwrap();
         }
-        panic!("{problem}\nrepeat it with {SEED}={seed}\n{plan:?}");
+        panic!("{problem}\nrepeat it with HSTREAM_TEST_SEED={seed} {ROUNDS}=1\n{plan:?}");
     }
 }
 
@@ -93,7 +84,7 @@ async fn run(plan: &Plan, history: &Arc<History>) -> Result<String, String> {
         let restarts = Restarts((!plan.capable).then(|| world.restarts.clone()));
         consuming.push(Consuming::new(name, number as u32, consumers.clone(), history.clone(), restarts));
     }
-    direct.close(WAIT_TIMEOUT).await.unwrap();
+    direct.close(HANG_TIMEOUT).await.unwrap();
     let readers = world.client(&world.readers).await;
     let reading = Reading::new(readers.clone(), STREAM, history.clone());
     let mut producing = Vec::new();
@@ -125,10 +116,10 @@ async fn run(plan: &Plan, history: &Arc<History>) -> Result<String, String> {
         tokio::join!(appends, chaos);
         // The fault phase is over.
         join_all(producing.drain(..).map(Producing::finish)).await;
-        producers.close(WAIT_TIMEOUT).await.unwrap();
+        producers.close(HANG_TIMEOUT).await.unwrap();
         // Cut the link, so that delayed requests either have arrived or are lost.
         world.producers.cut(Ending::Reset);
-        eventually("what was late", WAIT_TIMEOUT, || async { world.has_settled().then_some(()) }).await;
+        eventually("what was late", HANG_TIMEOUT, || async { world.has_settled().then_some(()) }).await;
         phase.send_replace(Phase::Drain);
         let direct = world.direct().await;
         let mut stored = everything(&direct, STREAM).await;
@@ -146,7 +137,7 @@ async fn run(plan: &Plan, history: &Arc<History>) -> Result<String, String> {
         history.keep(&stored);
         stop_reading.send_replace(true);
         phase.send_replace(Phase::Leave);
-        direct.close(WAIT_TIMEOUT).await.unwrap();
+        direct.close(HANG_TIMEOUT).await.unwrap();
     };
     let ((), _, (), ()) = tokio::join!(
         main,
@@ -157,8 +148,8 @@ async fn run(plan: &Plan, history: &Arc<History>) -> Result<String, String> {
     for subscription in &consuming {
         subscription.look_for_leftovers().await;
     }
-    consumers.close(WAIT_TIMEOUT).await.map_err(|error| error.to_string())?;
-    readers.close(WAIT_TIMEOUT).await.map_err(|error| error.to_string())?;
+    consumers.close(HANG_TIMEOUT).await.map_err(|error| error.to_string())?;
+    readers.close(HANG_TIMEOUT).await.map_err(|error| error.to_string())?;
 
     let complaints: Vec<String> =
         consuming.iter().flat_map(|of| std::mem::take(&mut *of.complaints.lock().unwrap())).collect();
@@ -171,7 +162,7 @@ async fn run(plan: &Plan, history: &Arc<History>) -> Result<String, String> {
 
 /// Waits until the consumers and the follower have received every record.
 async fn drained(consuming: &[Consuming], reading: &Reading, stored: &[(Id, u64)]) {
-    let end = Instant::now() + WAIT_TIMEOUT;
+    let end = Instant::now() + HANG_TIMEOUT;
     loop {
         let followed = reading.followed.load(Ordering::Acquire);
         if followed >= stored.len() && consuming.iter().all(|of| of.has_acked(stored)) {

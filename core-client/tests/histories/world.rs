@@ -5,7 +5,7 @@ use super::{
     server::Server,
 };
 use hstream_testkit::{
-    Ending, Fault, Flow, Link, RpcProxy, Way,
+    Ending, Fault, Flow, HANG_TIMEOUT, Link, RpcProxy, Way,
     history::{Event, History},
 };
 use hstreamdb::Client;
@@ -20,8 +20,6 @@ use tokio::{sync::Mutex, time::sleep};
 
 /// Request timeout on links with faults. It is shorter than most faults.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(400);
-/// Request timeout on links without faults.
-const LONG_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Free space on a full disk. It is below the server's reserve for trims and checkpoints, so only appends are rejected. With
 /// no space at all, metadata writes would also fail until the next start.
@@ -63,7 +61,7 @@ impl World {
 
     /// Connects a client with a long timeout, so that a busy machine does not look like a fault.
     pub async fn calm_client(&self, link: &Link) -> Client {
-        self.through(link, LONG_TIMEOUT).await
+        self.through(link, HANG_TIMEOUT).await
     }
 
     async fn through(&self, link: &Link, request_timeout: Duration) -> Client {
@@ -74,7 +72,7 @@ impl World {
     /// Connects a client directly to the server, with a long timeout.
     pub async fn direct(&self) -> Client {
         let port = self.server.lock().await.1;
-        connect(&format!("hstream://127.0.0.1:{port}"), Vec::new(), LONG_TIMEOUT).await
+        connect(&format!("hstream://127.0.0.1:{port}"), Vec::new(), HANG_TIMEOUT).await
     }
 
     /// Applies the fault steps to the link.
@@ -194,7 +192,7 @@ async fn connect(url: &str, mapping: Vec<(String, String)>, request_timeout: Dur
         .set("retry_max_ms", 100)
         .unwrap();
     let builder = match request_timeout {
-        LONG_TIMEOUT => builder
+        HANG_TIMEOUT => builder
             .set("silence_timeout_ms", 0)
             .and_then(|builder| builder.set("node_check_interval_ms", 0))
             .unwrap(),

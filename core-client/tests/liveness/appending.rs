@@ -1,7 +1,9 @@
 //! Tests of appends to a node that falls silent.
 
 use super::{LONG, World};
-use crate::{members::Script, node_under_test::soon};
+use crate::members::Script;
+use crate::node_under_test::soon;
+use hstream_testkit::simulated_test;
 use hstreamdb::{ErrorKind, Producer, Receipt, Record};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -23,7 +25,7 @@ fn numbers(range: std::ops::Range<usize>) -> Vec<String> {
     range.map(|number| number.to_string()).collect()
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn appends_fail_over_from_a_silent_node() {
     let world = World::start().await;
     let producer = producer(&world).await;
@@ -45,7 +47,7 @@ async fn appends_fail_over_from_a_silent_node() {
     assert_eq!(world.stored().await, numbers(0..25));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn slow_node_that_answers_probes_is_not_suspected() {
     let world = World::start().await;
     let producer = producer(&world).await;
@@ -59,7 +61,7 @@ async fn slow_node_that_answers_probes_is_not_suspected() {
     assert_eq!(world.stored().await, numbers(0..5));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn batch_without_deduplication_is_not_resent_to_another_node() {
     let script = Script::default();
     script.published();
@@ -81,7 +83,7 @@ async fn batch_without_deduplication_is_not_resent_to_another_node() {
     assert_eq!(world.stored().await, numbers(0..2));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_batch_with_one_try_waits_for_its_answer() {
     let world = World::start().await;
     let builder = world.client.producer("s").batch_max_age(Duration::ZERO).retry_max_attempts(1);
@@ -93,7 +95,7 @@ async fn a_batch_with_one_try_waits_for_its_answer() {
     soon(receipt).await.unwrap();
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn append_waits_for_a_silent_node_if_it_is_the_only_one() {
     let world = World::start().await;
     world.script.running(&[&world.members[0]]);
@@ -110,7 +112,7 @@ async fn append_waits_for_a_silent_node_if_it_is_the_only_one() {
     assert_eq!(world.stored().await, numbers(0..5));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn dead_connection_is_replaced_when_its_node_is_alive() {
     let world = World::start().await;
     world.script.running(&[&world.members[0]]);
@@ -124,7 +126,7 @@ async fn dead_connection_is_replaced_when_its_node_is_alive() {
     assert_eq!(world.stored().await, numbers(0..5));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn zero_silence_timeout_waits_for_the_request_timeout() {
     let world = World::with(|client| {
         let client = client.set("silence_timeout_ms", 0).unwrap();
@@ -139,7 +141,7 @@ async fn zero_silence_timeout_waits_for_the_request_timeout() {
     assert!(before.elapsed() < LONG);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn silent_cluster_error_shows_whether_the_batch_was_sent() {
     for (knows_the_owner, kind) in [(true, ErrorKind::OutcomeUnknown), (false, ErrorKind::Timeout)] {
         let world = World::start().await;

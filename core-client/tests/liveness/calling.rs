@@ -2,11 +2,12 @@
 
 use super::World;
 use crate::node_under_test::soon;
+use hstream_testkit::simulated_test;
 use hstreamdb::StreamOptions;
 use std::time::Duration;
 use tokio::time::sleep;
 
-#[tokio::test]
+#[simulated_test]
 async fn read_only_calls_fail_over_from_a_silent_node() {
     let world = World::start().await;
     world.silence();
@@ -16,7 +17,7 @@ async fn read_only_calls_fail_over_from_a_silent_node() {
     assert_eq!(world.count("node_suspects"), 1);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_call_that_must_not_be_repeated_waits_for_its_answer() {
     let world = World::start().await;
     let called = |method| world.members.iter().map(|member| member.calls(method)).sum::<u64>();
@@ -32,7 +33,7 @@ async fn a_call_that_must_not_be_repeated_waits_for_its_answer() {
     assert_eq!(called("CreateStream") - before, 1);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_call_for_the_owner_waits_until_the_cluster_names_another() {
     let world = World::start().await;
     world.silence();
@@ -48,7 +49,7 @@ async fn a_call_for_the_owner_waits_until_the_cluster_names_another() {
     assert_eq!(world.members[1].calls("GetQuery"), 1);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn appends_avoid_a_node_reported_as_unavailable() {
     use hstreamdb_proto::api::NodeState;
     let world = World::start().await;

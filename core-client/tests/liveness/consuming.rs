@@ -1,10 +1,10 @@
 //! Tests of consumers whose node falls silent.
 
 use super::World;
-use crate::node_under_test::{WAIT_TIMEOUT, soon};
+use crate::node_under_test::{WAIT_TIMEOUT, connect_to, soon};
 use futures::future::join_all;
-use hstream_testkit::eventually;
-use hstreamdb::{Client, Consumer, ConsumerState, Record, StartFrom, SubscriptionOptions};
+use hstream_testkit::{eventually, simulated_test};
+use hstreamdb::{Consumer, ConsumerState, Record, StartFrom, SubscriptionOptions};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -25,7 +25,7 @@ async fn next(consumer: &Consumer) -> String {
     text
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_consumer_follows_its_subscription_away_from_a_silent_node() {
     let world = World::start().await;
     subscribe(&world, "sub").await;
@@ -49,7 +49,7 @@ async fn a_consumer_follows_its_subscription_away_from_a_silent_node() {
 }
 
 /// Simulates a proxy that lost its backend. The node considers the old call alive and has sent records on it.
-#[tokio::test]
+#[simulated_test]
 async fn consumer_reattaches_under_its_name_after_a_dead_connection() {
     let world = World::start().await;
     let options = SubscriptionOptions::new().offset(StartFrom::Earliest).ack_timeout_secs(600);
@@ -72,7 +72,7 @@ async fn consumer_reattaches_under_its_name_after_a_dead_connection() {
     assert_eq!(consumer.name(), name);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn stop_flushes_acks_over_a_new_connection_if_the_old_is_dead() {
     let world = World::start().await;
     let options = SubscriptionOptions::new().offset(StartFrom::Earliest).ack_timeout_secs(600);
@@ -90,7 +90,7 @@ async fn stop_flushes_acks_over_a_new_connection_if_the_old_is_dead() {
     assert_eq!(next(&consumer).await, "two");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_short_pause_of_a_node_costs_no_session() {
     let world = World::start().await;
     subscribe(&world, "sub").await;
@@ -113,7 +113,7 @@ async fn a_short_pause_of_a_node_costs_no_session() {
     assert_eq!((consumer.stats().reconnects, consumer.stats().redelivered_records), (0, 0));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn idle_consumers_share_liveness_probes() {
     let world = World::start().await;
     subscribe(&world, "sub").await;
@@ -128,7 +128,7 @@ async fn idle_consumers_share_liveness_probes() {
     assert!(asked <= 5, "{asked} questions of {} consumers", consumers.len());
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn consumers_share_the_detection_of_a_silent_node() {
     let world = World::start().await;
     let ids: Vec<String> = (0..10).map(|number| format!("sub{number}")).collect();
@@ -148,7 +148,7 @@ async fn consumers_share_the_detection_of_a_silent_node() {
     assert!(asked <= 5, "{asked} questions of {} consumers: one asks for all", consumers.len());
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn a_pause_that_is_shorter_than_the_lease_costs_no_session() {
     let world = World::start().await;
     subscribe(&world, "sub").await;
@@ -163,13 +163,13 @@ async fn a_pause_that_is_shorter_than_the_lease_costs_no_session() {
     assert_eq!((consumer.stats().reconnects, consumer.stats().redelivered_records), (0, 0));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn records_in_transit_at_a_cut_arrive_in_order_in_the_next_session() {
     let world = World::start().await;
     let options = SubscriptionOptions::new().offset(StartFrom::Earliest);
     soon(world.client.create_subscription("sub", "s", options)).await.unwrap();
     let consumer = soon(world.client.consumer("sub").start()).await.unwrap();
-    let other = soon(Client::connect(&format!("hstream://{}", world.members[1].address()))).await.unwrap();
+    let other = soon(connect_to(&format!("hstream://{}", world.members[1].address()))).await.unwrap();
     world.script.owner(&world.members[1]);
     soon(other.append("s", Record::raw("0"))).await.unwrap();
     assert_eq!(next(&consumer).await, "0");

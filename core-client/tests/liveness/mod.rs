@@ -8,7 +8,7 @@ mod consuming;
 mod reading;
 
 use crate::members::{Member, Script};
-use crate::node_under_test::soon;
+use crate::node_under_test::{client_builder, connect_to, soon};
 use hstream_testkit::Ending;
 use hstreamdb::{Client, ClientBuilder, Offset, StreamOptions};
 use std::time::Duration;
@@ -37,7 +37,7 @@ impl World {
         let others = [first.another(2, &script, None).await, first.another(3, &script, None).await];
         script.running(&[&first]);
         script.owner(&first);
-        let builder = Client::builder()
+        let builder = client_builder()
             .url(format!("hstream://{}", first.address()))
             .request_timeout(LONG)
             .unwrap()
@@ -81,7 +81,7 @@ impl World {
     /// Everything in the stream, read through another node.
     async fn stored(&self) -> Vec<String> {
         let url = format!("hstream://{}", self.members[1].address());
-        let client = soon(Client::connect(&url)).await.unwrap();
+        let client = soon(connect_to(&url)).await.unwrap();
         let reader = soon(client.stream_reader("s").until(Offset::Latest).open()).await.unwrap();
         let mut stored = Vec::new();
         while let Some(batch) = soon(reader.next_batch()).await.unwrap() {

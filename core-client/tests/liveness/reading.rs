@@ -2,6 +2,7 @@
 
 use super::World;
 use crate::node_under_test::soon;
+use hstream_testkit::simulated_test;
 use hstreamdb::{ReceivedBatch, Record};
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ fn payload(batch: &ReceivedBatch) -> String {
     String::from_utf8(batch.records().unwrap()[0].payload.to_vec()).unwrap()
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn readers_fail_over_from_a_silent_node() {
     let world = World::start().await;
     let shard = soon(world.client.list_shards("s")).await.unwrap()[0].id;
@@ -39,7 +40,7 @@ async fn readers_fail_over_from_a_silent_node() {
     assert_eq!(payload(&soon(keyed.next_batch()).await.unwrap().unwrap()), "one");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn polled_reader_fails_over_from_a_silent_node() {
     let world = World::start().await;
     append(&world, "one").await;

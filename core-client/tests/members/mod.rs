@@ -4,13 +4,11 @@
 //! calls. A link in front of the gateway simulates the network.
 #![allow(dead_code)]
 
+use crate::node_under_test::TestNode;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::future::BoxFuture;
-use hstream_server::{
-    auth::Tokens,
-    node::{Node, NodeConfig},
-};
-use hstream_testkit::Link;
+use hstream_server::{auth::Tokens, node::NodeConfig};
+use hstream_testkit::{Link, net};
 use hstreamdb_proto::{
     api,
     metadata::{CAPABILITIES, CLUSTER_ID},
@@ -28,7 +26,7 @@ use std::{
 use tonic::{
     body::Body,
     server::NamedService,
-    transport::{Channel, Server, ServerTlsConfig, server::TcpIncoming},
+    transport::{Channel, Server, ServerTlsConfig},
 };
 use tower::Service;
 
@@ -130,7 +128,7 @@ pub struct Member {
     /// The link in front of the gateway.
     pub link: Link,
     calls: Arc<Mutex<HashMap<String, u64>>>,
-    node: Arc<(Node, tempfile::TempDir)>,
+    node: Arc<TestNode>,
 }
 
 /// Options for starting a member.
@@ -148,15 +146,9 @@ impl Member {
     }
 
     pub async fn start_with(id: u32, script: &Script, options: MemberOptions) -> Member {
-        let directory = tempfile::tempdir().unwrap();
-        let config = NodeConfig {
-            port: 0,
-            server_id: id,
-            data_dir: directory.path().join("data"),
-            tokens: Tokens::new(options.tokens),
-            ..NodeConfig::default()
-        };
-        let node = Arc::new((Node::start(config).await.unwrap(), directory));
+        let config =
+            NodeConfig { server_id: id, tokens: Tokens::new(options.tokens), ..NodeConfig::default() };
+        let node = Arc::new(TestNode::start_configured(config).await);
         Member::before(node, id, script, options.tls).await
     }
 
@@ -165,17 +157,12 @@ impl Member {
         Member::before(self.node.clone(), id, script, tls).await
     }
 
-    async fn before(
-        node: Arc<(Node, tempfile::TempDir)>,
-        id: u32,
-        script: &Script,
-        tls: Option<ServerTlsConfig>,
-    ) -> Member {
-        let channel = Channel::from_shared(format!("http://{}", node.0.address())).unwrap().connect_lazy();
+    async fn before(node: Arc<TestNode>, id: u32, script: &Script, tls: Option<ServerTlsConfig>) -> Member {
+        let channel = net::channel(node.address().port());
         let calls = Arc::<Mutex<HashMap<String, u64>>>::default();
         let gateway = Gateway { channel, script: script.clone(), calls: calls.clone() };
-        let incoming = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let link = Link::to(incoming.local_addr().unwrap());
+        let incoming = net::Listener::bind(0).unwrap();
+        let link = Link::to(incoming.address());
         let mut server = Server::builder();
         if let Some(tls) = tls {
             server = server.tls_config(tls).unwrap();
@@ -190,7 +177,7 @@ impl Member {
 
     /// Returns the node's direct address, which bypasses the gateway and the link.
     pub fn node_address(&self) -> SocketAddr {
-        self.node.0.address()
+        self.node.address()
     }
 
     /// How often a method was called here.

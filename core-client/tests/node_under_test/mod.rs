@@ -1,24 +1,36 @@
-//! An in-process node with its own data directory, and a raw gRPC client for filling it.
+//! An in-process node with its own store, and clients for it. In a simulated test, all of them are simulated.
 #![allow(dead_code)]
 
+use crate::simulation::{self, SimulatedNode};
 use hstream_server::{
     limits::Limits,
-    node::{Node, NodeConfig},
+    node::{Node, NodeConfig, Stores},
 };
-use hstream_testkit::Port;
-use hstreamdb::{Client, RecordId};
+use hstream_testkit::{HANG_TIMEOUT, Port, net};
+use hstreamdb::{Client, ClientBuilder, RecordId};
 use hstreamdb_proto::api::{self, h_stream_api_client::HStreamApiClient};
 use prost::Message as _;
 use std::time::Duration;
 use tonic::transport::Channel;
 
-/// A timeout that only a hang exceeds.
+/// The longest wait on the simulated clock. It is shorter than the timers that a test must not depend on.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
+enum Backend {
+    Embedded {
+        node: Option<Box<Node>>,
+        /// Stays reserved while the node is down.
+        _port: Port,
+    },
+    Simulated {
+        node: Option<SimulatedNode>,
+        stores: Stores,
+    },
+}
+
 pub struct TestNode {
-    node: Option<Node>,
-    /// Stays reserved while the node is down.
-    port: Port,
+    backend: Backend,
+    port: u16,
     directory: tempfile::TempDir,
     /// A raw gRPC client.
     pub wire: HStreamApiClient<Channel>,
@@ -40,15 +52,42 @@ impl TestNode {
     }
 
     pub async fn start_configured(config: NodeConfig) -> Self {
-        let directory = tempfile::tempdir().unwrap();
+        if net::is_simulated() {
+            return Self::simulate(config, simulation::stores(Duration::ZERO)).await;
+        }
         let port = Port::keep();
-        let node = start(&directory, port.number(), config).await;
-        let channel = Channel::from_shared(format!("http://{}", node.address())).unwrap().connect_lazy();
-        TestNode { node: Some(node), port, directory, wire: HStreamApiClient::new(channel) }
+        Self::start_on(port.number(), Backend::Embedded { node: None, _port: port }, config).await
+    }
+
+    /// Starts a simulated node on these stores.
+    pub async fn simulate(config: NodeConfig, stores: Stores) -> Self {
+        Self::start_on(closed_address().port(), Backend::Simulated { node: None, stores }, config).await
+    }
+
+    async fn start_on(port: u16, backend: Backend, config: NodeConfig) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let mut node = TestNode { backend, port, directory, wire: HStreamApiClient::new(net::channel(port)) };
+        node.launch(config).await;
+        node
+    }
+
+    async fn launch(&mut self, config: NodeConfig) {
+        let data_dir = self.directory.path().join("data");
+        // These tests involve no power loss, so skip syncing.
+        let config = NodeConfig { port: self.port, data_dir, sync: false, ..config };
+        match &mut self.backend {
+            Backend::Embedded { node: node @ None, .. } => {
+                *node = Some(Box::new(Node::start(config).await.unwrap()))
+            }
+            Backend::Simulated { node: node @ None, stores } => {
+                *node = Some(SimulatedNode::start(config, stores, true).await)
+            }
+            _ => panic!("the node is running"),
+        }
     }
 
     pub async fn client(&self) -> Client {
-        Client::builder()
+        client_builder()
             .url(format!("hstream://{}", self.address()))
             .set("retry_max_ms", 300)
             .unwrap()
@@ -59,23 +98,25 @@ impl TestNode {
 
     /// Returns the listen address.
     pub fn address(&self) -> std::net::SocketAddr {
-        ([127, 0, 0, 1], self.port.number()).into()
+        net::local(self.port)
     }
 
     /// Stops the node and keeps its data.
     pub async fn stop(&mut self) {
-        self.node.take().unwrap().shutdown(Duration::from_secs(2)).await;
+        let timeout = Duration::from_secs(2);
+        match &mut self.backend {
+            Backend::Embedded { node, .. } => node.take().unwrap().shutdown(timeout).await,
+            Backend::Simulated { node, .. } => node.take().unwrap().shutdown(timeout).await,
+        }
     }
 
     /// Restarts the node with the same data and port.
     pub async fn start_again(&mut self) {
-        assert!(self.node.is_none());
-        self.node = Some(start(&self.directory, self.port.number(), NodeConfig::default()).await);
+        self.launch(NodeConfig::default()).await;
     }
 
     /// Corrupts the batch that contains `content` and restarts the node.
     pub async fn start_damaged(&mut self, content: &[u8]) {
-        assert!(self.node.is_none());
         let data = self.directory.path().join("data");
         let files = std::fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().path());
         let logs = files.filter(|path| path.extension().is_some_and(|extension| extension == "log"));
@@ -89,9 +130,7 @@ impl TestNode {
             }
         }
         assert!(damaged, "no log holds these bytes");
-        let port = self.port.number();
-        let config = NodeConfig { port, data_dir: data, serve_damaged_log: true, ..NodeConfig::default() };
-        self.node = Some(Node::start(config).await.unwrap());
+        self.launch(NodeConfig { serve_damaged_log: true, ..NodeConfig::default() }).await;
     }
 
     /// Creates a stream and returns its shards.
@@ -129,22 +168,8 @@ impl TestNode {
         shard_id: u64,
         records: &[(&str, Vec<u8>)],
     ) -> Vec<RecordId> {
-        let records: Vec<_> = records
-            .iter()
-            .map(|(key, payload)| api::HStreamRecord {
-                header: Some(api::HStreamRecordHeader { flag: 1, key: (*key).into(), ..Default::default() }),
-                payload: payload.clone().into(),
-            })
-            .collect();
-        let request = api::AppendRequest {
-            stream_name: stream.into(),
-            shard_id,
-            records: Some(api::BatchedRecord {
-                batch_size: records.len() as u32,
-                payload: api::BatchHStreamRecords { records }.encode_to_vec().into(),
-                ..Default::default()
-            }),
-        };
+        let request =
+            api::AppendRequest { stream_name: stream.into(), shard_id, records: Some(batch_of(records)) };
         let ids = self.wire.append(request).await.unwrap().into_inner().record_ids;
         ids.into_iter()
             .map(|id| RecordId { shard_id: id.shard_id, batch_id: id.batch_id, batch_index: id.batch_index })
@@ -168,14 +193,49 @@ impl TestNode {
     }
 }
 
-async fn start(directory: &tempfile::TempDir, port: u16, config: NodeConfig) -> Node {
-    let data_dir = directory.path().join("data");
-    // These tests involve no power loss, so skip syncing.
-    let config = NodeConfig { port, data_dir, sync: false, ..config };
-    Node::start(config).await.unwrap()
+/// Encodes a batch; `records` are (key, payload).
+pub fn batch_of(records: &[(&str, Vec<u8>)]) -> api::BatchedRecord {
+    let records: Vec<_> = records
+        .iter()
+        .map(|(key, payload)| api::HStreamRecord {
+            header: Some(api::HStreamRecordHeader { flag: 1, key: (*key).into(), ..Default::default() }),
+            payload: payload.clone().into(),
+        })
+        .collect();
+    api::BatchedRecord {
+        batch_size: records.len() as u32,
+        payload: api::BatchHStreamRecords { records }.encode_to_vec().into(),
+        ..Default::default()
+    }
+}
+
+/// Returns an address that refuses connections.
+pub fn closed_address() -> std::net::SocketAddr {
+    if net::is_simulated() {
+        net::Listener::bind(0).unwrap().address()
+    } else {
+        net::local(hstream_testkit::free_port())
+    }
+}
+
+/// Returns a builder for a client on the test's network. A simulated client has the default options. On the real clock,
+/// the timeouts are so long that a busy machine does not look like a fault.
+pub fn client_builder() -> ClientBuilder {
+    if net::is_simulated() {
+        return Client::builder().in_memory_connector(|port| async move { net::connect_in_memory(port) });
+    }
+    let builder =
+        Client::builder().connect_timeout(HANG_TIMEOUT).unwrap().request_timeout(HANG_TIMEOUT).unwrap();
+    builder.silence_timeout(HANG_TIMEOUT).unwrap()
+}
+
+/// Like `Client::connect`, with [`client_builder`].
+pub async fn connect_to(url: &str) -> hstreamdb::Result<Client> {
+    client_builder().url(url).connect().await
 }
 
 /// Awaits the future, and fails the test on timeout.
 pub async fn soon<F: Future>(future: F) -> F::Output {
-    tokio::time::timeout(WAIT_TIMEOUT, future).await.expect("nothing happened for 20 seconds")
+    let limit = if net::is_simulated() { WAIT_TIMEOUT } else { HANG_TIMEOUT };
+    tokio::time::timeout(limit, future).await.unwrap_or_else(|_| panic!("nothing happened for {limit:?}"))
 }

@@ -2,13 +2,13 @@
 #![allow(dead_code)]
 
 use bytes::{BufMut as _, Bytes, BytesMut};
+use hstream_testkit::net;
 use hstreamdb_proto::api;
 use prost::Message as _;
 use std::{
     net::SocketAddr,
     sync::{Arc, Mutex},
 };
-use tokio::net::{TcpListener, TcpStream};
 
 /// The scripted response to a call.
 pub enum Reply {
@@ -41,8 +41,8 @@ type Answers = Arc<dyn Fn(&str) -> Reply + Send + Sync>;
 impl WirePeer {
     /// Starts a peer that describes itself as a one-node cluster and responds to other calls with `answers`.
     pub async fn start(answers: impl Fn(&str) -> Reply + Send + Sync + 'static) -> WirePeer {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
+        let mut listener = net::Listener::bind(0).unwrap();
+        let address = listener.address();
         let seen = Arc::<Mutex<Vec<Seen>>>::default();
         let answers: Answers = Arc::new(move |method| match method {
             "DescribeCluster" => Reply::Message(alone(address)),
@@ -50,7 +50,7 @@ impl WirePeer {
         });
         let record = seen.clone();
         tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
+            while let Ok(stream) = listener.accept().await {
                 tokio::spawn(serve(stream, answers.clone(), record.clone()));
             }
         });
@@ -73,7 +73,7 @@ fn alone(address: SocketAddr) -> Vec<u8> {
     api::DescribeClusterResponse { server_nodes: vec![node], ..Default::default() }.encode_to_vec()
 }
 
-async fn serve(stream: TcpStream, answers: Answers, seen: Arc<Mutex<Vec<Seen>>>) {
+async fn serve(stream: net::Stream, answers: Answers, seen: Arc<Mutex<Vec<Seen>>>) {
     let Ok(mut connection) = h2::server::handshake(stream).await else { return };
     while let Some(Ok((request, respond))) = connection.accept().await {
         let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();

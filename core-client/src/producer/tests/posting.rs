@@ -480,10 +480,10 @@ fn a_runtime_that_ends_resolves_posts_outside_of_the_call() {
         (producer(&model, settings), producer(&model, small_batches()))
     });
     let posts: Vec<_> = (0..5).map(|_| post(&producer)).collect();
-    runtime.shutdown_timeout(Duration::from_secs(5));
+    runtime.shutdown_timeout(hstream_testkit::HANG_TIMEOUT);
     let late = [post(&producer), post(&untouched), post(&untouched)];
     for _ in 0..8 {
-        assert_eq!(outcomes.recv_timeout(Duration::from_secs(20)).unwrap(), (false, 1));
+        assert_eq!(outcomes.recv_timeout(hstream_testkit::HANG_TIMEOUT).unwrap(), (false, 1));
     }
     assert!(outcomes.try_recv().is_err());
     for posted in posts.iter().skip(1).chain(&late[..1]) {

@@ -1,9 +1,9 @@
 //! Point 12, node addresses: host names, IPv4 and IPv6, and host mapping.
 
-use crate::node_under_test::{WAIT_TIMEOUT, soon};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, client_builder, connect_to, soon};
 use hstream_server::node::{Node, NodeConfig};
-use hstream_testkit::{Ending, Link, eventually};
-use hstreamdb::{Client, Offset, Record, StartFrom, StreamOptions, SubscriptionOptions};
+use hstream_testkit::{Ending, Link, eventually, simulated_test};
+use hstreamdb::{Offset, Record, StartFrom, StreamOptions, SubscriptionOptions};
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     sync::{
@@ -36,7 +36,7 @@ async fn p12_a_name_whose_address_changed_is_found() {
     let port = first.address().port();
     let last = Arc::new(AtomicU8::new(1));
     let present = last.clone();
-    let client = Client::builder()
+    let client = client_builder()
         .url(format!("hstream://db.test:{port}"))
         .name_resolver(move |host| {
             assert_eq!(host, "db.test");
@@ -70,7 +70,7 @@ async fn p12_every_address_of_a_name_is_tried_in_both_families() {
         [(v4, vec![v6, v4]), (v6, vec![v4, v6]), (v4, vec![loopback(9), loopback(8), v6, v4])]
     {
         let (node, _directory) = node_at(listens, 0, "db.test").await;
-        let client = Client::builder()
+        let client = client_builder()
             .url(format!("hstream://db.test:{}", node.address().port()))
             .name_resolver(move |_| {
                 let named = named.clone();
@@ -84,14 +84,14 @@ async fn p12_every_address_of_a_name_is_tried_in_both_families() {
 
 #[tokio::test]
 async fn p12_names_that_cannot_be_resolved_say_so() {
-    let client = Client::builder()
+    let client = client_builder()
         .url("hstream://db.test")
         .name_resolver(|_| async { Ok(Vec::new()) })
         .connect_timeout(Duration::from_secs(10))
         .unwrap();
     let error = soon(client.connect()).await.unwrap_err();
     assert!(error.to_string().contains("\"db.test\" has no address"), "{error}");
-    let client = Client::builder()
+    let client = client_builder()
         .url("hstream://db.test")
         .name_resolver(|_| std::future::pending())
         .connect_timeout(Duration::from_millis(100))
@@ -104,7 +104,7 @@ async fn p12_names_that_cannot_be_resolved_say_so() {
 async fn p12_ipv6_literals_work_in_the_url_among_the_nodes_and_in_the_mapping() {
     let (node, _directory) = node_at(Ipv6Addr::LOCALHOST.into(), 0, "::1").await;
     let port = node.address().port();
-    let client = soon(Client::connect(&format!("hstream://[::1]:{port}"))).await.unwrap();
+    let client = soon(connect_to(&format!("hstream://[::1]:{port}"))).await.unwrap();
     assert_eq!(client.nodes()[0].address.to_string(), format!("[::1]:{port}"));
     soon(client.create_stream("s", StreamOptions::new())).await.unwrap();
     // The owner's advertised address is also `::1`.
@@ -112,7 +112,7 @@ async fn p12_ipv6_literals_work_in_the_url_among_the_nodes_and_in_the_mapping() 
     soon(soon(producer.append(Record::raw("x"))).await.unwrap()).await.unwrap();
 
     let link = Link::to(node.address());
-    let mapped = Client::builder()
+    let mapped = client_builder()
         .url(format!("hstream://[::1]:{port}"))
         .host_mapping(format!("[::1]:{port}"), link.address().to_string())
         .connect();
@@ -125,7 +125,7 @@ async fn p12_ipv6_literals_work_in_the_url_among_the_nodes_and_in_the_mapping() 
 async fn p12_host_mapping_applies_to_owners_and_to_consumers_and_readers() {
     let (node, _directory) = node_at(loopback(1), 0, "node-1.invalid").await;
     let link = Link::to(node.address());
-    let client = Client::builder()
+    let client = client_builder()
         .url(format!("hstream://{}", node.address()))
         .host_mapping("node-1.invalid", link.address().to_string())
         .connect();
@@ -144,11 +144,11 @@ async fn p12_host_mapping_applies_to_owners_and_to_consumers_and_readers() {
     assert!(link.stats().accepted >= 3, "calls, consumer, reader");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p12_several_connections_per_node_are_used_in_turn_and_replaced_when_they_break() {
-    let (node, _directory) = node_at(loopback(1), 0, "127.0.0.1").await;
+    let node = TestNode::start().await;
     let link = Link::to(node.address());
-    let client = Client::builder()
+    let client = client_builder()
         .url(link.url())
         .host_mapping(node.address().to_string(), link.address().to_string())
         .channels_per_node(3)

@@ -1,11 +1,9 @@
 //! Point 7: every call ends by its deadline, and an abandoned call is cancelled on the wire.
 
-use crate::{
-    node_under_test::{TestNode, WAIT_TIMEOUT, soon},
-    wire_peer::{Reply, WirePeer},
-};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, client_builder, soon};
+use crate::wire_peer::{Reply, WirePeer};
 use futures::future::{BoxFuture, FutureExt as _, join_all};
-use hstream_testkit::{Ending, Flow, Link, Way, eventually};
+use hstream_testkit::{Ending, Flow, Link, Way, eventually, simulated_test};
 use hstreamdb::{
     AlterSubscriptionOptions, Client, ClientBuilder, ConnectorKind, DeleteStreamOptions, Error, ErrorKind,
     NodeAddress, Offset, RecordId, ResourceKind, Schema, Stat, StreamOptions, StreamRate,
@@ -18,8 +16,9 @@ use std::{
     net::SocketAddr,
     path::Path,
     sync::{Arc, OnceLock},
-    time::{Duration, Instant},
+    time::Duration,
 };
+use tokio::time::Instant;
 
 type Call = fn(Client) -> BoxFuture<'static, Result<(), Error>>;
 
@@ -169,7 +168,7 @@ fn check(name: &str, error: &Error, reported: &str) {
 }
 
 fn in_a_hurry(link: &Link) -> ClientBuilder {
-    Client::builder()
+    client_builder()
         .url(link.url())
         // The client also knows the node by its advertised address.
         .host_mapping("127.0.0.1", link.address().to_string())
@@ -224,7 +223,7 @@ fn p07_every_call_lists_all_client_methods() {
     assert_eq!(here, there, "a call of the client is missing in `every_call`, or gone from the client");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p07_every_unary_call_ends_by_its_deadline_when_the_peer_is_silent() {
     for requests_arrive in [false, true] {
         let node = TestNode::start().await;
@@ -260,7 +259,7 @@ async fn p07_every_unary_call_ends_by_its_deadline_when_the_peer_is_silent() {
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p07_every_unary_call_ends_with_a_typed_error_when_the_peer_resets() {
     let node = TestNode::start().await;
     let link = Link::to(node.address());
@@ -272,7 +271,7 @@ async fn p07_every_unary_call_ends_with_a_typed_error_when_the_peer_resets() {
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p07_all_tries_together_have_a_deadline() {
     let node = TestNode::start().await;
     let link = Link::to(node.address());
@@ -295,7 +294,7 @@ async fn p07_all_tries_together_have_a_deadline() {
     assert!(error.tries() > 3 && error.tries() < 1000, "{error}");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p07_caller_timeout_covers_all_steps_of_a_call() {
     let address = Arc::new(OnceLock::<SocketAddr>::new());
     let own = address.clone();
@@ -310,7 +309,7 @@ async fn p07_caller_timeout_covers_all_steps_of_a_call() {
     })
     .await;
     address.set(peer.address()).unwrap();
-    let builder = Client::builder().url(format!("hstream://{}", peer.address()));
+    let builder = client_builder().url(format!("hstream://{}", peer.address()));
     let client = soon(builder.silence_timeout(Duration::ZERO).unwrap().connect()).await.unwrap();
     let (limit, started) = (Duration::from_secs(1), Instant::now());
     let reader = [("reader_id".to_owned(), "r".into())];
@@ -331,7 +330,7 @@ async fn p07_caller_timeout_covers_all_steps_of_a_call() {
     assert_eq!(peer.seen("SendAdminCommand").len(), 1);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p07_node_refresh_honours_the_caller_timeout() {
     let node = TestNode::start().await;
     let link = Link::to(node.address());
@@ -344,13 +343,12 @@ async fn p07_node_refresh_honours_the_caller_timeout() {
     assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p07_a_call_that_is_dropped_is_reset_on_the_wire() {
     let peer = WirePeer::start(|_| Reply::Silence).await;
     // Neither side's deadline may end the call.
     let long = Duration::from_secs(600);
-    let client =
-        Client::builder().url(format!("hstream://{}", peer.address())).request_timeout(long).unwrap();
+    let client = client_builder().url(format!("hstream://{}", peer.address())).request_timeout(long).unwrap();
     let client = soon(client.total_timeout(long).unwrap().connect()).await.unwrap();
     let call = tokio::spawn({
         let client = client.clone();
@@ -364,10 +362,10 @@ async fn p07_a_call_that_is_dropped_is_reset_on_the_wire() {
     assert_eq!(peer.seen("Echo").len(), 1, "no caller waits for it, so it is not repeated");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p07_response_headers_without_a_body_time_out() {
     let peer = WirePeer::start(|_| Reply::Headers).await;
-    let client = Client::builder()
+    let client = client_builder()
         .url(format!("hstream://{}", peer.address()))
         .request_timeout(Duration::from_millis(200))
         .unwrap()
@@ -383,10 +381,10 @@ async fn p07_response_headers_without_a_body_time_out() {
     assert_eq!(resets.await, [h2::Reason::CANCEL; 2]);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p07_each_try_sends_its_deadline_to_the_server() {
     let peer = WirePeer::start(|_| Reply::Message(Vec::new())).await;
-    let client = Client::builder()
+    let client = client_builder()
         .url(format!("hstream://{}", peer.address()))
         .request_timeout(Duration::from_secs(7))
         .unwrap();
@@ -398,7 +396,7 @@ async fn p07_each_try_sends_its_deadline_to_the_server() {
 
 /// The server enforces the timeout of a connector's program and reports why it failed. A client that timed out first would
 /// miss the reason.
-#[tokio::test]
+#[simulated_test]
 async fn p07_connector_calls_get_a_long_deadline() {
     let address = Arc::new(OnceLock::<SocketAddr>::new());
     let own = address.clone();
@@ -411,7 +409,7 @@ async fn p07_connector_calls_get_a_long_deadline() {
     })
     .await;
     address.set(peer.address()).unwrap();
-    let client = Client::builder().url(format!("hstream://{}", peer.address()));
+    let client = client_builder().url(format!("hstream://{}", peer.address()));
     let client = soon(client.connect()).await.unwrap();
     let source = hstreamdb::ConnectorKind::Source;
     soon(client.connector_spec(source.clone(), "x")).await.unwrap();

@@ -1,17 +1,16 @@
 //! Point 12, discovery: the node list, suspect nodes and their recovery, and failover from dead nodes.
 
 use crate::members::{Member, Script};
-use crate::node_under_test::{WAIT_TIMEOUT, soon};
+use crate::node_under_test::{WAIT_TIMEOUT, client_builder, closed_address, soon};
 use futures::future::join_all;
-use hstream_testkit::{Ending, Port, eventually};
+use hstream_testkit::{Ending, eventually, net, simulated_test};
 use hstreamdb::{Client, ClientBuilder, ClientEvent, ErrorKind, Events, NodeState};
 use hstreamdb_proto::api;
 use std::{net::SocketAddr, time::Duration};
-use tokio::net::TcpListener;
 
 /// Configures a client that makes no background calls unless something fails.
 fn quiet(url: impl Into<String>) -> ClientBuilder {
-    Client::builder()
+    client_builder()
         .url(url)
         .discovery_interval(Duration::from_secs(86_400))
         .unwrap()
@@ -45,7 +44,7 @@ fn is_at(address: &hstreamdb::NodeAddress, member: &Member) -> bool {
     address.to_string() == member.address().to_string()
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p12_bootstrap_addresses_are_kept_when_the_cluster_names_others() {
     let script = Script::default();
     let (known, other) = (Member::start(1, &script).await, Member::start(2, &script).await);
@@ -69,7 +68,7 @@ async fn p12_bootstrap_addresses_are_kept_when_the_cluster_names_others() {
     soon(client.list_streams()).await.unwrap();
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p12_the_list_is_refreshed_in_the_background_and_never_on_the_way_of_a_call() {
     let script = Script::default();
     let (one, two) = (Member::start(1, &script).await, Member::start(2, &script).await);
@@ -99,7 +98,7 @@ async fn p12_the_list_is_refreshed_in_the_background_and_never_on_the_way_of_a_c
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p12_failover_skips_nodes_that_are_not_running() {
     let script = Script::default();
     let members =
@@ -114,11 +113,10 @@ async fn p12_failover_skips_nodes_that_are_not_running() {
         answer.unwrap();
     }
     assert_eq!(members[1].calls("Echo"), 0);
-    // On a slow machine some clients also send liveness probes.
-    assert!(members[2].calls("Echo") >= 30);
+    assert_eq!(members[2].calls("Echo"), 30);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p12_node_state_changes_emit_events() {
     let script = Script::default();
     let (one, two) = (Member::start(1, &script).await, Member::start(2, &script).await);
@@ -150,7 +148,7 @@ async fn p12_node_state_changes_emit_events() {
     );
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p12_a_suspect_node_is_probed_and_trusted_again_without_any_call() {
     let script = Script::default();
     let (one, two) = (Member::start(1, &script).await, Member::start(2, &script).await);
@@ -197,7 +195,7 @@ async fn p12_a_suspect_node_is_probed_and_trusted_again_without_any_call() {
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p12_probing_ends_when_the_cluster_declares_the_node_dead() {
     let script = Script::default();
     let (one, two) = (Member::start(1, &script).await, Member::start(2, &script).await);
@@ -228,21 +226,21 @@ async fn p12_probing_ends_when_the_cluster_declares_the_node_dead() {
 }
 
 /// Creates listeners that accept connections and never respond.
-async fn silent_nodes(count: usize) -> (Vec<TcpListener>, Vec<SocketAddr>) {
+fn silent_nodes(count: usize) -> (Vec<net::Listener>, Vec<SocketAddr>) {
     let mut listeners = Vec::new();
     for _ in 0..count {
-        listeners.push(TcpListener::bind("127.0.0.1:0").await.unwrap());
+        listeners.push(net::Listener::bind(0).unwrap());
     }
-    let addresses = listeners.iter().map(|listener| listener.local_addr().unwrap()).collect();
+    let addresses = listeners.iter().map(|listener| listener.address()).collect();
     (listeners, addresses)
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p12_connect_does_not_wait_for_silent_nodes() {
     let script = Script::default();
     let node = Member::start(1, &script).await;
     script.running(&[&node]);
-    let (_listeners, mut addresses) = silent_nodes(40).await;
+    let (_listeners, mut addresses) = silent_nodes(40);
     addresses.push(node.address());
     // Trying the addresses sequentially, or sixteen at a time, would exceed the timeout.
     let client = impatient(url(&addresses)).connect_timeout(Duration::from_secs(15)).unwrap();
@@ -254,15 +252,14 @@ async fn p12_connect_does_not_wait_for_silent_nodes() {
     assert_eq!(nodes.len(), 1);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p12_calls_to_a_dead_node_share_one_connection_attempt() {
     let script = Script::default();
     let node = Member::start(1, &script).await;
     script.running(&[&node]);
     let client = quiet(url(&[node.address()])).retry_max_attempts(1).unwrap();
     let client = soon(client.connect()).await.unwrap();
-    let port = Port::keep();
-    let dead = hstreamdb::NodeAddress::new("127.0.0.1", port.number());
+    let dead = hstreamdb::NodeAddress::new("127.0.0.1", closed_address().port());
     let calls = (0..20).map(|_| client.admin_command_at(&dead, "server status"));
     for result in soon(join_all(calls)).await {
         assert_eq!(result.unwrap_err().kind(), ErrorKind::Unavailable);
@@ -272,7 +269,7 @@ async fn p12_calls_to_a_dead_node_share_one_connection_attempt() {
     assert!(client.metrics().get("connect_failures").unwrap() <= 1 + probes);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p12_clients_that_were_given_one_address_spread_over_the_cluster() {
     let script = Script::default();
     let members =
@@ -290,7 +287,7 @@ async fn p12_clients_that_were_given_one_address_spread_over_the_cluster() {
     .await;
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p12_a_client_stays_where_it_connected_when_the_named_nodes_cannot_be_reached() {
     let script = Script::default();
     let members =
@@ -309,7 +306,7 @@ async fn p12_a_client_stays_where_it_connected_when_the_named_nodes_cannot_be_re
     assert_eq!(members[0].calls("Echo"), 20);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p12_connects_and_disconnects_emit_events() {
     let script = Script::default();
     let node = Member::start(1, &script).await;

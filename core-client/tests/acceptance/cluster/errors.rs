@@ -1,8 +1,8 @@
 //! Point 10: server responses become actionable errors.
 
-use crate::node_under_test::{TestNode, soon};
-use hstream_testkit::RpcProxy;
-use hstreamdb::{Client, ErrorKind, StreamOptions};
+use crate::node_under_test::{TestNode, client_builder, connect_to, soon};
+use hstream_testkit::{RpcProxy, simulated_test};
+use hstreamdb::{ErrorKind, StreamOptions};
 
 /// The expected classification of an error.
 struct Row {
@@ -84,11 +84,11 @@ const TABLE: &[Row] = &[
     row(99, None, ErrorKind::Internal, false, true),
 ];
 
-#[tokio::test]
+#[simulated_test]
 async fn p10_every_status_and_code_becomes_its_error() {
     let node = TestNode::start().await;
     let proxy = RpcProxy::start(node.address().port()).await.unwrap();
-    let client = Client::builder().url(proxy.url()).retry_max_attempts(1).unwrap();
+    let client = client_builder().url(proxy.url()).retry_max_attempts(1).unwrap();
     let client = soon(client.connect()).await.unwrap();
     for expected in TABLE {
         let name = format!("({}, {:?})", expected.status, expected.code);
@@ -114,11 +114,11 @@ async fn p10_every_status_and_code_becomes_its_error() {
     assert_eq!(client.metrics().get("node_suspects"), Some(0));
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p10_malformed_error_body_becomes_the_message() {
     let node = TestNode::start().await;
     let proxy = RpcProxy::start(node.address().port()).await.unwrap();
-    let client = soon(Client::connect(&proxy.url())).await.unwrap();
+    let client = soon(connect_to(&proxy.url())).await.unwrap();
     for words in ["", "{}", "[1]", r#"{"error":"200","message":"x"}"#, r#"{"error":200}"#, "{broken", "null"]
     {
         proxy.answer("GetStream", 5, words);
@@ -128,11 +128,11 @@ async fn p10_malformed_error_body_becomes_the_message() {
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p10_errors_include_advice() {
     let node = TestNode::start().await;
     let proxy = RpcProxy::start(node.address().port()).await.unwrap();
-    let client = Client::builder().url(proxy.url()).retry_max_attempts(1).unwrap();
+    let client = client_builder().url(proxy.url()).retry_max_attempts(1).unwrap();
     let client = soon(client.connect()).await.unwrap();
     for (status, code, advice) in [
         (9, 202, "delete its subscriptions first, or use force"),

@@ -1,11 +1,9 @@
 //! Point 11: idle connections stay open without traffic, and large responses are accepted.
 
-use crate::{
-    node_under_test::{TestNode, WAIT_TIMEOUT, soon},
-    wire_peer::{Reply, WirePeer},
-};
-use hstream_testkit::{Link, eventually};
-use hstreamdb::{Client, ClientBuilder, ErrorKind};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, client_builder, connect_to, soon};
+use crate::wire_peer::{Reply, WirePeer};
+use hstream_testkit::{Link, eventually, simulated_test};
+use hstreamdb::{ClientBuilder, ErrorKind};
 use hstreamdb_proto::api;
 use prost::Message as _;
 use std::time::Duration;
@@ -37,7 +35,7 @@ async fn pings_while_idle(change: impl FnOnce(ClientBuilder) -> ClientBuilder) -
     node.subscription("c", "s").await;
     let link = Link::to(node.address());
     link.record();
-    let builder = Client::builder()
+    let builder = client_builder()
         .url(link.url())
         .host_mapping(node.address().to_string(), link.address().to_string())
         // Periodic discovery would keep the connection active.
@@ -53,16 +51,7 @@ async fn pings_while_idle(change: impl FnOnce(ClientBuilder) -> ClientBuilder) -
     assert_eq!(link.stats().accepted, 2);
     let before = pings(&link);
 
-    // Advance the clock of the client and the node. The network runs in real time.
-    tokio::time::pause();
-    for _ in 0..IDLE.as_secs() {
-        tokio::time::advance(Duration::from_secs(1)).await;
-        // Let pending I/O complete.
-        for _ in 0..20 {
-            tokio::task::yield_now().await;
-        }
-    }
-    tokio::time::resume();
+    tokio::time::sleep(IDLE).await;
     // A round trip ensures that all earlier frames have arrived.
     soon(client.list_streams()).await.unwrap();
     let pings = pings(&link) - before;
@@ -70,12 +59,12 @@ async fn pings_while_idle(change: impl FnOnce(ClientBuilder) -> ClientBuilder) -
     pings
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p11_idle_connections_and_consumers_send_no_pings() {
     assert_eq!(pings_while_idle(|builder| builder).await, 0);
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p11_keepalive_option_enables_pings() {
     let every = Duration::from_secs(10);
     assert!(pings_while_idle(|builder| builder.keepalive(every).unwrap()).await >= 2);
@@ -85,29 +74,23 @@ fn echo_of(bytes: usize) -> impl Fn(&str) -> Reply {
     move |_| Reply::Message(api::EchoResponse { msg: "x".repeat(bytes) }.encode_to_vec())
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p11_an_answer_of_ten_mebibytes_passes() {
     let peer = WirePeer::start(echo_of(10 << 20)).await;
-    let client = soon(Client::connect(&format!("hstream://{}", peer.address()))).await.unwrap();
+    let client = soon(connect_to(&format!("hstream://{}", peer.address()))).await.unwrap();
     assert_eq!(soon(client.echo("x")).await.unwrap().len(), 10 << 20);
 }
 
-mod alone {
-    use super::*;
-
-    #[tokio::test]
-    async fn p11_an_answer_beyond_the_limit_is_refused_with_the_option_to_raise() {
-        let peer = WirePeer::start(echo_of(33 << 20)).await;
-        let client = soon(Client::connect(&format!("hstream://{}", peer.address()))).await.unwrap();
-        let error = soon(client.echo("x")).await.unwrap_err();
-        assert_eq!((error.kind(), error.tries()), (ErrorKind::Overloaded, 1));
-        assert!(error.to_string().contains("raise max_receive_bytes"), "{error}");
-        assert!(!error.is_retryable() && !error.may_have_been_applied(), "{error:?}");
-        let larger = Client::builder()
-            .url(format!("hstream://{}", peer.address()))
-            .max_receive_bytes(40 << 20)
-            .unwrap();
-        let client = soon(larger.connect()).await.unwrap();
-        assert_eq!(soon(client.echo("x")).await.unwrap().len(), 33 << 20);
-    }
+#[simulated_test]
+async fn p11_an_answer_beyond_the_limit_is_refused_with_the_option_to_raise() {
+    let peer = WirePeer::start(echo_of(33 << 20)).await;
+    let client = soon(connect_to(&format!("hstream://{}", peer.address()))).await.unwrap();
+    let error = soon(client.echo("x")).await.unwrap_err();
+    assert_eq!((error.kind(), error.tries()), (ErrorKind::Overloaded, 1));
+    assert!(error.to_string().contains("raise max_receive_bytes"), "{error}");
+    assert!(!error.is_retryable() && !error.may_have_been_applied(), "{error:?}");
+    let larger =
+        client_builder().url(format!("hstream://{}", peer.address())).max_receive_bytes(40 << 20).unwrap();
+    let client = soon(larger.connect()).await.unwrap();
+    assert_eq!(soon(client.echo("x")).await.unwrap().len(), 33 << 20);
 }

@@ -1,17 +1,18 @@
 //! Point 22: every builder rejects an unknown option and lists the known ones.
 
-use crate::node_under_test::TestNode;
+use crate::node_under_test::{TestNode, client_builder};
+use hstream_testkit::simulated_test;
 use hstreamdb::{
-    Client, Error, ErrorKind, StreamOptions, SubscriptionOptions,
+    Error, ErrorKind, StreamOptions, SubscriptionOptions,
     bindings::{OptionScope, option_table},
 };
 
-#[tokio::test]
+#[simulated_test]
 async fn p22_unknown_options_are_refused_with_the_known_ones_in_every_scope() {
     let node = TestNode::start().await;
     let client = node.client().await;
     let refusals: [(OptionScope, Result<(), Error>); 6] = [
-        (OptionScope::Client, Client::builder().set("reqest_timeout_ms", 1).map(|_| ())),
+        (OptionScope::Client, client_builder().set("reqest_timeout_ms", 1).map(|_| ())),
         (OptionScope::Stream, StreamOptions::new().set("shards", 1).map(|_| ())),
         (OptionScope::Subscription, SubscriptionOptions::new().set("timeout", 1).map(|_| ())),
         (OptionScope::Producer, client.producer("s").set("batch_size", 1).map(|_| ())),
@@ -37,7 +38,7 @@ fn p22_invalid_values_name_the_option_and_its_range() {
         ("channels_per_node", "65", "65 is outside 1 to 64"),
         ("tls", "maybe", "true or false"),
     ] {
-        let error = Client::builder().set(name, value).unwrap_err();
+        let error = client_builder().set(name, value).unwrap_err();
         assert_eq!((error.kind(), error.resource()), (ErrorKind::InvalidArgument, Some(name)));
         assert!(error.message().contains(reason), "{error}");
     }

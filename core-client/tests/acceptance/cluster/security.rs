@@ -2,13 +2,13 @@
 //! discovered nodes.
 
 use crate::members::{Member, MemberOptions, Script};
-use crate::node_under_test::soon;
+use crate::node_under_test::{TestNode, client_builder, soon};
 use futures::future::join_all;
 use hstream_server::{
     node::{Node, NodeConfig},
     tls::TlsFiles,
 };
-use hstream_testkit::{Ending, Port};
+use hstream_testkit::{Ending, HANG_TIMEOUT, Port, simulated_test};
 use hstreamdb::{
     AuthToken, Client, ClientBuilder, ClientEvent, Error, ErrorKind, Offset, Record, StartFrom,
     StreamOptions, SubscriptionOptions,
@@ -96,7 +96,7 @@ async fn use_everything(client: &Client) {
     let consumer = soon(client.consumer("c").start()).await.unwrap();
     let batch = soon(consumer.next_batch()).await.unwrap().unwrap();
     consumer.ack_batch(&batch).unwrap();
-    soon(consumer.stop(Duration::from_secs(10))).await.unwrap();
+    soon(consumer.stop(HANG_TIMEOUT)).await.unwrap();
     let reader = soon(client.stream_reader("s").from(Offset::Earliest).open()).await.unwrap();
     assert_eq!(soon(reader.next_batch()).await.unwrap().unwrap().len(), 1);
 }
@@ -113,7 +113,7 @@ async fn p12_client_certificate_from_files_works_with_a_real_node() {
     let data = tempfile::tempdir().unwrap();
     let node = tls_node(&authority, "127.0.0.1", data.path()).await;
     let builder = || {
-        Client::builder()
+        client_builder()
             .url(format!("hstreams://{}", node.address()))
             .ca_path(authority.path("ca.pem"))
             .unwrap()
@@ -147,7 +147,7 @@ async fn p12_client_reloads_renewed_certificates() {
     let former = Authority::signing(&["127.0.0.1"]);
     install(&former, &["ca.pem", "client.pem", "client.key"]);
     let node = tls_node_at(&former, "127.0.0.1", port.number(), data.path()).await;
-    let client = Client::builder()
+    let client = client_builder()
         .url(format!("hstreams://{}", node.address()))
         .set("retry_max_ms", 200)
         .unwrap()
@@ -185,7 +185,7 @@ async fn p12_tls_to_an_ipv6_address_is_checked_by_that_address() {
     let data = tempfile::tempdir().unwrap();
     let node = tls_node(&authority, "::1", data.path()).await;
     let builder = |authority: &Authority| {
-        Client::builder()
+        client_builder()
             .host(format!("[::1]:{}", node.address().port()))
             .unwrap()
             .tls(true)
@@ -201,7 +201,7 @@ async fn p12_tls_to_an_ipv6_address_is_checked_by_that_address() {
     assert!(error.to_string().contains("certificate"), "{error}");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p12_nodes_found_later_get_tls_certificates_and_tokens_on_every_connection() {
     let authority = Authority::signing(&["127.0.0.1"]);
     let script = Script::default();
@@ -209,7 +209,7 @@ async fn p12_nodes_found_later_get_tls_certificates_and_tokens_on_every_connecti
     let options = MemberOptions { tls: Some(authority.gateway()), tokens };
     let first = Member::start_with(1, &script, options).await;
     script.running(&[&first]);
-    let client = Client::builder()
+    let client = client_builder()
         .url(format!("hstreams://{}", first.address()))
         .ca_pem(authority.text("ca.pem"))
         .unwrap()
@@ -230,14 +230,14 @@ async fn p12_nodes_found_later_get_tls_certificates_and_tokens_on_every_connecti
     }
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p12_calls_waiting_for_a_hung_handshake_fail_together() {
     let authority = Authority::signing(&["127.0.0.1"]);
     let script = Script::default();
     let options = MemberOptions { tls: Some(authority.gateway()), ..MemberOptions::default() };
     let member = Member::start_with(1, &script, options).await;
     script.running(&[&member]);
-    let client = Client::builder()
+    let client = client_builder()
         .url(format!("hstreams://{}", member.address()))
         .ca_pem(authority.text("ca.pem"))
         .unwrap()
@@ -264,25 +264,20 @@ async fn p12_calls_waiting_for_a_hung_handshake_fail_together() {
     }
 }
 
-/// Starts a real node that accepts the token `good`.
-async fn guarded(data: &Path) -> Node {
-    let config = NodeConfig {
-        port: 0,
-        data_dir: data.to_owned(),
-        tokens: hstream_server::auth::Tokens::new(["good".to_owned()]),
-        ..NodeConfig::default()
-    };
-    Node::start(config).await.unwrap()
+/// Starts a node that accepts the token `good`.
+async fn guarded() -> TestNode {
+    let tokens = hstream_server::auth::Tokens::new(["good".to_owned()]);
+    TestNode::start_configured(NodeConfig { tokens, ..NodeConfig::default() }).await
 }
 
 /// Configures a client whose token provider responds according to the request number, starting at 1.
 fn asking(
-    node: &Node,
+    node: &TestNode,
     answer: impl Fn(u32) -> Result<AuthToken, Error> + Send + Sync + 'static,
 ) -> (ClientBuilder, Arc<AtomicU32>) {
     let asked = Arc::new(AtomicU32::new(0));
     let count = asked.clone();
-    let builder = Client::builder()
+    let builder = client_builder()
         .url(format!("hstream://{}", node.address()))
         .retry_backoff(Duration::from_millis(5), Duration::from_millis(20))
         .unwrap()
@@ -296,10 +291,9 @@ fn asking(
     (builder, asked)
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p12_token_is_cached_and_refreshed_once_after_a_refusal() {
-    let data = tempfile::tempdir().unwrap();
-    let node = guarded(data.path()).await;
+    let node = guarded().await;
     let (builder, asked) = asking(&node, |_| Ok("good".into()));
     let client = soon(builder.connect()).await.unwrap();
     for _ in 0..20 {
@@ -319,10 +313,9 @@ async fn p12_token_is_cached_and_refreshed_once_after_a_refusal() {
 }
 
 /// Tokens expire immediately and every second one is invalid, so each call is rejected once on any connection.
-#[tokio::test]
+#[simulated_test]
 async fn p12_refused_tokens_are_replaced_on_every_connection_and_for_every_call() {
-    let data = tempfile::tempdir().unwrap();
-    let node = guarded(data.path()).await;
+    let node = guarded().await;
     let (builder, asked) = asking(&node, |number| {
         let token = if number % 2 == 1 { "good" } else { "bad" };
         Ok(AuthToken::new(token).valid_for(Duration::ZERO))
@@ -334,10 +327,9 @@ async fn p12_refused_tokens_are_replaced_on_every_connection_and_for_every_call(
     assert_eq!(client.metrics().get("node_suspects"), Some(0), "a node that refuses is well");
 }
 
-#[tokio::test]
+#[simulated_test]
 async fn p12_second_refusal_is_final_and_provider_errors_propagate() {
-    let data = tempfile::tempdir().unwrap();
-    let node = guarded(data.path()).await;
+    let node = guarded().await;
     let (builder, asked) = asking(&node, |number| {
         Ok(AuthToken::new(if number == 1 { "good" } else { "bad" }).valid_for(Duration::ZERO))
     });

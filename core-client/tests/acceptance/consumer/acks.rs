@@ -1,6 +1,7 @@
 //! Point 5: acknowledgements survive reconnects.
 
 use super::*;
+use hstream_testkit::{HANG_TIMEOUT, simulated_test};
 use hstreamdb::StreamOptions;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -9,7 +10,8 @@ async fn p05_acks_survive_a_killed_server() {
     let client = client_of(&process.server().url()).await;
     client.create_stream("s", StreamOptions::new()).await.unwrap();
     subscription(&client, "sub", 600).await;
-    let producer = client.producer("s").batch_max_records(2).batch_max_age(GRACE).build().await.unwrap();
+    let producer =
+        client.producer("s").batch_max_records(2).batch_max_age(HANG_TIMEOUT).build().await.unwrap();
     let mut ids = Vec::new();
     for number in 0..40 {
         ids.push(producer.append(hstreamdb::Record::raw(format!("{number}"))).await.unwrap());
@@ -28,7 +30,7 @@ async fn p05_acks_survive_a_killed_server() {
     assert!(again.is_redelivered());
     assert_eq!(again.ids(), &ids[..2], "what was acknowledged is not shown again");
     consumer.ack_batch(&again).unwrap();
-    assert!(soon(consumer.stop(GRACE)).await.unwrap().clean);
+    assert!(soon(consumer.stop(HANG_TIMEOUT)).await.unwrap().clean);
 
     // After another restart the server knows only the checkpoint, which must cover every record.
     process.kill_and_start_again();
@@ -39,7 +41,7 @@ async fn p05_acks_survive_a_killed_server() {
 }
 
 /// A restarted server ignores acknowledgements of records that it has not delivered yet.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p05_acks_survive_a_stop_right_after_a_reconnect() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 3).await;
@@ -67,7 +69,7 @@ async fn p05_acks_survive_a_stop_right_after_a_reconnect() {
 }
 
 /// Runs both with server confirmations and with only the upstream protocol.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p05_acks_that_never_arrived_are_sent_again() {
     for broken in [Fault::None, Fault::Published] {
         let mut node = TestNode::start().await;
@@ -101,7 +103,7 @@ async fn p05_acks_that_never_arrived_are_sent_again() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p05_buffered_acks_do_not_apply_to_a_recreated_subscription() {
     for broken in [Fault::None, Fault::Published] {
         let mut node = TestNode::start().await;
@@ -132,7 +134,7 @@ async fn p05_buffered_acks_do_not_apply_to_a_recreated_subscription() {
 }
 
 /// The application may still hold batches of the deleted subscription.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p05_late_acks_do_not_apply_to_a_recreated_subscription() {
     for broken in [Fault::None, Fault::Published] {
         let mut node = TestNode::start().await;
@@ -167,7 +169,7 @@ mod tonic_code {
     pub const UNAVAILABLE: i32 = 14;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p05_only_the_unacked_part_of_a_batch_is_redelivered() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];

@@ -1,11 +1,12 @@
 //! Point 18: backpressure reaches the server with pull, stream and credit-based delivery.
 
 use super::*;
+use crate::node_under_test::client_builder;
 use futures::StreamExt as _;
-use hstream_testkit::Link;
+use hstream_testkit::{Link, simulated_test};
 use hstreamdb::{Error, ReceivedBatch, bindings::ConsumerSink};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p18_slow_application_applies_backpressure_to_the_server() {
     const BATCH: u64 = 500_000;
     const BATCHES: u64 = 60;
@@ -20,7 +21,7 @@ async fn p18_slow_application_applies_backpressure_to_the_server() {
     for (prefetch, window) in [(1 << 20, 1 << 20), (4 << 20, 2 << 20), (1, 64 << 10)] {
         let link = Link::to(node.address());
         let mapped = (node.address().to_string(), link.address().to_string());
-        let builder = Client::builder().url(link.url());
+        let builder = client_builder().url(link.url());
         let client = builder.set("host_mapping", vec![mapped]).unwrap().connect().await.unwrap();
         let id = format!("sub-{prefetch}");
         node.subscription(&id, "s").await;
@@ -55,7 +56,7 @@ async fn p18_slow_application_applies_backpressure_to_the_server() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p18_batches_are_a_stream_that_ends_with_the_consumer() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -99,7 +100,7 @@ impl ConsumerSink for Sink {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p18_sink_gets_only_granted_batches_and_is_closed_once() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -128,7 +129,7 @@ async fn p18_sink_gets_only_granted_batches_and_is_closed_once() {
     assert_eq!(sink.events.lock().unwrap()[..], ["connected"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p18_sink_without_credit_is_still_closed() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];

@@ -1,6 +1,7 @@
 //! Point 17: handler failures and unexpected records.
 
 use super::*;
+use hstream_testkit::simulated_test;
 use hstreamdb::{
     Error, ErrorKind, FailureAction, FailureReason, HandlerContext, PayloadKind, ReceivedBatch,
     ReceivedRecord, RunOptions,
@@ -68,7 +69,7 @@ async fn run_until(consumer: &Consumer, options: RunOptions, handler: &Handler, 
     soon(run).await.unwrap().unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p17_skipped_record_is_redelivered_without_blocking_others() {
     let (_node, client, ids) = node_with(&["a", "bad", "panic", "b"], 1).await;
     let consumer = client.consumer("sub").start().await.unwrap();
@@ -90,7 +91,7 @@ async fn p17_skipped_record_is_redelivered_without_blocking_others() {
     assert_eq!(receive(&next, 2).await, ids[1..3], "only what failed is left");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p17_a_failure_can_stop_the_consumer_and_is_its_error() {
     let (_node, client, ids) = node_with(&["a", "bad", "b"], 600).await;
     let consumer = client.consumer("sub").start().await.unwrap();
@@ -120,7 +121,7 @@ async fn p17_a_failure_can_stop_the_consumer_and_is_its_error() {
     assert_eq!(receive(&next, 2).await, ids[1..]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p17_a_callback_decides_about_every_try() {
     let (mut node, client, ids) = node_with(&["bad 1", "panic 2", "bad 3", "a"], 600).await;
     let consumer = client.consumer("sub").start().await.unwrap();
@@ -147,7 +148,7 @@ async fn p17_a_callback_decides_about_every_try() {
     assert_eq!(receive(&next, 1).await, marker, "all were acknowledged in the end");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p17_a_record_of_an_unexpected_kind_is_seen_or_a_failure() {
     let (_node, client, ids) = node_with(&["a"], 600).await;
     let producer = client.producer("s").build().await.unwrap();
@@ -189,7 +190,7 @@ async fn p17_a_record_of_an_unexpected_kind_is_seen_or_a_failure() {
     soon(run).await.unwrap().unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p17_undecodable_batch_is_reported_and_skipped() {
     for per_record in [true, false] {
         let (mut node, client, ids) = node_with(&["a"], 600).await;
@@ -247,7 +248,7 @@ async fn p17_undecodable_batch_is_reported_and_skipped() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p17_handlers_of_several_shards_run_together_and_keep_each_shards_order() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 4).await;
@@ -305,7 +306,7 @@ async fn slow_handler(
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p17_record_redelivered_during_its_handler_is_handled_once() {
     let (mut node, direct, _) = node_with(&["slow"], 600).await;
     let (proxy, client) = through_proxy(&node, Fault::None).await;
@@ -336,7 +337,7 @@ async fn p17_record_redelivered_during_its_handler_is_handled_once() {
     soon(run).await.unwrap().unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p17_handled_records_are_acked_while_the_next_one_runs() {
     let (mut node, client, _) = node_with(&[], 600).await;
     let shard = client.list_shards("s").await.unwrap()[0].id;

@@ -2,12 +2,13 @@
 //! the call.
 
 use super::*;
+use hstream_testkit::simulated_test;
 use hstreamdb::{ConsumerState, ReceivedBatch};
 use std::convert::Infallible;
-use std::time::Instant;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p04_stop_waits_for_handlers_and_flushes_their_acks() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -58,7 +59,7 @@ async fn p04_stop_waits_for_handlers_and_flushes_their_acks() {
     assert_eq!(receive(&next, 8).await, ids[4..]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p04_a_handler_that_hangs_is_given_up_in_time() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -82,7 +83,7 @@ async fn p04_a_handler_that_hangs_is_given_up_in_time() {
     assert_eq!(receive(&next, 3).await, ids);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p04_handlers_observe_a_stop_and_can_return_early() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -106,7 +107,7 @@ async fn p04_handlers_observe_a_stop_and_can_return_early() {
     soon(run).await.unwrap().unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p04_a_leave_is_clean_only_when_the_server_has_ended_the_call() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -124,7 +125,7 @@ async fn p04_a_leave_is_clean_only_when_the_server_has_ended_the_call() {
 }
 
 /// The server announces its capabilities when it accepts the call. Here the consumer starts to leave before that.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p04_stop_while_disconnected_releases_unacked_records_at_once() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -149,7 +150,7 @@ async fn p04_stop_while_disconnected_releases_unacked_records_at_once() {
     assert_eq!(receive(&next, 35).await, [&ids[..5], &ids[10..]].concat());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p04_records_that_come_all_the_time_do_not_hold_up_a_stop() {
     let mut node = TestNode::start().await;
     let shards = node.stream("s", 2).await;

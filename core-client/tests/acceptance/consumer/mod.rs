@@ -6,7 +6,7 @@ mod handlers;
 mod leaving;
 mod reconnecting;
 
-use crate::node_under_test::{TestNode, soon};
+use crate::node_under_test::{TestNode, client_builder, soon};
 use hstream_testkit::{Fault, RpcProxy, ServerOptions, eventually};
 use hstreamdb::{Client, Consumer, ConsumerEvent, ConsumerState, RecordId, StartFrom, SubscriptionOptions};
 use std::sync::{Arc, Mutex};
@@ -27,7 +27,7 @@ async fn receive(consumer: &Consumer, count: usize) -> Vec<RecordId> {
 
 /// Connects a client with a short back-off.
 async fn client_of(url: &str) -> Client {
-    let builder = Client::builder().url(url).set("retry_base_ms", 20).unwrap();
+    let builder = client_builder().url(url).set("retry_base_ms", 20).unwrap();
     builder.set("retry_max_ms", 200).unwrap().connect().await.unwrap()
 }
 
@@ -104,11 +104,5 @@ impl Process {
 
     fn kill(&mut self) {
         self.server.take().unwrap().kill().unwrap();
-    }
-
-    fn signal(&self, name: &str) {
-        let id = self.server().id().to_string();
-        let sent = std::process::Command::new("kill").args([&format!("-{name}"), &id]).status().unwrap();
-        assert!(sent.success());
     }
 }

@@ -1,6 +1,8 @@
 //! Point 6: a consumer reconnects after every transient failure.
 
 use super::*;
+use crate::node_under_test::client_builder;
+use hstream_testkit::{Link, simulated_test};
 use hstreamdb::{ConsumerState, ErrorKind};
 use hstreamdb_proto::{api::ErrorCode, error_body::ErrorBody};
 
@@ -22,7 +24,7 @@ fn body(code: ErrorCode, class: &str) -> String {
     ErrorBody::new(code, class, "").to_json()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p06_consumer_reconnects_after_every_transient_error() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -60,7 +62,7 @@ async fn p06_consumer_reconnects_after_every_transient_error() {
     assert!(consumer.stats().reconnects >= 20);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p06_every_try_looks_the_owner_up_and_waits_longer() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
@@ -84,7 +86,7 @@ async fn p06_every_try_looks_the_owner_up_and_waits_longer() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p06_final_error_closes_the_consumer_and_is_returned_once() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
@@ -112,7 +114,7 @@ async fn p06_final_error_closes_the_consumer_and_is_returned_once() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p06_reconnect_keeps_the_name_and_adds_a_suffix_if_it_stays_taken() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
@@ -140,11 +142,14 @@ async fn p06_reconnect_keeps_the_name_and_adds_a_suffix_if_it_stays_taken() {
     }
 }
 
-/// The peer's kernel still responds, so the layers below gRPC see no failure.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// The connection stays open, so the layers below gRPC see no failure.
+#[simulated_test]
 async fn p06_a_server_that_froze_is_noticed() {
-    let process = Process::start();
-    let builder = Client::builder().url(process.server().url()).set("request_timeout_ms", 2000).unwrap();
+    let node = TestNode::start().await;
+    let link = Link::to(node.address());
+    let builder =
+        client_builder().url(link.url()).host_mapping(node.address().to_string(), link.address().to_string());
+    let builder = builder.set("request_timeout_ms", 2000).unwrap();
     let client = builder.set("retry_max_ms", 300).unwrap().connect().await.unwrap();
     client.create_stream("s", hstreamdb::StreamOptions::new()).await.unwrap();
     subscription(&client, "sub", 600).await;
@@ -158,9 +163,9 @@ async fn p06_a_server_that_froze_is_noticed() {
     })
     .await;
     assert_eq!(events.count("reconnecting"), lost, "a quiet session stays");
-    process.signal("STOP");
+    link.freeze();
     events.reach("reconnecting", lost + 1).await;
-    process.signal("CONT");
+    link.resume();
     events.reach("connected", 2).await;
     let producer = client.producer("s").build().await.unwrap();
     let id = soon(producer.append(hstreamdb::Record::raw("x")).await.unwrap()).await.unwrap();
@@ -168,7 +173,7 @@ async fn p06_a_server_that_froze_is_noticed() {
 }
 
 /// Simulates a proxy that keeps the client's side of the call open after the server's side has closed.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p06_session_unknown_to_the_server_is_detected() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -186,7 +191,7 @@ async fn p06_session_unknown_to_the_server_is_detected() {
     assert!(events.count("reconnecting") >= 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p06_reconnecting_can_be_limited() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;

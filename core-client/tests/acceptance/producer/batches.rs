@@ -2,6 +2,7 @@
 
 use super::super::writers::{self, Written};
 use super::*;
+use hstream_testkit::simulated_test;
 use hstreamdb::{HRecord, PayloadKind};
 use hstreamdb_proto::api::{self, CompressionType};
 use prost::Message as _;
@@ -38,7 +39,7 @@ fn noise(length: usize, seed: u64) -> Vec<u8> {
     (0..length).map(|_| step(&mut state)).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p09_batches_are_split_below_the_servers_limit() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -61,7 +62,7 @@ async fn p09_batches_are_split_below_the_servers_limit() {
     assert_eq!(batches.len(), 3 * 4, "each is as full as it can be: {sizes:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p09_a_record_above_the_servers_limit_is_refused_here_and_alone() {
     let (mut node, proxy) = node_behind_proxy(Fault::None).await;
     node.stream("s", 1).await;
@@ -84,7 +85,7 @@ async fn p09_a_record_above_the_servers_limit_is_refused_here_and_alone() {
     soon(fits).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p14_written_batches_are_readable_by_every_client() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -118,7 +119,7 @@ async fn p14_written_batches_are_readable_by_every_client() {
     assert!(zstd[4] & 0x20 != 0 || zstd[4] >> 6 != 0, "a frame without a content size: {:x}", zstd[4]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p14_batches_of_every_published_client_can_be_read() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
@@ -156,7 +157,7 @@ async fn p14_batches_of_every_published_client_can_be_read() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p15_empty_and_unusual_records_come_back_as_they_went_in() {
     let node = TestNode::start().await;
     let client = node.client().await;

@@ -4,9 +4,9 @@
 
 mod batches;
 
-use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, client_builder, soon};
 use hstream_server::limits::Limits;
-use hstream_testkit::{Fault, RpcProxy, eventually};
+use hstream_testkit::{Fault, HANG_TIMEOUT, RpcProxy, eventually, simulated_test};
 use hstreamdb::{
     AppendOutcome, Client, Compression, DeleteStreamOptions, ErrorKind, Offset, Producer, ReceivedRecord,
     Record, RecordBatch, RecordId, StreamOptions, WhenFull,
@@ -30,7 +30,7 @@ async fn node_behind_proxy(broken: Fault) -> (TestNode, RpcProxy) {
 }
 
 async fn connect(url: &str) -> Client {
-    Client::builder().url(url).set("retry_max_ms", 100).unwrap().connect().await.unwrap()
+    client_builder().url(url).set("retry_max_ms", 100).unwrap().connect().await.unwrap()
 }
 
 async fn create(client: &Client, stream: &str, shard_count: u32) {
@@ -111,7 +111,7 @@ async fn everything_resolves(proxy: &RpcProxy, end: impl AsyncFnOnce(Client, Pro
     assert!(!matches!(soon(flush).await, Ok(Ok(()))));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p01_receipts_resolve_once_when_the_producer_is_closed() {
     let (mut node, proxy) = node_behind_proxy(Fault::None).await;
     node.stream("s", 1).await;
@@ -122,7 +122,7 @@ async fn p01_receipts_resolve_once_when_the_producer_is_closed() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p01_receipts_resolve_once_when_the_client_is_closed() {
     let (mut node, proxy) = node_behind_proxy(Fault::None).await;
     node.stream("s", 1).await;
@@ -157,9 +157,9 @@ async fn p01_receipts_resolve_once_when_the_runtime_dies() {
         (client, producer, receipts)
     });
     alive.await.unwrap();
-    eventually("sending", WAIT_TIMEOUT, || async { (proxy.late() == 1).then_some(()) }).await;
+    eventually("sending", HANG_TIMEOUT, || async { (proxy.late() == 1).then_some(()) }).await;
     let (_client, producer, receipts) = soon(inner).await.unwrap();
-    tokio::task::spawn_blocking(move || runtime.shutdown_timeout(WAIT_TIMEOUT)).await.unwrap();
+    tokio::task::spawn_blocking(move || runtime.shutdown_timeout(HANG_TIMEOUT)).await.unwrap();
     let mut kinds = Vec::new();
     for receipt in receipts {
         kinds.push(soon(receipt).await.unwrap_err().kind());
@@ -169,7 +169,7 @@ async fn p01_receipts_resolve_once_when_the_runtime_dies() {
     assert_eq!(producer.try_append(Record::raw("3")).unwrap_err().kind(), ErrorKind::Closed);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p01_dropped_producer_still_resolves_accepted_records() {
     let (mut node, proxy) = node_behind_proxy(Fault::None).await;
     node.stream("s", 1).await;
@@ -188,7 +188,7 @@ async fn p01_dropped_producer_still_resolves_accepted_records() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p01_lost_replies_are_ids_with_the_capability_and_unknown_outcomes_without() {
     for broken in [Fault::None, Fault::Published] {
         let (mut node, proxy) = node_behind_proxy(broken).await;
@@ -224,7 +224,7 @@ async fn p01_lost_replies_are_ids_with_the_capability_and_unknown_outcomes_witho
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p02_hung_shard_blocks_no_other_shard_and_keeps_its_order() {
     let (mut node, proxy) = node_behind_proxy(Fault::None).await;
     node.stream("s", 2).await;
@@ -252,7 +252,7 @@ async fn p02_hung_shard_blocks_no_other_shard_and_keeps_its_order() {
     assert_eq!(numbers(&stored[&map.shard_for_key(&quick).unwrap()]), (0..100).collect::<Vec<_>>());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p02_batches_stay_in_order_despite_lost_requests_and_replies() {
     for broken in [Fault::None, Fault::Published] {
         let (mut node, proxy) = node_behind_proxy(broken).await;
@@ -293,7 +293,7 @@ async fn p02_batches_stay_in_order_despite_lost_requests_and_replies() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p03_close_stops_the_intake_sends_the_rest_and_waits_for_it() {
     let (mut node, proxy) = node_behind_proxy(Fault::None).await;
     node.stream("s", 2).await;
@@ -320,7 +320,7 @@ async fn p03_close_stops_the_intake_sends_the_rest_and_waits_for_it() {
     producer.flush().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p03_close_meets_its_deadline_and_reports_unresolved_shards() {
     let (mut node, proxy) = node_behind_proxy(Fault::None).await;
     node.stream("s", 2).await;
@@ -350,7 +350,7 @@ async fn p03_close_meets_its_deadline_and_reports_unresolved_shards() {
     assert_eq!(soon(second).await.errors[0].1.kind(), unknown);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p08_flow_control_is_exact_fair_and_cancel_safe() {
     let (mut node, proxy) = node_behind_proxy(Fault::None).await;
     node.stream("s", 1).await;
@@ -422,7 +422,7 @@ async fn p08_flow_control_is_exact_fair_and_cancel_safe() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p08_node_with_a_low_call_limit_gets_every_record() {
     let node = TestNode::start_with(Limits { max_short_calls: 2, ..Limits::default() }).await;
     let client = node.client().await;
@@ -447,7 +447,7 @@ async fn p08_node_with_a_low_call_limit_gets_every_record() {
     assert_eq!(numbers, (0..count).collect::<Vec<_>>());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p13_deleted_or_recreated_stream_is_detected_at_the_first_append() {
     for broken in [Fault::None, Fault::Published] {
         let (node, proxy) = node_behind_proxy(broken).await;
@@ -479,7 +479,7 @@ async fn p13_deleted_or_recreated_stream_is_detected_at_the_first_append() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[simulated_test]
 async fn p13_direct_appends_continue_in_a_recreated_stream() {
     let node = TestNode::start().await;
     let client = node.client().await;

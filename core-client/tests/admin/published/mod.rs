@@ -7,7 +7,9 @@ mod connectors;
 mod sql;
 mod state;
 
+use crate::node_under_test::client_builder;
 use futures::future::BoxFuture;
+use hstream_testkit::net;
 use hstreamdb_proto::api::{self, h_stream_api_client::HStreamApiClient};
 use prost::Message;
 use state::{Answer, State};
@@ -17,8 +19,7 @@ use std::{
     task::{Context, Poll},
     time::Duration,
 };
-use tokio::{net::TcpListener, task::JoinHandle};
-use tokio_stream::wrappers::TcpListenerStream;
+use tokio::task::JoinHandle;
 use tonic::{
     Request, Response, Status,
     body::Body,
@@ -60,17 +61,14 @@ impl Published {
     async fn serve(backends: Vec<Option<u16>>) -> Published {
         let mut listeners = Vec::new();
         for _ in &backends {
-            listeners.push(TcpListener::bind("127.0.0.1:0").await.unwrap());
+            listeners.push(net::Listener::bind(0).unwrap());
         }
-        let ports: Vec<u16> =
-            listeners.iter().map(|listener| listener.local_addr().unwrap().port()).collect();
-        let channel = |port| Channel::from_shared(format!("http://127.0.0.1:{port}")).unwrap().connect_lazy();
+        let ports: Vec<u16> = listeners.iter().map(|listener| listener.address().port()).collect();
         let state = Arc::new(Mutex::new(State::new(ports.clone())));
-        let serve = |(number, (listener, backend)): (usize, (TcpListener, Option<u16>))| {
-            let service = Node { number, state: state.clone(), backend: backend.map(channel) };
+        let serve = |(number, (listener, backend)): (usize, (net::Listener, Option<u16>))| {
+            let service = Node { number, state: state.clone(), backend: backend.map(net::channel) };
             tokio::spawn(async move {
-                let connections = TcpListenerStream::new(listener);
-                Server::builder().add_service(service).serve_with_incoming(connections).await.unwrap();
+                Server::builder().add_service(service).serve_with_incoming(listener).await.unwrap();
             })
         };
         let tasks = listeners.into_iter().zip(backends).enumerate().map(serve).collect();
@@ -83,7 +81,7 @@ impl Published {
     }
 
     pub fn builder(&self) -> hstreamdb::ClientBuilder {
-        hstreamdb::Client::builder()
+        client_builder()
             .url(format!("hstream://127.0.0.1:{}", self.ports[0]))
             .set("retry_base_ms", 1)
             .and_then(|builder| builder.set("retry_max_ms", 20))
