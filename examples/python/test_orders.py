@@ -41,7 +41,7 @@ class OrderService(unittest.TestCase):
                     if len(reasons) == 2:
                         break
             service.terminate()
-            spans, log = service.communicate(timeout=30)
+            spans, log = service.communicate(timeout=120)
 
             with client.stream_reader(INVOICES, codec=Invoice, until="latest") as reader:
                 [invoice] = [record for batch in reader for record in batch]

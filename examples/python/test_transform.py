@@ -52,12 +52,12 @@ class Transform(unittest.TestCase):
         return sorted((item["basket"], item["item"]) for item in items)
 
     def wait_until(self, job: "subprocess.Popen[bytes]", condition: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + 60
+        deadline = time.monotonic() + 120
         while not condition():
             if job.poll() is not None:
                 self.fail(job.communicate()[1])
             self.assertLess(time.monotonic(), deadline)
-            time.sleep(0.005)
+            time.sleep(0.02)
 
     def test_each_item_is_stored_once_through_kills_of_the_job_and_the_server(self) -> None:
         for round in range(5):
@@ -84,5 +84,5 @@ class Transform(unittest.TestCase):
         stored = self.items()
         self.client.trim_shards(BASKETS, [self.add_batches(1)])
         self.add_batches(1)
-        self.assertIn(b"baskets are missing", self.start().communicate(timeout=60)[1])
+        self.assertIn(b"baskets are missing", self.start().communicate(timeout=120)[1])
         self.assertEqual(self.items(), stored)

@@ -30,7 +30,7 @@ class WebService(unittest.TestCase):
         self.addCleanup(environment.stop)
 
     def wait_until(self, condition: Callable[[], object]) -> None:
-        deadline = time.monotonic() + 60
+        deadline = time.monotonic() + 120
         while not condition():
             self.assertLess(time.monotonic(), deadline)
             time.sleep(0.02)
@@ -41,7 +41,7 @@ class WebService(unittest.TestCase):
         texts: List[str] = []
         with self.client.consumer(SUBSCRIPTION, codec=Email, prefetch_batches=100) as consumer:
             while "end" not in texts:
-                batch = consumer.next_batch(timeout=30)
+                batch = consumer.next_batch(timeout=120)
                 assert batch is not None
                 texts += [email.text for email in batch.values()]
                 batch.ack()
@@ -57,7 +57,7 @@ class WebService(unittest.TestCase):
 
         with mock.patch("web_service.send", send), TestClient(web_service.app) as web:
             self.assertEqual(web.post("/emails", json={"to": "alice", "text": "hello"}).status_code, 202)
-            self.assertTrue(started.wait(30))
+            self.assertTrue(started.wait(120))
         self.assertEqual((sent, self.unacknowledged()), ([Email("alice", "hello")], []))
 
     def test_a_failed_consumer_is_logged_and_fails_the_health_check(self) -> None:
@@ -84,13 +84,13 @@ class WebService(unittest.TestCase):
         self.wait_until(lambda: self.client.subscription_exists(SUBSCRIPTION))
         self.wait_until(lambda: len(self.client.list_consumers(SUBSCRIPTION)) == 2)
         texts = ["%03d" % number for number in range(400)]
-        with httpx.Client(timeout=30, trust_env=False) as web:
+        with httpx.Client(timeout=120, trust_env=False) as web:
             web.post(url, json={"to": "alice", "text": texts[0]}).raise_for_status()
         self.client.append_many(EMAILS, [{"to": "bob", "text": text} for text in texts[1:]])
         assert service.stdout is not None
         first = os.read(service.stdout.fileno(), 1).decode()
         service.terminate()
-        output, log = service.communicate(timeout=60)
+        output, log = service.communicate(timeout=120)
 
         self.assertEqual((service.returncode, log.count("Application shutdown complete")), (0, 2), log)
         self.assertNotIn("Traceback", log)

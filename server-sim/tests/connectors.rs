@@ -1,7 +1,7 @@
 //! End-to-end tests of connectors, with a node and the source and destination in `connectors/fixtures/`.
 //!
 //! Tests of the included connectors need `hstream-source` and `hstream-destination` beside the server.
-//! `dev/connectors.sh` runs the tests of third-party connectors.
+//! `make test-connectors` runs the tests of third-party connectors.
 #![cfg(target_os = "linux")]
 
 mod support;

@@ -1,11 +1,11 @@
 //! Runs the order service as a process, against a test server.
 
+use hstream_testkit::HANG_TIMEOUT;
 use hstreamdb::{Client, ReceivedRecord, Record, testing::Server};
 use rustix::process::{Pid, Signal, kill_process};
-use std::{process::Stdio, time::Duration};
+use std::process::Stdio;
 use tokio::{process::Command, time::timeout};
 
-const TIMEOUT: Duration = Duration::from_secs(30);
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const ID: &str = r#""67e55044-10b1-426f-9247-bb680e5fe0c8""#;
 const TERMS: &str =
@@ -20,7 +20,7 @@ async fn read(client: &Client, stream: &str, count: usize) -> Vec<ReceivedRecord
     let reader = client.stream_reader(stream).open().await.unwrap();
     let mut records = Vec::new();
     while records.len() < count {
-        let batch = timeout(TIMEOUT, reader.next_batch()).await.expect(stream).unwrap().unwrap();
+        let batch = timeout(HANG_TIMEOUT, reader.next_batch()).await.expect(stream).unwrap().unwrap();
         records.extend(batch.records().unwrap());
     }
     records
@@ -59,7 +59,7 @@ async fn orders_become_invoices_or_dead_letters() {
 
     let pid = Pid::from_raw(service.id().unwrap().try_into().unwrap()).unwrap();
     kill_process(pid, Signal::TERM).unwrap();
-    let output = timeout(TIMEOUT, service.wait_with_output()).await.unwrap().unwrap();
+    let output = timeout(HANG_TIMEOUT, service.wait_with_output()).await.unwrap().unwrap();
     assert!(output.status.success(), "{output:?}");
     // One call for each of the first three records, and four for the last.
     assert_eq!(String::from_utf8_lossy(&output.stdout).matches("process shop_orders").count(), 7);

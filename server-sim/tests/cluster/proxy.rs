@@ -4,7 +4,6 @@ use crate::lookups::{another, clients, owner, subscribe};
 use crate::wire::consumer::{Consumer, fetch_request};
 use crate::wire::{Client, append, create, on_chosen_store, payloads, poll, refusal};
 use hstream_server::auth::Tokens;
-use hstream_server::cluster::{KEEPALIVE, KEEPALIVE_TIMEOUT};
 use hstream_server::local_cluster::TestCluster;
 use hstream_server::node::NodeConfig;
 use hstream_testkit::Link;
@@ -221,8 +220,10 @@ async fn owner_removes_consumers_of_a_dead_proxy_within_seconds() {
     let _consumer = Consumer::attach(&scene.at(scene.other), "sub", "c").await.unwrap();
     assert_eq!(scene.consumers().await.len(), 1);
     scene.cluster.kill(scene.other).await.unwrap();
+    let killed = std::time::Instant::now();
     poll("the owner knows that it is gone", async || scene.consumers().await.is_empty()).await;
-    assert!(KEEPALIVE + KEEPALIVE_TIMEOUT < Duration::from_secs(15), "pings detect the silence");
+    // The promised bound. Clusters have no simulated clock.
+    assert!(killed.elapsed() < Duration::from_secs(15), "{:?}", killed.elapsed());
     scene.cluster.shutdown().await;
 }
 

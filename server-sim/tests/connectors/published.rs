@@ -1,5 +1,5 @@
 //! Tests with unmodified third-party connectors, from a source through a stream to a destination.
-//! `dev/connectors.sh` installs them and runs these tests.
+//! `make test-connectors` installs them and runs these tests.
 
 use super::io_node::{Delivered, IoNode, fixture, python};
 use hstream_testkit::{Store, end_with_this_process};
@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 fn installed(name: &str, command: &str) -> PathBuf {
-    let folder = std::env::var_os("HSTREAM_TEST_CONNECTORS").expect("dev/connectors.sh runs these tests");
+    let folder = std::env::var_os("HSTREAM_TEST_CONNECTORS").expect("make test-connectors runs these tests");
     PathBuf::from(folder).join(name).join("bin").join(command)
 }
 
@@ -71,7 +71,7 @@ mod some {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "run by dev/connectors.sh"]
+    #[ignore = "run by make test-connectors"]
     async fn faker_source_records_reach_the_ailake_destination() {
         let faker = installed("faker", "source-faker");
         let lake = installed("ailake", "airbyte-destination-ailake");
@@ -124,7 +124,7 @@ mod others {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "run by dev/connectors.sh all"]
+    #[ignore = "run by make test-connectors"]
     async fn file_source_delivers_csv_rows() {
         let node = node("source", "file", &installed("file", "source-file").display().to_string()).await;
         let path = node.folder().join("people.csv");
@@ -142,7 +142,7 @@ mod others {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "run by dev/connectors.sh all"]
+    #[ignore = "run by make test-connectors"]
     async fn declarative_yaml_source_delivers_api_pages() {
         let api = Api::start(250);
         let program = installed("faker", "source-declarative-manifest");
@@ -157,7 +157,7 @@ mod others {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "run by dev/connectors.sh all"]
+    #[ignore = "run by make test-connectors"]
     async fn github_source_delivers_issues() {
         let api = Api::start(250);
         let node =

@@ -52,8 +52,8 @@ answer({error, #{kind := Kind, code := Code, may_have_been_applied := Applied, m
         }
     }.
 
-run(<<"connect">>, #{<<"url">> := Url}, State) ->
-    keep(client, hstreamdb:connect(Url), State#{url => Url});
+run(<<"connect">>, #{<<"url">> := Url} = Command, State) ->
+    keep(client, hstreamdb:connect(Url, maps:get(<<"options">>, Command, #{})), State#{url => Url});
 run(<<"together">>, #{<<"connections">> := Connections, <<"command">> := Command}, #{url := Url} = State) ->
     {{ok, #{<<"answers">> => together(Url, Connections, Command)}}, State};
 run(<<"producer">>, #{<<"stream">> := Stream, <<"options">> := Options}, State) ->

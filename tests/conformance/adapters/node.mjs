@@ -60,9 +60,9 @@ async function manage(client, { name, arguments: { options, ...named }, placed }
 }
 
 const commands = {
-  connect: async ({ url }) => {
+  connect: async ({ url, options }) => {
     address = url
-    client = await connect(url)
+    client = await connect(url, options)
   },
   call: (command) => manage(client, command),
   together: async ({ connections, command }) => {

@@ -142,9 +142,9 @@ class Adapter:
     async def call(self, **command):
         return await manage(self.client, **command)
 
-    async def connect(self, url):
+    async def connect(self, url, options=None):
         self.url = url
-        self.client = await hstreamdb.connect(url)
+        self.client = await hstreamdb.connect(url, **(options or {}))
 
     async def together(self, connections, command):
         clients = [await hstreamdb.connect(self.url) for _ in range(connections)]

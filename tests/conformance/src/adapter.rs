@@ -1,6 +1,7 @@
 //! Drives a language's adapter process, which answers each JSON command line with one JSON line.
 
 use anyhow::{Context as _, Result, bail};
+use hstream_testkit::HANG_TIMEOUT;
 use hstreamdb::bindings::call_table;
 use serde_json::{Map, Value, json};
 use std::{path::PathBuf, process::Stdio, time::Duration};
@@ -10,8 +11,8 @@ use tokio::{
     time::timeout,
 };
 
-/// An adapter that does not answer for this long is considered hung.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
+/// An adapter that does not answer for this long is considered hung. A command's own timeout ends earlier.
+const ANSWER_TIMEOUT: Duration = HANG_TIMEOUT.saturating_add(Duration::from_secs(10));
 
 /// The command that starts an adapter.
 #[derive(Debug, Clone)]
@@ -50,6 +51,12 @@ pub fn managing(name: &str, arguments: &Value) -> Value {
     let placed = call.into_iter().flat_map(|call| call.arguments).filter(|argument| !argument.is_named);
     let placed: Vec<_> = placed.map(|argument| argument.name).collect();
     json!({ "do": "call", "name": name, "arguments": arguments, "placed": placed })
+}
+
+/// Returns client options with which a slow machine causes no timeout and no repeated request.
+pub fn long_timeouts() -> Value {
+    let ms = HANG_TIMEOUT.as_secs() * 1000;
+    json!({ "request_timeout_ms": ms, "total_timeout_ms": ms, "connect_timeout_ms": ms, "silence_timeout_ms": 0 })
 }
 
 /// A running adapter, killed on drop.

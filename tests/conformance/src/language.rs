@@ -1,7 +1,7 @@
 //! The languages under test and the commands that start their adapters.
 
 use crate::adapter::AdapterCommand;
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::ValueEnum;
 use std::path::PathBuf;
 
@@ -24,7 +24,7 @@ impl Language {
     /// Returns the command that starts the adapter in `folder`, the folder of this crate.
     ///
     /// # Errors
-    /// If the environment does not name the Python interpreter.
+    /// If the path of this program or of the working directory is unknown.
     pub fn adapter(self, folder: PathBuf) -> Result<AdapterCommand> {
         let own = |name: &str| -> Result<Vec<String>> {
             let path = std::env::current_exe()?.with_file_name(name);
@@ -34,9 +34,8 @@ impl Language {
             Language::Raw => ("raw", own("conformance-raw")?),
             Language::Rust => ("rust", own("conformance-rust")?),
             Language::Python => {
-                let python = std::env::var("HSTREAM_CONFORMANCE_PYTHON")
-                    .context("HSTREAM_CONFORMANCE_PYTHON is not set; `make test` sets it")?;
-                ("python", vec![python, "adapters/python.py".into()])
+                let python = std::path::absolute(folder.join("../../.setup/python/bin/python"))?;
+                ("python", vec![python.to_string_lossy().into_owned(), "adapters/python.py".into()])
             }
             Language::Node => ("node", vec!["node".into(), "adapters/node.mjs".into()]),
             Language::Erlang => ("erlang", vec!["escript".into(), "adapters/erlang.escript".into()]),

@@ -1,8 +1,8 @@
-//! Runs the scenarios in each language. The last line is `conformance: N passed, N failed`.
+//! Runs the scenarios in each language. The last line is `conformance: N passed, N failed, N skipped`.
 #![forbid(unsafe_code)]
 
 use anyhow::{Context as _, Result, bail, ensure};
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture};
 use hstream_conformance::{
     adapter::AdapterCommand,
@@ -36,15 +36,42 @@ struct Arguments {
     /// Run only the scenarios whose name contains this text.
     #[arg(long, default_value = "")]
     only: String,
+    /// Run only the cases of this make target.
+    #[arg(long, value_enum)]
+    target: Option<Target>,
     /// Also run against deliberately broken servers, and check that the scenarios detect each fault.
     #[arg(long)]
     broken: bool,
     /// Run the scenarios that have one server behind nginx, with the configuration from the manual.
     #[arg(long)]
     nginx: bool,
-    /// Number of scenarios to run in parallel, each with its own server and adapter. They mostly wait and use little CPU.
-    #[arg(long, default_value_t = 10)]
+    /// Number of scenarios to run in parallel, each with its own server and adapter.
+    #[arg(long, default_value_t = 2 * std::thread::available_parallelism().map_or(1, usize::from))]
     jobs: usize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Target {
+    /// The vectors, the call comparison, the single-node scenarios in Rust, and those that cover the bindings.
+    Test,
+    /// All other scenarios.
+    TestSystem,
+}
+
+impl Target {
+    fn of(scenario: &Scenario, language: Language) -> Target {
+        match scenario.nodes == 1 && (language == Language::Rust || scenario.covers_bindings) {
+            true => Target::Test,
+            false => Target::TestSystem,
+        }
+    }
+}
+
+/// The result of a case that has not failed.
+enum Outcome {
+    Passed,
+    /// The language cannot run the scenario.
+    Skipped,
 }
 
 #[tokio::main]
@@ -60,40 +87,47 @@ async fn main() -> ExitCode {
 }
 
 /// The name of a case and the future that runs it.
-type Case<'a> = (String, BoxFuture<'a, Result<()>>);
+type Case<'a> = (String, BoxFuture<'a, Result<Outcome>>);
+
+fn check<'a>(name: String, run: impl Future<Output = Result<()>> + Send + 'a) -> Case<'a> {
+    (name, run.map(|result| result.map(|()| Outcome::Passed)).boxed())
+}
 
 async fn run(arguments: &Arguments) -> Result<usize> {
     let scenarios = scenario::load(&arguments.folder.join("scenarios"))?;
     let chosen = |name: &str| name.contains(&arguments.only);
+    let includes = |target: Target| arguments.target.is_none_or(|only| only == target);
     let gateway = arguments.nginx.then(|| Gateway::of_manual(&arguments.folder)).transpose()?;
     let mut cases: Vec<Case<'_>> = Vec::new();
     if let Some(gateway) = &gateway {
         for limit in cuts::LIMITS {
             let name = format!("calls outlast a small {}", limit.directive);
-            cases.extend(chosen(&name).then(|| (name, cuts::run(gateway, limit).boxed())));
+            cases.extend(chosen(&name).then(|| check(name, cuts::run(gateway, limit))));
         }
     }
     for language in &arguments.languages {
         let adapter = language.adapter(arguments.folder.clone())?;
-        let scenarios = scenarios.iter().filter(|scenario| chosen(&scenario.name));
+        let scenarios = scenarios
+            .iter()
+            .filter(|scenario| chosen(&scenario.name) && includes(Target::of(scenario, *language)));
         if let Some(gateway) = &gateway {
             let single = scenarios.filter(|scenario| scenario.nodes == 1);
             cases.extend(single.map(|scenario| case(scenario, adapter.clone(), Some(gateway))));
             continue;
         }
-        for set in vectors::SETS.into_iter().filter(|set| chosen(set)) {
+        for set in vectors::SETS.into_iter().filter(|set| chosen(set) && includes(Target::Test)) {
             // Error kinds are assigned by clients. The protocol has only a status and a body.
             if matches!(language, Language::Raw) && set == "errors" {
                 continue;
             }
             let (folder, adapter) = (&arguments.folder, adapter.clone());
             let name = format!("{}: golden vectors {set}", adapter.language);
-            cases.push((name, async move { vectors::run(set, folder, &adapter).await }.boxed()));
+            cases.push(check(name, async move { vectors::run(set, folder, &adapter).await }));
         }
-        if !matches!(language, Language::Raw) && chosen(calls::NAME) {
+        if !matches!(language, Language::Raw) && chosen(calls::NAME) && includes(Target::Test) {
             let (adapter, rust) = (adapter.clone(), Language::Rust.adapter(arguments.folder.clone())?);
             let name = format!("{}: {}", adapter.language, calls::NAME);
-            cases.push((name, async move { calls::run(&adapter, &rust).await }.boxed()));
+            cases.push(check(name, async move { calls::run(&adapter, &rust).await }));
         }
         cases.extend(scenarios.map(|scenario| case(scenario, adapter.clone(), None)));
     }
@@ -110,7 +144,7 @@ async fn run(arguments: &Arguments) -> Result<usize> {
         }
     }
     let mut times = Times::open(arguments.nginx)?;
-    let (mut passed, mut failed) = (0, 0);
+    let (mut passed, mut failed, mut skipped) = (0, 0, 0);
     let mut results = futures::stream::iter(cases)
         .map(|(name, case)| async move {
             let began = Instant::now();
@@ -122,7 +156,11 @@ async fn run(arguments: &Arguments) -> Result<usize> {
     while let Some((name, result, took)) = results.next().await {
         times.add(&name, took)?;
         match result {
-            Ok(()) => {
+            Ok(Outcome::Skipped) => {
+                println!("skip  {name}");
+                skipped += 1;
+            }
+            Ok(Outcome::Passed) => {
                 println!("ok    {name}");
                 passed += 1;
             }
@@ -132,7 +170,7 @@ async fn run(arguments: &Arguments) -> Result<usize> {
             }
         }
     }
-    println!("conformance: {passed} passed, {failed} failed");
+    println!("conformance: {passed} passed, {failed} failed, {skipped} skipped");
     Ok(failed)
 }
 
@@ -175,8 +213,8 @@ fn case<'a>(scenario: &'a Scenario, adapter: AdapterCommand, gateway: Option<&'a
     };
     let run = async move {
         match (runner::run(scenario, &adapter, None, gateway).await, reason) {
-            (result, None) => result,
-            (Err(_), Some(_)) => Ok(()),
+            (result, None) => result.map(|()| Outcome::Passed),
+            (Err(_), Some(_)) => Ok(Outcome::Skipped),
             (Ok(()), Some(reason)) => bail!("it passes, so the reason {reason:?} no longer holds"),
         }
     };
@@ -195,5 +233,5 @@ fn broken_case(scenario: &Scenario, adapters: [AdapterCommand; 2], fault: Fault)
         }
         bail!("a server with the fault {fault:?} passed")
     };
-    (name, run.boxed())
+    check(name, run)
 }

@@ -16,11 +16,15 @@ use std::{collections::BTreeMap, fs, path::Path};
 /// - `$shard:1`: the second shard of the stream, by hash range.
 /// - `$time:name`: the time of that [`Step::Mark`].
 /// - `$node:0`: the address of the first node.
+/// - `$timeout`: the milliseconds after which a wait for an expected event counts as a hang.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
     /// The behaviour under test.
     pub name: String,
+    /// Whether `make test` also runs it in the bindings. Together, these scenarios use every adapter command.
+    #[serde(default)]
+    pub covers_bindings: bool,
     /// Number of nodes. With more than one there is no proxy.
     #[serde(default = "one")]
     pub nodes: u32,
@@ -127,8 +131,8 @@ pub enum Step {
     CloseProducer {
         /// Number of records.
         records: usize,
-        /// Timeout of the close, in milliseconds.
-        timeout_ms: u64,
+        /// Timeout of the close, in milliseconds. Default: `$timeout`.
+        timeout_ms: Option<u64>,
         /// Whether the records are stored in that time. Otherwise the close report and the append must report them as unresolved.
         stored: bool,
     },
@@ -435,4 +439,37 @@ pub fn load(folder: &Path) -> Result<Vec<Scenario>> {
             serde_json::from_str(&text).with_context(|| format!("{} is not a valid scenario", path.display()))
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    /// Returns the kinds of steps, commands, readers and handler actions that reach the adapter.
+    fn adapter_uses(scenario: &Scenario) -> impl Iterator<Item = String> {
+        scenario.steps.iter().flat_map(|step| match step {
+            Step::Command { command, .. } => {
+                let actions = command["script"].as_array().into_iter().flatten();
+                actions.chain([&command["do"]]).map(Value::to_string).collect()
+            }
+            Step::Read(read) => vec![read.kind.clone()],
+            Step::Operator { .. }
+            | Step::AnnounceStranger { .. }
+            | Step::CutConnections {}
+            | Step::RestartServer { .. }
+            | Step::StartAppend { .. }
+            | Step::Await {} => Vec::new(),
+            other => vec![format!("{other:?}").chars().take_while(char::is_ascii_alphabetic).collect()],
+        })
+    }
+
+    #[test]
+    fn scenarios_that_cover_the_bindings_use_every_adapter_command() {
+        let mut scenarios = load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios")).unwrap();
+        scenarios.retain(|scenario| scenario.nodes == 1 && !scenario.except.contains_key("rust"));
+        let all: BTreeSet<_> = scenarios.iter().flat_map(adapter_uses).collect();
+        scenarios.retain(|scenario| scenario.covers_bindings);
+        assert_eq!(scenarios.iter().flat_map(adapter_uses).collect::<BTreeSet<_>>(), all);
+    }
 }

@@ -9,15 +9,8 @@ use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use hstream_testkit::{RpcProxy, ServerOptions, ServerProcess};
 use hstreamdb_proto::api::{self, h_stream_api_client::HStreamApiClient};
 use serde_json::{Value, json};
-use std::{
-    fs,
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::{fs, path::Path, time::Instant};
 use tonic::{Request, transport::Channel};
-
-/// Timeout for the delivery of one batch.
-const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Names of the three sets.
 pub const SETS: [&str; 3] = ["routing", "codec", "errors"];
@@ -157,7 +150,7 @@ impl Check {
             let expected = u64::from(batch.batch_size);
             let request = api::AppendRequest { stream_name: stream.into(), shard_id, records: Some(batch) };
             self.raw.append(Request::new(request)).await?;
-            let end = Instant::now() + RECEIVE_TIMEOUT;
+            let end = Instant::now() + hstream_testkit::HANG_TIMEOUT;
             let mut received = 0;
             while received < expected {
                 ensure!(Instant::now() < end, "{name}: {received} of {expected} records arrived");

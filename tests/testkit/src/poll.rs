@@ -132,7 +132,7 @@ mod tests {
     #[tokio::test]
     async fn returns_the_first_value() {
         let mut left = 3;
-        let value = eventually("counting down", Duration::from_secs(5), || {
+        let value = eventually("counting down", HANG_TIMEOUT, || {
             left -= 1;
             let value = (left == 0).then_some("done");
             async move { value }
@@ -150,7 +150,7 @@ mod tests {
     #[tokio::test]
     async fn check_may_change_its_captured_variables() {
         let mut checks = 0;
-        eventually_mut("the third check", Duration::from_secs(5), async || {
+        eventually_mut("the third check", HANG_TIMEOUT, async || {
             checks += 1;
             checks == 3
         })

@@ -1,6 +1,6 @@
 //! Runs a real PostgreSQL server in a temporary folder.
 
-use crate::{free_port, reaper};
+use crate::{HANG_TIMEOUT, free_port, reaper};
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
 use std::{
@@ -14,7 +14,6 @@ use tempfile::TempDir;
 
 /// The environment variable that names the folder of the executables. The default is the PATH, then Debian's location.
 const VARIABLE: &str = "HSTREAM_POSTGRES_BIN";
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The column and row separators for `psql`. Neither occurs in values.
 const SEPARATORS: [char; 2] = ['\x1f', '\x1e'];
 
@@ -94,7 +93,7 @@ impl Postgres {
     }
 
     fn await_ready(&mut self) -> Result<()> {
-        let end = Instant::now() + READY_TIMEOUT;
+        let end = Instant::now() + HANG_TIMEOUT;
         while let Err(error) = self.ask("SELECT 1") {
             if let Some(status) = self.process.try_wait()? {
                 let log = fs::read_to_string(self.folder.path().join("log")).unwrap_or_default();
@@ -208,8 +207,11 @@ fn binary(name: &str) -> Result<PathBuf> {
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let mut debian: Vec<PathBuf> = versions.map(|version| version.path().join("bin")).collect();
     debian.sort();
-    let folders = named.into_iter().chain(env::split_paths(&path)).chain(debian.into_iter().rev());
-    let found = folders.map(|folder| folder.join(name)).find(|path| path.is_file());
+    let folders = match named {
+        Some(folder) => vec![folder],
+        None => env::split_paths(&path).chain(debian.into_iter().rev()).collect(),
+    };
+    let found = folders.iter().map(|folder| folder.join(name)).find(|path| path.is_file());
     found.with_context(|| {
         format!(
             "there is no {name}: `make setup` installs PostgreSQL, or {VARIABLE}=FOLDER names where it is"
@@ -218,7 +220,7 @@ fn binary(name: &str) -> Result<PathBuf> {
 }
 
 #[cfg(test)]
-mod tests {
+mod system {
     use super::*;
 
     #[test]

@@ -74,27 +74,29 @@ fn send_line(line: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::HANG_TIMEOUT;
     use crate::eventually_blocking;
-    use std::time::Duration;
-
-    const TIMEOUT: Duration = Duration::from_secs(30);
 
     /// The helper test that the tests below run in a child process.
-    const PART: &str = "reaper::tests::part_that_leaves_a_process_behind";
+    const PART: &str = "reaper::tests::helper::part_that_leaves_a_process_behind";
 
-    #[test]
-    #[ignore = "a part of the tests below"]
-    fn part_that_leaves_a_process_behind() {
-        let folder = std::path::PathBuf::from(std::env::var("FOLDER").unwrap());
-        std::fs::create_dir(&folder).unwrap();
-        remove_at_end(&folder);
-        let (gone, mut left) = (sleeper(), sleeper());
-        hold(gone.id());
-        hold(left.id());
-        release(gone.id());
-        std::fs::write(folder.with_extension("pids"), format!("{} {}", gone.id(), left.id())).unwrap();
-        if std::env::var_os("WAIT").is_some() {
-            left.wait().unwrap();
+    mod helper {
+        use super::*;
+
+        #[test]
+        #[ignore = "a part of the tests below"]
+        fn part_that_leaves_a_process_behind() {
+            let folder = std::path::PathBuf::from(std::env::var("FOLDER").unwrap());
+            std::fs::create_dir(&folder).unwrap();
+            remove_at_end(&folder);
+            let (gone, mut left) = (sleeper(), sleeper());
+            hold(gone.id());
+            hold(left.id());
+            release(gone.id());
+            std::fs::write(folder.with_extension("pids"), format!("{} {}", gone.id(), left.id())).unwrap();
+            if std::env::var_os("WAIT").is_some() {
+                left.wait().unwrap();
+            }
         }
     }
 
@@ -112,7 +114,7 @@ mod tests {
             command.env("WAIT", "yes");
         }
         let mut part = command.spawn().unwrap();
-        let pids = eventually_blocking("the part starts its processes", TIMEOUT, || {
+        let pids = eventually_blocking("the part starts its processes", HANG_TIMEOUT, || {
             let pids = std::fs::read_to_string(folder.with_extension("pids")).ok()?;
             let (gone, left) = pids.split_once(' ')?;
             Some((gone.parse::<u32>().ok()?, left.parse::<u32>().ok()?))
@@ -121,8 +123,8 @@ mod tests {
             part.kill().unwrap();
         }
         part.wait().unwrap();
-        eventually_blocking("the process left behind ends", TIMEOUT, || !runs(pids.1));
-        eventually_blocking("the folder is removed", TIMEOUT, || !folder.exists());
+        eventually_blocking("the process left behind ends", HANG_TIMEOUT, || !runs(pids.1));
+        eventually_blocking("the folder is removed", HANG_TIMEOUT, || !folder.exists());
         assert!(runs(pids.0), "a released process keeps running");
         Command::new("kill").args(["-KILL", &pids.0.to_string()]).status().unwrap();
     }

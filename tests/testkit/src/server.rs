@@ -1,7 +1,7 @@
 //! Runs a real `hstream-server` process.
 
 use crate::{
-    Store, reaper,
+    HANG_TIMEOUT, Store, reaper,
     signal::{pause, signal},
 };
 use anyhow::{Context as _, Result, bail, ensure};
@@ -14,10 +14,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Timeout for a server to become ready, including recovery.
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout of a graceful shutdown.
-const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Log lines kept for error messages.
 const LOG_TAIL_LINES: usize = 20;
 
@@ -191,9 +187,9 @@ impl ServerProcess {
     /// If the process has already exited or does not exit in time.
     pub fn stop(mut self) -> Result<()> {
         signal(self.child.id(), "TERM")?;
-        let end = Instant::now() + STOP_TIMEOUT;
+        let end = Instant::now() + HANG_TIMEOUT;
         while self.child.try_wait()?.is_none() {
-            ensure!(Instant::now() < end, "the server did not stop within {STOP_TIMEOUT:?}");
+            ensure!(Instant::now() < end, "the server did not stop within {HANG_TIMEOUT:?}");
             std::thread::sleep(Duration::from_millis(5));
         }
         Ok(())
@@ -230,7 +226,7 @@ pub fn announce_ready(port: u16) {
 
 /// Waits until `nodes` nodes are ready and returns their ports.
 fn await_ready(lines: &mpsc::Receiver<String>, nodes: usize) -> Result<Vec<u16>> {
-    let end = Instant::now() + READY_TIMEOUT;
+    let end = Instant::now() + HANG_TIMEOUT;
     let mut seen: Vec<String> = Vec::new();
     let (mut ports, mut ready) = (Vec::new(), 0);
     loop {
@@ -249,7 +245,7 @@ fn await_ready(lines: &mpsc::Receiver<String>, nodes: usize) -> Result<Vec<u16>>
                 seen.push(line);
             }
             Err(mpsc::RecvTimeoutError::Timeout) => {
-                bail!("the server was not ready within {READY_TIMEOUT:?}; it said:\n{}", seen.join("\n"))
+                bail!("the server was not ready within {HANG_TIMEOUT:?}; it said:\n{}", seen.join("\n"))
             }
             Err(mpsc::RecvTimeoutError::Disconnected) => {
                 bail!("the server ended before it was ready; it said:\n{}", seen.join("\n"))

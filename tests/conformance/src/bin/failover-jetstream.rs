@@ -42,7 +42,7 @@ struct Arguments {
     /// Server executable. Default: the one from this build.
     #[arg(long)]
     server: Option<PathBuf>,
-    /// Seed for the choice and timing of faults. Default: random.
+    /// Seed for the choice and timing of faults. Default: HSTREAM_TEST_SEED, or 1.
     #[arg(long)]
     seed: Option<u64>,
 }
@@ -63,7 +63,7 @@ async fn main() -> ExitCode {
 }
 
 async fn run(arguments: &Arguments) -> Result<()> {
-    let seed = arguments.seed.unwrap_or_else(rand::random);
+    let seed = arguments.seed.unwrap_or_else(hstream_testkit::sample::seed);
     println!("seed {seed}");
     let mut languages = Vec::new();
     for language in &arguments.languages {

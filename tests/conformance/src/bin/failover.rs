@@ -31,7 +31,7 @@ struct Arguments {
     /// Faults to inject. Repeat a value to make it more frequent.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Fault::Kill])]
     faults: Vec<Fault>,
-    /// Seed for the choice and timing of faults. Default: random.
+    /// Seed for the choice and timing of faults. Default: HSTREAM_TEST_SEED, or 1.
     #[arg(long)]
     seed: Option<u64>,
 }
@@ -58,7 +58,7 @@ async fn main() -> ExitCode {
 
 async fn run(arguments: &Arguments) -> Result<()> {
     let languages = arguments.languages.iter().map(|language| language.adapter(arguments.folder.clone()));
-    let seed = arguments.seed.unwrap_or_else(rand::random);
+    let seed = arguments.seed.unwrap_or_else(hstream_testkit::sample::seed);
     println!("seed {seed}");
     let settings = Settings {
         nodes: arguments.nodes,

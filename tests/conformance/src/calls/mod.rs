@@ -7,7 +7,7 @@ mod arguments;
 mod sample_server;
 
 use crate::{
-    adapter::{Adapter, AdapterCommand, Answer, Failure, managing},
+    adapter::{Adapter, AdapterCommand, Answer, Failure, long_timeouts, managing},
     expect,
 };
 use anyhow::{Result, bail, ensure};
@@ -46,18 +46,7 @@ pub async fn run(command: &AdapterCommand, rust: &AdapterCommand) -> Result<()> 
             let found = if command.language == "rust" {
                 check(call, form, &expected.answer)
             } else {
-                match compare(&other.call(call, &arguments).await?, &expected) {
-                    Err(_) => {
-                        // Retry once, because on a busy machine clients repeat slow requests.
-                        let found = other.call(call, &arguments).await?;
-                        let again = rust.call(call, &arguments).await?;
-                        compare(
-                            &found.without_changes(&expected, &again),
-                            &again.without_changes(&expected, &again),
-                        )
-                    }
-                    same => same,
-                }
+                compare(&other.call(call, &arguments).await?, &expected)
             };
             if let Err(error) = found {
                 differences.push(format!("{} {form:?}: {error:#}", call.name));
@@ -78,41 +67,38 @@ struct Caller<'a> {
 }
 
 /// The requests and the result of a call.
-#[derive(Clone)]
 struct Outcome {
     sent: Vec<Sent>,
     answer: Answer,
 }
 
-impl Outcome {
-    /// Removes what differs between two calls from Rust itself, which caches lookups and generates ids.
-    fn without_changes(&self, first: &Outcome, second: &Outcome) -> Outcome {
-        let is_steady = |rpc: &str| {
-            let of = |outcome: &Outcome| -> Vec<Sent> {
-                outcome.sent.iter().filter(|sent| sent.0 == rpc).cloned().collect()
-            };
-            of(first) == of(second)
-        };
-        let sent = self.sent.iter().filter(|sent| is_steady(&sent.0)).cloned().collect();
-        let answer = match &self.answer {
-            Ok(_) if compare_answers(&second.answer, &first.answer).is_err() => Ok(Map::new()),
-            answer => answer.clone(),
-        };
-        Outcome { sent, answer }
+/// Replaces the random ids that clients generate for readers.
+fn mask_generated_id(value: &mut Value) {
+    let is_random = |digits: &str| digits.len() == 16 && u64::from_str_radix(digits, 16).is_ok();
+    match value {
+        Value::String(text) if text.strip_prefix("reader-").is_some_and(is_random) => {
+            *text = "reader-ID".into()
+        }
+        Value::Object(fields) => fields.values_mut().for_each(mask_generated_id),
+        _ => {}
     }
 }
 
 impl<'a> Caller<'a> {
     async fn start(command: &AdapterCommand, server: &'a SampleServer) -> Result<Self> {
         let mut adapter = Adapter::start(command)?;
-        adapter.done(&json!({ "do": "connect", "url": format!("hstream://{}", server.address()) })).await?;
+        let url = format!("hstream://{}", server.address());
+        adapter.done(&json!({ "do": "connect", "url": url, "options": long_timeouts() })).await?;
         Ok(Caller { adapter, server })
     }
 
     async fn call(&mut self, call: &CallSpec, arguments: &Value) -> Result<Outcome> {
         self.server.take_sent();
-        let answer = self.adapter.call(&managing(call.name, arguments)).await?;
-        Ok(Outcome { sent: self.server.take_sent(), answer })
+        let mut answer = self.adapter.call(&managing(call.name, arguments)).await?;
+        let mut sent = self.server.take_sent();
+        sent.iter_mut().for_each(|(_, request, _)| mask_generated_id(request));
+        answer.iter_mut().flat_map(Map::values_mut).for_each(mask_generated_id);
+        Ok(Outcome { sent, answer })
     }
 }
 
@@ -167,28 +153,4 @@ fn compare_answers(found: &Answer, expected: &Answer) -> Result<()> {
         (found, expected) => bail!("it ended with {found:?}, not {expected:?}"),
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn outcome(sent: &[(&str, u32)], answer: &str) -> Outcome {
-        let sent = sent.iter().map(|(rpc, value)| ((*rpc).to_owned(), json!(value), Vec::new()));
-        Outcome { sent: sent.collect(), answer: Ok(Map::from_iter([("answer".to_owned(), json!(answer))])) }
-    }
-
-    #[test]
-    fn only_values_that_vary_between_rust_runs_may_differ() {
-        // The client looks up only once, and generates the id of the resource that it creates.
-        let first = outcome(&[("Lookup", 1), ("Create", 5), ("Delete", 1)], "id-5");
-        let second = outcome(&[("Create", 6), ("Delete", 1)], "id-6");
-        let is_same = |other: Outcome| {
-            compare(&other.without_changes(&first, &second), &first.without_changes(&first, &second)).is_ok()
-        };
-        assert!(is_same(outcome(&[("Create", 7), ("Delete", 1)], "id-7")));
-        assert!(!is_same(outcome(&[("Create", 7), ("Delete", 2)], "id-7")));
-        assert!(!is_same(outcome(&[("Create", 7)], "id-7")));
-        assert!(!is_same(outcome(&[("Create", 7), ("Delete", 1), ("Other", 1)], "id-7")));
-    }
 }

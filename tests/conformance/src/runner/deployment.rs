@@ -9,12 +9,9 @@ use hstream_server::{
     local_cluster::{NodeStatus, TestCluster},
     store::jetstream::JetStreamOptions,
 };
-use hstream_testkit::{Fault, Nginx, Port, RpcProxy, ServerOptions, ServerProcess, Store};
+use hstream_testkit::{Fault, HANG_TIMEOUT, Nginx, Port, RpcProxy, ServerOptions, ServerProcess, Store};
 use hstreamdb_proto::api::{LookupSubscriptionRequest, h_stream_api_client::HStreamApiClient};
-use std::{path::Path, sync::Arc, time::Duration};
-
-/// Timeout for a restarted node to become ready.
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
+use std::{path::Path, sync::Arc};
 
 /// The servers that a scenario runs against.
 pub(super) enum Deployment {
@@ -208,7 +205,7 @@ impl Nodes {
         for node in killed {
             self.cluster.restart(node).await?;
         }
-        Ok(self.cluster.await_ready(READY_TIMEOUT).await?)
+        Ok(self.cluster.await_ready(HANG_TIMEOUT).await?)
     }
 
     /// Restarts the nodes gracefully, one at a time.
@@ -219,7 +216,7 @@ impl Nodes {
                 proxy.point_at(self.running_port().await?)?;
             }
             self.cluster.restart(node).await?;
-            self.cluster.await_ready(READY_TIMEOUT).await?;
+            self.cluster.await_ready(HANG_TIMEOUT).await?;
         }
         Ok(())
     }

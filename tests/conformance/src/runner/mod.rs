@@ -1,7 +1,7 @@
 //! Runs one scenario against one language.
 
 use crate::{
-    adapter::{Adapter, AdapterCommand, managing},
+    adapter::{Adapter, AdapterCommand, long_timeouts, managing},
     expect,
     gateway::Gateway,
     history::History,
@@ -9,7 +9,7 @@ use crate::{
 };
 use anyhow::{Context as _, Result, ensure};
 use futures::future::BoxFuture;
-use hstream_testkit::Fault;
+use hstream_testkit::{Fault, HANG_TIMEOUT};
 use hstreamdb_proto::api::{AdminCommandRequest, ListShardsRequest, h_stream_api_client::HStreamApiClient};
 use serde_json::{Map, Value, json};
 use std::{
@@ -30,9 +30,7 @@ const STREAM: &str = "conformance";
 const SUBSCRIPTION: &str = "conformance-reader";
 /// The connector fixtures, relative to this crate's folder.
 const FIXTURES: &str = "../../server-sim/tests/connectors/fixtures";
-/// Timeout for records that a step expects.
-const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The shorter timeout for runs that are expected to fail, because the server is broken or the language is excepted.
+/// Timeout for records in runs that are expected to fail, because the server is broken or the language is excepted.
 const BROKEN_RECEIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -50,7 +48,9 @@ pub async fn run(
     let fixtures = scenario.connectors.then(|| command.folder.join(FIXTURES));
     let deployment = Deployment::start(scenario, fixtures.as_deref(), broken, gateway).await?;
     let hopeless = broken.is_some() || scenario.except.contains_key(&command.language);
+    let needs_timeouts = hopeless || scenario.nodes > 1 || scenario.needs_proxy() || gateway.is_some();
     let mut run = Run {
+        client_options: if needs_timeouts { json!({}) } else { long_timeouts() },
         adapter: Adapter::start(command)?,
         command: command.clone(),
         deployment,
@@ -58,9 +58,9 @@ pub async fn run(
         appended: 0,
         started: Vec::new(),
         times: HashMap::new(),
-        within: if hopeless { BROKEN_RECEIVE_TIMEOUT } else { RECEIVE_TIMEOUT },
+        within: if hopeless { BROKEN_RECEIVE_TIMEOUT } else { HANG_TIMEOUT },
     };
-    run.adapter.done(&json!({ "do": "connect", "url": run.deployment.url() })).await?;
+    run.connect().await?;
     let stream = json!({ "name": STREAM, "options": { "shard_count": scenario.shards } });
     run.adapter.manage("create_stream", &stream).await?;
     if scenario.subscribe {
@@ -76,6 +76,7 @@ pub async fn run(
 struct Run {
     adapter: Adapter,
     command: AdapterCommand,
+    client_options: Value,
     deployment: Deployment,
     history: History,
     /// Number of records appended so far.
@@ -86,6 +87,12 @@ struct Run {
 }
 
 impl Run {
+    async fn connect(&mut self) -> Result<()> {
+        let command =
+            json!({ "do": "connect", "url": self.deployment.url(), "options": self.client_options });
+        self.adapter.done(&command).await.map(drop)
+    }
+
     async fn step(&mut self, step: &Step) -> Result<()> {
         match step {
             Step::Producer { options } => {
@@ -104,7 +111,8 @@ impl Run {
             Step::Await {} => self.finish_append(false).await?,
             Step::CloseProducer { records, timeout_ms, stored } => {
                 let records = self.numbered(*records, 3, 0);
-                self.close_producer(records, *timeout_ms, *stored).await?;
+                self.close_producer(records, timeout_ms.unwrap_or(self.within.as_secs() * 1000), *stored)
+                    .await?;
             }
             Step::Poison { kind } => self.poison(*kind).await?,
             Step::Subscribe { options } => self.subscribe(options).await?,
@@ -175,7 +183,7 @@ impl Run {
             Step::KillClient {} => {
                 self.adapter.kill().await?;
                 self.adapter = Adapter::start(&self.command)?;
-                self.adapter.done(&json!({ "do": "connect", "url": self.deployment.url() })).await?;
+                self.connect().await?;
             }
             Step::Call { name, arguments, answer, eventually } => {
                 let command = self.managing(name, arguments).await?;
@@ -322,6 +330,7 @@ impl Run {
     /// Returns `value` with its `$` placeholders substituted.
     async fn filled(&self, value: &Value) -> Result<Value> {
         Ok(match value {
+            Value::String(text) if text == "$timeout" => json!(self.within.as_secs() * 1000),
             Value::String(text) if text.starts_with('$') => self.meaning(text).await?,
             Value::Array(items) => {
                 let mut filled = Vec::with_capacity(items.len());

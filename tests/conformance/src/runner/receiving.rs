@@ -1,6 +1,6 @@
 //! Scenario steps that use consumers.
 
-use super::{POLL_INTERVAL, RECEIVE_TIMEOUT, Run, SUBSCRIPTION};
+use super::{POLL_INTERVAL, Run, SUBSCRIPTION};
 use crate::{adapter::Failure, expect, scenario::ExpectedError};
 use anyhow::{Context as _, Result, bail, ensure};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
@@ -15,9 +15,6 @@ const RECEIVE_SLICE: Duration = Duration::from_millis(50);
 
 /// Shorter than a call that waits for its own handler, which takes three quarters of the default timeout of 30 s.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// Timeout for a consumer to learn that it has ended.
-const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A received record.
 pub(super) struct Received {
@@ -121,7 +118,7 @@ impl Run {
     }
 
     pub(super) async fn ended(&mut self, consumer: &str, error: &ExpectedError) -> Result<()> {
-        let end = Instant::now() + END_TIMEOUT;
+        let end = Instant::now() + self.within;
         while Instant::now() < end {
             let left = end.saturating_duration_since(Instant::now());
             let answer = self.ask_batch(consumer, left, false).await?;
@@ -154,7 +151,7 @@ impl Run {
         within: Duration,
         ack: bool,
     ) -> Result<Result<Map<String, Value>, Failure>> {
-        let timeout_ms = within.min(RECEIVE_TIMEOUT).as_millis() as u64;
+        let timeout_ms = within.as_millis() as u64;
         let command = json!({ "do": "receive", "consumer": consumer, "timeout_ms": timeout_ms, "ack": ack });
         self.adapter.call(&command).await
     }

@@ -113,7 +113,7 @@ impl Round {
         match self.way {
             FailureMode::Kill => {
                 if peer {
-                    machines.nats.kill(self.peer)?;
+                    machines.nats.kill_now(self.peer)?;
                 }
                 if node {
                     machines.kill(self.node)?;
