@@ -1,15 +1,16 @@
 # The only commands a newcomer needs.
-.PHONY: help python node erlang setup demo test test-sql test-all test-connectors failover lint bench compare docs docs-site dist clean
+.PHONY: help python node erlang setup demo test test-system test-sql test-all test-connectors failover lint bench compare docs docs-site dist clean
 
 help:
 	@echo "make python           build the Python client, the server and the command line into dist/"
 	@echo "make node             the same for Node.js"
 	@echo "make erlang           the same for Erlang and Elixir"
 	@echo "make demo             send real rows through every language and a view, with a SIGKILL of the server"
-	@echo "make test             run the tests of all languages"
-	@echo "make test-sql         run the SQL tests only"
-	@echo "make test-all         run the exhaustive tests; PARTS='python upgrade' selects parts (see CONTRIBUTING.md)"
-	@echo "make test-connectors  test third-party Airbyte connectors"
+	@echo "make test             run the unit and simulated tests, and all clients and SQL against one node"
+	@echo "make test-system      run the tests with NATS, clusters, failover and databases, and the guides"
+	@echo "make test-sql         run only the SQL tests of make test"
+	@echo "make test-all         run everything, with matrices and new seeds; PARTS='python upgrade' selects parts (docs/development/testing.md)"
+	@echo "make test-connectors  test all connectors, including third-party ones"
 	@echo "make failover         kill nodes under load for five minutes; STORE=nats also kills NATS peers"
 	@echo "make lint             run formatters and linters"
 	@echo "make bench            run the microbenchmarks of the server and the client"
@@ -17,38 +18,40 @@ help:
 	@echo "make dist             build all release artifacts into dist/"
 	@echo "make docs             build the API documentation of all Rust crates into target/doc"
 	@echo "make docs-site        build the manual and the four API references into target/site"
-	@echo "make setup            install the tools; the other targets do this themselves"
+	@echo "make setup            install the tools of the system tests; each target installs its own"
 
 python node erlang:
 	@dev/packages.sh $@
 
 setup:
-	@dev/setup.sh
+	@dev/setup.sh test-system
 
-demo: setup
+demo:
+	@dev/setup.sh demo
 	@dev/demo.sh
 
-test: setup
-	@dev/test.sh
+test test-system test-all:
+	@dev/setup.sh $@
+	@dev/test.sh $@ $(PARTS)
 
-test-sql: setup
-	@dev/sql.sh
+test-sql:
+	@dev/setup.sh test
+	@dev/test.sh $@
 
-test-all:
-	@HSTREAM_TEST_ALL=1 dev/setup.sh
-	@dev/test.sh $(or $(PARTS),all)
+test-connectors:
+	@$(MAKE) --no-print-directory test-all PARTS=connectors
 
-test-connectors: setup
-	@dev/connectors.sh all
-
-failover: setup
+failover:
+	@dev/setup.sh demo
+	@[ "$(STORE)" != nats ] || dev/setup.sh nats
 	@STORE=$(STORE) dev/failover.sh
 
 lint:
 	@dev/setup.sh lint
 	@dev/lint.sh
 
-bench: setup
+bench:
+	@dev/setup.sh nats
 	cargo bench -p hstream-server --bench store --bench subscription_window --bench stats --bench cluster
 	cargo bench -p hstream-jetstream --bench engines --bench order
 	cargo bench -p hstream-connectors --bench throughput
@@ -63,7 +66,8 @@ docs:
 docs-site:
 	@dev/docs.sh site
 
-dist: setup
+dist:
+	@dev/setup.sh dist
 	@dev/release/build.sh
 
 clean:

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds packages of the workspace in one cargo call: `dev/build.sh -p hstream-server -p hstreamdb-python`.
 #
-# One call compiles shared dependencies once and keeps all cores busy. maturin, build.mjs and rebar3 call cargo themselves and
+# One call compiles shared dependencies once and keeps all cores busy. The bindings' install scripts call cargo themselves and
 # then find everything up to date.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -12,11 +12,12 @@ PYO3_ENVIRONMENT_SIGNATURE=$("$PYO3_PYTHON" -c 'import struct, sys
 print("cpython-%d.%d-%dbit" % (sys.version_info[:2] + (8 * struct.calcsize("P"),)))')
 export PYO3_PYTHON PYO3_ENVIRONMENT_SIGNATURE PYO3_BUILD_EXTENSION_MODULE=1 PYTHON_SYS_EXECUTABLE=$PYO3_PYTHON
 
-# Enables the same dependency features as `cargo test`: see dev/workspace-hack.
-shared=(-p workspace-hack)
+# Enables the same features of the core and of all dependencies as `cargo test`: see dev/workspace-hack.
+shared=(-p workspace-hack -p hstreamdb --features hstreamdb/opentelemetry)
 for argument in "$@"; do
     case $argument in
     hstreamdb-python | hstreamdb-node | hstreamdb-nif) shared+=(--features "$argument/workspace-hack") ;;
+    --workspace) shared=(--features=hstreamdb-{python,node,nif}/workspace-hack) ;;
     esac
 done
 

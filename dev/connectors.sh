@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# Runs the server's tests with real connectors: the included ones, and third-party ones installed in .setup/connectors/.
-# `connectors.sh` tests one third-party source and one destination, and `connectors.sh all` tests all of them.
-# `connectors.sh install NAME...` only installs. `connectors.sh lock` resolves their dependencies again.
+# `connectors.sh install [NAME...]` installs third-party connectors for the tests in .setup/connectors/, by default all of them.
+# `connectors.sh lock` resolves their dependencies again.
 #
 # Each third-party connector has its own virtual environment, because their dependencies conflict.
 set -euo pipefail
@@ -33,33 +32,20 @@ install() { # install NAME
     cp "$wanted" "$folder/installed.txt"
 }
 
-chosen=(faker ailake)
-filter='not test(/::published::others::/)'
 case ${1:-} in
-'') ;;
-all)
-    chosen=("${!packages[@]}")
-    filter='all()'
-    ;;
 install)
     shift
+    [ $# -gt 0 ] || set -- "${!packages[@]}"
     for name in "$@"; do install "$name"; done
-    exit
     ;;
 lock)
     for name in "${!packages[@]}"; do
         echo "${packages[$name]}" | UV_CUSTOM_COMPILE_COMMAND='dev/connectors.sh lock' "$uv" pip compile -q --upgrade \
             --universal --python-version 3.10 --no-annotate -o "$requirements/$name.txt" - >/dev/null
     done
-    exit
     ;;
 *)
-    echo "connectors.sh: there is no $1; see its first lines" >&2
+    echo "usage: dev/connectors.sh install [NAME...] | lock" >&2
     exit 2
     ;;
 esac
-for name in "${chosen[@]}"; do install "$name"; done
-dev/build.sh -p hstream-source -p hstream-destination
-# Limit parallelism: each start of a third-party connector takes seconds of CPU time and 200 MB.
-HSTREAM_TEST_CONNECTORS="$PWD/.setup/connectors" exec dev/rust-tests.sh connectors -p hstream-server --test connectors \
-    --run-ignored only --test-threads 2 -E "$filter"

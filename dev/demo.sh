@@ -2,7 +2,6 @@
 # Builds the demo, gets its data and runs it. LANGUAGES=rust,python selects a subset of the languages.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-export PATH="$PATH:$PWD/.setup/bin"
 languages=${LANGUAGES:-rust,python,node,erlang}
 
 packages=(-p hstream-server -p hstream-demo)
@@ -12,33 +11,12 @@ case $languages in *erlang*) packages+=(-p hstreamdb-nif) ;; esac
 echo "demo: building the server and the clients ($languages); this takes several minutes the first time"
 dev/build.sh "${packages[@]}"
 
-case $languages in
-*python*)
-    echo "demo: installing the Python package"
-    HSTREAM_DEMO_PYTHON=$(bindings-python/environment.sh 2>.setup/python.log) || {
-        cat .setup/python.log >&2
-        exit 1
-    }
-    export HSTREAM_DEMO_PYTHON
-    ;;
-esac
-case $languages in
-*node*)
-    echo "demo: compiling the Node package"
-    (
-        cd bindings-node
-        # npm writes node_modules/.package-lock.json after each installation.
-        [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --no-audit --no-fund --loglevel=error >/dev/null
-        node build.mjs >/dev/null
-    )
-    ;;
-esac
-case $languages in
-*erlang*)
-    echo "demo: compiling the Erlang application"
-    (cd bindings-erlang && HSTREAMDB_PROFILE=dev rebar3 compile >/dev/null)
-    ;;
-esac
+for language in python node erlang; do
+    case $languages in *"$language"*) ;; *) continue ;; esac
+    echo "demo: installing the $language package"
+    "bindings-$language/install.sh" demo >/dev/null
+done
+export HSTREAM_DEMO_PYTHON=$PWD/.setup/python/bin/python
 
 rows=.setup/demo/node_modules/vega-datasets/data/flights-20k.json
 if [ ! -s "$rows" ]; then

@@ -7,18 +7,15 @@
 # FAILOVER_STORE_ROUND_TRIP_MS (0), which is added between the nodes and the peers.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-PATH=$PATH:$PWD/.setup/bin
+export HSTREAM_TEST_SEED=${FAILOVER_SEED:-${HSTREAM_TEST_SEED:-$RANDOM}}
 
 if [ "${STORE:-}" = nats ]; then
     dev/build.sh -q -p hstream-conformance -p hstream-server
     exec target/debug/failover-jetstream --rounds "${FAILOVER_ROUNDS:-30}" --sync-interval "${FAILOVER_SYNC:-always}" \
-        --store-round-trip-ms "${FAILOVER_STORE_ROUND_TRIP_MS:-0}" ${FAILOVER_SEED:+--seed "$FAILOVER_SEED"}
+        --store-round-trip-ms "${FAILOVER_STORE_ROUND_TRIP_MS:-0}"
 fi
 
-dev/build.sh -q -p hstream-conformance
-HSTREAM_CONFORMANCE_PYTHON=$(bindings-python/environment.sh)
-export HSTREAM_CONFORMANCE_PYTHON
-(cd bindings-node && npm ci --no-audit --no-fund --loglevel=error && node build.mjs)
-(cd bindings-erlang && HSTREAMDB_PROFILE=dev rebar3 compile)
+dev/build.sh -q -p hstream-conformance -p hstreamdb-python -p hstreamdb-node -p hstreamdb-nif
+for language in python node erlang; do "bindings-$language/install.sh"; done
 exec target/debug/failover --languages rust,python,node,erlang --seconds "${FAILOVER_SECONDS:-300}" \
-    --faults "${FAILOVER_FAULTS:-kill,kill,kill,pause,partition,cut-off,stop}" ${FAILOVER_SEED:+--seed "$FAILOVER_SEED"}
+    --faults "${FAILOVER_FAULTS:-kill,kill,kill,pause,partition,cut-off,stop}"

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Tests the Helm chart: lint, values, rendering and Kubernetes schemas. It then runs the chart's pods as processes in network
-# namespaces. Arguments go to pytest, and HSTREAM_TEST_ALL=1 adds the slow tests. `helm.sh lock` resolves the tool versions again,
+# Tests the Helm chart: lint, values, rendering and Kubernetes schemas. With HSTREAM_TEST_ALL=1 it also runs the chart's pods as
+# processes in network namespaces. Arguments go to pytest. `helm.sh lock` resolves the tool versions again,
 # and `helm.sh tools` only installs them. dev/helm-api.sh runs the tests that need a Kubernetes API server.
 #
-# HSTREAM_SERVER_BINARY and HSTREAM_CLI_BINARY select the binaries. By default they are built in target/debug.
+# HSTREAM_SERVER_BINARY and HSTREAM_CLI_BINARY select the binaries. By default they are those in target/debug.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 tests=deploy/helm/tests
@@ -26,15 +26,12 @@ if ! cmp -s "$requirements" "$environment/installed.txt"; then
     python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))' || broken "Python 3.10 or newer is needed"
     rm -rf "$environment"
     python3 -m venv "$environment"
-    "$environment/bin/pip" install -q --disable-pip-version-check --no-compile --only-binary :all: --require-hashes -r "$requirements" ||
+    "$environment/bin/pip" install -q --disable-pip-version-check --only-binary :all: --require-hashes -r "$requirements" ||
         broken "the tools cannot be installed"
     cp "$requirements" "$environment/installed.txt"
 fi
 [ "${1:-}" != tools ] || exit 0
 
-if [ -z "${HSTREAM_SERVER_BINARY:-}" ] || [ -z "${HSTREAM_CLI_BINARY:-}" ]; then
-    dev/build.sh -p hstream-server -p hstream-cli || broken "server and command line do not build"
-fi
 export HSTREAM_SERVER_BINARY="${HSTREAM_SERVER_BINARY:-$PWD/target/debug/hstream-server}"
 export HSTREAM_CLI_BINARY="${HSTREAM_CLI_BINARY:-$PWD/target/debug/hstream}"
 export HSTREAM_NATS_SERVER="${HSTREAM_NATS_SERVER:-$PWD/.setup/py/bin/nats-server}"
@@ -44,11 +41,12 @@ export HSTREAM_PUBLISHED_PYTHON
 # The tests get a private network, and their mounts and processes end with them.
 alone=(unshare --net --mount --pid --fork --kill-child --mount-proc bash -c 'ip link set lo up && exec "$@"' bash)
 chosen=()
-[ -n "${HSTREAM_TEST_ALL:-}" ] || chosen=(-m 'not long')
-if ! "${alone[@]}" true 2>/dev/null; then
-    echo "dev/helm.sh: there are no namespaces to be had here (they need root), so no pods are started"
+if [ -z "${HSTREAM_TEST_ALL:-}" ]; then
     alone=()
     chosen=(--ignore "$tests/test_cluster.py" --ignore "$tests/test_single_node.py")
+elif ! "${alone[@]}" true 2>/dev/null; then
+    echo "dev/helm.sh: namespaces need root, so the tests with pods are skipped"
+    alone=()
 fi
 report=$(mktemp)
 trap 'rm -f "$report"' EXIT

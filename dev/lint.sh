@@ -1,15 +1,14 @@
 #!/usr/bin/env bash
-# Runs the formatters and linters of every language in check mode.
+# Runs the formatters, linters and type checkers of every language in check mode.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-PATH=$PATH:$PWD/.setup/bin
 cargo fmt --all --check
 cargo clippy --locked --all-targets -- -D warnings
 # The bindings' generated code must match the core's tables.
 dev/build.sh -q -p hstreamdb-surface
 "${CARGO_TARGET_DIR:-target}/debug/hstreamdb-surface" --check
 # The bindings are loaded by their languages and tested from there; as Rust test targets they would be empty.
-cargo clippy --locked -p hstreamdb-python -p hstreamdb-nif -p hstreamdb-node -p workspace-hack -- -D warnings
+cargo clippy --locked -p hstreamdb-python -p hstreamdb-nif -p hstreamdb-node -p workspace-hack --features hstreamdb-nif/workspace-hack -- -D warnings
 
 # Arguments of log macros must have no side effects, in Rust and in Erlang.
 python3 -B -m doctest dev/log_arguments.py
@@ -18,11 +17,12 @@ python3 -B dev/log_arguments.py
 # Python.
 .setup/py/bin/ruff format -q --check bindings-python deploy dev examples server-sim tests
 .setup/py/bin/ruff check -q bindings-python deploy dev examples server-sim tests
+bindings-python/types.sh
 
 # JavaScript and TypeScript.
 (
     cd bindings-node
-    [ -x node_modules/.bin/prettier ] || npm ci --no-audit --no-fund --loglevel=error
+    ./lint.sh
     node_modules/.bin/prettier --check --log-level=warn --config .prettierrc.json \
         ts test test-package npm build.mjs native-library.mjs 'examples/*.mts' '../dev/benches/node/*.mjs' ../tests/conformance/adapters/node.mjs ../tests/values/node.mjs '../examples/**/*.{mjs,mts}' \
         '../server-sim/src/http/console/page/*.{js,css,html,ts}' '../server-sim/tests/http/browser/*.mjs' ../server-sim/packages '../dev/site/*.{mjs,css}' ../docs/site.js
@@ -31,7 +31,7 @@ python3 -B dev/log_arguments.py
 )
 
 # Erlang: Debian has no formatter. Compiler warnings are errors, and xref checks the calls.
-(cd bindings-erlang && HSTREAMDB_PROFILE=dev rebar3 as strict xref)
+bindings-erlang/lint.escript
 
 # All files must have the same version.
 dev/release/version.py

@@ -51,8 +51,7 @@ node)
     ;;
 erlang)
     need escript "Erlang/OTP 25 or later"
-    # The package is written with rebar3's code.
-    dev/rebar3.sh
+    dev/system-packages.sh erlang-crypto
     binding=hstreamdb-nif
     ;;
 *)

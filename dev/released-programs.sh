@@ -8,7 +8,6 @@ cd "$(dirname "$0")/.." || exit 1
 root=$PWD
 released=$(realpath "$1")
 target=${CARGO_TARGET_DIR:-$root/target}
-PATH=$PATH:$root/.setup/bin
 passed=0
 failed=0
 scratch=$(mktemp -d)
@@ -29,9 +28,8 @@ check() { # check TITLE COMMAND...
 
 dev/build.sh -p hstream-server -p hstreamdb-python -p hstreamdb-node -p hstreamdb-nif
 export HSTREAM_SERVER_BINARY=$target/debug/hstream-server HSTREAMDB_PROFILE=dev
-python=$(bindings-python/environment.sh)
-(cd bindings-node && { [ -d node_modules ] || npm ci --no-audit --no-fund --loglevel=error; } && node build.mjs)
-(cd bindings-erlang && rebar3 compile)
+for language in python node erlang; do "bindings-$language/install.sh" test; done
+python=$root/.setup/python/bin/python
 ebin=$root/bindings-erlang/_build/default/lib/hstreamdb_erl/ebin
 
 HSTREAM_HTTP_PORT=none "$HSTREAM_SERVER_BINARY" --port 0 --internal-port 0 --data-dir "$scratch/data" >"$scratch/server" 2>&1 &

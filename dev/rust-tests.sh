@@ -1,15 +1,33 @@
 #!/usr/bin/env bash
-# rust-tests.sh SUITE ARGUMENT...: runs cargo-nextest (`.config/nextest.toml`) with the arguments. The last line is `SUITE: N
-# passed, N failed`. Test durations go to the file named by HSTREAM_TEST_TIMES.
+# rust-tests.sh SUITE FILTER [ARGUMENT...]: runs the Rust tests that a cargo-nextest filter selects, including ignored ones. The last
+# line is `SUITE: N passed, N failed, N skipped`. Test durations go to the file named by HSTREAM_TEST_TIMES.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 suite=$1
-shift
+# A module named `helper` has child processes of other tests, and writers of fixtures.
+filter="($2) - test(/(^|::)helper::/)"
+shift 2
 profile=${HSTREAM_TEST_ALL:+all}
 profile=${profile:-default}
+export PROPTEST_RNG_SEED=${HSTREAM_TEST_SEED:-1}
+# About half of a test's time is spent waiting.
+export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$((2 * $(nproc)))}
+
+nextest() {
+    .setup/py/bin/cargo-nextest nextest "$1" --locked --profile "$profile" --run-ignored all "${@:2}"
+}
+
+skipped=0
+if ! unshare --net --mount true 2>/dev/null; then
+    privileged='test(/(^|::)privileged::/)'
+    skipped=$(nextest list --message-format oneline -E "($filter) & $privileged" "$@" | wc -l)
+    [ "$skipped" = 0 ] || echo "Skipping $skipped tests that need root and namespaces."
+    filter="$filter - $privileged"
+fi
+
 report=target/nextest/$profile/junit.xml
 rm -f "$report"
-.setup/py/bin/cargo-nextest nextest run --locked --profile "$profile" "$@"
+nextest run -E "$filter" "$@"
 status=$?
-python3 dev/junit.py "$report" "$suite" || exit 1
+python3 dev/junit.py "$report" "$suite" "$skipped" || exit 1
 exit "$status"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs servers for the tests of connectors into .setup/: dev/test-servers.sh pgbouncer|mariadb|mysql|minio...
+# Installs servers for the tests into .setup/: dev/test-servers.sh pgbouncer|nginx|mariadb|mysql|minio...
 #
 # Debian's packages are only unpacked, because installing them starts a service. The others come from conda-forge.
 set -euo pipefail
@@ -18,7 +18,8 @@ unpack() {
     shift
     command -v apt-get >/dev/null || fail "$1 is missing, and there is no apt-get; install it with your package manager"
     if ! apt-cache show "$1" >/dev/null 2>&1; then
-        if [ "$(id -u)" = 0 ]; then apt-get update -q; else sudo apt-get update -q; fi
+        [ "$(id -u)" = 0 ] || fail "apt does not know the package $1; run: sudo apt-get update"
+        apt-get update -q
     fi
     libraries=$(apt-get install -s --no-install-recommends "$@" | sed -nE 's/^Inst (lib[^ ]+) .*/\1/p' | grep -v -- '-perl$' || true)
     rm -rf "$folder"
@@ -55,6 +56,11 @@ for server in "$@"; do
         is_installed pgbouncer && continue
         unpack pgbouncer pgbouncer
         launcher pgbouncer usr/sbin/pgbouncer
+        ;;
+    nginx)
+        is_installed nginx && continue
+        unpack nginx nginx
+        launcher nginx usr/sbin/nginx
         ;;
     mariadb)
         [ -x "$setup/bin/mariadbd" ] && continue

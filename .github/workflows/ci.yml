@@ -47,7 +47,7 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 22
-      - run: brew install erlang rebar3
+      - run: brew install erlang
       - run: make demo
       - name: Install the Python packages and run a statement
         run: |

@@ -58,12 +58,12 @@ jobs:
           python -c 'import hstreamdb, hstreamdb.sync, sys; sys.exit(sys._is_gil_enabled())'
       - if: startsWith(matrix.platform, 'darwin')
         run: |
-          brew install coreutils erlang gnu-sed gnu-tar rebar3
+          brew install coreutils erlang gnu-sed gnu-tar
           for tool in coreutils gnu-sed gnu-tar; do
             echo "$(brew --prefix)/opt/$tool/libexec/gnubin" >>"$GITHUB_PATH"
           done
       - if: startsWith(matrix.platform, 'linux')
-        run: sudo apt-get update -q && sudo apt-get install -q -y --no-install-recommends erlang-base rebar3
+        run: sudo apt-get update -q && sudo apt-get install -q -y --no-install-recommends erlang-base erlang-crypto
       - if: matrix.platform != 'win32-x64'
         run: |
           python3 -m venv .setup/py && .setup/py/bin/pip install 'maturin>=1.7,<2'

@@ -32,5 +32,5 @@ build_node_package() {
 }
 
 build_erlang_package() {
-    (cd bindings-erlang && PATH=$PATH:$OLDPWD/.setup/bin HSTREAMDB_PROFILE=release rebar3 compile >/dev/null)
+    HSTREAMDB_PROFILE=release bindings-erlang/install.sh >/dev/null
 }

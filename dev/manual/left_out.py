@@ -10,9 +10,7 @@ LEFT_OUT = {
     "npm run build": _SUITE,
     "npm test": _SUITE,
     "node npm/": _SUITE,
-    "PYTHONS=": _SUITE,
+    "dev/build.sh": _SUITE,
     "bindings-python/": _SUITE,
-    "python=$(bindings-python/environment.sh)": _SUITE,
-    '"$python" bindings-python/': _SUITE,
     "dev/release/version.py": "`dev/release/test.sh` does it in a clone of its own",
 }

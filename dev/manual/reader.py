@@ -116,6 +116,6 @@ def _folder_of_rebar3() -> Path:
     folder = SCRATCH / "tools"
     folder.mkdir(exist_ok=True)
     if not (folder / "rebar3").exists():
-        found = shutil.which("rebar3", path=f"{os.environ['PATH']}:{ROOT}/.setup/bin")
+        found = shutil.which("rebar3", path=f"{ROOT}/.setup/bin:{os.environ['PATH']}")
         (folder / "rebar3").symlink_to(found or "/there/is/no/rebar3")
     return folder

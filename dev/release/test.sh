@@ -10,7 +10,7 @@ programs=$root/dev/release/programs
 version=$(python3 dev/release/version.py show)
 scratch=$(mktemp -d)
 trap '[ -z "${server:-}" ] || { kill "$server" && wait "$server"; }; rm -rf "$scratch"' EXIT
-PATH=$PATH:$root/.setup/bin
+PATH=$root/.setup/bin:$PATH
 # These variables would select prebuilt libraries instead of the installed ones.
 unset HSTREAMDB_NIF_PATH HSTREAMDB_PROFILE
 # All builds below share one target directory.

@@ -10,7 +10,7 @@ cd "$(dirname "$0")/../.."
 root=$PWD
 tools=$root/.setup/site
 work=$root/target/site-work
-PATH=$PATH:$root/.setup/bin
+PATH=$root/.setup/bin:$PATH
 
 pip_install() {
     [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"

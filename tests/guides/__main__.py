@@ -21,7 +21,7 @@ from workspace import link_node_modules
 
 _PAGES = ["README.md", "docs/guides"]
 #: Runs mostly wait for their programs and servers.
-_AT_ONCE = 4
+_AT_ONCE = 2 * len(os.sched_getaffinity(0))
 
 
 def follow(run: Run, scratch: Path, compiling: Future[dict[str, rust.Compiled]]) -> bool:

@@ -1,5 +1,7 @@
 #!/usr/bin/env bash
 # Calls the server through stubs that protoc generates from the .proto files, and ends with the line `protocol: N passed, N failed`.
+#
+# It builds nothing: dev/test.sh builds the server first.
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit 1
 
@@ -11,7 +13,6 @@ fail() {
 
 python=.setup/py/bin/python
 "$python" -c 'import grpc_tools, grpc_reflection' || fail "grpcio-tools is missing; run make setup"
-[ -n "${HSTREAM_SERVER_BINARY:-}" ] || dev/build.sh -q -p hstream-server || fail "the server does not build"
 stubs=$(mktemp -d)
 trap 'rm -rf "$stubs"' EXIT
 # The command of docs/reference/interfaces/protocol.md.

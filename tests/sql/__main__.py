@@ -33,12 +33,10 @@ SEEDS_PER_SUBQUERY_ROUND = 8
 
 
 def seeds() -> range:
-    if "HSTREAM_TEST_SEED" in os.environ:
-        seed = int(os.environ["HSTREAM_TEST_SEED"])
-        return range(seed, seed + 1)
+    first = int(os.environ.get("HSTREAM_TEST_SEED", "1"))
     if os.environ.get("HSTREAM_TEST_FULL", "") not in ("", "0"):
-        return range(2000)
-    return range(150 if os.environ.get("HSTREAM_TEST_ALL") else 8)
+        return range(first, first + 2000)
+    return range(first, first + (150 if os.environ.get("HSTREAM_TEST_ALL") else 8))
 
 
 @dataclass

@@ -1,5 +1,7 @@
 #!/usr/bin/env bash
 # Compares the server's SQL with DuckDB, and ends with the line `sql-duckdb: N passed, N failed`. See README.md.
+#
+# It builds nothing: dev/test.sh builds the server first.
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit 1
 
@@ -10,5 +12,4 @@ fail() {
 }
 
 .setup/py/bin/python -c 'import duckdb' || fail "DuckDB is missing; run make setup with Python 3.11 or newer"
-[ -n "${HSTREAM_SERVER_BINARY:-}" ] || dev/build.sh -q -p hstream-server || fail "the server does not build"
 exec .setup/py/bin/python tests/sql "$@"

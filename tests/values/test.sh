@@ -8,5 +8,4 @@ python=.setup/python/bin/python
 export HSTREAM_SERVER_BINARY=${HSTREAM_SERVER_BINARY:-$PWD/target/debug/hstream-server}
 export ERL_LIBS=$PWD/bindings-erlang/_build/default/lib
 export TZ=America/New_York
-"$python" -m pip install -q --disable-pip-version-check --no-compile --only-binary :all: pyarrow || exit 1
 "$python" -B tests/values/test_values.py

@@ -17,10 +17,6 @@ from network import Network  # noqa: E402
 from pod import Machine  # noqa: E402
 
 
-def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "long: only a part of `make test-all`")
-
-
 @pytest.fixture(scope="session")
 def network() -> Network:
     """Pods can start only in the Linux namespaces that dev/helm.sh creates for the tests."""

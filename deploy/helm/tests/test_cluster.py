@@ -49,7 +49,6 @@ def test_records_survive_a_rolling_replacement_of_all_pods(kubernetes: Kubernete
     assert records.read("after") == ["before", "after"]
 
 
-@pytest.mark.long
 def test_the_password_of_nats_changes_and_no_pod_is_refused(kubernetes: Kubernetes) -> None:
     keys = {"gossip-key": b"6f" * 32, "nats-password": b"n0123456789abcdef", "second": b"nfedcba9876543210"}
     kubernetes.apply([secret("ours", **keys)])
@@ -160,7 +159,6 @@ def test_only_appends_end_when_the_volumes_are_almost_full(kubernetes: Kubernete
     assert small.read("room again") == ["room again"]
 
 
-@pytest.mark.long
 def test_nats_peers_are_replaced_with_empty_disks_and_grow_to_five(kubernetes: Kubernetes) -> None:
     def apply(peers: int) -> None:
         kubernetes.apply(Release({"replicaCount": 1, "nats": {"replicaCount": peers}}).objects)

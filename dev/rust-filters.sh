@@ -1,0 +1,46 @@
+# shellcheck shell=bash disable=SC2034 # Read by dev/test.sh.
+# The cargo-nextest filters that assign each Rust test to a command, by its package, program or module.
+
+any_of() (
+    IFS='|'
+    echo "($*)"
+)
+
+# These need the server of an earlier release, which dev/upgrade.sh builds.
+upgrade_tests=$(any_of 'binary(=cluster_upgrade)' 'binary(=connectors) & test(/^connectors::cluster::upgrade::/)')
+
+# Only in `make test-all`.
+extended_tests=$(any_of \
+    'test(/(^|::)extended::/)' \
+    "$upgrade_tests" \
+    'package(hstream-cluster) & test(/::full_size::/)' \
+    'package(hstream-source) & kind(test) & test(/^mysql::/)' \
+    'binary(=connectors) & test(/^connectors::published::/)')
+
+# `make test-system`.
+system_tests="($(any_of \
+    'test(/(^|::)(system|privileged)::/)' \
+    'binary(/^(cluster|cluster_end|gossip|jetstream|published|shared_store)$/)' \
+    'binary(=connectors) & test(/^connectors::(capture|cluster|file_sinks|included_cluster|memory|migrations|moving|table_sinks)::/)' \
+    'binary(=meta_store) - test(/^contract::embedded::/)' \
+    'binary(=node) & test(/^http::console_peers::/)' \
+    'binary(=sql) & test(/^memory_limit::/)' \
+    'package(hstream-cluster) & test(/^gossip::tests::(dissemination|handshake|hostile|isolation_probe|joining)::/)' \
+    'package(hstream-connectors) & test(/^process::(tests::portable|portable::tests)::/)' \
+    'package(hstream-destination) & kind(test) & test(/^(databases::(pooler|user_tables)|object_files::(formats|type_changes))::/)' \
+    'package(hstream-jetstream) & test(/^(tests|log::tests|backup::tests::(embedded|restoring))::/)' \
+    'package(hstream-source) & kind(test) & test(/^postgres::/)' \
+    'package(hstream-testkit) & test(/^nats::tests::/)') - $extended_tests)"
+
+# `make test` has all others.
+default_tests="(not ($system_tests | $extended_tests))"
+
+# The server's tests that take their store from HSTREAM_TEST_STORE. `make test-all` repeats them on NATS.
+tests_for_any_store="(package(hstream-server) & $(any_of \
+    'binary(=node) & test(/^(admin|appends|atomicity|clients|lifecycle|poison|reads|stats|streams|subscription_policies|subscriptions|surprises)::/)' \
+    'binary(/^(cluster|process)$/)') - test(/(^|::)(embedded|command_line|configurations)::/))"
+
+# Those of them whose subject is in the store. `make test-system` repeats these.
+store_tests="($tests_for_any_store & $(any_of \
+    'binary(=node) & test(/^(appends|atomicity|lifecycle|reads|streams|subscription_policies|subscriptions|surprises::(offsets|trims))::/)' \
+    'binary(=cluster) & test(/^(catalog|subscriptions)::/)'))"

@@ -1,0 +1,67 @@
+# shellcheck shell=bash
+# Runs the suites of dev/test.sh one at a time, and reports their counts and times.
+
+scratch=$(mktemp -d)
+# `timeout` passes the signal on to all that it has started.
+trap 'kill $(jobs -p) 2>/dev/null; rm -rf "$scratch"' EXIT
+trap 'exit 130' INT TERM
+# Every suite adds a line for each of its tests: seconds, suite, name.
+export HSTREAM_TEST_TIMES=$scratch/tests
+touch "$HSTREAM_TEST_TIMES" "$scratch/counts"
+suite_timeout=30m
+
+# timed NAME COMMAND...: records the wall, user and system seconds of a command.
+timed() {
+    local TIMEFORMAT="%R %U %S $1"
+    shift
+    { time "$@" 2>&3 3>&-; } 3>&2 2>>"$scratch/times"
+}
+
+# count NAME PASSED FAILED SKIPPED
+count() {
+    echo "$*" >>"$scratch/counts"
+}
+
+# logged LOG COMMAND...: shows the output of a command, and keeps it in a file.
+logged() {
+    local log=$1 running
+    shift
+    : >"$log"
+    # In the background, where a shell lets programs ignore Ctrl-C; some tests are about it.
+    env --default-signal=INT timeout --kill-after=30 "$suite_timeout" "$@" >"$log" 2>&1 &
+    running=$!
+    # Not a pipe: a process that outlives its suite would keep it open.
+    tail -n +1 -s 0.2 -f --pid="$running" "$log" &
+    wait "$!"
+    wait "$running"
+}
+
+# suite NAME COMMAND...: adds up the lines `WHAT: P passed, F failed[, S skipped]` and cargo's `test result:` of the output. They begin
+# at the left: cargo-nextest indents its summary and what a failed test has printed. A suite that crashes, times out or reports no test
+# counts as one failure.
+suite() {
+    local name=$1 log=$scratch/$1.log status passed failed skipped
+    shift
+    printf '\n== %s\n' "$name"
+    timed "$name" logged "$log" "$@"
+    status=$?
+    [ "$status" != 124 ] || echo "$name: not done after $suite_timeout"
+    read -r passed failed skipped < <(sed -nE \
+        -e 's/^[a-zA-Z][^:]*: ([0-9]+) passed, ([0-9]+) failed(, ([0-9]+) skipped)?$/\1 \2 \4/p' \
+        -e 's/^test result: [a-zA-Z]+\. ([0-9]+) passed; ([0-9]+) failed; ([0-9]+) ignored.*/\1 \2 \3/p' "$log" |
+        awk '{ p += $1; f += $2; s += $3 } END { print p + 0, f + 0, s + 0 }')
+    [ "$status" = 0 ] || [ "$failed" -gt 0 ] || failed=1
+    [ "$((passed + failed + skipped))" -gt 0 ] || failed=1
+    count "$name" "$passed" "$failed" "$skipped"
+}
+
+# Prints the summary, and fails if a test has failed.
+report() {
+    printf '\n  Wall s   CPU s\n'
+    awk '{ printf "%8d %7d  %s\n", $1, $2 + $3, $4 }' "$scratch/times"
+    printf '\nThe slowest tests\n'
+    sort -rn "$HSTREAM_TEST_TIMES" | awk -F'\t' 'NR <= 10 { printf "%8.1f s  %s: %s\n", $1, $2, $3 }'
+    printf '\nHSTREAM_TEST_SEED=%s\n' "$HSTREAM_TEST_SEED"
+    awk '$3 { print "Failures in the suite " $1 } { p += $2; f += $3; s += $4 }
+        END { printf "%d passed, %d failed, %d skipped\n", p, f, s; exit f > 0 }' "$scratch/counts"
+}
