@@ -1,9 +1,8 @@
 //! Tests of the `hstream` binary against real servers.
 
-use hstream_testkit::{ServerOptions, ServerProcess, free_port};
+use hstream_testkit::{HANG_TIMEOUT, ServerOptions, ServerProcess, eventually_blocking, free_port};
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
 fn hstream(arguments: &[&str]) -> Output {
     let binary = env!("CARGO_BIN_EXE_hstream");
@@ -111,10 +110,11 @@ fn server_with_tokens_refuses_unauthenticated_commands() {
 
 #[test]
 fn unreachable_server_error_names_the_address() {
-    let output = hstream(&["node", "list", "--port", "1", "--retry-timeout", "0"]);
+    let port = free_port().to_string();
+    let output = hstream(&["node", "list", "--port", &port, "--retry-timeout", "0"]);
     assert_eq!(output.status.code(), Some(1));
     let text = stderr(&output);
-    assert!(text.contains("127.0.0.1:1") && text.lines().count() == 1, "{text}");
+    assert!(text.contains(&format!("127.0.0.1:{port}")) && text.lines().count() == 1, "{text}");
     assert_eq!(text.matches("Connection refused").count(), 1, "{text}");
 }
 
@@ -123,7 +123,7 @@ fn command_retries_until_the_server_starts() {
     let dir = tempfile::tempdir().unwrap();
     let port = free_port();
     let mut waiting = Command::new(env!("CARGO_BIN_EXE_hstream"))
-        .args(["node", "list", "--port", &port.to_string()])
+        .args(["node", "list", "--port", &port.to_string(), "--retry-timeout", "600"])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
@@ -154,21 +154,25 @@ fn usage_error_exits_with_code_2_and_a_reason() {
     assert!(version.status.success() && stdout(&version).contains(env!("CARGO_PKG_VERSION")));
 }
 
-#[test]
-fn a_cluster_of_three_is_asked_through_any_of_its_nodes() {
-    let (server, _dir) = server(&["--nodes", "3"]);
-    let url = server.url();
-    // Gossip delivers a node's last state change shortly after the node is ready.
-    let until = Instant::now() + Duration::from_secs(30);
-    while !hstream(&["node", "check-running", "-n", "3", "--service-url", &url]).status.success() {
-        assert!(Instant::now() < until, "three nodes run");
+/// Runs several nodes.
+mod system {
+    use super::*;
+
+    #[test]
+    fn a_cluster_of_three_is_asked_through_any_of_its_nodes() {
+        let (server, _dir) = server(&["--nodes", "3"]);
+        let url = server.url();
+        // Gossip delivers a node's last state change shortly after the node is ready.
+        eventually_blocking("three nodes run", HANG_TIMEOUT, || {
+            hstream(&["node", "check-running", "-n", "3", "--service-url", &url]).status.success()
+        });
+        let status = stdout(&hstream(&["node", "status", "--service-url", &url]));
+        assert_eq!(status.matches("| Running |").count(), 3, "{status}");
+        let third = stdout(&hstream(&["node", "status", "3", "--service-url", &url]));
+        let address = third.split('|').find(|cell| cell.contains("127.0.0.1")).unwrap().trim().to_owned();
+        let port = address.rsplit(':').next().unwrap();
+        let listed = stdout(&hstream(&["node", "list", "--port", port]));
+        assert_eq!(listed.matches("127.0.0.1").count(), 3, "{listed}");
+        assert!(hstream(&["init", "--port", port]).status.success(), "founding again does no harm");
     }
-    let status = stdout(&hstream(&["node", "status", "--service-url", &url]));
-    assert_eq!(status.matches("| Running |").count(), 3, "{status}");
-    let third = stdout(&hstream(&["node", "status", "3", "--service-url", &url]));
-    let address = third.split('|').find(|cell| cell.contains("127.0.0.1")).unwrap().trim().to_owned();
-    let port = address.rsplit(':').next().unwrap();
-    let listed = stdout(&hstream(&["node", "list", "--port", port]));
-    assert_eq!(listed.matches("127.0.0.1").count(), 3, "{listed}");
-    assert!(hstream(&["init", "--port", port]).status.success(), "founding again does no harm");
 }

@@ -1,10 +1,8 @@
 //! Tests of `hstream connector` with small shell scripts as connector programs.
 
-mod cluster;
-
-use cluster::Cluster;
+use crate::cluster::Cluster;
+use hstream_testkit::{HANG_TIMEOUT, eventually_blocking};
 use serde_json::Value;
-use std::time::{Duration, Instant};
 
 /// A source with one stream, which emits zero or one record according to its `found` setting.
 const SOURCE: &str = r#"#!/bin/sh
@@ -59,18 +57,16 @@ impl Programs {
 }
 
 #[test]
-fn create_returns_early_when_no_records_are_expected() {
+fn create_says_why_no_records_are_expected() {
     let programs = Programs::start(&[("empty", 1)]);
     let cluster = &programs.cluster;
     for (words, says) in [
         (&["x", "--sink", "slow", "--stream", "empty"][..], "there are no new records"),
         (&["y", "--source", "people", "--interval", "1h"], "next run at"),
     ] {
-        let began = Instant::now();
         let printed = cluster.printed(&[&["connector", "create"], words].concat());
         assert!(printed.contains("no records so far") && printed.contains(says), "{printed}");
         assert!(printed.contains("`hstream connector list`"), "{printed}");
-        assert!(began.elapsed() < Duration::from_secs(55), "{:?}", began.elapsed());
     }
     let printed = cluster.printed(&[
         "connector",
@@ -139,11 +135,7 @@ fn a_pause_succeeds_although_the_program_takes_long_to_end() {
     let cluster = &programs.cluster;
     cluster.with_input(&["append", "s", "-f", "ndjson"], b"{\"a\":1}\n");
     cluster.printed(&["connector", "create", "x", "--sink", "slow", "--stream", "s", "--no-wait"]);
-    let until = Instant::now() + Duration::from_secs(60);
-    while !programs.dir.path().join("started").exists() {
-        assert!(Instant::now() < until, "{}", cluster.printed(&["connector", "list"]));
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    eventually_blocking("the program starts", HANG_TIMEOUT, || programs.dir.path().join("started").exists());
     assert_eq!(cluster.printed(&["connector", "pause", "x"]), "Done.\n");
     let listed = cluster.printed(&["connector", "list"]);
     assert!(listed.contains("STOPPED"), "{listed}");

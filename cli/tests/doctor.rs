@@ -1,8 +1,6 @@
 //! Tests that `hstream doctor` identifies the failing step. They contact only their own servers and unused ports.
 
-mod cluster;
-
-use cluster::Cluster;
+use crate::cluster::{self, Cluster};
 use hstream_testkit::free_port;
 use serde_json::Value;
 

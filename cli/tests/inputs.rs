@@ -1,8 +1,6 @@
 //! Tests of `append` with files in the formats that programs and spreadsheets produce.
 
-mod cluster;
-
-use cluster::Cluster;
+use crate::cluster::Cluster;
 
 /// Appends a file and returns the exit code, the stream's records and stderr.
 fn appended(name: &str, bytes: impl AsRef<[u8]>, more: &[&str]) -> (Option<i32>, String, String) {

@@ -1,8 +1,6 @@
 //! Tests of the management commands, with text and JSON output.
 
-mod cluster;
-
-use cluster::Cluster;
+use crate::cluster::{self, Cluster};
 use serde_json::{Value, json};
 
 fn json(cluster: &Cluster, words: &[&str]) -> Value {

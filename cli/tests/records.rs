@@ -1,10 +1,8 @@
 //! Tests of `append`, `read` and `tail` against real servers.
 
-mod cluster;
-
-use cluster::{Cluster, interrupt, parts};
+use crate::cluster::{Cluster, interrupt, parts};
+use hstream_testkit::{HANG_TIMEOUT, eventually_blocking};
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::time::{Duration, Instant};
 
 #[test]
 fn lines_round_trip_in_every_encoding() {
@@ -251,10 +249,9 @@ fn stalled_append_reports_waiting_records_and_timeout() {
     let cluster = Cluster::start(&[("s", 1)]);
     let mut child = cluster.spawn(&["append", "s"]);
     child.stdin.as_mut().unwrap().write_all(b"1\n").unwrap();
-    let until = Instant::now() + Duration::from_secs(60);
-    while cluster.printed(&["read", "s"]).is_empty() {
-        assert!(Instant::now() < until, "the first record is not stored");
-    }
+    eventually_blocking("the first record is stored", HANG_TIMEOUT, || {
+        !cluster.printed(&["read", "s"]).is_empty()
+    });
     cluster.server.pause().unwrap();
     child.stdin.as_mut().unwrap().write_all(b"2\n").unwrap();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);

@@ -1,12 +1,9 @@
 //! Tests of `hstream sql` against real servers.
 
-mod cluster;
-
-use cluster::{Cluster, interrupt, parts};
-use hstream_testkit::RpcProxy;
+use crate::cluster::{Cluster, interrupt, parts};
+use hstream_testkit::{HANG_TIMEOUT, RpcProxy};
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader};
-use std::time::Duration;
 
 const REFUSAL: &str = "StreamNotFound (missing)";
 
@@ -123,7 +120,7 @@ fn a_push_query_ends_at_its_limit_and_warns_while_it_runs() {
     let stderr = BufReader::new(child.stderr.take().unwrap());
     let (sender, receiver) = std::sync::mpsc::channel();
     std::thread::spawn(move || stderr.lines().for_each(|line| drop(sender.send(line.unwrap()))));
-    let warning = receiver.recv_timeout(Duration::from_secs(60));
+    let warning = receiver.recv_timeout(HANG_TIMEOUT);
     interrupt(&child);
     assert_eq!(child.wait().unwrap().code(), Some(0));
     assert!(warning.as_ref().unwrap().starts_with("hstream: warning: "), "{warning:?}");
@@ -147,7 +144,7 @@ fn a_long_scan_shows_its_progress_on_a_terminal_until_ctrl_c() {
     // Runs a command on a pseudo-terminal, and types Ctrl-C when it shows progress.
     const TERMINAL: &str = "
 import os, pty, signal, sys
-signal.alarm(60)
+signal.alarm(int(sys.argv.pop(1)))
 pid, terminal = pty.fork()
 if pid == 0:
     os.execv(sys.argv[1], sys.argv[1:])
@@ -165,6 +162,7 @@ print(shown.decode(), os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
     command.args([
         "-c",
         TERMINAL,
+        &HANG_TIMEOUT.as_secs().to_string(),
         env!("CARGO_BIN_EXE_hstream"),
         "--service-url",
         &cluster.url,

@@ -1,8 +1,6 @@
 //! Tests of `subscribe` and `copy` against real servers.
 
-mod cluster;
-
-use cluster::{Cluster, interrupt, parts};
+use crate::cluster::{Cluster, interrupt, parts};
 use std::io::{BufRead as _, BufReader};
 
 #[test]

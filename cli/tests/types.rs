@@ -1,11 +1,9 @@
 //! Tests of CSV column types in `append`, against real servers.
 
-mod cluster;
-
-use cluster::{Cluster, parts};
+use crate::cluster::{Cluster, parts};
+use hstream_testkit::{HANG_TIMEOUT, eventually_blocking};
 use serde_json::{Value, json};
 use std::io::Write as _;
-use std::time::{Duration, Instant};
 
 const AMOUNTS: &str = "city;amount\nBern;12,50\nBern;7\nBern;1.234\n";
 const PIPED: [&str; 5] = ["append", "s", "--format", "csv", "--typed"];
@@ -87,11 +85,7 @@ fn rows_of_an_open_pipe_are_stored_and_later_cells_must_fit() {
     let mut stdin = child.stdin.take().unwrap();
     // The incomplete second row must not make its column's type text.
     stdin.write_all(b"zip;late;amount\n10115;;7\n10117;1;12,").unwrap();
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while column(&cluster, "zip").is_empty() {
-        assert!(Instant::now() < deadline, "the first row is held back");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    eventually_blocking("the first row is stored", HANG_TIMEOUT, || !column(&cluster, "zip").is_empty());
     stdin.write_all(b"50\n01067;2;1\n10119;3;1.234\n").unwrap();
     drop(stdin);
     let (code, stdout, stderr) = parts(child.wait_with_output().unwrap());

@@ -1,7 +1,6 @@
 //! Compares our protocol descriptors with those in the upstream PyPI package `hstreamdb-api` 0.6.1.
 //!
-//! `make setup` extracts the upstream descriptors. Without them, as on a fresh clone, the test prints a note and
-//! skips the comparison.
+//! `make test-system` extracts the upstream descriptors and runs the test.
 
 use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto, FileDescriptorSet};
@@ -106,20 +105,18 @@ fn picture(files: &[FileDescriptorProto]) -> Picture {
     picture
 }
 
-fn published() -> Option<FileDescriptorProto> {
-    let path = std::env::var_os("HSTREAM_PUBLISHED_DESCRIPTOR")?;
+fn published() -> FileDescriptorProto {
+    let path = std::env::var("HSTREAM_PUBLISHED_DESCRIPTOR")
+        .expect("HSTREAM_PUBLISHED_DESCRIPTOR names the descriptors");
     let bytes = std::fs::read(&path)
-        .unwrap_or_else(|error| panic!("{}: {error}; `make setup` puts it there", path.to_string_lossy()));
-    Some(FileDescriptorProto::decode(&bytes[..]).expect("the published descriptor decodes"))
+        .unwrap_or_else(|error| panic!("{path}: {error}; `make test-system` puts it there"));
+    FileDescriptorProto::decode(&bytes[..]).expect("the published descriptor decodes")
 }
 
 #[test]
+#[ignore = "needs the upstream descriptors; run by make test-system"]
 fn description_agrees_with_the_published_one() {
-    let Some(published) = published() else {
-        println!("not compared: HSTREAM_PUBLISHED_DESCRIPTOR is not set (`make test` sets it)");
-        return;
-    };
-    let theirs = picture(&[published]);
+    let theirs = picture(&[published()]);
     let ours = picture(&FileDescriptorSet::decode(hstreamdb_proto::DESCRIPTORS).expect("ours decodes").file);
     assert!(theirs.len() > 500, "only {} elements were read from the published descriptor", theirs.len());
 

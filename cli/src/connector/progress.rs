@@ -39,13 +39,11 @@ pub(crate) async fn until_first_records(
     mut connector: ConnectorInfo,
     show: Show,
 ) -> Result<ExitCode> {
-    let until = Instant::now() + FIRST_RECORDS_TIMEOUT;
-    let mut idle = 0;
+    let mut wait = FirstRecordsWait::begin(Instant::now());
     loop {
         let (name, said) = (&connector.name, &connector.docker_status);
         let records = records(&connector);
         let counted = text::records(records);
-        idle = if is_idle(said) { idle + 1 } else { 0 };
         let text = match connector.state {
             ConnectorState::Failed => {
                 clear();
@@ -57,8 +55,7 @@ pub(crate) async fn until_first_records(
             }
             ConnectorState::Completed => Some(format!("{name}: completed, {counted}")),
             ConnectorState::New | ConnectorState::Running if records == 0 => {
-                let is_over = idle >= IDLE_POLLS || Instant::now() >= until;
-                is_over.then(|| {
+                wait.is_over(said, Instant::now()).then(|| {
                     format!("{name}: no records so far; {said}. `hstream connector list` shows its progress")
                 })
             }
@@ -74,6 +71,24 @@ pub(crate) async fn until_first_records(
     }
 }
 
+/// Decides when to stop waiting for a connector without records.
+struct FirstRecordsWait {
+    deadline: Instant,
+    idle_polls: u32,
+}
+
+impl FirstRecordsWait {
+    fn begin(now: Instant) -> Self {
+        FirstRecordsWait { deadline: now + FIRST_RECORDS_TIMEOUT, idle_polls: 0 }
+    }
+
+    /// Counts one poll with its status text.
+    fn is_over(&mut self, said: &str, now: Instant) -> bool {
+        self.idle_polls = if is_idle(said) { self.idle_polls + 1 } else { 0 };
+        self.idle_polls >= IDLE_POLLS || now >= self.deadline
+    }
+}
+
 /// Whether a connector is idle: a source after its run, a webhook, or a sink without new records. The protocol has no field for this, so the
 /// status text is matched.
 fn is_idle(said: &str) -> bool {
@@ -83,4 +98,20 @@ fn is_idle(said: &str) -> bool {
 /// Number of records that the connector has committed.
 fn records(connector: &ConnectorInfo) -> u64 {
     connector.offsets.iter().filter_map(|row| row.get("records")?.as_u64()).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wait_ends_before_its_timeout_only_after_consecutive_idle_polls() {
+        let now = Instant::now();
+        for idle in ["there are no new records", "next run at 12:00"] {
+            let mut wait = FirstRecordsWait::begin(now);
+            let polls = [idle, "running", idle, idle, idle, idle];
+            assert_eq!(polls.iter().position(|said| wait.is_over(said, now)), Some(5));
+        }
+        assert!(FirstRecordsWait::begin(now).is_over("running", now + FIRST_RECORDS_TIMEOUT));
+    }
 }

@@ -21,16 +21,16 @@ pub(crate) fn from(text: &str) -> Result<ReadFrom, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::{Duration, SystemTime, UNIX_EPOCH};
+    use std::time::{SystemTime, UNIX_EPOCH};
 
     #[test]
     fn a_time_span_counts_from_now() {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+        let now_ms = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
+        let before = now_ms();
         for (text, seconds) in [("-10m", 600), ("-90s", 90), ("-1h 30m", 5400), ("-2d", 172_800)] {
             let Offset::Timestamp(ms) = offset(text).unwrap() else { panic!("{text}") };
-            let expected = now - Duration::from_secs(seconds);
-            let distance = Duration::from_millis(ms.unsigned_abs()).abs_diff(expected);
-            assert!(distance < Duration::from_secs(60), "{text}: {ms}");
+            let origin = u128::try_from(ms + seconds * 1000).unwrap();
+            assert!((before..=now_ms()).contains(&origin), "{text}: {ms}");
             assert!(matches!(from(text), Ok(ReadFrom::Offset(Offset::Timestamp(_)))));
         }
         assert_eq!(offset("-5"), Ok(Offset::Timestamp(-5)));

@@ -136,9 +136,8 @@ mod tests {
     use crate::store::disk::{Disk, FaultDisk};
     use crate::store::embedded::{EmbeddedOptions, EmbeddedStore};
     use futures::stream::{FuturesOrdered, StreamExt as _};
+    use hstream_testkit::HANG_TIMEOUT;
     use std::time::Duration;
-
-    const DEADLINE: Duration = Duration::from_secs(20);
 
     fn shard(shard: ShardId) -> Vec<ShardSpec> {
         vec![ShardSpec { shard, retention_secs: 0, replicas: 1 }]
@@ -164,7 +163,7 @@ mod tests {
         // Calls run one at a time: the node's call after the first, and the last call after that.
         let create = |log: Arc<dyn LogStore>, number| async move { log.create_shards(&shard(number)).await };
         let first = tokio::spawn(create(store.log(), 1));
-        hstream_testkit::eventually("the first is written", DEADLINE, async || {
+        hstream_testkit::eventually("the first is written", HANG_TIMEOUT, async || {
             (disk.waiting_syncs() > 0).then_some(())
         })
         .await;
@@ -181,7 +180,7 @@ mod tests {
         let third = tokio::spawn(create(store.log(), 3));
         disk.release_syncs();
         first.await.unwrap().unwrap();
-        let third = tokio::time::timeout(DEADLINE, third).await.expect("it does not wait for the node");
+        let third = tokio::time::timeout(HANG_TIMEOUT, third).await.expect("it does not wait for the node");
         third.unwrap().unwrap();
         assert!(store.log().tail(2).is_ok(), "what the node had asked for has happened");
         assert!(!second.is_finished());
@@ -213,7 +212,7 @@ mod tests {
         assert!(futures::poll!(&mut call).is_pending());
         drop(call);
         disk.release_syncs();
-        let deadline = tokio::time::Instant::now() + DEADLINE;
+        let deadline = tokio::time::Instant::now() + HANG_TIMEOUT;
         while store.log().tail(1).is_err() {
             assert!(tokio::time::Instant::now() < deadline);
             tokio::time::sleep(Duration::from_millis(1)).await;

@@ -128,18 +128,27 @@ mod tests {
         assert!(asked.elapsed() <= moment, "{:?}", asked.elapsed());
     }
 
-    /// A backup is taken while its request exists, so a restored store contains the request.
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn node_ignores_a_request_made_before_its_start() {
-        let url = Nats::shared().unwrap().store_url(&format!("standstill_{}", std::process::id()));
-        let open = async || JetStreamStore::open(JetStreamOptions::new(url.parse().unwrap())).await.unwrap();
-        let backup = open().await;
-        QuiesceRequest::new(backup.meta()).await.unwrap();
-        let node = open().await;
-        let mut requests = node.meta().watch(REQUEST);
-        assert!(node.meta().get(REQUEST).await.unwrap().is_some());
-        assert_eq!(requests.try_next(), None);
-        QuiesceRequest::new(backup.meta()).await.unwrap();
-        assert!(matches!(requests.next().await, Some(WatchEvent::Change(MetaChange { value: Some(_), .. }))));
+    /// Needs NATS.
+    mod system {
+        use super::*;
+
+        /// A backup is taken while its request exists, so a restored store contains the request.
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        async fn node_ignores_a_request_made_before_its_start() {
+            let url = Nats::shared().unwrap().store_url(&format!("standstill_{}", std::process::id()));
+            let open =
+                async || JetStreamStore::open(JetStreamOptions::new(url.parse().unwrap())).await.unwrap();
+            let backup = open().await;
+            QuiesceRequest::new(backup.meta()).await.unwrap();
+            let node = open().await;
+            let mut requests = node.meta().watch(REQUEST);
+            assert!(node.meta().get(REQUEST).await.unwrap().is_some());
+            assert_eq!(requests.try_next(), None);
+            QuiesceRequest::new(backup.meta()).await.unwrap();
+            assert!(matches!(
+                requests.next().await,
+                Some(WatchEvent::Change(MetaChange { value: Some(_), .. }))
+            ));
+        }
     }
 }

@@ -13,7 +13,7 @@ use hstream_streams::auth::{Principal, Tokens};
 use hstream_streams::error::{Class, ServerError};
 use hstream_streams::stream::{NewStream, Streams};
 use hstream_task::{Activity, CheckpointStore, DesiredState, Status, Tasks as _};
-use hstream_testkit::eventually;
+use hstream_testkit::{HANG_TIMEOUT, eventually};
 use hstreamdb_proto::api::{BatchHStreamRecords, BatchedRecord, HStreamRecord};
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -23,8 +23,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
-
-const WITHIN: Duration = Duration::from_secs(60);
 
 /// A source script. Tests replace `CHECK` and `READ`, which find the configuration file in
 /// `$config`.
@@ -109,7 +107,7 @@ async fn create(connectors: &Connectors, name: &str, target: &str) -> Result<Con
 }
 
 async fn until(connectors: &Connectors, name: &str, holds: impl Fn(&ConnectorInfo) -> bool) -> ConnectorInfo {
-    eventually("the expected state of the connector", WITHIN, async || {
+    eventually("the expected state of the connector", HANG_TIMEOUT, async || {
         let shown = connectors.get(name).await.unwrap();
         if holds(&shown) { Ok(shown) } else { Err(format!("{shown:?}")) }
     })
@@ -142,7 +140,7 @@ async fn connectors_beyond_max_running_are_queued() {
     until(&connectors, "first", is(Activity::InLine)).await;
     connectors.pause("first").await.unwrap();
     assert_eq!(connectors.get("first").await.unwrap().status.word(), "STOPPED");
-    connectors.close(Duration::from_secs(5)).await;
+    connectors.close(HANG_TIMEOUT).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -171,7 +169,7 @@ async fn an_endless_source_has_its_own_slot_and_keeps_it_after_a_failure() {
     assert_eq!(connectors.get("second").await.unwrap().status.activity, Activity::InLine);
     connectors.pause("first").await.unwrap();
     until(&connectors, "second", is(Activity::Running)).await;
-    connectors.close(Duration::from_secs(5)).await;
+    connectors.close(HANG_TIMEOUT).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -183,7 +181,7 @@ async fn next_scheduled_run_survives_a_restart() {
     connectors.create(&Principal::anonymous(), "people", "source", "some", config).await.unwrap();
     let rests = until(&connectors, "people", is(Activity::Resting)).await;
     assert_eq!((rests.status.word(), rests.status.delivered().0), ("RUNNING", 1));
-    connectors.close(Duration::from_secs(5)).await;
+    connectors.close(HANG_TIMEOUT).await;
     drop(connectors);
     let connectors = harness.start(registry).await;
     let again = until(&connectors, "people", |shown| shown.status.next_ms.is_some()).await;
@@ -194,7 +192,7 @@ async fn next_scheduled_run_survives_a_restart() {
     let twice =
         |shown: &ConnectorInfo| shown.status.activity == Activity::Resting && shown.status.delivered().0 == 2;
     until(&connectors, "people", twice).await;
-    connectors.close(Duration::from_secs(5)).await;
+    connectors.close(HANG_TIMEOUT).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -211,17 +209,18 @@ async fn a_warning_stays_until_a_run_has_completed_without_it() {
         "echo >> {begun}; case $(wc -l < {begun}) in 1) {skipped};; 2) while [ ! -e {begun}.go ]; do sleep 0.01; done; {whole};; *) {whole};; esac"
     );
     let connectors = harness.start(Registry::default().with(harness.program("some", ACCEPT, &read))).await;
-    let config = r#"{"config": {}, "interval": "1s"}"#;
+    let config = r#"{"config": {}, "interval": "1h"}"#;
     connectors.create(&Principal::anonymous(), "people", "source", "some", config).await.unwrap();
     let warned =
         |shown: &ConnectorInfo| shown.status.notes.iter().any(|note| note.contains("skipped stream s"));
     let rests = until(&connectors, "people", |shown| is(Activity::Resting)(shown) && warned(shown)).await;
     assert!(rests.status.line(0).contains("skipped stream s"), "{}", rests.status.line(0));
+    connectors.resume("people").await.unwrap();
     let second = until(&connectors, "people", is(Activity::Running)).await;
     assert!(warned(&second), "the second run has not ended: {second:?}");
     fs::write(format!("{begun}.go"), "").unwrap();
     until(&connectors, "people", |shown| is(Activity::Resting)(shown) && !warned(shown)).await;
-    connectors.close(Duration::from_secs(5)).await;
+    connectors.close(HANG_TIMEOUT).await;
 }
 
 /// This happens after a power failure between two syncs, or with an older backup of the log.
@@ -244,7 +243,7 @@ async fn log_that_lost_its_tail_issues_lsns_beyond_sink_offsets() {
     let batch = NewBatch { bytes: Bytes::from_static(b"new"), records: 1, producer: None };
     let appended = log.append(7, batch).await.unwrap();
     assert!(appended.lsn > delivered, "the sink would never deliver {appended:?}");
-    connectors.close(Duration::from_secs(5)).await;
+    connectors.close(HANG_TIMEOUT).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -254,7 +253,7 @@ async fn interrupted_deletion_is_finished_by_the_next_owner() {
     let connectors = harness.start(registry.clone()).await;
     create(&connectors, "people", "some").await.unwrap();
     let shown = until(&connectors, "people", is(Activity::Completed)).await;
-    connectors.close(Duration::from_secs(5)).await;
+    connectors.close(HANG_TIMEOUT).await;
     drop(connectors);
     assert!(!harness.keys("io/task/").await.is_empty());
     // The first step of a deletion.
@@ -279,7 +278,7 @@ async fn interrupted_deletion_is_finished_by_the_next_owner() {
     let folders: Vec<_> =
         fs::read_dir(harness.tasks()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(folders, [task.as_str()]);
-    connectors.close(Duration::from_secs(5)).await;
+    connectors.close(HANG_TIMEOUT).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -311,7 +310,7 @@ else say '{"type":"CONNECTION_STATUS","connectionStatus":{"status":"SUCCEEDED"}}
     assert_eq!(Value::Object(own().await), expect("new 2", 1), "only the token is another one");
     alter(3, "new 2").await.unwrap();
     assert_eq!(Value::Object(own().await), expect("new 3", 3));
-    connectors.close(Duration::from_secs(5)).await;
+    connectors.close(HANG_TIMEOUT).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -350,7 +349,7 @@ async fn config_change_without_its_secrets_never_reaches_the_program() {
     assert_eq!(seen, [own.clone(), own.clone(), own, new.clone()]);
     let stored = connectors.get("people").await.unwrap().definition.config.join();
     assert_eq!(stored, json!({"config": new, "interval": "1h", "prefix": "p_"}));
-    connectors.close(Duration::from_secs(5)).await;
+    connectors.close(HANG_TIMEOUT).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -386,7 +385,7 @@ async fn program_exits_after_ownership_loss_before_the_next_one_starts() {
     let connectors = harness.start_as(registry, ownership.clone()).await;
     create(&connectors, "people", "endless").await.unwrap();
     let begun = async |count: usize| {
-        eventually(&format!("the start of {count} programs"), WITHIN, async || {
+        eventually(&format!("the start of {count} programs"), HANG_TIMEOUT, async || {
             let text = fs::read_to_string(&pids).unwrap_or_default();
             let started: Vec<_> = text.lines().map(str::to_owned).collect();
             if started.len() == count && text.ends_with('\n') {
@@ -408,7 +407,7 @@ async fn program_exits_after_ownership_loss_before_the_next_one_starts() {
     let pids = begun(2).await;
     assert!(!PathBuf::from(format!("/proc/{}", pids[0])).exists(), "both run");
     assert!(ownership.held(Kind::Connector, "people").is_some());
-    connectors.close(Duration::from_secs(5)).await;
+    connectors.close(HANG_TIMEOUT).await;
     assert!(!PathBuf::from(format!("/proc/{}", pids[1])).exists(), "it runs after the end of its node");
 }
 
@@ -450,7 +449,7 @@ fn listing_connectors_during_status_writes_does_not_deadlock() {
         }
         done.send(()).unwrap();
     });
-    let outcome = finished.recv_timeout(WITHIN);
+    let outcome = finished.recv_timeout(HANG_TIMEOUT);
     // Do not join the threads: they may be deadlocked.
     runtime.shutdown_background();
     assert!(outcome.is_ok(), "everything waits for everything");
@@ -503,7 +502,7 @@ async fn destination_finishes_flushing_across_pause_and_resume() {
     assert_eq!(goes_on.status.delivered().0, 1);
     let begun = fs::read_to_string(harness.folder.path().join("slow.begun")).unwrap();
     assert_eq!(begun.lines().count(), 1, "nothing is sent again");
-    connectors.close(Duration::from_secs(5)).await;
+    connectors.close(HANG_TIMEOUT).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -517,7 +516,7 @@ async fn destination_that_does_not_exit_is_killed_after_the_grace_period() {
     connectors.pause("lake").await.unwrap();
     let paused = until(&connectors, "lake", |shown| shown.status.waits_for.is_none()).await;
     assert_eq!((paused.status.word(), paused.status.delivered().0), ("STOPPED", 0));
-    connectors.close(Duration::from_secs(5)).await;
+    connectors.close(HANG_TIMEOUT).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -553,5 +552,5 @@ async fn a_sink_of_streams_that_do_not_exist_is_not_created() {
     assert!(alter(json!({"config": {}, "stream": "userss"})).await.is_err());
     streams.delete("people_users", true, |_| Box::pin(async { Ok(false) })).await.unwrap();
     alter(json!({"config": {}, "state_every": "5s"})).await.unwrap();
-    connectors.close(Duration::from_secs(5)).await;
+    connectors.close(HANG_TIMEOUT).await;
 }

@@ -1,6 +1,7 @@
 //! Tests of files that another program moves, deletes or truncates during a run.
 
 use crate::support::{Setup, catalog, record, sqlite, state};
+use hstream_testkit::{HANG_TIMEOUT, eventually_blocking};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -8,7 +9,6 @@ use std::{
     ops::Range,
     path::Path,
     process::{Child, ChildStdin, ChildStdout},
-    time::{Duration, Instant},
 };
 
 /// A running program.
@@ -124,11 +124,9 @@ fn with_uncommitted_record(setup: &Setup) -> Run {
     let mut run = Run::start(setup);
     run.confirm(1..2);
     run.send(2..3, LARGER_THAN_THE_BUFFER);
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while fs::read_to_string(setup.file("users.jsonl")).unwrap().matches('\n').count() < 2 {
-        assert!(Instant::now() < deadline, "the record is not written");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    eventually_blocking("the record is written", HANG_TIMEOUT, || {
+        fs::read_to_string(setup.file("users.jsonl")).unwrap().matches('\n').count() >= 2
+    });
     run
 }
 

@@ -1,31 +1,16 @@
 //! Crash tests: `kill -9` at random points, with the input resuming after the last echoed state.
 
 use crate::support::{Setup, catalog, ended, record, sqlite, state};
-use hstream_testkit::Postgres;
+use hstream_testkit::{Postgres, sample};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use serde_json::json;
 use std::{
     io::{BufRead as _, Write as _},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 const RECORDS: usize = 20_000;
 const KILLS: usize = 10;
-
-/// A small generator. A failure prints its seed, for reproduction.
-struct Random(u64);
-
-impl Random {
-    fn new() -> Random {
-        let seed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().subsec_nanos().into();
-        println!("seed {seed}");
-        Random(seed)
-    }
-
-    fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) as usize % limit
-    }
-}
 
 /// Record `n` of two shards, in batches of ten.
 fn line(n: usize) -> String {
@@ -41,11 +26,11 @@ fn write_with_kills(setup: &Setup) -> usize {
     let fields = json!({"_hstream_record_id": {"type": "string"}, "n": {"type": "integer"}, "large": {"type": "integer"},
         "price": {"type": "number"}, "name": {"type": ["null", "string"]}});
     let catalog = catalog(fields, json!({}));
-    let mut random = Random::new();
+    let mut random = StdRng::seed_from_u64(sample::seed());
     let (mut confirmed, mut sent) = (0, 0);
     for run in 0.. {
         let (mut child, mut input, output) = setup.start(&catalog);
-        let sizes: Vec<usize> = (0..RECORDS).map(|_| 1 + random.below(500)).collect();
+        let sizes: Vec<usize> = (0..RECORDS).map(|_| random.random_range(1..=500)).collect();
         let from = confirmed;
         let writer = std::thread::spawn(move || {
             let mut next = from;
@@ -67,8 +52,8 @@ fn write_with_kills(setup: &Setup) -> usize {
             next - from
         });
         // Some runs are killed before their first state. The last run completes.
-        let die_after =
-            (run < KILLS).then(|| (random.below(8), Duration::from_micros(random.below(20_000) as u64)));
+        let die_after = (run < KILLS)
+            .then(|| (random.random_range(0..8), Duration::from_micros(random.random_range(0..20_000))));
         let mut states = 0;
         let mut lines = output.lines();
         while die_after.is_none_or(|(after, _)| states < after) {
@@ -96,25 +81,6 @@ fn write_with_kills(setup: &Setup) -> usize {
 fn expected() -> Vec<String> {
     let sum = RECORDS * (RECORDS - 1) / 2;
     [RECORDS, RECORDS, sum, RECORDS].iter().map(usize::to_string).collect()
-}
-
-#[test]
-fn postgres_has_every_record_once() {
-    let postgres = Postgres::start().unwrap();
-    let sent = write_with_kills(&Setup::new(postgres.config()));
-    println!("{sent} records sent for {RECORDS}");
-    let exact = format!(
-        "large::text = '{}' || lpad(n::text, 5, '0') AND price::text = n || '.2500' AND name = 'user \"' || n || E'\"\\n'",
-        i64::MAX
-    );
-    let sql =
-        format!("SELECT count(*), count(DISTINCT n), sum(n), count(*) FILTER (WHERE {exact}) FROM users");
-    assert_eq!(postgres.query(&sql), [expected()]);
-    // A duplicate record leaves no trace, not even a dead row.
-    let updated = postgres.query(
-        "SELECT pg_stat_force_next_flush(), n_tup_upd FROM pg_stat_user_tables WHERE relname = 'users'",
-    );
-    assert_eq!(updated[0][1], "0");
 }
 
 #[test]
@@ -147,4 +113,28 @@ fn a_file_has_every_record_once() {
     lines.sort_unstable();
     expected.sort_unstable();
     assert!(lines == expected, "the file holds other records");
+}
+
+/// Needs PostgreSQL.
+mod system {
+    use super::*;
+
+    #[test]
+    fn postgres_has_every_record_once() {
+        let postgres = Postgres::start().unwrap();
+        let sent = write_with_kills(&Setup::new(postgres.config()));
+        println!("{sent} records sent for {RECORDS}");
+        let exact = format!(
+            "large::text = '{}' || lpad(n::text, 5, '0') AND price::text = n || '.2500' AND name = 'user \"' || n || E'\"\\n'",
+            i64::MAX
+        );
+        let sql =
+            format!("SELECT count(*), count(DISTINCT n), sum(n), count(*) FILTER (WHERE {exact}) FROM users");
+        assert_eq!(postgres.query(&sql), [expected()]);
+        // A duplicate record leaves no trace, not even a dead row.
+        let updated = postgres.query(
+            "SELECT pg_stat_force_next_flush(), n_tup_upd FROM pg_stat_user_tables WHERE relname = 'users'",
+        );
+        assert_eq!(updated[0][1], "0");
+    }
 }

@@ -9,16 +9,6 @@ use std::io::{BufRead as _, Write as _};
 type Query<'a> = &'a dyn Fn(&str) -> Vec<Vec<String>>;
 
 #[test]
-fn postgres_applies_deletions_upserts_and_generations() {
-    let postgres = Postgres::start().unwrap();
-    let setup = Setup::new(postgres.config());
-    let query = |sql: &str| postgres.query(sql);
-    a_deletion_removes_its_row(&setup, &query);
-    upsert_keeps_the_latest_row_of_each_key(&setup, &query);
-    complete_generation_replaces_older_records(&setup, &query);
-}
-
-#[test]
 fn sqlite_applies_deletions_upserts_and_generations() {
     let setup = Setup::new(json!({"type": "sqlite", "path": "x.db"}));
     let path = setup.file("x.db");
@@ -123,4 +113,19 @@ fn complete_generation_replaces_older_records(setup: &Setup, query: Query<'_>) {
     // A complete, empty generation empties the table.
     setup.write_all(&stream(3), &[ended("COMPLETE")]);
     assert!(rows().is_empty());
+}
+
+/// Needs PostgreSQL.
+mod system {
+    use super::*;
+
+    #[test]
+    fn postgres_applies_deletions_upserts_and_generations() {
+        let postgres = Postgres::start().unwrap();
+        let setup = Setup::new(postgres.config());
+        let query = |sql: &str| postgres.query(sql);
+        a_deletion_removes_its_row(&setup, &query);
+        upsert_keeps_the_latest_row_of_each_key(&setup, &query);
+        complete_generation_replaces_older_records(&setup, &query);
+    }
 }

@@ -8,15 +8,6 @@ fn numbered(index: usize, data: &str) -> String {
     record(&format!(r#"{{"_hstream_record_id":"1-1-{index}",{data}}}"#))
 }
 
-/// The cases share one server, because starting it takes longer than they do.
-#[test]
-fn postgres_rejects_only_records_that_do_not_fit() {
-    let postgres = Postgres::start().unwrap();
-    records_that_do_not_fit_are_left_out(&postgres);
-    error_without_a_record_id_fails_the_run(&postgres);
-    key_value_records_are_unwrapped(&postgres);
-}
-
 fn records_that_do_not_fit_are_left_out(postgres: &Postgres) {
     postgres.query("CREATE TABLE people (age bigint NOT NULL CHECK (age < 1000), at timestamptz)");
     let mut setup = Setup::new(postgres.config());
@@ -120,4 +111,18 @@ fn sqlite_rejects_only_records_that_do_not_fit() {
     assert_eq!((outcome.rejected(), outcome.states()), (vec!["1-1-1"], vec![&*state(1)]));
     let rows = sqlite(&setup.file("a.db"), "SELECT age, key, value FROM users ORDER BY _hstream_record_id");
     assert_eq!(rows, [["1", "null", "null"], ["3", "null", "null"], ["null", r#"{"a":1}"#, r#"{"b":2}"#]]);
+}
+
+/// Needs PostgreSQL.
+mod system {
+    use super::*;
+
+    /// The cases share one server, because starting it takes longer than they do.
+    #[test]
+    fn postgres_rejects_only_records_that_do_not_fit() {
+        let postgres = Postgres::start().unwrap();
+        records_that_do_not_fit_are_left_out(&postgres);
+        error_without_a_record_id_fails_the_run(&postgres);
+        key_value_records_are_unwrapped(&postgres);
+    }
 }

@@ -41,41 +41,6 @@ fn write_labels_then_plain_values(setup: &Setup, kind: &str) {
 }
 
 #[test]
-fn sql_types_map_to_postgres_column_types() {
-    let postgres = Postgres::start().unwrap();
-    let setup = |table: &str| {
-        let mut config = postgres.config();
-        config["table"] = json!(table);
-        Setup::new(config)
-    };
-    write_every_type(&setup("typed"));
-    let expected = [
-        "at timestamp with time zone",
-        "mean double precision",
-        "n numeric",
-        "raw bytea",
-        "span interval",
-        "time time without time zone",
-    ];
-    assert_eq!(types(&postgres, "typed"), expected);
-    let rows = || postgres.query("SELECT n, mean, time, span, raw FROM typed ORDER BY at");
-    assert_eq!(rows()[0], ["2.5", "0.1", "10:00:00.5", "1 mon -2 days +03:00:00", r"\x00ff"]);
-    assert_eq!(rows()[1..], [["3", "NaN", "null", "null", "null"]]);
-
-    // During an upgrade, an earlier server may send labels to the new table.
-    let labelled = json!({"at": {"$timestamp": ELEVEN}, "n": {"$numberLong": "4"}});
-    upsert(&setup("typed"), &json!({"at": {"type": "object"}, "n": {"type": "object"}}), &[labelled]);
-    assert_eq!(postgres.query("SELECT n FROM typed ORDER BY at"), [["2.5"], ["4"]]);
-
-    for (kind, sql) in [("object", "jsonb"), ("string", "text")] {
-        write_labels_then_plain_values(&setup(kind), kind);
-        assert_eq!(types(&postgres, kind), [format!("at {sql}"), format!("n {sql}")]);
-        let rows = postgres.query(&format!("SELECT at::jsonb ->> '$timestamp', n FROM {kind} ORDER BY 1"));
-        assert_eq!(rows, [[TEN, "2"], [ELEVEN, "3"]]);
-    }
-}
-
-#[test]
 fn sql_types_map_to_sqlite_values() {
     let setup = Setup::new(json!({"type": "sqlite", "path": "a.db"}));
     write_every_type(&setup);
@@ -88,4 +53,45 @@ fn sql_types_map_to_sqlite_values() {
     let rows = sqlite(&setup.file("a.db"), "SELECT at, n, typeof(n) FROM users ORDER BY at");
     let key = |time: &str| json!({"$timestamp": time}).to_string();
     assert_eq!(rows, [[&key(TEN), "2", "text"], [&key(ELEVEN), "3", "text"]]);
+}
+
+/// Needs PostgreSQL.
+mod system {
+    use super::*;
+
+    #[test]
+    fn sql_types_map_to_postgres_column_types() {
+        let postgres = Postgres::start().unwrap();
+        let setup = |table: &str| {
+            let mut config = postgres.config();
+            config["table"] = json!(table);
+            Setup::new(config)
+        };
+        write_every_type(&setup("typed"));
+        let expected = [
+            "at timestamp with time zone",
+            "mean double precision",
+            "n numeric",
+            "raw bytea",
+            "span interval",
+            "time time without time zone",
+        ];
+        assert_eq!(types(&postgres, "typed"), expected);
+        let rows = || postgres.query("SELECT n, mean, time, span, raw FROM typed ORDER BY at");
+        assert_eq!(rows()[0], ["2.5", "0.1", "10:00:00.5", "1 mon -2 days +03:00:00", r"\x00ff"]);
+        assert_eq!(rows()[1..], [["3", "NaN", "null", "null", "null"]]);
+
+        // During an upgrade, an earlier server may send labels to the new table.
+        let labelled = json!({"at": {"$timestamp": ELEVEN}, "n": {"$numberLong": "4"}});
+        upsert(&setup("typed"), &json!({"at": {"type": "object"}, "n": {"type": "object"}}), &[labelled]);
+        assert_eq!(postgres.query("SELECT n FROM typed ORDER BY at"), [["2.5"], ["4"]]);
+
+        for (kind, sql) in [("object", "jsonb"), ("string", "text")] {
+            write_labels_then_plain_values(&setup(kind), kind);
+            assert_eq!(types(&postgres, kind), [format!("at {sql}"), format!("n {sql}")]);
+            let rows =
+                postgres.query(&format!("SELECT at::jsonb ->> '$timestamp', n FROM {kind} ORDER BY 1"));
+            assert_eq!(rows, [[TEN, "2"], [ELEVEN, "3"]]);
+        }
+    }
 }

@@ -15,18 +15,6 @@ pub fn types(postgres: &Postgres, table: &str) -> Vec<String> {
     postgres.query(&sql).concat()
 }
 
-/// The cases share one server, because starting it takes longer than they do.
-#[test]
-fn postgres_tables_are_created_and_extended_with_exact_values() {
-    let postgres = Postgres::start().unwrap();
-    every_type_is_exact(&postgres);
-    tables_grow(&postgres);
-    names_are_data(&postgres);
-    existing_table_is_used(&postgres);
-    table_name_may_end_with_a_backslash(&postgres);
-    a_transaction_may_be_large(&postgres);
-}
-
 fn every_type_is_exact(postgres: &Postgres) {
     let fields = json!({
         "text": {"type": "string"}, "integer": {"type": ["null", "integer"]}, "number": {"type": "number"}, "flag": {"type": "boolean"},
@@ -325,4 +313,21 @@ fn sqlite_key_column_widens_for_large_values() {
     setup.write_all(&catalog, &lines);
     let rows = sqlite(&setup.file("keys.db"), "SELECT id, n FROM users ORDER BY n, id");
     assert_eq!(rows, [["1", "2"], [large, "2"]]);
+}
+
+/// Needs PostgreSQL.
+mod system {
+    use super::*;
+
+    /// The cases share one server, because starting it takes longer than they do.
+    #[test]
+    fn postgres_tables_are_created_and_extended_with_exact_values() {
+        let postgres = Postgres::start().unwrap();
+        every_type_is_exact(&postgres);
+        tables_grow(&postgres);
+        names_are_data(&postgres);
+        existing_table_is_used(&postgres);
+        table_name_may_end_with_a_backslash(&postgres);
+        a_transaction_may_be_large(&postgres);
+    }
 }

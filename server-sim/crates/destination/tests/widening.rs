@@ -36,19 +36,6 @@ fn integer() -> Value {
 
 const TEN: &str = "2026-01-05T10:00:00+00:00";
 
-/// The cases share one server, because starting it takes longer than they do.
-#[test]
-fn postgres_columns_widen_only_when_needed_and_safe() {
-    let postgres = Postgres::start().unwrap();
-    postgres.query("ALTER ROLE tester SET TimeZone = 'UTC'");
-    a_later_value_makes_an_added_column_text(&postgres);
-    a_column_keeps_its_type_unless_the_run_would_fail(&postgres);
-    columns_of_the_user_never_change(&postgres);
-    a_key_widens_only_if_its_rows_still_match(&postgres);
-    integers_of_an_earlier_release_still_widen(&postgres);
-    a_wider_declaration_loses_no_part_of_a_value(&postgres);
-}
-
 fn a_wider_declaration_loses_no_part_of_a_value(postgres: &Postgres) {
     let decimal = |digits: &str| json!({"type": "number", "hstream_type": format!("decimal({digits})")});
     let date = json!({"type": "string", "format": "date"});
@@ -160,4 +147,22 @@ fn a_sqlite_column_of_the_user_keeps_its_definition() {
     assert_eq!(append(&setup, &text(), 0, &values).rejected(), ["1-1-1"]);
     let definition = r#"SELECT type, "notnull", dflt_value FROM pragma_table_info('users') WHERE name = 'v'"#;
     assert_eq!(sqlite(&setup.file("a.db"), definition), [["INTEGER", "1", "1"]]);
+}
+
+/// Needs PostgreSQL.
+mod system {
+    use super::*;
+
+    /// The cases share one server, because starting it takes longer than they do.
+    #[test]
+    fn postgres_columns_widen_only_when_needed_and_safe() {
+        let postgres = Postgres::start().unwrap();
+        postgres.query("ALTER ROLE tester SET TimeZone = 'UTC'");
+        a_later_value_makes_an_added_column_text(&postgres);
+        a_column_keeps_its_type_unless_the_run_would_fail(&postgres);
+        columns_of_the_user_never_change(&postgres);
+        a_key_widens_only_if_its_rows_still_match(&postgres);
+        integers_of_an_earlier_release_still_widen(&postgres);
+        a_wider_declaration_loses_no_part_of_a_value(&postgres);
+    }
 }

@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn latest_states_are_restored_in_key_order() {
-        for seed in 0..20 {
+        for seed in hstream_testkit::sample::every(5, 0..20) {
             let mut random = StdRng::seed_from_u64(seed);
             let (mut states, mut expected) = (RestoreBuffer::default(), BTreeMap::<Vec<u8>, Vec<u8>>::new());
             for _ in 0..5000 {

@@ -217,8 +217,8 @@ mod tests {
     use hstream_store::disk::{Disk, FaultDisk};
     use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
     use hstream_store::failpoints::{Call, FailpointStore, When};
+    use hstream_testkit::HANG_TIMEOUT;
     use std::pin::pin;
-    use std::time::Duration;
     use tokio::time::timeout;
 
     async fn store() -> Arc<dyn MetaStore> {
@@ -274,7 +274,7 @@ mod tests {
         let value = |key: &str| vec![(key.to_owned(), Bytes::from("1"))];
         let mut first = pin!(saved.put(value("first")));
         assert!(poll!(&mut first).is_pending());
-        timeout(Duration::from_secs(30), saved.put(value("second"))).await.expect("it has its turn").unwrap();
+        timeout(HANG_TIMEOUT, saved.put(value("second"))).await.expect("it has its turn").unwrap();
         first.await.unwrap();
         assert_eq!(saved.list("").await.unwrap().len(), 2);
     }

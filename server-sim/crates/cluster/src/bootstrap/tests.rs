@@ -8,11 +8,10 @@ use bytes::Bytes;
 use hstream_store::Expect;
 use hstream_store::disk::LocalDisk;
 use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
+use hstream_testkit::HANG_TIMEOUT;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use tokio::time::Instant;
-
-const SOON: Duration = Duration::from_secs(10);
 
 /// The store that all nodes of the cluster share.
 struct World {
@@ -66,7 +65,7 @@ impl World {
             seeds,
             auto_init: false,
             delay: Duration::ZERO,
-            lapse: SOON * 1000,
+            lapse: HANG_TIMEOUT * 1000,
             meta: self.store.meta(),
             members: receiver,
         };
@@ -78,7 +77,7 @@ impl World {
 }
 
 async fn ready(node: &Bootstrap) {
-    tokio::time::timeout(SOON, node.ready()).await.expect("the node becomes ready");
+    tokio::time::timeout(HANG_TIMEOUT, node.ready()).await.expect("the node becomes ready");
     assert!(node.is_ready());
 }
 
@@ -215,7 +214,7 @@ async fn released_lease_does_not_delay_startup() {
     let world = World::new().await;
     record::found(&*world.store.meta(), "hstream").await.unwrap();
     let (meta, address) = (world.store.meta(), at(9).to_string());
-    let start = SessionStart { meta, node: NodeId(9), address, lease: SOON * 1000 };
+    let start = SessionStart { meta, node: NodeId(9), address, lease: HANG_TIMEOUT * 1000 };
     let gone = Session::begin(start).await.unwrap();
     let (one, _members) = world.node(1, 3).await;
     not_ready(&one).await;

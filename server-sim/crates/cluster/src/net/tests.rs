@@ -1,16 +1,15 @@
 //! Tests of the sockets and their fault injection.
 
 use super::*;
+use hstream_testkit::HANG_TIMEOUT;
 use std::future::Future;
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::pin::pin;
-use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 const ANY: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-const DEADLINE: Duration = Duration::from_secs(20);
 
 /// A connection between a node and an external peer.
 struct Pair {
@@ -33,7 +32,7 @@ async fn connected_on(net: Net) -> Pair {
 }
 
 async fn in_time<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(DEADLINE, what).await.expect("in time")
+    tokio::time::timeout(HANG_TIMEOUT, what).await.expect("in time")
 }
 
 /// Whether the future stays pending.
@@ -193,13 +192,13 @@ async fn no_peer_is_notified_when_the_tasks_of_a_dead_node_are_dropped() {
         let (mut read, mut received) = ([0; 1], [0; 1]);
         let _ = tokio::join!(out.read(&mut read), listener.accept(), datagrams.recv_from(&mut received));
     });
-    let at = tokio::task::spawn_blocking(move || ready.recv_timeout(DEADLINE)).await.unwrap().unwrap();
+    let at = tokio::task::spawn_blocking(move || ready.recv_timeout(HANG_TIMEOUT)).await.unwrap().unwrap();
     let (mut served, _) = in_time(outside.accept()).await.unwrap();
     let mut client = in_time(TcpStream::connect(at)).await.unwrap();
     in_time(client.read_exact(&mut [0; 5])).await.unwrap();
 
     net.kill();
-    tokio::task::spawn_blocking(move || runtime.shutdown_timeout(DEADLINE)).await.unwrap();
+    tokio::task::spawn_blocking(move || runtime.shutdown_timeout(HANG_TIMEOUT)).await.unwrap();
     client.write_all(b"are you there").await.unwrap();
     served.write_all(b"are you there").await.unwrap();
     assert!(sees_nothing(&client).await && sees_nothing(&served).await);
@@ -217,7 +216,7 @@ async fn no_peer_is_notified_when_the_tasks_of_a_dead_node_are_dropped() {
     // A child process of another test may briefly hold a copy of the UDP socket.
     let begun = std::time::Instant::now();
     while let Err(taken) = again.listen_both(at) {
-        assert!(begun.elapsed() < DEADLINE, "the ports are free for the next run: {taken}");
+        assert!(begun.elapsed() < HANG_TIMEOUT, "the ports are free for the next run: {taken}");
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;
     }
 }
@@ -266,21 +265,37 @@ async fn grpc_clients_of_a_node_get_its_connections() {
     assert!(waits(connector.call(format!("http://127.0.0.1:{port}").parse().unwrap())).await);
 }
 
-#[tokio::test]
-async fn dual_stack_listener_serves_ipv4_and_ipv6() {
+async fn assert_dual_stack_listener_serves(ip: std::net::IpAddr) {
     let both = SocketAddr::new(std::net::Ipv6Addr::UNSPECIFIED.into(), 0);
-    // A machine without IPv6 has no such socket.
-    let Ok((listener, here)) = Net::new().listen_both(both) else { return };
+    let (listener, here) = Net::new().listen_both(both).unwrap();
     let port = here.local_addr().unwrap().port();
-    for ip in [std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), std::net::Ipv6Addr::LOCALHOST.into()] {
-        let Ok(there) = Net::new().datagrams(SocketAddr::new(ip, 0)) else { continue };
-        let address = there.local_addr().unwrap();
-        let mut read = [0; 4];
-        there.send_to(b"ping", SocketAddr::new(ip, port)).await.unwrap();
-        assert_eq!(in_time(here.recv_from(&mut read)).await.unwrap(), (4, address));
-        here.send_to(b"pong", address).await.unwrap();
-        assert_eq!(in_time(there.recv_from(&mut read)).await.unwrap().0, 4);
-        let client = TcpStream::connect(SocketAddr::new(ip, port)).await.unwrap();
-        assert_eq!(in_time(listener.accept()).await.1, client.local_addr().unwrap());
+    let there = Net::new().datagrams(SocketAddr::new(ip, 0)).unwrap();
+    let address = there.local_addr().unwrap();
+    let mut read = [0; 4];
+    there.send_to(b"ping", SocketAddr::new(ip, port)).await.unwrap();
+    assert_eq!(in_time(here.recv_from(&mut read)).await.unwrap(), (4, address));
+    here.send_to(b"pong", address).await.unwrap();
+    assert_eq!(in_time(there.recv_from(&mut read)).await.unwrap().0, 4);
+    let client = TcpStream::connect(SocketAddr::new(ip, port)).await.unwrap();
+    assert_eq!(in_time(listener.accept()).await.1, client.local_addr().unwrap());
+}
+
+/// Needs a kernel with IPv6.
+mod system {
+    use super::*;
+
+    #[tokio::test]
+    async fn dual_stack_listener_serves_ipv4() {
+        assert_dual_stack_listener_serves(Ipv4Addr::LOCALHOST.into()).await;
+    }
+}
+
+mod extended {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "needs the address ::1, which many containers lack; run by make test-all"]
+    async fn dual_stack_listener_serves_ipv6() {
+        assert_dual_stack_listener_serves(std::net::Ipv6Addr::LOCALHOST.into()).await;
     }
 }

@@ -95,12 +95,17 @@ mod tests {
         assert!(rss > 0 && pss > 0, "RSS {rss}, PSS {pss}");
     }
 
-    #[test]
-    fn memory_of_this_process_is_seen() {
-        let me = ProcessInfo::of(rustix::process::getpid()).unwrap();
-        let before = resident(&me);
-        let held = std::hint::black_box(vec![1_u8; 64 * MIB as usize]);
-        let grown = resident(&me).saturating_sub(before);
-        assert!(grown > 48 * MIB, "{grown} after {} bytes", held.len());
+    /// Measures the whole process.
+    mod system {
+        use super::*;
+
+        #[test]
+        fn memory_of_this_process_is_seen() {
+            let me = ProcessInfo::of(rustix::process::getpid()).unwrap();
+            let before = resident(&me);
+            let held = std::hint::black_box(vec![1_u8; 64 * MIB as usize]);
+            let grown = resident(&me).saturating_sub(before);
+            assert!(grown > 48 * MIB, "{grown} after {} bytes", held.len());
+        }
     }
 }

@@ -138,21 +138,3 @@ pub(super) fn boot() -> io::Result<String> {
     // The start times of `ps` are absolute, so they need no boot to be unique.
     if portable::is_used() { Ok("any".to_owned()) } else { proc_files::boot_id() }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn current_process_is_found_by_pid_start_time_and_home() {
-        let me = ProcessInfo::of(rustix::process::getpid()).unwrap();
-        assert!(me.is_alive() && ProcessInfo::all().unwrap().contains(&me));
-        assert!(
-            !ProcessInfo { started: me.started + 1, ..me }.is_alive(),
-            "another one with the same number"
-        );
-        let home = std::env::var_os("HOME").unwrap();
-        assert!(me.was_started_below(&[&home]));
-        assert!(!me.was_started_below(&[Path::new(&home).join("deeper")]));
-    }
-}

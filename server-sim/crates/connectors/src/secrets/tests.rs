@@ -3,9 +3,10 @@
 use super::*;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use hstream_testkit::HANG_TIMEOUT;
 use proptest::prelude::*;
 use serde_json::json;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 fn members(value: Value) -> Members {
     match value {
@@ -298,11 +299,11 @@ fn masking_time_is_linear_in_the_text_length() {
     let key: String = (0..26).map(|line| format!("{line:02}{}\n", "MIIEvQIBADANBgkq".repeat(4))).collect();
     let secrets = secrets(&key);
     for text in ["a\\\\b%41 ", "://a:1", "MIIEvQIBADANBgkq", "/"] {
-        let text = text.repeat((64 << 10) / text.len());
+        let text = text.repeat((256 << 10) / text.len());
         let begin = Instant::now();
         let _ = secrets.mask(&text);
-        // A debug build takes about 50 ms. A quadratic algorithm would take minutes.
-        assert!(begin.elapsed() < Duration::from_secs(20), "{:?}", begin.elapsed());
+        // A debug build takes about 200 ms. A quadratic algorithm would take far longer than the deadline.
+        assert!(begin.elapsed() < HANG_TIMEOUT, "{:?}", begin.elapsed());
     }
 }
 

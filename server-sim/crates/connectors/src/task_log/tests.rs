@@ -3,11 +3,10 @@
 use super::files::{MAX_FILE_BYTES, MAX_FILES};
 use super::*;
 use crate::secrets::SecretPaths;
+use hstream_testkit::HANG_TIMEOUT;
 use rustix::fs::{CWD, Mode, mkfifoat};
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-
-const SOON: Duration = Duration::from_secs(60);
 
 fn secrets(password: &str) -> Secrets {
     let config = serde_json::json!({ "password": password });
@@ -83,7 +82,7 @@ async fn the_last_lines_are_written_after_the_log_is_dropped() {
     let read = || async {
         fs::read_to_string(dir.path().join("log/1.log")).ok().filter(|text| text.contains("last"))
     };
-    hstream_testkit::eventually("the last line", SOON, read).await;
+    hstream_testkit::eventually("the last line", HANG_TIMEOUT, read).await;
 }
 
 fn said(text: String) -> Text {
@@ -133,7 +132,7 @@ async fn stalled_disk_does_not_block_logging_and_dropped_lines_are_counted() {
     mkfifoat(CWD, &stalled, Mode::RUSR | Mode::WUSR).unwrap();
     log.line(Level::INFO, "the first");
     let taken = || async { log.queue.0.waiting().texts.is_empty().then_some(()) };
-    hstream_testkit::eventually("writing the first line", SOON, taken).await;
+    hstream_testkit::eventually("writing the first line", HANG_TIMEOUT, taken).await;
     for number in 0..LINES {
         log.line(Level::INFO, &format!("{number} {}", "x".repeat(100)));
     }

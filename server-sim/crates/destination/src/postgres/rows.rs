@@ -348,7 +348,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig {
             cases: 1000,
-            rng_seed: RngSeed::Fixed(1),
+            rng_seed: RngSeed::Fixed(hstream_testkit::sample::seed()),
             failure_persistence: None,
             ..ProptestConfig::default()
         })]

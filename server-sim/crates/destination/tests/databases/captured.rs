@@ -5,16 +5,6 @@ use crate::support::catalog;
 use serde_json::{Map, Value, json};
 
 #[test]
-fn postgres_copies_captured_tables() {
-    let database = Database::postgres();
-    cases(&database);
-    distant_dates_are_stored(&database);
-    a_value_outside_the_declared_type_widens_the_column(&database);
-    a_view_keeps_the_type_of_its_column(&database);
-    row_security_needs_a_policy_for_deletions(&database);
-}
-
-#[test]
 fn sqlite_copies_captured_tables() {
     cases(&Database::sqlite());
 }
@@ -212,4 +202,19 @@ fn row_security_needs_a_policy_for_deletions(database: &Database) {
     database.run("CREATE POLICY deleting ON secured FOR DELETE TO writer USING (true)");
     deliver(&setup, &catalog, &[deletion]);
     assert_eq!(database.rows("SELECT id FROM secured"), ["2"]);
+}
+
+/// Needs PostgreSQL.
+mod system {
+    use super::*;
+
+    #[test]
+    fn postgres_copies_captured_tables() {
+        let database = Database::postgres();
+        cases(&database);
+        distant_dates_are_stored(&database);
+        a_value_outside_the_declared_type_widens_the_column(&database);
+        a_view_keeps_the_type_of_its_column(&database);
+        row_security_needs_a_policy_for_deletions(&database);
+    }
 }

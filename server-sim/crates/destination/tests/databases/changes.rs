@@ -5,14 +5,6 @@ use crate::support::catalog;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The cases share one server, because starting it takes longer than they do.
-#[test]
-fn postgres_applies_changes() {
-    let database = Database::postgres();
-    database.run("SET client_min_messages = error; CREATE PUBLICATION everything FOR ALL TABLES");
-    cases(&database);
-}
-
 #[test]
 fn sqlite_applies_changes() {
     cases(&Database::sqlite());
@@ -231,4 +223,17 @@ fn a_dropped_table_is_created_and_reported(database: &Database) {
     run.confirm(&[json!({"id": 2})]);
     run.end();
     assert_eq!(database.rows("SELECT id FROM dropped"), ["2"]);
+}
+
+/// Needs PostgreSQL.
+mod system {
+    use super::*;
+
+    /// The cases share one server, because starting it takes longer than they do.
+    #[test]
+    fn postgres_applies_changes() {
+        let database = Database::postgres();
+        database.run("SET client_min_messages = error; CREATE PUBLICATION everything FOR ALL TABLES");
+        cases(&database);
+    }
 }

@@ -1,7 +1,7 @@
 //! Tests behind PgBouncer in transaction mode.
 
 use super::{Database, Run, keyed};
-use hstream_testkit::{Postgres, end_with_this_process, eventually_blocking, free_port};
+use hstream_testkit::{HANG_TIMEOUT, Postgres, end_with_this_process, eventually_blocking, free_port};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -9,7 +9,6 @@ use std::{
     os::unix::fs::{MetadataExt as _, PermissionsExt as _},
     path::Path,
     process::{Child, Command, Stdio},
-    time::Duration,
 };
 use tempfile::TempDir;
 
@@ -43,7 +42,7 @@ impl Pooler {
             command.arg(&settings).stderr(Stdio::null()).spawn().expect("`make setup` installs PgBouncer");
         end_with_this_process(process.id());
         let pooler = Pooler { process, port, _folder: folder };
-        eventually_blocking("PgBouncer listens", Duration::from_secs(30), || {
+        eventually_blocking("PgBouncer listens", HANG_TIMEOUT, || {
             TcpStream::connect(("127.0.0.1", port)).is_ok()
         });
         pooler

@@ -129,6 +129,6 @@ fn endless_response_is_not_read_to_its_end() {
     let receiver = Receiver::start(async |_| {
         Response::new(Body::from_stream(futures::stream::repeat(Ok::<_, Infallible>(&[b'x'; 4096][..]))))
     });
-    let setup = sink(&receiver.url(), json!({"timeout": "10m"}));
+    let setup = sink(&receiver.url(), json!({}));
     assert_eq!(setup.write_all(&users(), &with_states(0..2)).states().len(), 2);
 }

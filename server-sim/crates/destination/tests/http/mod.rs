@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 /// Returns an HTTP sink with short delays and these further settings.
 fn sink(url: &str, more: Value) -> Setup {
-    let mut config = json!({"url": url, "backoff": "2ms"});
+    let mut config = json!({"url": url, "backoff": "2ms", "timeout": "10m"});
     config.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     Setup::of_type("http", config)
 }

@@ -7,10 +7,11 @@ use axum::{
     response::Response,
     serve::Listener,
 };
+use hstream_testkit::{HANG_TIMEOUT, eventually_blocking};
 use std::{
     net::SocketAddr,
     sync::{Arc, Mutex},
-    time::{Duration, Instant},
+    time::Instant,
 };
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -107,11 +108,9 @@ impl Receiver {
     }
 
     pub fn wait_for(&self, count: usize) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while self.posts.lock().unwrap().len() < count {
-            assert!(Instant::now() < deadline, "fewer than {count} requests have arrived");
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        eventually_blocking("the requests arrive", HANG_TIMEOUT, || {
+            self.posts.lock().unwrap().len() >= count
+        });
     }
 }
 

@@ -1,4 +1,4 @@
-//! Reads files back with DuckDB, which `make setup` installs.
+//! Reads files back with DuckDB, which `make test-system` installs.
 
 use std::{path::Path, process::Command};
 
@@ -15,7 +15,7 @@ print(json.dumps([[line(row) for row in rows(sql)] for sql in sys.argv[1:]]))
 /// Runs queries in `folder`. Returns the rows of each, with `|` between the values.
 pub fn query<const N: usize>(folder: &Path, queries: [&str; N]) -> [Vec<String>; N] {
     let output = Command::new(PYTHON).args(["-c", SCRIPT]).args(queries).current_dir(folder).output();
-    let output = output.expect("`make setup` has installed DuckDB");
+    let output = output.expect("`make test-system` has installed DuckDB");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice::<Vec<Vec<String>>>(&output.stdout).unwrap().try_into().unwrap()
 }

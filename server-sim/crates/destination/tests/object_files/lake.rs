@@ -2,6 +2,8 @@
 
 use super::minio::Minio;
 use crate::support::{Setup, catalog, state};
+use hstream_testkit::sample;
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -98,11 +100,8 @@ pub fn take_files(setup: &Setup, bucket: Option<(&Minio, &str)>) -> PathBuf {
 /// Delivers `total` numbers as the server does, and kills the program at `kills` seeded points.
 /// `after_each` runs between two runs. Returns the number of kills that left records unconfirmed.
 pub fn deliver_with_kills(setup: &Setup, total: u64, kills: u64, mut after_each: impl FnMut()) -> u64 {
-    let (mut from, mut seed, mut effective) = (0, 7_u64, 0);
-    let mut random = |limit: u64| {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (seed >> 33) % limit
-    };
+    let (mut from, mut effective) = (0, 0);
+    let mut random = StdRng::seed_from_u64(sample::seed());
     for kill in 1..=kills {
         let (mut child, mut input, output) = setup.start(&numbers_catalog());
         let end = total * kill / kills;
@@ -113,14 +112,14 @@ pub fn deliver_with_kills(setup: &Setup, total: u64, kills: u64, mut after_each:
         // Kill it at a random time after a confirmation beyond the previous run's input.
         let mut states = output.lines().map_while(Result::ok).filter_map(|line| confirmed(&line));
         let reached = states.find(|n| *n > end - total / kills).expect("the run confirms records");
-        std::thread::sleep(std::time::Duration::from_micros(random(20_000)));
+        std::thread::sleep(std::time::Duration::from_micros(random.random_range(0..20_000)));
         child.kill().unwrap();
         child.wait().unwrap();
         writer.join().unwrap();
         let reached = states.last().unwrap_or(reached);
         effective += u64::from(reached < end);
         // The server may lose confirmations too.
-        from = if random(3) == 0 { from } else { reached };
+        from = if random.random_ratio(1, 3) { from } else { reached };
         after_each();
     }
     setup.write_all(&numbers_catalog(), &numbers(from..total));

@@ -1,7 +1,7 @@
 //! A MinIO server on a loopback port, with one bucket.
 
 use futures::TryStreamExt as _;
-use hstream_testkit::{Port, eventually_blocking};
+use hstream_testkit::{HANG_TIMEOUT, Port, eventually_blocking};
 use object_store::{
     ClientOptions, ObjectStore as _, ObjectStoreExt as _,
     aws::{AmazonS3, AmazonS3Builder},
@@ -14,7 +14,6 @@ use std::{
     fs,
     path::Path,
     process::{Child, Command, Stdio},
-    time::Duration,
 };
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -83,7 +82,7 @@ impl Minio {
             .build()
             .unwrap();
         let minio = Minio { child, port, certificate, client, runtime: Runtime::new().unwrap(), folder };
-        eventually_blocking("MinIO answers", Duration::from_secs(90), || {
+        eventually_blocking("MinIO answers", HANG_TIMEOUT, || {
             minio
                 .runtime
                 .block_on(minio.client.list_with_delimiter(None))

@@ -11,17 +11,6 @@ use serde_json::json;
 use std::io::BufRead as _;
 
 #[test]
-fn kills_neither_duplicate_nor_lose_records_while_a_loader_takes_the_files() {
-    let setup = Setup::of_type("files", json!({"file_size": "1KB"}));
-    let effective = deliver_with_kills(&setup, 5000, 25, || drop(take_files(&setup, None)));
-    assert!(effective > 0);
-    let sql = "SELECT count(*), count(DISTINCT n), min(n), max(n) FROM '**/*.parquet'";
-    assert_eq!(query(&take_files(&setup, None), [sql]), [["5000|5000|0|4999"]]);
-    let left = names_below(&setup.file(""));
-    assert_eq!(left.len(), 2, "only the manifest and its head stay: {left:?}");
-}
-
-#[test]
 fn an_earlier_run_cannot_publish_after_a_later_one_has_started() {
     let mut setup = Setup::of_type("files", json!({"format": "jsonl", "file_age": "100ms"}));
     let (mut earlier, mut input, output) = setup.start(&numbers_catalog());
@@ -59,4 +48,20 @@ fn removing_the_manifest_overwrites_no_file() {
     std::fs::remove_dir_all(setup.file("_hstream")).unwrap();
     setup.write_all(&numbers_catalog(), &numbers(10..20));
     assert_eq!(numbers_below(&setup.file("users")), Vec::from_iter(0..20));
+}
+
+/// Needs DuckDB.
+mod system {
+    use super::*;
+
+    #[test]
+    fn kills_neither_duplicate_nor_lose_records_while_a_loader_takes_the_files() {
+        let setup = Setup::of_type("files", json!({"file_size": "1KB"}));
+        let effective = deliver_with_kills(&setup, 5000, 25, || drop(take_files(&setup, None)));
+        assert!(effective > 0);
+        let sql = "SELECT count(*), count(DISTINCT n), min(n), max(n) FROM '**/*.parquet'";
+        assert_eq!(query(&take_files(&setup, None), [sql]), [["5000|5000|0|4999"]]);
+        let left = names_below(&setup.file(""));
+        assert_eq!(left.len(), 2, "only the manifest and its head stay: {left:?}");
+    }
 }

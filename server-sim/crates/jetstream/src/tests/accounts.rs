@@ -4,8 +4,8 @@ use super::{ask, limited_account, options};
 use crate::{JetStreamOptions, JetStreamStore};
 use hstream_store::contract::{batch, spec};
 use hstream_store::{ShardSpec, StoreError};
-use hstream_testkit::eventually;
 use hstream_testkit::nats::{Nats, NatsAccount, NatsOptions};
+use hstream_testkit::{HANG_TIMEOUT, eventually};
 use serde_json::json;
 use std::path::Path;
 use std::time::Duration;
@@ -66,7 +66,7 @@ async fn appends_may_fill_a_tier_whose_limit_is_for_one_replica() {
     // Seven eighths of the limit, less what the servers may have counted twice.
     assert!(stored > 6 * MIB, "{stored}");
     // Each peer reports its part of the usage with a delay.
-    eventually("the tier's usage exceeds the limit for one replica", Duration::from_secs(30), async || {
+    eventually("the tier's usage exceeds the limit for one replica", HANG_TIMEOUT, async || {
         let tier = &ask(&options, "INFO", json!({})).await["tiers"]["R3"];
         (tier["storage"].as_u64().unwrap() > tier["limits"]["max_storage"].as_u64().unwrap()).then_some(())
     })

@@ -5,10 +5,9 @@ use crate::JetStreamStore;
 use bytes::Bytes;
 use hstream_store::Expect;
 use hstream_store::contract::{batch, spec};
-use hstream_testkit::eventually;
 use hstream_testkit::nats::{Nats, NatsOptions};
+use hstream_testkit::{HANG_TIMEOUT, eventually};
 use serde_json::json;
-use std::time::Duration;
 
 async fn with_records(nats: &Nats) -> JetStreamStore {
     let store = JetStreamStore::open(options(nats, "x")).await.unwrap();
@@ -30,7 +29,7 @@ async fn a_deleted_bucket_is_reported_and_not_created_again() {
         {
             assert!(refused.contains(part), "{part}: {refused}");
         }
-        eventually("the running node names the bucket", Duration::from_secs(60), async || {
+        eventually("the running node names the bucket", HANG_TIMEOUT, async || {
             let error = running.meta().get("key").await.unwrap_err().to_string();
             error.contains("the metadata bucket KV_x_meta was deleted").then_some(())
         })

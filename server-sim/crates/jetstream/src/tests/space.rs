@@ -5,13 +5,12 @@ use crate::{JetStreamOptions, JetStreamStore, OpenError};
 use bytes::Bytes;
 use hstream_store::contract::{batch, read_all, spec};
 use hstream_store::{Expect, StoreError};
-use hstream_testkit::eventually;
 use hstream_testkit::nats::{Nats, NatsOptions};
+use hstream_testkit::{HANG_TIMEOUT, eventually};
 use serde_json::json;
 use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
-const SOON: Duration = Duration::from_secs(60);
 
 fn peers(max_file_store: Option<u64>, further: String) -> Nats {
     Nats::start(NatsOptions { peers: 3, max_file_store, further, ..NatsOptions::for_nodes() }).unwrap()
@@ -58,14 +57,14 @@ async fn replicas_that_do_not_fit_into_the_account_wait_until_others_are_removed
     // A restored store has the recorded count without the replicas, and its nodes add them.
     store.meta().put("log/replicas/1-2", Bytes::from("3"), Expect::Any).await.unwrap();
     let is_reported = async || log.missing_copies().iter().any(|missing| missing.shards == [2]).then_some(());
-    eventually("the missing replicas are reported", SOON, is_reported).await;
+    eventually("the missing replicas are reported", HANG_TIMEOUT, is_reported).await;
     assert!(refusal(&store, &[2]).await.starts_with("it needs 6.0 MiB more"));
     assert_eq!(configured(&options, "x_log_r1_2").await, 1);
 
     assert_eq!(log.lower_replicas(&[1], 1).await, Ok(vec![1]));
     assert_eq!(log.lower_replicas(&[1], 1).await, Ok(vec![]));
     let is_raised = async || (configured(&options, "x_log_r1_2").await == 3).then_some(());
-    eventually("the replicas are added once they fit", SOON, is_raised).await;
+    eventually("the replicas are added once they fit", HANG_TIMEOUT, is_raised).await;
     assert_eq!((log.replicas(1), configured(&options, "x_log_r1_1").await), (Some(1), 1));
     assert_eq!(read_all(&*log, 1).await.1.len(), 6);
 }
@@ -85,7 +84,7 @@ async fn only_the_peers_that_gain_replicas_need_space_for_them() {
         let info = ask(&options, "STREAM.INFO.x_log_r1_2", json!({})).await;
         (info["state"]["bytes"].as_u64() < Some(MIB / 4)).then_some(())
     };
-    eventually("the space is free", SOON, is_purged).await;
+    eventually("the space is free", HANG_TIMEOUT, is_purged).await;
     store.log().raise_replicas(&[1], 3).await.unwrap();
     assert_eq!(configured(&options, "x_log_r1_1").await, 3);
 }
@@ -128,6 +127,6 @@ async fn no_replica_is_added_to_a_peer_that_is_down() {
         let error = store.log().raise_replicas(&[1], 3).await.unwrap_err().to_string();
         error.contains(&format!("the free storage of peer-{down} is unknown")).then_some(())
     };
-    eventually("the refusal names the peer", SOON, is_refused).await;
+    eventually("the refusal names the peer", HANG_TIMEOUT, is_refused).await;
     assert_eq!(configured(&options, "x_log_r1_1").await, 1);
 }

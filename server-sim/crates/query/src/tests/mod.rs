@@ -21,7 +21,7 @@ use hstream_store::{
     Appended, FIRST_LSN, Layer, Layered, LogStore, NewBatch, ProducerStamp, ReadLimits, Result, ShardId,
     ShardSpec, StoreError,
 };
-use hstream_testkit::{eventually, sample};
+use hstream_testkit::{HANG_TIMEOUT, eventually, sample};
 use hstreamdb_proto::api::HStreamRecord;
 use prost::Message as _;
 use rand::rngs::StdRng;
@@ -36,7 +36,6 @@ const SOURCES: [ShardId; 2] = [1, 2];
 const JOURNAL: ShardId = 3;
 const RESULTS: ShardId = 4;
 const DEAD_LETTERS: ShardId = 5;
-const SOON: Duration = Duration::from_secs(60);
 
 fn batch_of(texts: &[String]) -> NewBatch {
     let (header, mut batch) = (Header::new(), Batch::default());
@@ -131,7 +130,7 @@ impl Harness {
     /// Waits until there are as many results as rows.
     async fn all(&self, rows: &[String]) {
         let are_there = async || (self.results().await.len() >= rows.len()).then_some(());
-        eventually("all results are there", SOON, are_there).await;
+        eventually("all results are there", HANG_TIMEOUT, are_there).await;
     }
 
     /// The records of the result stream, excluding those of other producers.
@@ -222,7 +221,7 @@ async fn play(seed: u64) -> bool {
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     let stopped = stopped.map(|_| ()).boxed();
     let last = tokio::spawn(run(start, usize::MAX, stopped));
-    eventually("all results are there", SOON, async || {
+    eventually("all results are there", HANG_TIMEOUT, async || {
         let have_come = harness.results().await.len() >= rows.len()
             && harness.texts(DEAD_LETTERS).await.len() >= wrong.len();
         have_come.then_some(())
@@ -287,7 +286,7 @@ async fn windows_close_over_several_steps_without_further_rows() {
     let (_asks, mut asked) = tokio::sync::mpsc::channel(1);
     let stop = std::future::pending().boxed();
     let serving = serve(harness.start(1, &harness.log), Box::new(Windows(5)), &mut asked, stop);
-    let ended = eventually("all windows have ended", SOON, async || {
+    let ended = eventually("all windows have ended", HANG_TIMEOUT, async || {
         let results = harness.results().await;
         (results.len() >= 5).then_some(results)
     });
@@ -364,11 +363,11 @@ async fn quiesced_query_writes_nothing_and_resumes_afterwards() {
         let append = |row: &str| harness.log.append(SOURCES[0], batch_of(&[row.to_owned()]));
         let results = async |count: usize| {
             let are_there = async || Some(harness.results().await).filter(|results| results.len() >= count);
-            eventually("the results are there", SOON, are_there).await
+            eventually("the results are there", HANG_TIMEOUT, are_there).await
         };
         append("a1").await.unwrap();
         results(1).await;
-        let still = quiesce.begin(SOON).await;
+        let still = quiesce.begin(HANG_TIMEOUT).await;
         let tails = || [JOURNAL, RESULTS].map(|shard| harness.log.tail(shard).unwrap());
         let before = tails();
         append("a2").await.unwrap();
@@ -386,18 +385,10 @@ async fn quiesced_query_writes_nothing_and_resumes_afterwards() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn results_are_written_exactly_once_despite_failed_runs() {
-    let seeds = match std::env::var("HSTREAM_TEST_SEED") {
-        Ok(seed) => seed.parse().unwrap()..seed.parse::<u64>().unwrap() + 1,
-        Err(_) => {
-            let first = rand::random_range(0..u64::MAX / 2);
-            first..first + sample::some_or_all(30, 500)
-        }
-    };
-    let (mut rounds, mut trimmed) = (0, 0);
-    for seed in seeds {
-        rounds += 1;
+    let (rounds, mut trimmed) = (sample::some_or_all(30, 500), 0);
+    for seed in (sample::seed()..).take(rounds) {
         trimmed += u32::from(play(seed).await);
     }
-    assert!(rounds < 20 || trimmed > 0, "no journal was trimmed in {rounds} rounds");
+    assert!(trimmed > 0, "no journal was trimmed in {rounds} rounds");
     println!("{trimmed} of {rounds} journals were trimmed");
 }

@@ -184,7 +184,7 @@ async fn a_row_follows_earlier_records_that_this_node_has_not_seen_yet() {
                 expected.push(row);
             }
             let has_row = async || operator.steps().concat().contains(expected.last()?).then_some(());
-            eventually("the row is processed", SOON, has_row).await;
+            eventually("the row is processed", HANG_TIMEOUT, has_row).await;
             assert_eq!(operator.steps().concat(), expected);
         }
     };
@@ -344,8 +344,10 @@ async fn a_copy_of_a_running_view_continues_exactly_where_its_state_ends() {
         }
     }
     let tail = harness.log.tail(SOURCES[0]).unwrap();
-    let last = eventually("the journal is read", SOON, async || {
-        ViewState::load(harness.log.clone(), JOURNAL, &[(SOURCES[0], tail)], Instant::now() + SOON).await.ok()
+    let last = eventually("the journal is read", HANG_TIMEOUT, async || {
+        ViewState::load(harness.log.clone(), JOURNAL, &[(SOURCES[0], tail)], Instant::now() + HANG_TIMEOUT)
+            .await
+            .ok()
     });
     assert_eq!(last.await.positions()[&SOURCES[0]], (tail + 1, 0));
     view.abort();

@@ -1,8 +1,8 @@
 //! Kills, failovers and lost positions.
 
 use super::server::{Client, Flavour, PASSWORD, Server};
-use crate::support::{Connector, PATIENCE};
-use hstream_testkit::eventually_blocking;
+use crate::support::Connector;
+use hstream_testkit::{HANG_TIMEOUT, eventually_blocking};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use serde_json::json;
 use std::{
@@ -99,8 +99,9 @@ fn an_expired_or_reset_binlog_is_noticed(flavour: Flavour) {
     assert_eq!(connector.status().unwrap(), json!({}));
 
     server.run("UPDATE t SET id = 2; FLUSH BINARY LOGS; SET GLOBAL binlog_expire_logs_seconds = 2");
-    let warning =
-        eventually_blocking("the warning", PATIENCE, || connector.status().unwrap().get("warning").cloned());
+    let warning = eventually_blocking("the warning", HANG_TIMEOUT, || {
+        connector.status().unwrap().get("warning").cloned()
+    });
     assert!(warning.as_str().unwrap().contains("may delete"), "{warning}");
     server.run("SET GLOBAL binlog_expire_logs_seconds = 0");
     server.purge();
@@ -138,7 +139,7 @@ fn only_gtids_survive_a_failover(flavour: Flavour) {
     primary.run(&format!("{tag} INSERT INTO t VALUES (2, 2)"));
     connector.read_to_end().unwrap();
     primary.run("INSERT INTO t VALUES (3, 3)");
-    eventually_blocking("replication", PATIENCE, || {
+    eventually_blocking("replication", HANG_TIMEOUT, || {
         promoted.try_run("SELECT * FROM shop.t").is_ok_and(|rows| rows.len() == 3)
     });
     drop(primary);
@@ -180,7 +181,7 @@ fn a_snapshot_does_not_hold_up_writers(flavour: Flavour) {
     open.run("BEGIN; UPDATE t SET n = 1 WHERE id = 1");
     let mut connector = server.connector("t");
     let mut run = connector.start();
-    eventually_blocking("the snapshot starts or waits", PATIENCE, || {
+    eventually_blocking("the snapshot starts or waits", HANG_TIMEOUT, || {
         let waiting = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'LOCK TABLES%'";
         run.poll().is_some() || !server.run(waiting).is_empty()
     });

@@ -1,7 +1,7 @@
 //! Runs MySQL or MariaDB in a temporary folder.
 
-use crate::support::{Connector, PATIENCE};
-use hstream_testkit::{eventually_blocking, free_port};
+use crate::support::Connector;
+use hstream_testkit::{HANG_TIMEOUT, eventually_blocking, free_port};
 use mysql_async::{Conn, OptsBuilder, Row, prelude::Queryable as _};
 use serde_json::{Value, json};
 use std::{
@@ -146,7 +146,7 @@ impl Server {
     }
 
     fn wait_until_ready(&self) {
-        eventually_blocking("the database starts", PATIENCE * 2, || {
+        eventually_blocking("the database starts", HANG_TIMEOUT * 2, || {
             Client::open(self.port)
                 .map_err(|error| format!("{error}; {:?}", fs::read_to_string(self.folder.path().join("log"))))
         });
@@ -192,7 +192,7 @@ impl Server {
     pub fn purge(&self) {
         self.run("FLUSH BINARY LOGS");
         // A server keeps a file while a reader or its own recovery needs it.
-        eventually_blocking("the purge", PATIENCE, || {
+        eventually_blocking("the purge", HANG_TIMEOUT, || {
             let newest = self.run("SHOW BINARY LOGS").pop().unwrap().remove(0);
             let _ = self.client().try_run(&format!("PURGE BINARY LOGS TO '{newest}'"));
             self.run("SHOW BINARY LOGS").len() == 1

@@ -1,8 +1,7 @@
 //! Only committed changes are emitted, and no change is skipped.
 
 use super::server::{Flavour, Server};
-use crate::support::PATIENCE;
-use hstream_testkit::eventually_blocking;
+use hstream_testkit::{HANG_TIMEOUT, eventually_blocking};
 use serde_json::json;
 use std::time::{Duration, Instant};
 
@@ -179,7 +178,7 @@ fn backpressure_does_not_end_the_connection(flavour: Flavour) {
             client.run(&format!("UPDATE t SET n = {n} WHERE id % 8 = {part}"));
         }
         let mut blocked_since = None;
-        eventually_blocking("the server is blocked for longer than its timeout", PATIENCE, || {
+        eventually_blocking("the server is blocked for longer than its timeout", HANG_TIMEOUT, || {
             let states = client.run("SELECT state FROM information_schema.processlist WHERE user = 'reader'");
             let is_blocked =
                 states.iter().any(|row| row[0] == "Sending to client" || row[0] == "Writing to net");

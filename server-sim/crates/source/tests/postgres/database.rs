@@ -1,7 +1,7 @@
 //! A database for one test.
 
-use crate::support::{Connector, PATIENCE, Run};
-use hstream_testkit::{Postgres, eventually_blocking};
+use crate::support::{Connector, Run};
+use hstream_testkit::{HANG_TIMEOUT, Postgres, eventually_blocking};
 use postgres::{Client, NoTls, SimpleQueryMessage};
 use serde_json::{Value, json};
 use std::sync::{
@@ -91,7 +91,7 @@ impl Database {
     }
 
     pub fn await_inactive_slots(&self) {
-        eventually_blocking("the release of the slots", PATIENCE, || {
+        eventually_blocking("the release of the slots", HANG_TIMEOUT, || {
             !self.slots("active").contains(&"t".to_owned())
         });
     }

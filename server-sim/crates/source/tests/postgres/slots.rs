@@ -1,8 +1,7 @@
 //! Holding the slot, and giving it up.
 
 use super::database::{Database, ITEMS, assert_mentions, server};
-use crate::support::PATIENCE;
-use hstream_testkit::eventually_blocking;
+use hstream_testkit::{HANG_TIMEOUT, eventually_blocking};
 use serde_json::json;
 
 /// Fills the buffers between the program and the test.
@@ -54,7 +53,7 @@ fn keepalives_are_answered_under_backpressure() {
         "SELECT 1 FROM pg_stat_replication JOIN pg_stat_activity a USING (pid)
          WHERE a.datname = current_database() AND reply_time > '{since}'::timestamptz + '4s'"
     );
-    eventually_blocking("an update after the timeout", PATIENCE, || !database.run(&sql).is_empty());
+    eventually_blocking("an update after the timeout", HANG_TIMEOUT, || !database.run(&sql).is_empty());
     database.await_equal(&mut run, "items");
 }
 

@@ -1,8 +1,7 @@
 //! Snapshots, and their seam with the log.
 
 use super::database::{Database, ITEMS, assert_mentions, server, snapshots};
-use crate::support::PATIENCE;
-use hstream_testkit::eventually_blocking;
+use hstream_testkit::{HANG_TIMEOUT, eventually_blocking};
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -27,7 +26,7 @@ fn snapshot_and_log_meet_exactly_also_for_a_table_that_is_added_later() {
         scope.spawn(|| {
             // The bound ends this thread if the other one panics.
             let began = std::time::Instant::now();
-            while !is_done.load(Ordering::Relaxed) && began.elapsed() < PATIENCE {
+            while !is_done.load(Ordering::Relaxed) && began.elapsed() < HANG_TIMEOUT {
                 database
                     .run("UPDATE first SET n = n + 1; UPDATE second SET n = n + 1; SELECT pg_sleep(0.001)");
             }
@@ -131,7 +130,7 @@ fn a_snapshot_waits_for_open_transactions_despite_the_roles_timeouts() {
     let waiting =
         "SELECT 1 FROM pg_stat_activity WHERE backend_type = 'walsender' AND wait_event = 'transactionid'
                    AND clock_timestamp() - backend_start > '1.5s'";
-    eventually_blocking("a long wait", PATIENCE, || !database.run(waiting).is_empty());
+    eventually_blocking("a long wait", HANG_TIMEOUT, || !database.run(waiting).is_empty());
     open.batch_execute("COMMIT").unwrap();
     database.await_equal(&mut run, "items");
 }

@@ -5,5 +5,5 @@ mod run;
 mod store;
 
 pub use connector::Connector;
-pub use run::{PATIENCE, Run};
+pub use run::Run;
 pub use store::declared_columns;

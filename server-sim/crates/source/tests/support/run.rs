@@ -1,6 +1,7 @@
 //! One running `read`.
 
 use super::store::Store;
+use hstream_testkit::HANG_TIMEOUT;
 use serde_json::{Value, json};
 use std::{
     io::{BufRead as _, BufReader, Write as _},
@@ -9,8 +10,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The deadline of every wait.
-pub const PATIENCE: Duration = Duration::from_secs(60);
 /// Interval between checks of a condition while the program prints nothing.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -62,7 +61,7 @@ impl<'a> Run<'a> {
 
     /// Returns the next line as the program has printed it, without storing it.
     pub fn line(&mut self) -> String {
-        let line = self.lines.recv_timeout(PATIENCE).expect("the program prints a line");
+        let line = self.lines.recv_timeout(HANG_TIMEOUT).expect("the program prints a line");
         assert!(!line.contains(r#""type":"TRACE""#), "{line}");
         line
     }
@@ -90,7 +89,7 @@ impl<'a> Run<'a> {
 
     /// Stores messages up to the first one that is wanted, and returns it.
     pub fn message(&mut self, what: &str, mut is_wanted: impl FnMut(&Value) -> bool) -> Value {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + HANG_TIMEOUT;
         loop {
             match self.poll() {
                 Some(message) if is_wanted(&message) => return message,
@@ -123,7 +122,7 @@ impl<'a> Run<'a> {
 
     /// Stores messages until the condition holds. It is checked every few milliseconds, not after each message.
     pub fn until(&mut self, what: &str, mut condition: impl FnMut(&Store) -> bool) {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + HANG_TIMEOUT;
         while !condition(self.store) {
             self.assert_alive(what, end);
             let next_check = Instant::now() + POLL_INTERVAL;
@@ -138,7 +137,7 @@ impl<'a> Run<'a> {
             texts.sort();
             texts
         };
-        let (expected, end) = (sorted(expected), Instant::now() + PATIENCE);
+        let (expected, end) = (sorted(expected), Instant::now() + HANG_TIMEOUT);
         self.until(&format!("the rows of {stream}"), |store| {
             let actual = sorted(&store.rows(stream));
             let first_difference = || {
@@ -157,7 +156,7 @@ impl<'a> Run<'a> {
 
     /// Stores all remaining messages, and returns how the program has ended.
     pub fn end(mut self) -> Result<(), Failed> {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + HANG_TIMEOUT;
         while !self.has_ended {
             assert!(Instant::now() < end, "the program has not ended");
             self.poll();

@@ -42,6 +42,9 @@ use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+/// The deadline of the test kit, which a library cannot depend on. It only detects a hang.
+const HANG_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(120);
+
 /// An empty log under test, and the clock that supplies its append times.
 #[derive(Debug)]
 pub struct Subject {

@@ -5,8 +5,6 @@ use super::*;
 use std::time::Duration;
 use tokio::time::timeout;
 
-const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
-
 pub async fn reads_respect_their_limits(subject: Subject) {
     let log = with_shard(&subject).await;
     append_all(&log, ["aaaaaaaaaa"; 9]).await;
@@ -70,7 +68,7 @@ pub async fn tail_watch_reports_each_append(subject: Subject) {
     assert_eq!(watch.latest(), FIRST_LSN - 1);
     for text in ["a", "b", "c"] {
         let appended = log.append(1, batch(text)).await.unwrap();
-        timeout(WAIT_TIMEOUT, watch.moved()).await.unwrap().unwrap();
+        timeout(HANG_TIMEOUT, watch.moved()).await.unwrap().unwrap();
         assert_eq!(watch.latest(), appended.lsn);
         assert_eq!(log.tail(1), Ok(appended.lsn));
     }

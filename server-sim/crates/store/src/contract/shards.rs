@@ -26,7 +26,7 @@ pub async fn deleting_a_shard_ends_its_watches_and_fails_later_calls(subject: Su
     let mut watch = log.watch_tail(1).unwrap();
     watch.latest();
     log.delete_shards(&[1, 1, 77]).await.unwrap();
-    assert!(timeout(Duration::from_secs(20), watch.moved()).await.unwrap().is_err());
+    assert!(timeout(HANG_TIMEOUT, watch.moved()).await.unwrap().is_err());
     not_found(log.append(1, batch("x")).await);
     not_found(log.read(1, FIRST_LSN, ALL).await);
     not_found(log.tail(1));
@@ -72,7 +72,7 @@ pub async fn a_shorter_retention_removes_stored_batches_and_a_stale_change_is_ig
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(Duration::from_secs(30), removed).await.unwrap();
+    timeout(HANG_TIMEOUT, removed).await.unwrap();
     assert_eq!(texts(&read_all(&**log, 1).await.1), ["new"]);
     assert_eq!(texts(&read_all(&**log, 2).await.1), ["old", "new"]);
 }

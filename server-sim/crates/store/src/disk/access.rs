@@ -159,30 +159,20 @@ mod tests {
         assert_eq!(directory, if is_supported { 0o750 } else { 0o700 });
     }
 
+    /// As in a directory of another owner.
     #[test]
     #[cfg(target_os = "linux")]
-    fn files_lose_world_access_in_a_directory_of_another_owner() {
-        const NOBODY: u32 = 65_534;
-        if !rustix::process::geteuid().is_root() {
-            return;
-        }
+    fn files_lose_world_access_if_the_mode_of_the_directory_cannot_change() {
+        use rustix::fs::{Mode, OFlags};
         let dir = tempfile::tempdir().unwrap();
-        fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).unwrap();
-        let path = dir.path().join("volume");
-        fs::create_dir(&path).unwrap();
-        fs::set_permissions(&path, Permissions::from_mode(0o2777)).unwrap();
-        let modes = std::thread::spawn(move || {
-            // Affects only this thread.
-            rustix::thread::set_thread_uid(rustix::process::Uid::from_raw(NOBODY)).unwrap();
-            let old = path.join("old");
-            let disk = LocalDisk::open(&path).unwrap();
-            drop(disk.create("old").unwrap());
-            drop(disk);
-            fs::set_permissions(&old, Permissions::from_mode(0o644)).unwrap();
-            let disk = LocalDisk::open(&path).unwrap();
-            drop(disk.create("new").unwrap());
-            [mode(&path), mode(&old), mode(&path.join("new")) & !0o020]
-        });
-        assert_eq!(modes.join().unwrap(), [0o2777, 0o640, 0o640]);
+        let (path, old) = (dir.path(), dir.path().join("old"));
+        fs::set_permissions(path, Permissions::from_mode(0o2777)).unwrap();
+        fs::write(&old, "").unwrap();
+        fs::set_permissions(&old, Permissions::from_mode(0o644)).unwrap();
+        // `fchmod` fails on such a descriptor, for every user.
+        let directory =
+            File::from(rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).unwrap());
+        deny_others(path, &directory);
+        assert_eq!([mode(path), mode(&old), of_new_file(&directory)], [0o2777, 0o640, 0o660]);
     }
 }

@@ -5,11 +5,9 @@ use crate::disk::{Disk, FaultDisk};
 use crate::embedded::{EmbeddedOptions, EmbeddedStore};
 use crate::{FIRST_LSN, MetaChange, StoreError, WatchEvent};
 use futures::poll;
-use hstream_testkit::eventually;
+use hstream_testkit::{HANG_TIMEOUT, eventually};
 use std::pin::pin;
 use tokio::time::Instant;
-
-const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn open(disk: &FaultDisk) -> EmbeddedStore {
     let options = EmbeddedOptions { reserve_bytes: 0, ..EmbeddedOptions::default() };
@@ -98,11 +96,11 @@ async fn call_in_flight_during_a_cut_takes_effect_and_loses_its_response() {
         let meta = link.meta();
         async move { meta.put("k", Bytes::from_static(b"v"), Expect::Absent).await }
     });
-    eventually("it is written", WAIT_TIMEOUT, async || (disk.waiting_syncs() > 0).then_some(())).await;
+    eventually("it is written", HANG_TIMEOUT, async || (disk.waiting_syncs() > 0).then_some(())).await;
     link.cut();
     disk.release_syncs();
     // The response is lost even if the link heals before the timeout.
-    eventually("it takes effect", WAIT_TIMEOUT, async || store.meta().get("k").await.unwrap()).await;
+    eventually("it takes effect", HANG_TIMEOUT, async || store.meta().get("k").await.unwrap()).await;
     link.heal();
     let text = unreachable(put.await.unwrap());
     assert!(text.ends_with("whether it took effect is not known"), "{text}");

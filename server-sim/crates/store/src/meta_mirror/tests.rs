@@ -5,10 +5,7 @@ use crate::FaultLink;
 use crate::disk::{Disk, FaultDisk};
 use crate::embedded::{EmbeddedOptions, EmbeddedStore};
 use crate::failpoints::{Call, FailpointStore, When};
-use hstream_testkit::eventually;
-
-/// A timeout that only a hang exceeds.
-const SOON: Duration = Duration::from_secs(30);
+use hstream_testkit::{HANG_TIMEOUT, eventually};
 
 type Plain = BTreeMap<String, Versioned>;
 
@@ -178,9 +175,9 @@ async fn missed_changes_are_recovered_by_a_listing() {
     link.cut();
     put(&direct, "k/4", "d").await;
     link.heal();
-    eventually("the copy has listed again", SOON, async || texts(&follower).len() == 3).await;
+    eventually("the copy has listed again", HANG_TIMEOUT, async || texts(&follower).len() == 3).await;
     // One more listing may be in flight.
-    eventually("nothing is remembered", SOON, async || remembered(&follower) == 0).await;
+    eventually("nothing is remembered", HANG_TIMEOUT, async || remembered(&follower) == 0).await;
 }
 
 #[tokio::test]
@@ -203,7 +200,7 @@ async fn a_list_that_fails_is_tried_again() {
     again.reached().await;
     link.heal();
     again.go();
-    eventually("the copy has listed again", SOON, async || texts(&follower).len() == 2).await;
+    eventually("the copy has listed again", HANG_TIMEOUT, async || texts(&follower).len() == 2).await;
 }
 
 #[tokio::test]

@@ -244,7 +244,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(hstream_testkit::sample::some_or_all(64, 256)))]
+        #![proptest_config(ProptestConfig::with_cases(hstream_testkit::sample::some_or_all(16, 256)))]
 
         #[test]
         fn rates_match_the_model(

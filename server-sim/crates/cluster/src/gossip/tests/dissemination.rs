@@ -24,7 +24,7 @@ async fn nodes_that_start_together_see_each_other() {
     for node in &nodes {
         let mut statuses = node.gossip.seeds();
         let known = statuses.wait_for(|seeds| seeds.iter().all(|seed| !seed.nodes.is_empty()));
-        let known = tokio::time::timeout(SOON, known).await.unwrap().unwrap().clone();
+        let known = tokio::time::timeout(HANG_TIMEOUT, known).await.unwrap().unwrap().clone();
         let ids: Vec<u32> = known.iter().flat_map(|seed| &seed.nodes).map(|id| id.0).collect();
         assert_eq!(ids, [1, 2, 3, 4, 5]);
     }
@@ -32,7 +32,7 @@ async fn nodes_that_start_together_see_each_other() {
 
 #[tokio::test]
 async fn descriptions_and_phases_spread() {
-    let nodes = cluster(4).await;
+    let nodes = cluster_with(4, |spec| spec.settings.push_pull_interval = 5 * HANG_TIMEOUT).await;
     for node in &nodes {
         let described = |members: &Members| {
             members.nodes.values().all(|member| member.advertised.through(Some("public")).len() == 1)
@@ -50,9 +50,10 @@ async fn descriptions_and_phases_spread() {
 
 #[tokio::test]
 async fn leave_spreads_at_once_and_does_not_count_as_a_failure() {
-    // Probes are too rare to detect the leave during the test.
+    // Probes and state exchanges are too rare to detect the leave during the test.
     let nodes = cluster_with(4, |spec| {
         spec.settings.probe_interval = Duration::from_secs(600);
+        spec.settings.push_pull_interval = Duration::from_secs(600);
         spec.settings.roundtrip_timeout = Duration::from_secs(200);
     })
     .await;
@@ -87,7 +88,7 @@ async fn a_restarted_node_is_known_as_its_new_run() {
     drop(old);
     let spec = Spec { bind, generation: 2000, ..Spec::new(2, &[nodes[0].address]) };
     let mut restarted = None;
-    eventually_mut("the port is free", SOON, async || {
+    eventually_mut("the port is free", HANG_TIMEOUT, async || {
         let free = Net::new().listen_both(bind).is_ok();
         restarted = free.then(|| TestNode::start(&spec));
         free
@@ -117,7 +118,7 @@ async fn a_new_session_of_a_running_node_is_seen_by_all() {
     }
     // The node accepts packets for its new generation and still recognises the old one.
     let before = nodes[2].gossip.stats().swim.packets_received;
-    eventually("packets to node 3", SOON, async || {
+    eventually("packets to node 3", HANG_TIMEOUT, async || {
         nodes[2].gossip.stats().swim.packets_received >= before + 20
     })
     .await;

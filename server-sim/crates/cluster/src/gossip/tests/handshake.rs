@@ -14,7 +14,8 @@ async fn refused(spec: Spec, there: Refusal, words: &str) {
     assert!(error.to_string().contains(words), "{error}");
     // Both sides have noticed.
     for node in &nodes {
-        eventually("the refusal is counted", SOON, async || node.gossip.stats().refused(there) > 0).await;
+        eventually("the refusal is counted", HANG_TIMEOUT, async || node.gossip.stats().refused(there) > 0)
+            .await;
     }
     // Its datagrams are rejected too, even with the right address and run.
     forge(&stranger, &spec, &nodes[0]).await;
@@ -38,7 +39,7 @@ async fn forge(stranger: &TestNode, spec: &Spec, node: &TestNode) {
     let mut client = NodeClient::connect(format!("http://{}", node.address)).await.unwrap();
     let status = client.push_pull(Sealed { packet: codec.close(Kind::Push, to, b"x") }).await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::FailedPrecondition, "{status}");
-    eventually("both are refused", SOON, async || {
+    eventually("both are refused", HANG_TIMEOUT, async || {
         node.gossip.stats().refused.iter().map(|(_, count)| count).sum::<u64>() >= before + 2
     })
     .await;

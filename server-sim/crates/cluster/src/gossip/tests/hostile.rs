@@ -52,7 +52,7 @@ async fn tap(nodes: &[TestNode], spec: &Spec) -> (TestNode, Recorded) {
     }
     let mut arrived = Vec::new();
     while arrived.len() <= ARRIVED {
-        arrived.push(tokio::time::timeout(SOON, copies.recv()).await.unwrap().unwrap());
+        arrived.push(tokio::time::timeout(HANG_TIMEOUT, copies.recv()).await.unwrap().unwrap());
     }
     let withheld = arrived.pop().unwrap();
     (node, Recorded { arrived, withheld })
@@ -73,7 +73,7 @@ async fn replayed_packets_are_refused_by_every_node() {
     for packet in &recorded {
         attacker.send_to(packet, tapped.address).await.unwrap();
     }
-    eventually("all are recognized", SOON, async || {
+    eventually("all are recognized", HANG_TIMEOUT, async || {
         tapped.gossip.stats().refused(Refusal::Replayed) >= before + recorded.len() as u64
     })
     .await;
@@ -82,7 +82,7 @@ async fn replayed_packets_are_refused_by_every_node() {
     for packet in &recorded {
         attacker.send_to(packet, nodes[1].address).await.unwrap();
     }
-    eventually("all are recognized", SOON, async || {
+    eventually("all are recognized", HANG_TIMEOUT, async || {
         nodes[1].gossip.stats().refused(Refusal::NotForUs) >= before + recorded.len() as u64
     })
     .await;
@@ -91,7 +91,7 @@ async fn replayed_packets_are_refused_by_every_node() {
     for packet in &recorded {
         attacker.send_to(packet, restarted.address).await.unwrap();
     }
-    eventually("all are recognized", SOON, async || {
+    eventually("all are recognized", HANG_TIMEOUT, async || {
         restarted.gossip.stats().refused(Refusal::NotForUs) >= recorded.len() as u64
     })
     .await;
@@ -115,12 +115,13 @@ async fn forged_and_altered_datagrams_change_nothing() {
         sent += 2;
         if sent % 100 == 0 {
             // Wait, so that the socket buffer does not overflow.
-            eventually("they are refused", SOON, async || total_refused(&tapped) >= before + sent).await;
+            eventually("they are refused", HANG_TIMEOUT, async || total_refused(&tapped) >= before + sent)
+                .await;
         }
     }
     attacker.send_to(&[0; MAX_DATAGRAM + 1], tapped.address).await.unwrap();
     attacker.send_to(&[0xff; 9000], tapped.address).await.unwrap();
-    eventually("they are refused", SOON, async || total_refused(&tapped) >= before + sent + 2).await;
+    eventually("they are refused", HANG_TIMEOUT, async || total_refused(&tapped) >= before + sent + 2).await;
     assert_eq!(tapped.gossip.stats().refused(Refusal::TooLarge), 2);
     // Packets with only a wrong tag were rejected at the tag check.
     let [malformed, replayed] =
@@ -130,7 +131,7 @@ async fn forged_and_altered_datagrams_change_nothing() {
     // The genuine packet is still accepted.
     attacker.send_to(&packet, tapped.address).await.unwrap();
     attacker.send_to(&packet, tapped.address).await.unwrap();
-    eventually("the second copy is recognized", SOON, async || {
+    eventually("the second copy is recognized", HANG_TIMEOUT, async || {
         tapped.gossip.stats().refused(Refusal::Replayed) == 1
     })
     .await;
@@ -184,7 +185,7 @@ async fn malformed_authenticated_packets_are_counted_and_ignored() {
     for content in [&b""[..], b"\xff\xff\xff", &[0; 1200]] {
         socket.send_to(&codec.close(Kind::Datagram, to, content), nodes[0].address).await.unwrap();
     }
-    eventually("they are counted", SOON, async || {
+    eventually("they are counted", HANG_TIMEOUT, async || {
         let stats = nodes[0].gossip.stats();
         stats.swim.malformed + stats.swim.misdirected + stats.swim.refused >= 3
     })
@@ -217,10 +218,12 @@ async fn faulty_seeds_delay_a_join_for_a_bounded_time() {
             }
         });
     }
-    let alone = tokio::time::timeout(SOON, TestNode::join(&Spec::new(8, &seeds))).await.unwrap().unwrap();
+    let alone =
+        tokio::time::timeout(HANG_TIMEOUT, TestNode::join(&Spec::new(8, &seeds))).await.unwrap().unwrap();
     assert_eq!(alone.members().nodes.len(), 1);
     seeds.push(nodes[0].address);
-    let joined = tokio::time::timeout(SOON, TestNode::join(&Spec::new(9, &seeds))).await.unwrap().unwrap();
+    let joined =
+        tokio::time::timeout(HANG_TIMEOUT, TestNode::join(&Spec::new(9, &seeds))).await.unwrap().unwrap();
     joined.until_alive(3).await;
 }
 

@@ -50,7 +50,7 @@ async fn moved_node_joins_once_its_old_address_is_declared_dead() {
     let old = nodes.pop().unwrap();
     old.net.kill();
     let spec = Spec { generation: 2000, ..Spec::new(3, &[nodes[0].address]) };
-    let moved = tokio::time::timeout(SOON, TestNode::join(&spec)).await.unwrap().unwrap();
+    let moved = tokio::time::timeout(HANG_TIMEOUT, TestNode::join(&spec)).await.unwrap().unwrap();
     assert_ne!(moved.address, old.address);
     for node in &nodes {
         let new = |members: &Members| {

@@ -12,7 +12,7 @@ use crate::listener::{Address, Advertised};
 use crate::net::{Datagrams, Listener, Net};
 use crate::ownership::Session;
 use crate::{GossipSettings, Member, MemberState, Members, NodeId, Phase, Seed};
-use hstream_testkit::{Port, eventually};
+use hstream_testkit::{HANG_TIMEOUT, Port, eventually};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,8 +20,6 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tonic::transport::Server;
 
-/// Timeout for steps that are immediate on an idle machine.
-const SOON: Duration = Duration::from_secs(20);
 const STORE: u128 = 0x5107e;
 
 /// Parameters of a test node.
@@ -135,7 +133,7 @@ impl TestNode {
     /// Waits until the member list satisfies `wanted`.
     async fn until(&self, what: &str, wanted: impl Fn(&Members) -> bool) -> Members {
         let mut members = self.gossip.members();
-        let outcome = tokio::time::timeout(SOON, members.wait_for(|members| wanted(members))).await;
+        let outcome = tokio::time::timeout(HANG_TIMEOUT, members.wait_for(|members| wanted(members))).await;
         match outcome {
             Ok(seen) => seen.unwrap().clone(),
             Err(_) => panic!("not seen in time: {what}; node {:?} sees {:#?}", self.address, self.members()),
@@ -182,7 +180,7 @@ async fn cluster_with(count: u32, change: impl Fn(&mut Spec)) -> Vec<TestNode> {
 
 /// Binds a port, with retries. A child process of another test briefly inherits every socket, including dropped ones.
 fn listen(net: &Net, bind: SocketAddr) -> (Listener, Datagrams) {
-    let end = std::time::Instant::now() + SOON;
+    let end = std::time::Instant::now() + HANG_TIMEOUT;
     loop {
         match net.listen_both(bind) {
             Err(error) if error.kind() == ErrorKind::AddrInUse && std::time::Instant::now() < end => {

@@ -326,9 +326,8 @@ fn long_leases_keep_checkpoints_monotonic_and_bound_owner_overlap() {
 
 fn histories(lease: Duration) {
     let rounds = std::env::var("HSTREAM_OWNERSHIP_ROUNDS").ok().and_then(|rounds| rounds.parse().ok());
-    let first = std::env::var("HSTREAM_OWNERSHIP_SEED").ok().and_then(|seed| seed.parse().ok());
     let (mut progress, mut moves) = (0, 0);
-    for seed in first.unwrap_or(1)..first.unwrap_or(1) + rounds.unwrap_or(sample::some_or_all(4_u64, 8)) {
+    for seed in (sample::seed()..).take(rounds.unwrap_or(sample::some_or_all(4, 8))) {
         let mut history = History::new(seed, lease);
         if let Err(broken) = history.run() {
             panic!("seed {seed}: {broken}\n{}", history.trace.join("\n"));

@@ -47,17 +47,22 @@ fn slow_nodes_do_not_get_healthy_ones_declared_dead() {
     assert!(with * 4 <= without, "{with} with stretching, {without} without");
 }
 
-#[test]
-#[ignore = "minutes; `make test-all` runs it"]
-fn local_health_protects_healthy_nodes_at_every_delay() {
-    for slow in [2, 4] {
-        for delay in [3000, 5000, 8000] {
-            let (with, without) = compare(8, slow, Duration::from_millis(delay), 1, Duration::from_secs(200));
-            let counts =
-                format!("{slow} nodes delayed by {delay} ms: {with} with stretching, {without} without");
-            assert!(with * 4 <= without, "{counts}");
-            // The longest delay must show the effect. The others must cause no false deaths at all.
-            assert!(if delay == 8000 { without > 0 } else { with == 0 }, "{counts}");
+mod extended {
+    use super::*;
+
+    #[test]
+    #[ignore = "minutes; `make test-all` runs it"]
+    fn local_health_protects_healthy_nodes_at_every_delay() {
+        for slow in [2, 4] {
+            for delay in [3000, 5000, 8000] {
+                let (with, without) =
+                    compare(8, slow, Duration::from_millis(delay), 1, Duration::from_secs(200));
+                let counts =
+                    format!("{slow} nodes delayed by {delay} ms: {with} with stretching, {without} without");
+                assert!(with * 4 <= without, "{counts}");
+                // The longest delay must show the effect. The others must cause no false deaths at all.
+                assert!(if delay == 8000 { without > 0 } else { with == 0 }, "{counts}");
+            }
         }
     }
 }

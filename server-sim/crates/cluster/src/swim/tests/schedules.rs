@@ -3,6 +3,7 @@
 use crate::swim::sim::{Op, World, id_of};
 use crate::swim::{Event, GossipSettings};
 use crate::{MemberState, NodeId};
+use hstream_testkit::sample;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -109,20 +110,10 @@ fn play(ops: Vec<Op>, seed: u64) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 24, ..sample::seeded() })]
 
     #[test]
     fn views_converge_after_random_schedules(ops in prop::collection::vec(op(), 1..25), seed in 0_u64..1000) {
-        play(ops, seed);
-    }
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..ProptestConfig::default() })]
-
-    #[test]
-    #[ignore = "minutes; `make test-all` runs it"]
-    fn views_converge_after_a_thousand_schedules(ops in prop::collection::vec(op(), 1..40), seed in 0_u64..100_000) {
         play(ops, seed);
     }
 }
@@ -145,4 +136,18 @@ fn rejoining_node_does_not_mistake_an_older_run_for_the_latest() {
         ],
         12492,
     );
+}
+
+mod extended {
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 1000, ..sample::seeded() })]
+
+        #[test]
+        #[ignore = "minutes; `make test-all` runs it"]
+        fn views_converge_after_a_thousand_schedules(ops in prop::collection::vec(op(), 1..40), seed in 0_u64..100_000) {
+            play(ops, seed);
+        }
+    }
 }

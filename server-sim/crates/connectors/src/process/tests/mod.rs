@@ -12,16 +12,13 @@ use super::*;
 use crate::task_log::TaskLog;
 use crate::{ConnectorKind, Program};
 use bytes::Bytes;
-use hstream_testkit::eventually;
+use hstream_testkit::{HANG_TIMEOUT, eventually};
 use rustix::process::Pid;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
-
-/// A generous timeout for steps that take milliseconds on an idle machine.
-const SOON: Duration = Duration::from_secs(60);
 
 /// A task with everything that its programs need.
 struct Task {
@@ -67,7 +64,7 @@ fn python(script: &str) -> Program {
 
 /// Reads a line that must be complete.
 async fn line(process: &mut Process) -> Option<Bytes> {
-    match tokio::time::timeout(SOON, process.output.next()).await.unwrap().unwrap()? {
+    match tokio::time::timeout(HANG_TIMEOUT, process.output.next()).await.unwrap().unwrap()? {
         Line::Whole(line) => Some(line),
         too_long => panic!("{too_long:?}"),
     }
@@ -96,5 +93,5 @@ fn seen(pid: i32) -> Option<ProcessInfo> {
 }
 
 async fn ends(process: ProcessInfo) {
-    eventually("the end of a process", SOON, || async { (!process.is_alive()).then_some(()) }).await;
+    eventually("the end of a process", HANG_TIMEOUT, || async { (!process.is_alive()).then_some(()) }).await;
 }

@@ -10,22 +10,6 @@ const TASKS: &str = "HSTREAM_TEST_TASKS";
 /// Starts two children: one with the program's environment and one with none.
 const PROGRAM: &str = "sleep 1000 & echo $!; env -i sleep 1000 & echo $!; echo $$; wait";
 
-/// The body of the server process that is killed, not a real test.
-#[tokio::test]
-#[ignore = "run by program_dies_with_the_server_and_the_next_server_kills_its_children"]
-async fn launch_until_killed() {
-    let Some(root) = std::env::var_os(TASKS) else { return };
-    let folder = TaskFolder::open(Path::new(&root), "task").await.unwrap();
-    let log = TaskLog::open(&folder).await.unwrap();
-    let launcher = Launcher::start().unwrap();
-    let program = program("/bin/sh", &["-c", PROGRAM]);
-    let mut process = launcher.launch(&program, vec![], &folder, &log).await.unwrap();
-    for _ in 0..3 {
-        println!("\nprocess {}", text(&mut process).await);
-    }
-    std::future::pending::<()>().await;
-}
-
 #[tokio::test]
 async fn program_dies_with_the_server_and_the_next_server_kills_its_children() {
     let root = tempfile::tempdir().unwrap();
@@ -138,14 +122,34 @@ async fn removing_a_task_during_a_launch_kills_the_program() {
             let process = task.launcher.launch(&sleep, vec![], &folder, &task.log).await;
             if let Ok(process) = process {
                 assert_eq!(process.group.exit().await.signal, Some(9));
-                process.group.end(SOON).await;
+                process.group.end(HANG_TIMEOUT).await;
             }
         };
         let remove = async {
             tokio::time::sleep(Duration::from_micros(round * 100)).await;
             folder.clone().remove().await.unwrap();
         };
-        tokio::time::timeout(SOON, async { tokio::join!(launch, remove) }).await.unwrap();
+        tokio::time::timeout(HANG_TIMEOUT, async { tokio::join!(launch, remove) }).await.unwrap();
         assert!(!folder.path().exists());
+    }
+}
+
+mod helper {
+    use super::*;
+
+    /// The body of the server process that is killed, not a real test.
+    #[tokio::test]
+    #[ignore = "run by program_dies_with_the_server_and_the_next_server_kills_its_children"]
+    async fn launch_until_killed() {
+        let root = std::env::var_os(TASKS).expect("the parent test names the folder");
+        let folder = TaskFolder::open(Path::new(&root), "task").await.unwrap();
+        let log = TaskLog::open(&folder).await.unwrap();
+        let launcher = Launcher::start().unwrap();
+        let program = program("/bin/sh", &["-c", PROGRAM]);
+        let mut process = launcher.launch(&program, vec![], &folder, &log).await.unwrap();
+        for _ in 0..3 {
+            println!("\nprocess {}", text(&mut process).await);
+        }
+        std::future::pending::<()>().await;
     }
 }

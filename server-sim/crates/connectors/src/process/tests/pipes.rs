@@ -31,7 +31,7 @@ async fn program_that_floods_stderr_before_reading_does_not_deadlock() {
         }
         number
     };
-    let ((), read) = tokio::time::timeout(SOON, async { tokio::join!(write, read) }).await.unwrap();
+    let ((), read) = tokio::time::timeout(HANG_TIMEOUT, async { tokio::join!(write, read) }).await.unwrap();
     assert_eq!(read, LINES);
     assert_eq!(group.exit().await.code, Some(0));
     assert_eq!(group.last_stderr_line().as_deref(), Some("that was all"));
@@ -172,8 +172,8 @@ async fn output_ends_at_program_exit_even_if_a_child_holds_the_pipe() {
     let numbers = text(&mut process).await;
     assert!(numbers.starts_with("1 2 ") && numbers.ends_with(" 19999 20000 "), "{} bytes", numbers.len());
     assert_eq!(line(&mut process).await, None);
-    assert_eq!(tokio::time::timeout(SOON, process.group.exit()).await.unwrap().code, Some(3));
-    let refused = tokio::time::timeout(SOON, process.input.write(&[b'x'; 100_000])).await.unwrap();
+    assert_eq!(tokio::time::timeout(HANG_TIMEOUT, process.group.exit()).await.unwrap().code, Some(3));
+    let refused = tokio::time::timeout(HANG_TIMEOUT, process.input.write(&[b'x'; 100_000])).await.unwrap();
     assert_eq!(refused.unwrap_err().kind(), io::ErrorKind::BrokenPipe);
     assert!(child.is_alive(), "its end is the business of the group");
     drop(process);
@@ -186,8 +186,8 @@ async fn output_ends_even_if_a_child_keeps_writing() {
     let mut process = task.shell("yes & yes >&2 & exit 3", &[]).await;
     let output = &mut process.output;
     let read = async { while output.next().await.unwrap().is_some() {} };
-    tokio::time::timeout(SOON, read).await.unwrap();
-    assert_eq!(tokio::time::timeout(SOON, process.group.exit()).await.unwrap().code, Some(3));
+    tokio::time::timeout(HANG_TIMEOUT, read).await.unwrap();
+    assert_eq!(tokio::time::timeout(HANG_TIMEOUT, process.group.exit()).await.unwrap().code, Some(3));
 }
 
 #[tokio::test]

@@ -105,3 +105,13 @@ async fn task_files_are_private_replaced_whole_and_confined_to_the_folder() {
     task.folder.remove().await.unwrap();
     assert!(!path.exists());
 }
+
+#[test]
+fn current_process_is_found_by_pid_start_time_and_home() {
+    let me = ProcessInfo::of(rustix::process::getpid()).unwrap();
+    assert!(me.is_alive() && ProcessInfo::all().unwrap().contains(&me));
+    assert!(!ProcessInfo { started: me.started + 1, ..me }.is_alive(), "another one with the same number");
+    let home = std::env::var_os("HOME").unwrap();
+    assert!(me.was_started_below(&[&home]));
+    assert!(!me.was_started_below(&[Path::new(&home).join("deeper")]));
+}

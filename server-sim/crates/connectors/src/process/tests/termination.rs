@@ -15,7 +15,7 @@ async fn a_program_that_ignores_sigterm_is_killed_with_its_children() {
     assert!(!program.is_alive() && !child.is_alive());
     assert_eq!(process.group.exit().await, Exit { signal: Some(9), ..Exit::default() });
     assert_eq!(task.runs(), 0);
-    process.group.end(SOON).await;
+    process.group.end(HANG_TIMEOUT).await;
 }
 
 #[tokio::test]
@@ -25,7 +25,7 @@ async fn termination_allows_a_grace_period() {
         .shell("trap 'sleep 0.2; echo saved; exit 4' TERM; echo; while :; do sleep 0.05; done", &[])
         .await;
     assert_eq!(text(&mut process).await, "");
-    process.group.end(SOON).await;
+    process.group.end(HANG_TIMEOUT).await;
     assert_eq!(rest(&mut process).await, ["saved"]);
     assert_eq!(process.group.exit().await.code, Some(4));
 }
@@ -39,11 +39,11 @@ async fn grace_period_also_applies_to_children() {
                   while :; do sleep 0.05; done) & wait";
     let mut process = task.shell(script, &[saved.to_str().unwrap()]).await;
     assert_eq!(text(&mut process).await, "");
-    process.group.end(SOON).await;
+    process.group.end(HANG_TIMEOUT).await;
     assert_eq!(process.group.exit().await.signal, Some(15));
     assert!(saved.exists());
     let logged = || async { task.log.read(1, 100).await.unwrap().contains("saving").then_some(()) };
-    eventually("the message of the child", SOON, logged).await;
+    eventually("the message of the child", HANG_TIMEOUT, logged).await;
 }
 
 #[tokio::test]
@@ -69,7 +69,7 @@ async fn dropped_process_is_killed_and_its_folder_removed() {
     drop(process);
     ends(program).await;
     ends(child).await;
-    eventually("an empty folder", SOON, || async { (task.runs() == 0).then_some(()) }).await;
+    eventually("an empty folder", HANG_TIMEOUT, || async { (task.runs() == 0).then_some(()) }).await;
 }
 
 #[tokio::test]
@@ -100,31 +100,8 @@ async fn program_is_killed_if_its_launch_is_cancelled() {
     drop(caller);
     // The reaper returns once all of the program's processes have exited.
     let kept = tokio::task::spawn_blocking(move || reaper.run(reply));
-    tokio::time::timeout(SOON, kept).await.unwrap().unwrap();
+    tokio::time::timeout(HANG_TIMEOUT, kept).await.unwrap().unwrap();
     assert_eq!(task.runs(), 0);
-}
-
-#[tokio::test]
-async fn program_over_its_memory_limit_is_killed_with_the_reason() {
-    let task = Task::new().await;
-    // Four processes share 40 MiB, which must be counted once.
-    let script = "import os, time\nx = bytearray(40 << 20)\nfor _ in range(3): os.fork() or time.sleep(1000)\n\
-                  print('shared')\ninput()";
-    let limit = Some(100 << 20);
-    let mut shared = task.launch(&Program { memory: limit, ..python(script) }, &[]).await.unwrap();
-    assert_eq!(text(&mut shared).await, "shared");
-    // The memory of a child counts, too.
-    let script = "x = bytearray(300 << 20)\ninput()";
-    let shell = program("/bin/sh", &["-c", "\"$1\" -c \"$2\"; exit", "sh"]);
-    let path = python(script).path;
-    let shell = Program { memory: limit, ..shell };
-    let large = task.launch(&shell, &[path.to_str().unwrap(), script]).await.unwrap();
-    let exit = tokio::time::timeout(SOON, large.group.exit()).await.unwrap();
-    assert_eq!(exit, Exit { signal: Some(9), exceeded: Some(Limit::Memory), ..Exit::default() });
-    let log = task.log.read(1, 10).await.unwrap();
-    assert!(log.contains(" MiB of memory, and the limit is 100 MiB"), "{log}");
-    shared.input.write(b"\n").await.unwrap();
-    assert_eq!(shared.group.exit().await.code, Some(0));
 }
 
 #[tokio::test]
@@ -138,15 +115,43 @@ async fn program_over_its_disk_limit_is_killed_with_the_reason() {
     ] {
         let script = format!("{script}\ninput()");
         let process = task.launch(&Program { disk: limit, ..python(&script) }, &[]).await.unwrap();
-        let exit = tokio::time::timeout(SOON, process.group.exit()).await.unwrap();
+        let exit = tokio::time::timeout(HANG_TIMEOUT, process.group.exit()).await.unwrap();
         assert_eq!(
             exit,
             Exit { signal: Some(9), exceeded: Some(Limit::Disk), ..Exit::default() },
             "{script}"
         );
-        process.group.end(SOON).await;
+        process.group.end(HANG_TIMEOUT).await;
         assert_eq!(task.runs(), 0, "its files are gone");
     }
     let log = task.log.read(1, 10).await.unwrap();
     assert_eq!(log.matches(" MiB, and the limit is 20 MiB").count(), 2, "{log}");
+}
+
+/// Measures the memory of whole processes.
+mod system {
+    use super::*;
+
+    #[tokio::test]
+    async fn program_over_its_memory_limit_is_killed_with_the_reason() {
+        let task = Task::new().await;
+        // Four processes share 40 MiB, which must be counted once.
+        let script = "import os, time\nx = bytearray(40 << 20)\nfor _ in range(3): os.fork() or time.sleep(1000)\n\
+                      print('shared')\ninput()";
+        let limit = Some(100 << 20);
+        let mut shared = task.launch(&Program { memory: limit, ..python(script) }, &[]).await.unwrap();
+        assert_eq!(text(&mut shared).await, "shared");
+        // The memory of a child counts, too.
+        let script = "x = bytearray(300 << 20)\ninput()";
+        let shell = program("/bin/sh", &["-c", "\"$1\" -c \"$2\"; exit", "sh"]);
+        let path = python(script).path;
+        let shell = Program { memory: limit, ..shell };
+        let large = task.launch(&shell, &[path.to_str().unwrap(), script]).await.unwrap();
+        let exit = tokio::time::timeout(HANG_TIMEOUT, large.group.exit()).await.unwrap();
+        assert_eq!(exit, Exit { signal: Some(9), exceeded: Some(Limit::Memory), ..Exit::default() });
+        let log = task.log.read(1, 10).await.unwrap();
+        assert!(log.contains(" MiB of memory, and the limit is 100 MiB"), "{log}");
+        shared.input.write(b"\n").await.unwrap();
+        assert_eq!(shared.group.exit().await.code, Some(0));
+    }
 }

@@ -1,6 +1,7 @@
 //! Tests that every record is delivered, however the destination echoes states.
 
 use super::*;
+use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
 
 /// Returns settings that request a confirmation every hundred records.
@@ -15,12 +16,14 @@ async fn every_record_arrives_once_in_every_echo_mode() {
         let stream = node.stream("s", 3).await;
         node.fill(&stream, 0..1500, 70).await;
         let run = node.run(json!({"echo": echo}), settings());
-        eventually("the records arrive", SOON, async || (node.numbers().len() >= 1500).then_some(())).await;
+        eventually("the records arrive", HANG_TIMEOUT, async || (node.numbers().len() >= 1500).then_some(()))
+            .await;
         run.stop().await;
         // The next run resumes after them.
         node.fill(&stream, 1500..1600, 7).await;
         let run = node.run(json!({"echo": echo}), settings());
-        eventually("the rest arrives", SOON, async || (node.numbers().len() >= 1600).then_some(())).await;
+        eventually("the rest arrives", HANG_TIMEOUT, async || (node.numbers().len() >= 1600).then_some(()))
+            .await;
         run.stop().await;
         assert_eq!(sorted(node.numbers()), (0..1600).collect::<Vec<_>>(), "{echo}");
         assert_eq!((node.starts().len(), node.undeclared()), (2, String::new()), "{echo}");
@@ -88,14 +91,12 @@ async fn unconfirmed_records_are_resent_after_a_crash() {
     assert!(failure.why.contains("killed by SIGKILL") && !failure.final_, "{failure}");
     let before = node.numbers().len();
     let run = node.run(config, settings());
-    eventually("the rest arrives", SOON, async || (node.numbers().contains(&999)).then_some(())).await;
+    let distinct = || BTreeSet::from_iter(node.numbers());
+    eventually("the rest arrives", HANG_TIMEOUT, async || distinct().len() >= 1000).await;
     run.confirms(1).await;
     run.stop().await;
-    let numbers = node.numbers();
-    let mut distinct = sorted(numbers.clone());
-    distinct.dedup();
-    assert_eq!(distinct, (0..1000).collect::<Vec<_>>());
-    let again = numbers.len() - 1000;
+    assert_eq!(distinct(), BTreeSet::from_iter(0..1000));
+    let again = node.numbers().len() - 1000;
     assert!(again < 550 && before < 550, "{again} of {before} came again");
 }
 
@@ -106,7 +107,8 @@ async fn batch_can_span_several_process_rotations() {
     node.fill(&stream, 0..500, 500).await;
     let settings = json!({"stream": "s", "state_every": {"records": 50}, "rotate_after": {"records": 200}});
     let run = node.run(json!({"echo": "last"}), settings);
-    eventually("the records arrive", SOON, async || (node.numbers().len() >= 500).then_some(())).await;
+    eventually("the records arrive", HANG_TIMEOUT, async || (node.numbers().len() >= 500).then_some(()))
+        .await;
     run.stop().await;
     assert_eq!(node.numbers(), (0..500).collect::<Vec<_>>());
     assert_eq!(node.starts().len(), 3);
@@ -136,7 +138,7 @@ async fn latest_starts_at_creation_time_even_if_the_first_run_fails() {
         numbers.dedup();
         numbers
     };
-    eventually("the records arrive", SOON, async || (delivered().len() >= 30).then_some(())).await;
+    eventually("the records arrive", HANG_TIMEOUT, async || (delivered().len() >= 30).then_some(())).await;
     run.stop().await;
     assert_eq!(delivered(), (10..30).chain(100..110).collect::<Vec<_>>());
 }
@@ -146,7 +148,7 @@ async fn program_starts_only_after_the_first_record() {
     let node = Node::new().await;
     let stream = node.stream("s", 2).await;
     let run = node.run(json!({}), settings());
-    let (what, _) = eventually("it waits", SOON, async || run.progress.status().waits_for).await;
+    let (what, _) = eventually("it waits", HANG_TIMEOUT, async || run.progress.status().waits_for).await;
     assert_eq!((what.as_str(), node.starts().len()), ("there are no new records", 0));
     node.fill(&stream, 0..1, 1).await;
     run.confirms(1).await;
@@ -180,24 +182,26 @@ async fn each_stream_gets_a_process_and_a_missing_stream_fails_the_run() {
 async fn node_that_loses_the_connector_stops_saving_offsets() {
     let mut node = Node::among_others().await;
     let stream = node.stream("s", 1).await;
-    node.fill(&stream, 0..300, 5).await;
+    node.fill(&stream, 0..10, 5).await;
     let settings = json!({"stream": "s", "state_every": {"records": 10}});
-    let run = node.run(json!({"per_second": 100}), settings.clone());
+    let run = node.run(json!({}), settings.clone());
     run.confirms(10).await;
     node.lose_and_claim().await;
     let offsets = async || node.saved().get("offsets/s").await.unwrap().expect("some are confirmed");
     let kept = offsets().await;
+    node.fill(&stream, 10..100, 5).await;
     let failure = run.fails().await;
     assert_eq!(failure, Failure::passing("another node has taken the connector over"));
     assert_eq!(offsets().await, kept);
     // The next owner resumes from there.
     let before = node.numbers().len();
+    node.fill(&stream, 100..300, 5).await;
     let run = node.run(json!({}), settings);
-    eventually("the rest", SOON, async || (node.numbers().last() == Some(&299)).then_some(())).await;
+    eventually("the rest", HANG_TIMEOUT, async || (node.numbers().last() == Some(&299)).then_some(())).await;
     run.stop().await;
     let numbers = node.numbers();
     let (first, next) = numbers.split_at(before);
-    assert!(first.iter().copied().eq(0..before as u64) && before < 300);
+    assert!(first.iter().copied().eq(0..before as u64));
     assert!(next[0] as usize <= before && next.iter().copied().eq(next[0]..300), "from {}", next[0]);
 }
 

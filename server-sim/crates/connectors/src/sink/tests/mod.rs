@@ -17,7 +17,7 @@ use hstream_store::embedded::{Clock, EmbeddedOptions, EmbeddedStore};
 use hstream_store::{Expect, FIRST_LSN, Lsn, NewBatch, ReadLimits};
 use hstream_streams::stream::{NewStream, Stream, Streams};
 use hstream_task::{CheckpointStore, Progress};
-use hstream_testkit::eventually;
+use hstream_testkit::{HANG_TIMEOUT, eventually};
 use hstreamdb_proto::api::{
     BatchHStreamRecords, BatchedRecord, CompressionType, HStreamRecord, HStreamRecordHeader,
 };
@@ -32,9 +32,6 @@ use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-
-/// A generous timeout for steps that take milliseconds on an idle machine.
-const SOON: Duration = Duration::from_secs(60);
 
 /// A node that owns a connector.
 struct Node {
@@ -65,7 +62,7 @@ impl Running {
     }
 
     async fn end(self) -> Result<End, Failure> {
-        tokio::time::timeout(SOON, self.end).await.expect("the run ends").unwrap()
+        tokio::time::timeout(HANG_TIMEOUT, self.end).await.expect("the run ends").unwrap()
     }
 
     async fn fails(self) -> Failure {
@@ -78,8 +75,10 @@ impl Running {
     }
 
     async fn confirms(&self, records: u64) {
-        eventually("the records are confirmed", SOON, async || (self.confirmed() >= records).then_some(()))
-            .await;
+        eventually("the records are confirmed", HANG_TIMEOUT, async || {
+            (self.confirmed() >= records).then_some(())
+        })
+        .await;
     }
 }
 

@@ -56,9 +56,14 @@ async fn slow_destination_is_stopped_gracefully() {
     let settings = json!({"stream": "s", "state_every": {"records": 5}});
     let run = node.run(json!({"per_second": 50}), settings.clone());
     run.confirms(10).await;
+    run.stop.cancel();
+    let at_stop = node.numbers().len();
     run.stop().await;
     let before = node.numbers().len();
-    assert!(before < 200, "{before}: the pipe holds 64 KiB, and little is written at once");
+    assert!(
+        before < at_stop + 190,
+        "{at_stop}, then {before}: the pipe holds 64 KiB, and little is written at once"
+    );
     let run = node.run(json!({}), settings);
     run.confirms(400 - before as u64).await;
     run.stop().await;
@@ -95,12 +100,13 @@ async fn rejected_records_are_counted_and_noted() {
     let settings = json!({"stream": "s", "state_every": {"records": 10}, "error_stream": "refused"});
     let run = node.run(json!({"echo": "late", "events": events}), settings);
     run.confirms(10).await;
-    let notes = eventually("a note", SOON, async || {
+    let notes = eventually("a note", HANG_TIMEOUT, async || {
         Some(run.progress.status().notes).filter(|notes| !notes.is_empty())
     });
     assert_eq!(notes.await, ["the destination has rejected 2 records of stream \"s\" in this run"]);
-    let refused = eventually("the error stream", SOON, async || node.streams.by_name("refused")).await;
-    eventually("a note in it", SOON, async || {
+    let refused =
+        eventually("the error stream", HANG_TIMEOUT, async || node.streams.by_name("refused")).await;
+    eventually("a note in it", HANG_TIMEOUT, async || {
         (node.store.log().tail(refused.shards[0].id).unwrap() >= hstream_store::FIRST_LSN).then_some(())
     })
     .await;
@@ -118,7 +124,7 @@ async fn rejected_record_goes_to_the_error_stream_without_blocking_the_sink() {
         {"at": 2, "do": "say", "message": rejected},
         {"at": 3, "do": "kill", "runs": [2]},
     ]});
-    let mut settings = json!({"stream": "s", "state_every": "100ms"});
+    let mut settings = json!({"stream": "s", "state_every": {"records": 3, "time": "1h"}});
     let failure = node.run(config.clone(), settings.clone()).fails().await;
     assert_eq!(failure, Failure::lasting("the destination fails: n is no text"));
     settings["error_stream"] = json!("refused");
@@ -145,9 +151,10 @@ async fn status_reports_unconfirmed_records() {
     let node = Node::new().await;
     let stream = node.stream("s", 1).await;
     node.fill(&stream, 0..50, 10).await;
-    let run = node.run(json!({"echo": "late"}), json!({"stream": "s", "state_every": "100ms"}));
+    let run = node
+        .run(json!({"echo": "late"}), json!({"stream": "s", "state_every": {"records": 50, "time": "1h"}}));
     let waits = async || run.progress.status().waits_for.filter(|(what, _)| what.contains("ends then"));
-    let (waits_for, until) = eventually("the end of its input is known", SOON, waits).await;
+    let (waits_for, until) = eventually("the end of its input is known", HANG_TIMEOUT, waits).await;
     let what = "50 records were handed over and are not confirmed yet; the input of the program ends then";
     assert_eq!(waits_for, what);
     let left = until.unwrap().saturating_sub(hstream_store::now_ms());

@@ -1,9 +1,9 @@
 //! Tests of CATALOG messages during a run.
 
-use super::harness::{Harness, SOON};
+use super::harness::Harness;
 use crate::run::End;
 use crate::source::declared_properties;
-use hstream_testkit::eventually;
+use hstream_testkit::{HANG_TIMEOUT, eventually};
 
 fn stream(name: &str, column: &str) -> String {
     format!(r#"{{"name":"{name}","json_schema":{{"properties":{{"{column}":{{"type":"string"}}}}}}}}"#)
@@ -29,7 +29,8 @@ async fn an_announced_table_is_stored_before_its_records() {
         announce("users", "old")
     );
     let run = harness.start(&[stream("users", "old"), stream("plans", "kept")].join(","), &read);
-    eventually("the record", SOON, || async { (run.progress.delivered().0 == 1).then_some(()) }).await;
+    eventually("the record", HANG_TIMEOUT, || async { (run.progress.delivered().0 == 1).then_some(()) })
+        .await;
     assert_eq!(columns(&harness, "users").await, ["new"]);
     assert_eq!(columns(&harness, "plans").await, ["kept"]);
     harness.touch("go");

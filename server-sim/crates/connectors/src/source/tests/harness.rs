@@ -20,21 +20,17 @@ use hstream_store::{
 use hstream_store::{Layer, Layered, MetaMirror};
 use hstream_streams::stream::Streams;
 use hstream_task::{CheckpointStore, Progress};
-use hstream_testkit::{eventually, nats::Nats};
+use hstream_testkit::{HANG_TIMEOUT, eventually, nats::Nats};
 use hstreamdb_proto::api::{BatchHStreamRecords, BatchedRecord, HStreamRecord};
 use prost::Message as _;
 use std::any::Any;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-
-/// A generous timeout for steps that take milliseconds on an idle machine.
-pub(super) const SOON: Duration = Duration::from_secs(60);
 
 /// The source script, with placeholders for its catalog and output.
 const SOURCE: &str = r#"
@@ -91,7 +87,7 @@ pub(super) struct Started {
 
 impl Started {
     pub async fn end(self) -> Result<End, Failure> {
-        tokio::time::timeout(SOON, self.run).await.expect("the run ends").unwrap()
+        tokio::time::timeout(HANG_TIMEOUT, self.run).await.expect("the run ends").unwrap()
     }
 }
 
@@ -220,7 +216,7 @@ impl Harness {
 
     /// Waits until the connector's log has this text.
     pub async fn logged(&self, text: &str) {
-        eventually(&format!("{text:?} in the log"), SOON, || async {
+        eventually(&format!("{text:?} in the log"), HANG_TIMEOUT, || async {
             self.task_log.read(1, 10_000).await.unwrap().contains(text).then_some(())
         })
         .await;

@@ -5,9 +5,9 @@ mod harness;
 
 use super::*;
 use crate::settings::Cursor;
-use harness::{Harness, SOON};
+use harness::Harness;
 use hstream_store::{StampError, StoreError};
-use hstream_testkit::eventually;
+use hstream_testkit::{HANG_TIMEOUT, eventually};
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering;
 
@@ -84,7 +84,7 @@ async fn a_stream_that_is_deleted_ends_the_run_and_no_later_state_is_saved() {
     let read = r#"record users '{"id":1}'; state users '{"at":1}' 1; until_there go
         record users '{"id":2}'; state users '{"at":2}' 1; sleep 600"#;
     let run = harness.start(USERS, read);
-    eventually("the first state", SOON, || harness.state()).await;
+    eventually("the first state", HANG_TIMEOUT, || harness.state()).await;
     harness.streams.delete("users", true, |_| Box::pin(async { Ok(false) })).await.unwrap();
     harness.touch("go");
     let (why, final_) = why(run.end().await);
@@ -196,7 +196,7 @@ async fn stopped_run_saves_records_and_states_sent_during_shutdown() {
     let read = r#"trap 'record users "{\"id\":2}"; state users "{\"at\":\"the end\"}" 1; exit 0' TERM
         record users '{"id":1}'; state users '{"at":1}' 1; until_there never"#;
     let run = harness.start(USERS, read);
-    eventually("a state", SOON, || harness.state()).await;
+    eventually("a state", HANG_TIMEOUT, || harness.state()).await;
     run.stop.cancel();
     assert_eq!(run.end().await, Ok(End::Stopped));
     // Messages sent during shutdown count, too.
@@ -212,8 +212,10 @@ async fn slow_store_applies_backpressure_to_the_source() {
     let read = format!(r#"yes "$(record users '{{"id":1,"text":"{text}"}}')" | head -n 60000"#);
     let run = harness.start(USERS, &read);
     let slow = |(what, _): &(String, Option<u64>)| what.contains("more slowly");
-    eventually("the source is held back", SOON, || async { run.progress.status().waits_for.filter(slow) })
-        .await;
+    eventually("the source is held back", HANG_TIMEOUT, || async {
+        run.progress.status().waits_for.filter(slow)
+    })
+    .await;
     assert_eq!(run.progress.delivered().0, 0);
     harness.log.0.open.send_replace(true);
     let progress = run.progress.clone();
@@ -287,7 +289,7 @@ async fn updated_config_is_forwarded_before_the_run_ends() {
     let read = r#"say '{"type":"CONTROL","control":{"type":"CONNECTOR_CONFIG","connectorConfig":{"config":{"token":"new"}}}}'
         until_there go"#;
     let run = harness.start(USERS, read);
-    let config = tokio::time::timeout(SOON, harness.controls.recv()).await.unwrap().unwrap();
+    let config = tokio::time::timeout(HANG_TIMEOUT, harness.controls.recv()).await.unwrap().unwrap();
     assert_eq!(config.as_ref(), br#"{"token":"new"}"#);
     harness.touch("go");
     assert_eq!(run.end().await, Ok(End::Completed));
@@ -315,7 +317,8 @@ async fn nothing_lands_late(mut harness: Harness) {
     assert_eq!(run.end().await, Ok(End::Completed));
     harness.log.0.hold_up();
     let stale = harness.start(USERS, r#"record users '{"id":2,"name":"old"}'; sleep 600"#);
-    eventually("a batch is under way", SOON, || async { harness.log.0.has_held_up().then_some(()) }).await;
+    eventually("a batch is under way", HANG_TIMEOUT, || async { harness.log.0.has_held_up().then_some(()) })
+        .await;
     harness.lose().await;
     assert!(why(stale.end().await).0.contains("another node"));
 
@@ -336,7 +339,12 @@ async fn late_batch_of_an_earlier_owner_is_fenced() {
     nothing_lands_late(Harness::new().await).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn late_batch_of_an_earlier_owner_is_fenced_on_jetstream() {
-    nothing_lands_late(Harness::on_jetstream().await).await;
+/// Needs NATS.
+mod system {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn late_batch_of_an_earlier_owner_is_fenced_on_jetstream() {
+        nothing_lands_late(Harness::on_jetstream().await).await;
+    }
 }

@@ -6,6 +6,7 @@ use hstream_store::disk::{Disk, FaultDisk, LocalDisk};
 use hstream_store::embedded::transfer::Item;
 use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
 use hstream_store::{FIRST_LSN, GapKind, LogStore, ReadLimits, ShardId, now_ms};
+use hstream_testkit::HANG_TIMEOUT;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -59,8 +60,7 @@ async fn assert_same(original: &dyn LogStore, copy: &dyn LogStore) {
             }
             let expected = original.measure(shard, from).await.unwrap();
             let is_exact = async || (copy.measure(shard, from).await.ok()? == expected).then_some(());
-            hstream_testkit::eventually("the lag is exact", std::time::Duration::from_secs(30), is_exact)
-                .await;
+            hstream_testkit::eventually("the lag is exact", HANG_TIMEOUT, is_exact).await;
         }
         for time_ms in
             read_all(original, shard).await.1.iter().flat_map(|batch| [batch.time_ms, batch.time_ms + 1])
@@ -100,7 +100,7 @@ async fn records_keep_their_ids_times_and_stamps_in_nats_and_in_its_backups() {
             assert_eq!((repeat.lsn, repeat.repeat), (tail, true));
             let mut watch = log.watch_tail(shard).unwrap();
             let next = log.append(shard, stamped("next", 7, 0, 12)).await.unwrap().lsn;
-            tokio::time::timeout(std::time::Duration::from_secs(30), watch.moved()).await.unwrap().unwrap();
+            tokio::time::timeout(HANG_TIMEOUT, watch.moved()).await.unwrap().unwrap();
             assert_eq!((watch.latest(), log.tail(shard)), (next, Ok(next)));
             for from in [tail + 1, tail + 5000, next] {
                 let (gaps, batches) = read_from(&*log, shard, from, ALL).await;

@@ -6,11 +6,10 @@ use crate::tests::{limited_account, options, streams};
 use crate::{JetStreamOptions, JetStreamStore};
 use hstream_store::ShardSpec;
 use hstream_store::contract::{batch, read_all, spec};
-use hstream_testkit::eventually;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::sample::some_or_all;
+use hstream_testkit::{HANG_TIMEOUT, eventually};
 use std::sync::Mutex;
-use std::time::Duration;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
@@ -87,7 +86,7 @@ async fn oversized_restore_is_refused_and_spares_the_existing_cluster() {
         let store = JetStreamStore::open(first).await.unwrap();
         // A new node briefly counts the records that it reads as new usage, which fills such a small account.
         let append = async || store.log().append(1, batch("next")).await.ok();
-        eventually("the first cluster takes records", Duration::from_secs(30), append).await;
+        eventually("the first cluster takes records", HANG_TIMEOUT, append).await;
     }
 }
 
@@ -130,7 +129,7 @@ async fn every_peer_has_all_records_when_the_restore_returns() {
     let nats = servers(3, None, None);
     assert_eq!(restore.put_into(&options(&nats, "x")).await.unwrap().warnings, [""; 0]);
     for peer in 0..3 {
-        nats.kill(peer).unwrap();
+        nats.kill_now(peer).unwrap();
     }
     for (peer, lane) in (0..3).flat_map(|peer| [(peer, 1), (peer, 2)]) {
         let blocks =

@@ -33,7 +33,8 @@ async fn a_frame_that_is_sent_after_its_append_was_given_up_lands_once_at_most()
     link.resume();
     let mut late = 0;
     for shard in 1..=SHARDS {
-        eventually("appends again", SOON, || async { log.append(shard, batch("after")).await.ok() }).await;
+        eventually("appends again", HANG_TIMEOUT, || async { log.append(shard, batch("after")).await.ok() })
+            .await;
         let (gaps, found) = read_all(&*log, shard).await;
         assert_eq!((gaps, &found[0].bytes[..]), (vec![], &b"before"[..]));
         // A retried append has no stamp, so it may be stored twice.

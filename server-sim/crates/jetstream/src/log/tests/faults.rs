@@ -17,9 +17,8 @@ use hstream_testkit::sample;
 use tokio::time::{Instant, timeout};
 
 /// Opens a node whose link to the server can inject faults.
-async fn far(nats: &Nats, timeout: Duration) -> (World, Arc<JetStreamLog>, Link) {
+async fn far(nats: &Nats) -> (World, Arc<JetStreamLog>, Link) {
     let mut world = World::on(nats).await;
-    world.settings.timeout = timeout;
     world.ping = Duration::from_millis(300);
     let link = Link::start(nats.port(0), 7).await.unwrap();
     let log = world.node_at(vec![format!("nats://127.0.0.1:{}", link.port())]).await;
@@ -30,7 +29,7 @@ async fn far(nats: &Nats, timeout: Duration) -> (World, Arc<JetStreamLog>, Link)
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_acknowledgement_causes_no_duplicates() {
     let nats = alone();
-    let (world, log, link) = far(&nats, Duration::from_secs(20)).await;
+    let (world, log, link) = far(&nats).await;
     let near = world.node().await;
     let mut tail = near.watch_tail(1).unwrap();
     let mut stored = Vec::new();
@@ -48,11 +47,11 @@ async fn lost_acknowledgement_causes_no_duplicates() {
                 tokio::join!(plain, exact)
             })
         };
-        timeout(SOON, tail.moved()).await.unwrap().unwrap();
+        timeout(HANG_TIMEOUT, tail.moved()).await.unwrap().unwrap();
         link.cut([Ending::Reset, Ending::Close, Ending::Silence][round % 3]);
         link.set(Way::ToClient, Flow::default());
         link.resume();
-        let (plain, exact) = timeout(SOON, appending).await.unwrap().unwrap();
+        let (plain, exact) = timeout(HANG_TIMEOUT, appending).await.unwrap().unwrap();
         stored.push((plain.unwrap().lsn, format!("plain {round}")));
         stored.push((exact.unwrap().lsn, format!("exact {round}")));
     }
@@ -64,21 +63,23 @@ async fn lost_acknowledgement_causes_no_duplicates() {
     assert_eq!((gaps, found), (vec![], stored));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn appends_time_out_during_an_outage_and_resume_afterwards() {
     let nats = alone();
     let mut world = World::on(&nats).await;
-    world.settings.timeout = Duration::from_secs(3);
     world.settings.queue_bytes = 1 << 20;
     let log = world.node().await;
     log.create_shards(&[spec(1), spec(2)]).await.unwrap();
     let before = log.append(1, batch("before")).await.unwrap();
     let other = log.append(2, batch("of another shard")).await.unwrap();
     nats.kill(0).unwrap();
+    // Without a server, only timers make progress.
+    tokio::time::pause();
     let asked = Instant::now();
     let appends = join_all((0..200u64).map(|number| log.append(number % 2 + 1, batch(vec![0; 20_000]))));
     let (lost, caught_up, trimmed) = tokio::join!(appends, log.catch_up(&[1]), log.trim(2, other.lsn));
-    assert!(asked.elapsed() < Duration::from_secs(12), "{:?}", asked.elapsed());
+    assert!(asked.elapsed() < world.settings.timeout + Duration::from_secs(9), "{:?}", asked.elapsed());
+    tokio::time::resume();
     for outcome in lost {
         assert!(matches!(outcome, Err(StoreError::Unreachable(_))), "{outcome:?}");
     }
@@ -88,7 +89,8 @@ async fn appends_time_out_during_an_outage_and_resume_afterwards() {
     nats.restart(0).unwrap();
     nats.ready().await.unwrap();
     let after =
-        eventually("appends again", SOON, || async { log.append(1, batch("after")).await.ok() }).await;
+        eventually("appends again", HANG_TIMEOUT, || async { log.append(1, batch("after")).await.ok() })
+            .await;
     assert!(after.lsn > before.lsn);
     let (gaps, batches) = read_all(&*log, 1).await;
     assert_eq!((gaps.len(), batches.first().map(|batch| batch.lsn)), (0, Some(before.lsn)));
@@ -98,7 +100,7 @@ async fn appends_time_out_during_an_outage_and_resume_afterwards() {
     watch.latest();
     let other = world.node().await;
     other.append(1, batch("of another")).await.unwrap();
-    timeout(SOON, watch.moved()).await.unwrap().unwrap();
+    timeout(HANG_TIMEOUT, watch.moved()).await.unwrap().unwrap();
 }
 
 /// As after a power cut between two syncs, or when a backup is restored.
@@ -113,12 +115,14 @@ async fn server_rollback_is_detected_and_a_new_node_can_append() {
     let backup = nats.back_up(0).unwrap();
     nats.ready().await.unwrap();
     for number in 0..50 {
-        eventually("appends", SOON, || async { log.append(1, batch(format!("lost {number}"))).await.ok() })
-            .await;
+        eventually("appends", HANG_TIMEOUT, || async {
+            log.append(1, batch(format!("lost {number}"))).await.ok()
+        })
+        .await;
     }
     nats.put_back(0, &backup).unwrap();
     nats.ready().await.unwrap();
-    let told = eventually("it says so", SOON, || async {
+    let told = eventually("it says so", HANG_TIMEOUT, || async {
         let error = log.append(1, batch("refused")).await.unwrap_err().to_string();
         error.contains("start this node again").then_some(())
     });
@@ -137,7 +141,7 @@ async fn referenced_lsns_are_never_reused() {
     let (log, other) = (world.node().await, world.node().await);
     // 1 and 9 share a lane.
     log.create_shards(&[spec(1), spec(9)]).await.unwrap();
-    eventually("the other node's knowledge", SOON, || async { other.tail(9).ok() }).await;
+    eventually("the other node's knowledge", HANG_TIMEOUT, || async { other.tail(9).ok() }).await;
     let (nowhere, far) = ((77, lsn::lsn(1 << 50, 0)), lsn::lsn(3_000_000_000, 5));
     log.outgrow(&[nowhere, (1, far), (9, FIRST_LSN)]).await.unwrap();
     let first = log.append(9, batch("first")).await.unwrap().lsn;
@@ -159,8 +163,7 @@ async fn referenced_lsns_are_never_reused() {
 async fn repeated_server_kills_lose_no_acknowledged_batch() {
     let nats =
         Nats::start(NatsOptions { sync_interval: Some("always".into()), ..NatsOptions::default() }).unwrap();
-    let mut world = World::on(&nats).await;
-    world.settings.timeout = Duration::from_secs(20);
+    let world = World::on(&nats).await;
     let log = world.node().await;
     log.create_shards(&[spec(1)]).await.unwrap();
     let stop = tokio_util::sync::CancellationToken::new();
@@ -182,14 +185,14 @@ async fn repeated_server_kills_lose_no_acknowledged_batch() {
     for _ in 0..4 {
         for _ in 0..20 {
             tail.latest();
-            timeout(SOON, tail.moved()).await.unwrap().unwrap();
+            timeout(HANG_TIMEOUT, tail.moved()).await.unwrap().unwrap();
         }
         nats.kill(0).unwrap();
         nats.restart(0).unwrap();
         nats.ready().await.unwrap();
     }
     stop.cancel();
-    let acknowledged = timeout(SOON, writing).await.unwrap().unwrap();
+    let acknowledged = timeout(HANG_TIMEOUT, writing).await.unwrap().unwrap();
     for log in [world.node().await, log] {
         let (gaps, batches) = read_all(&*log, 1).await;
         let found: Vec<(u64, String)> = batches
@@ -323,7 +326,7 @@ async fn rejection_by_a_deposed_leader_does_not_duplicate_a_batch() {
         led.store(reply, 7).await;
     };
     let appended = async { tokio::join!(log.engine.append(shard, batch("a")), leader) };
-    assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, lsn::lsn(7, 0));
+    assert_eq!(timeout(HANG_TIMEOUT, appended).await.unwrap().0.unwrap().lsn, lsn::lsn(7, 0));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -351,7 +354,7 @@ async fn deposed_leader_cannot_make_a_shard_look_empty() {
         led.store(reply, 9).await;
     };
     let ((first, second), ()) =
-        timeout(SOON, async { tokio::join!(appends, leader) }).await.expect("an answer");
+        timeout(HANG_TIMEOUT, async { tokio::join!(appends, leader) }).await.expect("an answer");
     assert_eq!((first.lsn, second.lsn), (lsn::lsn(7, 0), lsn::lsn(9, 0)));
     assert_eq!(shard.known().unwrap().trimmed, lsn::EMPTY_TAIL, "readers would pass over what is there");
 }
@@ -373,7 +376,7 @@ async fn rejected_batch_is_resent_even_after_missed_messages() {
         led.store(reply, 10).await;
     };
     let appended = async { tokio::join!(log.engine.append(shard, batch("a")), leader) };
-    assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, lsn::lsn(10, 0));
+    assert_eq!(timeout(HANG_TIMEOUT, appended).await.unwrap().0.unwrap().lsn, lsn::lsn(10, 0));
 }
 
 /// As above, but the first rejection reports another message in flight.
@@ -394,7 +397,7 @@ async fn batch_is_resent_after_an_in_flight_conflict_and_missed_messages() {
         led.store(reply, 10).await;
     };
     let appended = async { tokio::join!(log.engine.append(shard, batch("a")), leader) };
-    assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, lsn::lsn(10, 0));
+    assert_eq!(timeout(HANG_TIMEOUT, appended).await.unwrap().0.unwrap().lsn, lsn::lsn(10, 0));
 }
 
 /// One of three servers runs out of storage while it applies a committed message.
@@ -416,7 +419,7 @@ async fn disk_full_rejection_is_final_only_with_one_replica() {
         led.refuse(reply, 10071, "wrong last sequence: 6").await;
     };
     let appended = async { tokio::join!(log.engine.append(shard, batch("a")), leader) };
-    assert_eq!(timeout(SOON, appended).await.unwrap().0.unwrap().lsn, lsn::lsn(6, 0));
+    assert_eq!(timeout(HANG_TIMEOUT, appended).await.unwrap().0.unwrap().lsn, lsn::lsn(6, 0));
     // With one replica, the rejection is final.
     let mut led = Led::by_test(&log, 5).await;
     let shard = Arc::clone(&led.shard);
@@ -425,7 +428,7 @@ async fn disk_full_rejection_is_final_only_with_one_replica() {
         led.refuse(reply, 10077, why).await;
     };
     let appended = async { tokio::join!(log.engine.append(shard, batch("a")), leader) };
-    assert_eq!(timeout(SOON, appended).await.unwrap().0, Err(StoreError::DiskFull(why.into())));
+    assert_eq!(timeout(HANG_TIMEOUT, appended).await.unwrap().0, Err(StoreError::DiskFull(why.into())));
 }
 
 /// A leader of three replicas reports its last acknowledged message as in flight, once in a few hundred frames.
@@ -436,14 +439,18 @@ async fn frame_is_resent_at_once_after_an_in_flight_conflict() {
     let mut led = Led::by_test(&log, 1).await;
     let shard = Arc::clone(&led.shard);
     let leader = async {
-        for _ in 0..12 {
-            let (_, reply) = led.next().await;
+        let (_, mut reply) = led.next().await;
+        // A writer that waits for the other message takes a second for every resend. Load delays only some resends.
+        let (mut conflicts, mut fastest) = (0, Duration::MAX);
+        while conflicts < 12 || fastest >= Duration::from_secs(1) {
+            let refused = Instant::now();
             led.refuse(reply, 10164, "wrong last sequence").await;
+            (_, reply) = led.next().await;
+            (conflicts, fastest) = (conflicts + 1, fastest.min(refused.elapsed()));
         }
-        let (_, reply) = led.next().await;
         led.store(reply, 7).await;
     };
-    let (stored, ()) = timeout(Duration::from_secs(10), async {
+    let (stored, ()) = timeout(HANG_TIMEOUT, async {
         tokio::join!(log.engine.append(Arc::clone(&shard), batch("a")), leader)
     })
     .await
@@ -480,7 +487,7 @@ async fn frame_is_resent_at_once_after_a_conflict_with_another_shard() {
         }
         stored
     };
-    let (stored, last) = timeout(SOON, async { tokio::join!(appends, leader) }).await.unwrap();
+    let (stored, last) = timeout(HANG_TIMEOUT, async { tokio::join!(appends, leader) }).await.unwrap();
     assert_eq!((stored, last), (vec![2, 3, 4, 5, 6, 7, 8, 9, 11], 11));
 }
 
@@ -518,8 +525,10 @@ async fn retention_removes_expired_records_and_appends_continue() {
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert_eq!(texts(&read_all(&*log, 1).await.1), ["a"]);
     clock.fetch_add(60_000, Ordering::Relaxed);
-    eventually("the record goes", SOON, || async { (log.trim_point(1) == Ok(stored.lsn + 1)).then_some(()) })
-        .await;
+    eventually("the record goes", HANG_TIMEOUT, || async {
+        (log.trim_point(1) == Ok(stored.lsn + 1)).then_some(())
+    })
+    .await;
     assert_eq!(texts(&read_all(&*log, 1).await.1), [""; 0]);
     assert_eq!(log.tail(1), Ok(stored.lsn));
     assert_eq!(log.append(1, stamped("a", 4, 0, 0)).await, Ok(Appended { repeat: true, ..stored }));

@@ -11,7 +11,7 @@ use hstream_store::{Appended, Lag, Lsn, Measured, NewBatch};
 /// Waits until the lookup of a position has finished, and returns its result.
 async fn settled(log: &JetStreamLog, after: Lsn) -> Measured {
     let shard = log.engine.directory.find(1).unwrap();
-    eventually("the lookup", SOON, || async {
+    eventually("the lookup", HANG_TIMEOUT, || async {
         let measured = log.measure(1, after).await.unwrap();
         let state = shard.state();
         let (now, is_indexed) = state.lag_index.behind(after, &state.known, |_| true);
@@ -117,7 +117,8 @@ async fn new_node_measures_the_lag_of_earlier_appends() {
     let second = world.node().await;
     let all = Lag { records: 20, oldest_ms: Some(appended[0].time_ms) };
     let found = async |after, lag| {
-        eventually("the lag", SOON, || async { (second.lag(1, after) == Ok(lag)).then_some(()) }).await;
+        eventually("the lag", HANG_TIMEOUT, || async { (second.lag(1, after) == Ok(lag)).then_some(()) })
+            .await;
     };
     found(0, all).await;
     let (fifth, sixth) = (appended[4], appended[5]);

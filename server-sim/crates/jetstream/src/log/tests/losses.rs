@@ -27,7 +27,7 @@ async fn server_replacement_loses_only_unreplicated_shards_and_reports_it() {
     nats.only_peer_of(&raised.stream).await.unwrap();
     log.raise_replicas(&[4], 3).await.unwrap();
     assert_eq!([1, 4].map(|shard| log.replicas(shard)), [Some(1), Some(3)]);
-    eventually("the replicas and the origin are stored", SOON, || async {
+    eventually("the replicas and the origin are stored", HANG_TIMEOUT, || async {
         let status = raised.replica_status().await.ok()?;
         let is_copied = status.copies == 3 && status.missing.is_empty();
         (is_copied && single.has_origin.load(Ordering::Relaxed)).then_some(())
@@ -41,7 +41,7 @@ async fn server_replacement_loses_only_unreplicated_shards_and_reports_it() {
     nats.restart(peer).unwrap();
     nats.ready().await.unwrap();
     let log = world.node().await;
-    eventually("the lanes are back", SOON, || async { log.catch_up(&[1, 4]).await.ok() }).await;
+    eventually("the lanes are back", HANG_TIMEOUT, || async { log.catch_up(&[1, 4]).await.ok() }).await;
     log.outgrow(&[(1, read)]).await.unwrap();
     let chunk = log.read(1, read + 1, hstream_store::contract::ALL).await.unwrap();
     assert_eq!(chunk.gap.map(|gap| gap.kind), Some(GapKind::DataLoss), "for a reader with a position");

@@ -21,12 +21,10 @@ use hstream_store::disk::{Disk, FaultDisk};
 use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
 use hstream_store::{Expect, FIRST_LSN, GapKind, LogStore, MetaStore, ShardSpec, StoreError};
 use hstream_testkit::nats::{Nats, NatsOptions};
-use hstream_testkit::{Ending, Flow, Link, Way, eventually};
+use hstream_testkit::{Ending, Flow, HANG_TIMEOUT, Link, Way, eventually};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-
-const SOON: Duration = Duration::from_secs(30);
 
 /// Returns a unique namespace.
 fn namespace() -> String {
@@ -50,7 +48,7 @@ async fn connect(urls: Vec<String>, ping: Duration) -> async_nats::jetstream::Co
         .connect(urls)
         .await
         .unwrap();
-    eventually("a connection", SOON, || async {
+    eventually("a connection", HANG_TIMEOUT, || async {
         (client.connection_state() == async_nats::connection::State::Connected).then_some(())
     })
     .await;
@@ -71,7 +69,7 @@ impl World {
     async fn on(nats: &Nats) -> World {
         let (meta, store) = metadata().await;
         let replicas = if nats.peers() >= 3 { 3 } else { 1 };
-        let settings = LogSettings { replicas, ..LogSettings::new(namespace()) };
+        let settings = LogSettings { replicas, timeout: HANG_TIMEOUT, ..LogSettings::new(namespace()) };
         World { urls: nats.urls(), ping: Duration::from_secs(1), settings, meta, _store: store }
     }
 

@@ -23,7 +23,7 @@ async fn appends_trims_and_deletions_are_visible_on_other_nodes() {
     let mut watch = other.watch_tail(1).unwrap();
     watch.latest();
     let appended = one.append(1, batch("a")).await.unwrap();
-    tokio::time::timeout(SOON, watch.moved()).await.unwrap().unwrap();
+    tokio::time::timeout(HANG_TIMEOUT, watch.moved()).await.unwrap().unwrap();
     assert_eq!(watch.latest(), appended.lsn);
     assert_eq!(texts(&read_all(&*other, 1).await.1), ["a"]);
     other.append(1, batch("b")).await.unwrap();
@@ -109,7 +109,7 @@ pub async fn interrupted_rows(nats: &Nats, spec: fn(u64) -> ShardSpec) {
     one.create_shards(&[spec(1), spec(9)]).await.unwrap();
     let lanes = [1, 9].map(|shard| one.engine.directory.find(shard).unwrap().lane.id);
     assert_eq!(lanes[0], lanes[1]);
-    eventually("the other node's knowledge", SOON, || async { other.tail(1).ok() }).await;
+    eventually("the other node's knowledge", HANG_TIMEOUT, || async { other.tail(1).ok() }).await;
     let append = async |log: &JetStreamLog, producer: u64, number: u64| {
         let new = stamped(format!("{producer}.{number}"), producer.into(), 0, number);
         log.append(1, new).await.unwrap();
@@ -438,7 +438,7 @@ async fn frame_sent_before_a_fence_is_never_stored() {
         let headers = lane::Lane::headers(&frame_header, 1, after);
 
         other.fence(1, 5, epoch + 1).await.unwrap();
-        let deadline = tokio::time::Instant::now() + SOON;
+        let deadline = tokio::time::Instant::now() + HANG_TIMEOUT;
         let sent =
             shard.lane.publish_behind(&fences, 1, headers, "late".into(), Sharing::Allowed, deadline).await;
         assert!(matches!(sent, Err(api::PublishError::Wrong(_))), "{sent:?}");

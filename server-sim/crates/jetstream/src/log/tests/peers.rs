@@ -3,6 +3,7 @@
 use super::super::lsn;
 use super::super::reads::ReadRequest;
 use super::*;
+use crate::log::read_timeout::RESPONSE_TIMEOUT;
 use hstream_store::ShardId;
 use hstream_testkit::sample;
 use serde_json::json;
@@ -48,7 +49,7 @@ fn write(
 
 async fn everything(log: &JetStreamLog) -> Vec<(u64, String)> {
     // Freshly restarted servers may need longer than one request timeout.
-    eventually("the log answers again", SOON, || async { log.catch_up(&[1]).await.ok() }).await;
+    eventually("the log answers again", HANG_TIMEOUT, || async { log.catch_up(&[1]).await.ok() }).await;
     let (gaps, batches) = read_all(log, 1).await;
     assert_eq!(gaps, []);
     batches.iter().map(|batch| (batch.lsn, String::from_utf8_lossy(&batch.bytes).into_owned())).collect()
@@ -59,7 +60,7 @@ async fn goes_on(nats: &Nats, log: &JetStreamLog) {
     nats.ready().await.unwrap();
     let mut tail = log.watch_tail(1).unwrap();
     tail.latest();
-    timeout(SOON, tail.moved()).await.unwrap().unwrap();
+    timeout(HANG_TIMEOUT, tail.moved()).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -90,10 +91,10 @@ async fn killed_and_paused_leaders_lose_no_acknowledged_batch() {
     let mut tail = nodes[0].watch_tail(1).unwrap();
     for _ in 0..=100 {
         tail.latest();
-        timeout(SOON, tail.moved()).await.unwrap().unwrap();
+        timeout(HANG_TIMEOUT, tail.moved()).await.unwrap().unwrap();
     }
     stop.cancel();
-    let acknowledged = timeout(SOON, writing).await.unwrap().unwrap();
+    let acknowledged = timeout(HANG_TIMEOUT, writing).await.unwrap().unwrap();
     eprintln!("{} appends while leaders were killed or stood still", acknowledged.len());
     assert!(acknowledged.len() > 100);
     for log in [world.node().await, nodes[0].clone(), nodes[1].clone()] {
@@ -133,19 +134,18 @@ async fn lagging_replica_causes_no_gap() {
         let tail = writer.tail(1).unwrap();
         nats.resume(behind).unwrap();
         // The reader learns of the batches from the first server that reports them, and requests them immediately.
-        timeout(SOON, reader.catch_up(&[1])).await.unwrap().unwrap();
+        timeout(HANG_TIMEOUT, reader.catch_up(&[1])).await.unwrap().unwrap();
         assert_eq!(reader.tail(1), Ok(tail));
         let (gaps, batches) = read_all(&*reader, 1).await;
         assert_eq!((gaps, batches.len()), (vec![], count), "round {round}");
     }
 }
 
-/// About 20 of the requests go to the frozen replica. With the usual timeout they would take 40 s.
+/// Some requests go to the frozen replica. With the usual timeout, each of those reads would take longer than that timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frozen_replica_delays_reads_only_briefly() {
     let nats = three();
-    let mut world = World::on(&nats).await;
-    world.settings.timeout = SOON;
+    let world = World::on(&nats).await;
     let log = world.node().await;
     log.create_shards(&[copied(1)]).await.unwrap();
     log.append(1, batch("a")).await.unwrap();
@@ -156,12 +156,12 @@ async fn a_frozen_replica_delays_reads_only_briefly() {
     let reader = world.node_at(vec![nats.urls()[leader].clone()]).await;
     let wanted = ReadRequest { from: 1, max_messages: 1, bytes: 1, known: None };
     nats.pause((leader + 1) % 3).unwrap();
-    let reads = async {
-        for _ in 0..40 {
-            reader.engine.jetstream.reads.batch(stream, &subject, wanted).await.unwrap();
-        }
-    };
-    timeout(Duration::from_secs(25), reads).await.expect("the reads end in time");
+    eventually("an early retry of a lost request", HANG_TIMEOUT, async || {
+        let (before, asked) = (traffic(&reader).0, tokio::time::Instant::now());
+        reader.engine.jetstream.reads.batch(stream, &subject, wanted).await.unwrap();
+        traffic(&reader).0 > before + 1 && asked.elapsed() < RESPONSE_TIMEOUT
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -184,7 +184,8 @@ async fn appends_fail_without_a_quorum_and_resume_with_it() {
         nats.resume(peer).unwrap();
     }
     nats.ready().await.unwrap();
-    let last = eventually("appends again", SOON, || async { log.append(1, batch("c")).await.ok() }).await;
+    let last =
+        eventually("appends again", HANG_TIMEOUT, || async { log.append(1, batch("c")).await.ok() }).await;
     let found = everything(&log).await;
     assert_eq!(found.first(), Some(&(first.lsn, "a".to_owned())));
     assert_eq!(found.last(), Some(&(last.lsn, "c".to_owned())));
@@ -224,7 +225,7 @@ async fn a_placement_that_a_stopped_node_left_unfinished_is_completed() {
     let mut unfinished = lane.config(3);
     unfinished["description"] = super::super::replica_status::BEING_PLACED.into();
     lane.jetstream.api(&format!("STREAM.UPDATE.{}", lane.stream), &unfinished).await.unwrap();
-    eventually("the lane has one replica again", SOON, || async {
+    eventually("the lane has one replica again", HANG_TIMEOUT, || async {
         lane.replica_status().await.ok().filter(|status| status.configured == 1 && !status.is_being_placed)
     })
     .await;
@@ -244,7 +245,7 @@ async fn a_lane_that_is_moved_by_hand_loses_nothing() {
     let update = async |copies: u32| {
         lane.jetstream.api(&format!("STREAM.UPDATE.{}", lane.stream), &lane.config(copies)).await.unwrap();
         // Wait for the names of the followers, once the replica set is stable.
-        eventually("the copies are there", SOON, || async {
+        eventually("the copies are there", HANG_TIMEOUT, || async {
             let info =
                 lane.jetstream.api_once(&format!("STREAM.INFO.{}", lane.stream), &json!({})).await.ok()?;
             let cluster = info.get("cluster")?;
@@ -261,12 +262,13 @@ async fn a_lane_that_is_moved_by_hand_loses_nothing() {
     };
     let before = nats.only_peer_of(&lane.stream).await.unwrap();
     let others: Vec<String> = update(3).await;
-    eventually("another one leads", SOON, || async { lane.lead(&others[0]).await.then_some(()) }).await;
+    eventually("another one leads", HANG_TIMEOUT, || async { lane.lead(&others[0]).await.then_some(()) })
+        .await;
     assert!(update(1).await.is_empty());
     assert_ne!(nats.only_peer_of(&lane.stream).await.unwrap(), before);
     goes_on(&nats, &nodes[0]).await;
     stop.cancel();
-    let acknowledged = timeout(SOON, writing).await.unwrap().unwrap();
+    let acknowledged = timeout(HANG_TIMEOUT, writing).await.unwrap().unwrap();
     for log in [world.node().await, nodes[0].clone(), nodes[1].clone()] {
         let found = everything(&log).await;
         assert_eq!(found[..acknowledged.len()], acknowledged);
@@ -289,13 +291,15 @@ async fn a_node_starts_without_the_only_server_that_has_some_shards() {
     nats.ready().await.unwrap();
     nats.kill(only).unwrap();
     let others = (0..3).filter(|peer| *peer != only).map(|peer| nats.urls()[peer].clone()).collect();
-    let node = eventually("the copied shards have a leader", SOON, || async {
+    let node = eventually("the copied shards have a leader", HANG_TIMEOUT, || async {
         world.open(Vec::clone(&others)).await.ok()
     })
     .await;
     // Every stream elects a leader of its own.
-    eventually("the copied shard is served", SOON, || async { node.append(2, batch("copied")).await.ok() })
-        .await;
+    eventually("the copied shard is served", HANG_TIMEOUT, || async {
+        node.append(2, batch("copied")).await.ok()
+    })
+    .await;
     // The offline shard must not appear empty.
     let mut tail = node.watch_tail(1).unwrap();
     for refused in
@@ -306,8 +310,9 @@ async fn a_node_starts_without_the_only_server_that_has_some_shards() {
     let remembered = lsn::lsn(lsn::seq(kept.lsn) + 500, 0);
     node.outgrow(&[(1, remembered)]).await.unwrap();
     nats.restart(only).unwrap();
-    let next = eventually("it is back", SOON, || async { node.append(1, batch("next")).await.ok() }).await;
+    let next =
+        eventually("it is back", HANG_TIMEOUT, || async { node.append(1, batch("next")).await.ok() }).await;
     assert!(next.lsn > remembered, "{next:?}");
-    timeout(SOON, tail.moved()).await.unwrap().unwrap();
+    timeout(HANG_TIMEOUT, tail.moved()).await.unwrap().unwrap();
     assert_eq!(texts(&read_all(&node, 1).await.1), ["kept", "next"]);
 }

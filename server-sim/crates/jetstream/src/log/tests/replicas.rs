@@ -26,7 +26,7 @@ async fn missing_replicas_and_unreachable_lanes_are_reported() {
     log.create_shards(&[spec(1), copied(2)]).await.unwrap();
     let lane = log.engine.directory.find(1).unwrap().lane.clone();
     let only = nats.only_peer_of(&lane.stream).await.unwrap();
-    eventually("the servers are known", SOON, || async { lane.has_been_seen().then_some(()) }).await;
+    eventually("the servers are known", HANG_TIMEOUT, || async { lane.has_been_seen().then_some(()) }).await;
     assert_eq!(log.missing_copies(), []);
     // NATS does not count the vote of a replica that has not received anything yet.
     nats.ready().await.unwrap();
@@ -39,14 +39,18 @@ async fn missing_replicas_and_unreachable_lanes_are_reported() {
         servers: servers.clone(),
     };
     let expected = [missing(1, 1, false), missing(2, 3, true)];
-    eventually("both are told", SOON, || async { (log.missing_copies() == expected).then_some(()) }).await;
+    eventually("both are told", HANG_TIMEOUT, || async { (log.missing_copies() == expected).then_some(()) })
+        .await;
     // Shard 9 maps to the same lane. No lane responds while the servers elect their own leader.
-    eventually("only the lane of 9 is away", SOON, || async {
+    eventually("only the lane of 9 is away", HANG_TIMEOUT, || async {
         (log.away(&[spec(9), spec(10), copied(9)]).await == [9]).then_some(())
     })
     .await;
     nats.restart(only).unwrap();
-    eventually("nothing is missing", SOON, || async { log.missing_copies().is_empty().then_some(()) }).await;
+    eventually("nothing is missing", HANG_TIMEOUT, || async {
+        log.missing_copies().is_empty().then_some(())
+    })
+    .await;
     assert_eq!(log.away(&[spec(9)]).await, [0; 0]);
 }
 
@@ -57,7 +61,7 @@ async fn empty_lane_is_usable_again_once_the_servers_answer() {
     (0..3).for_each(|peer| nats.pause(peer).unwrap());
     assert_eq!(log.away(&[copied(1)]).await, [1]);
     (0..3).for_each(|peer| nats.resume(peer).unwrap());
-    eventually("it is no longer away", SOON, || async {
+    eventually("it is no longer away", HANG_TIMEOUT, || async {
         log.away(&[copied(1)]).await.is_empty().then_some(())
     })
     .await;
@@ -69,7 +73,7 @@ async fn take_out(nats: &Nats, peer: usize) {
     let options = async_nats::ConnectOptions::with_user_and_password("admin".into(), "b".into());
     let admin = options.connect(nats.urls()[0].clone()).await.unwrap();
     let request = json!({ "peer": format!("peer-{peer}") }).to_string();
-    eventually("the server is taken out", SOON, || async {
+    eventually("the server is taken out", HANG_TIMEOUT, || async {
         let answer = admin.request("$JS.API.SERVER.REMOVE", request.clone().into()).await.ok()?;
         // An earlier request may already have removed the server.
         let answer = String::from_utf8_lossy(&answer.payload).into_owned();
@@ -87,8 +91,10 @@ async fn shards_get_fewer_replicas_if_there_are_too_few_servers() {
     log.create_shards(&[copied(1)]).await.unwrap();
     log.append(1, batch("a")).await.unwrap();
     let missing = MissingReplicas { shards: vec![1], wanted: 3, is_reachable: true, servers: Vec::new() };
-    eventually("it is told", SOON, || async { (log.missing_copies() == [missing.clone()]).then_some(()) })
-        .await;
+    eventually("it is told", HANG_TIMEOUT, || async {
+        (log.missing_copies() == [missing.clone()]).then_some(())
+    })
+    .await;
 }
 
 /// A lane with two replicas has no quorum after the loss of either server.
@@ -96,8 +102,7 @@ async fn shards_get_fewer_replicas_if_there_are_too_few_servers() {
 async fn a_timeout_does_not_reduce_the_replicas_of_a_new_lane() {
     let (nats, mut world) = three(String::new()).await;
     // The connection must outlast the pause.
-    world.ping = SOON;
-    world.settings.timeout = SOON;
+    world.ping = HANG_TIMEOUT;
     let log = world.node().await;
     let client = log.engine.jetstream.client();
     let mut requests = client.subscribe("$JS.API.STREAM.CREATE.*").await.unwrap();
@@ -125,7 +130,7 @@ async fn under_replicated_lane_regains_its_replicas() {
     log.create_shards(&[copied(1)]).await.unwrap();
     let lane = log.engine.directory.find(1).unwrap().lane.clone();
     lane.jetstream.api(&format!("STREAM.UPDATE.{}", lane.stream), &lane.config(2)).await.unwrap();
-    eventually("three copies", SOON, || async {
+    eventually("three copies", HANG_TIMEOUT, || async {
         lane.replica_status()
             .await
             .is_ok_and(|place| place.configured == 3 && place.copies == 3)
@@ -143,11 +148,13 @@ async fn replicas_recover_after_a_dead_server_is_replaced() {
     let first = log.append(1, batch("a")).await.unwrap();
     nats.kill(2).unwrap();
     std::fs::remove_dir_all(nats.data(2)).unwrap();
-    eventually("a copy is missing", SOON, || async { (!log.missing_copies().is_empty()).then_some(()) })
-        .await;
+    eventually("a copy is missing", HANG_TIMEOUT, || async {
+        (!log.missing_copies().is_empty()).then_some(())
+    })
+    .await;
     nats.restart(2).unwrap();
     let lane = log.engine.directory.find(1).unwrap().lane.clone();
-    eventually("three copies", SOON, || async {
+    eventually("three copies", HANG_TIMEOUT, || async {
         lane.replica_status()
             .await
             .is_ok_and(|place| place.copies == 3 && place.missing.is_empty())
@@ -157,7 +164,8 @@ async fn replicas_recover_after_a_dead_server_is_replaced() {
     // NATS reports the replica as current before it has fetched the messages. It fetches them from the leader and retries every five
     // seconds, so repeated step-down requests can keep it from ever finding one.
     nats.ready().await.unwrap();
-    eventually("the new copy leads", SOON, || async { lane.lead("peer-2").await.then_some(()) }).await;
+    eventually("the new copy leads", HANG_TIMEOUT, || async { lane.lead("peer-2").await.then_some(()) })
+        .await;
     let last = json!({ "last_by_subj": lane.subject(1) });
     let stored = lane.jetstream.api(&format!("STREAM.MSG.GET.{}", lane.stream), &last).await.unwrap();
     assert_eq!(stored["message"]["seq"], lsn::seq(first.lsn));

@@ -28,7 +28,10 @@ async fn a_longer_retention_reaches_every_node_and_applies_to_new_frames() {
     for _ in 0..2 {
         assert_eq!(one.set_retention(&[1], 0, 1).await, Ok(Some(3600)));
     }
-    eventually("the other node knows", SOON, || async { (other.shards() == [spec(1)]).then_some(()) }).await;
+    eventually("the other node knows", HANG_TIMEOUT, || async {
+        (other.shards() == [spec(1)]).then_some(())
+    })
+    .await;
     let new = other.append(1, batch("new")).await.unwrap().lsn;
     assert!(headers(&one, old).await.contains("Nats-TTL: 4200s"));
     assert!(!headers(&one, new).await.contains("Nats-TTL"));

@@ -71,24 +71,25 @@ async fn stamp_load_outlives_the_append_that_started_it() {
     let next = world.node().await;
     assert_eq!(next.append(1, stamped("x", 9, 0, 5)).now_or_never(), None);
     let shard = next.shard(1).unwrap();
-    eventually("the stamps are loaded", SOON, || async { shard.state().writer().is_loaded() }).await;
+    eventually("the stamps are loaded", HANG_TIMEOUT, || async { shard.state().writer().is_loaded() }).await;
     assert!(!next.append(1, stamped("x", 9, 0, 5)).await.unwrap().repeat);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_shards_request_their_snapshots_at_once() {
     let nats = alone();
-    let world = World { ping: SOON, ..World::on(&nats).await };
+    let mut world = World { ping: HANG_TIMEOUT, ..World::on(&nats).await };
+    world.settings.timeout = 2 * HANG_TIMEOUT;
     let (node, link) = node_with_read_link(&world, &nats).await;
     link.record();
-    link.set(Way::ToClient, Flow { latency: 2 * SOON, ..Flow::default() });
+    link.set(Way::ToClient, Flow { latency: 2 * HANG_TIMEOUT, ..Flow::default() });
     let is_requested = |shard: u64| {
         let subjects = node.engine.snapshots.all(shard);
         link.recorded().iter().any(|sent| String::from_utf8_lossy(sent).contains(&subjects))
     };
     tokio::select! {
         found = join_all((1..=SHARDS).map(|shard| node.engine.snapshots_of(shard))) => panic!("{found:?}"),
-        () = eventually("all are requested", SOON, || async { (1..=SHARDS).all(is_requested) }) => {}
+        () = eventually("all are requested", HANG_TIMEOUT, || async { (1..=SHARDS).all(is_requested) }) => {}
     }
 }
 
@@ -124,7 +125,7 @@ async fn announced_reads_are_fetched_together_and_only_once() {
             [shard.to_string()]
         );
         let is_cached = |shard| reader.engine.cache.next(reader.shard(shard).unwrap().cache_key, 0).is_some();
-        eventually("all shards are cached", SOON, || async { (1..=SHARDS).all(is_cached) }).await;
+        eventually("all shards are cached", HANG_TIMEOUT, || async { (1..=SHARDS).all(is_cached) }).await;
     }
     assert_eq!(traffic(&reader).0, SHARDS);
 }
@@ -146,11 +147,12 @@ async fn fenced_producer_resends_a_frame_without_the_stream_api() {
     link.set(Way::ToServer, Flow { swallow: true, ..Flow::default() });
     let restore = async {
         // The unanswered pings end the connections, which takes longer than one attempt.
-        eventually("the node reconnects", SOON, || async { link.stats().accepted > before }).await;
+        eventually("the node reconnects", HANG_TIMEOUT, || async { link.stats().accepted > before }).await;
         link.resume();
     };
-    let append =
-        eventually("it is stored", SOON, || async { node.append(1, stamped("b", 9, 1, 1)).await.ok() });
+    let append = eventually("it is stored", HANG_TIMEOUT, || async {
+        node.append(1, stamped("b", 9, 1, 1)).await.ok()
+    });
     tokio::join!(restore, append);
     assert!(sent("Nats-Batch-Commit") && !sent("STREAM.INFO"));
 }
@@ -159,10 +161,8 @@ async fn fenced_producer_resends_a_frame_without_the_stream_api() {
 async fn fenced_frames_of_many_shards_share_their_batches() {
     const MANY: u64 = 200;
     let nats = alone();
-    let mut world = World { ping: SOON, ..World::on(&nats).await };
+    let mut world = World { ping: HANG_TIMEOUT, ..World::on(&nats).await };
     (world.settings.lanes, world.settings.copies_interval) = (1, Duration::from_secs(3600));
-    // The 128 frames of a rejected batch are sent again singly, four at a time, which takes over 6 s on this link.
-    world.settings.timeout = 2 * SOON;
     let link = Link::start(nats.port(0), 7).await.unwrap();
     let node = world.node_at(vec![format!("nats://127.0.0.1:{}", link.port())]).await;
     node.create_shards(&Vec::from_iter((1..=MANY).map(spec))).await.unwrap();
@@ -195,7 +195,7 @@ async fn fenced_frames_of_many_shards_share_their_batches() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn small_shards_scan_their_stamps_at_once() {
     let nats = alone();
-    let world = World { ping: SOON, ..World::on(&nats).await };
+    let world = World { ping: HANG_TIMEOUT, ..World::on(&nats).await };
     let killed = world.node().await;
     killed.create_shards(&Vec::from_iter((1..=SHARDS).map(spec))).await.unwrap();
     for sequence in 0..3 {

@@ -79,10 +79,10 @@ async fn failed_stamp_reload_stops_buffering_the_stamps_of_other_nodes() {
     for sequence in 1..10 {
         near.append(1, stamped("x", 9, 0, sequence)).await.unwrap();
     }
-    eventually("it hears of all", SOON, || async { far.catch_up(&[1]).await.ok() }).await;
+    eventually("it hears of all", HANG_TIMEOUT, || async { far.catch_up(&[1]).await.ok() }).await;
     assert_eq!(far.tail(1), near.tail(1));
     let shard = far.engine.directory.find(1).unwrap();
-    eventually("the load ends", SOON, || async { shard.state().writer().gathered().is_none() }).await;
+    eventually("the load ends", HANG_TIMEOUT, || async { shard.state().writer().gathered().is_none() }).await;
 }
 
 /// The node that appended the last stamp was killed before its snapshot, and other nodes have since appended without

@@ -72,7 +72,7 @@ async fn compaction_frees_trimmed_batches_between_retained_ones() {
     let store = open_with(&disk, mixed()).await.unwrap();
     let log = store.log();
     // Of 130 KB, only 40 batches of 160 bytes and some snapshots are live.
-    eventually("the space is free", SOON, async || log_bytes(&disk) < before / 8).await;
+    eventually("the space is free", HANG_TIMEOUT, async || log_bytes(&disk) < before / 8).await;
     assert_whole(&log, 40).await;
     store.close().await;
     for options in [mixed(), still(), EmbeddedOptions { verify_log: true, serve_damaged: false, ..still() }] {
@@ -101,7 +101,10 @@ async fn retention_of_one_stream_frees_the_disk_although_another_is_kept() {
     }
     assert!(log_bytes(&disk) > 600_000);
     now.store(100_000, SeqCst);
-    eventually("old batches are gone and the rest is small", SOON, async || log_bytes(&disk) < 60_000).await;
+    eventually("old batches are gone and the rest is small", HANG_TIMEOUT, async || {
+        log_bytes(&disk) < 60_000
+    })
+    .await;
     assert_eq!(texts(&read_all(&log, 1).await.1), (0..200).map(kept).collect::<Vec<_>>());
 }
 
@@ -118,7 +121,7 @@ async fn power_loss_during_compaction_causes_no_loss_or_duplicates() {
         disk.cut_at(cuts);
         let Ok(store) = open_with(&disk, mixed()).await else { continue };
         let log = store.log();
-        eventually("it is done or cut off", SOON, async || {
+        eventually("it is done or cut off", HANG_TIMEOUT, async || {
             disk.has_crashed() || !compacted(&disk).is_empty() && log_bytes(&disk) < before / 2
         })
         .await;
@@ -148,7 +151,7 @@ async fn flipped_bit_in_a_compacted_log_is_reported_and_never_served() {
     let disk = sparse(12).await;
     let before = log_bytes(&disk);
     let store = open_with(&disk, mixed()).await.unwrap();
-    eventually("the space is free", SOON, async || {
+    eventually("the space is free", HANG_TIMEOUT, async || {
         log_bytes(&disk) < before / 2 && !compacted(&disk).is_empty()
     })
     .await;
@@ -194,7 +197,7 @@ async fn compaction_detects_damage_and_keeps_the_damaged_segment() {
     disk.replace(&name, content.clone());
     let store = open_with(&disk, mixed()).await.unwrap();
     let log = store.log();
-    eventually("the others are compacted", SOON, async || !compacted(&disk).is_empty()).await;
+    eventually("the others are compacted", HANG_TIMEOUT, async || !compacted(&disk).is_empty()).await;
     let (gaps, batches) = read_all(&log, 1).await;
     assert_eq!(gaps, [Gap { kind: GapKind::DataLoss, from: lsn(2), to: lsn(2) }]);
     assert_eq!(batches.len(), 11);
@@ -239,7 +242,7 @@ async fn compaction_is_invisible_to_readers() {
         log.trim(2, appended.lsn).await.unwrap();
         compactions.extend(compacted(&disk));
     }
-    eventually_mut("something was compacted", SOON, async || {
+    eventually_mut("something was compacted", HANG_TIMEOUT, async || {
         compactions.extend(compacted(&disk));
         compactions.len() > 3
     })
@@ -274,7 +277,7 @@ async fn compaction_frees_space_on_a_full_disk() {
     let stored = log.tail(1).unwrap() - FIRST_LSN + 1;
     let tail = log.tail(2).unwrap();
     log.trim(2, tail).await.unwrap();
-    eventually("there is room again", SOON, async || disk.free_space().unwrap() > 100_000).await;
+    eventually("there is room again", HANG_TIMEOUT, async || disk.free_space().unwrap() > 100_000).await;
     log.append(1, batch(kept(stored))).await.unwrap();
     let log = open_with(&disk.crash(), still()).await.unwrap().log();
     assert_eq!(texts(&read_all(&log, 1).await.1), (0..=stored).map(kept).collect::<Vec<_>>());

@@ -309,7 +309,7 @@ proptest! {
                 sent[*shard as usize].push(bytes);
             }
             if !waiting.is_empty() {
-                eventually("the sync is under way", SOON, async || disk.waiting_syncs() == 1).await;
+                eventually("the sync is under way", HANG_TIMEOUT, async || disk.waiting_syncs() == 1).await;
             }
             let after = disk.crash_keeping(|number, len| spared[number % spared.len()].map(|n| n.min(len)));
             for append in waiting {

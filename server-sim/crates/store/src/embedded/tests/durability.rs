@@ -38,7 +38,7 @@ async fn no_append_resolves_and_no_tail_moves_before_the_sync_returned() {
         let log = store.log();
         async move { log.append(1, batch("a")).await }
     });
-    eventually("the sync is under way", SOON, async || disk.waiting_syncs() == 1).await;
+    eventually("the sync is under way", HANG_TIMEOUT, async || disk.waiting_syncs() == 1).await;
     // The bytes are in the file, but must not be visible yet.
     assert!(!append.is_finished());
     assert_eq!((log.tail(1).unwrap(), tail.latest()), (FIRST_LSN - 1, FIRST_LSN - 1));
@@ -80,7 +80,7 @@ async fn power_loss_leaves_a_prefix_of_the_unacknowledged_batches() {
             assert!(futures::poll!(&mut append).is_pending());
             appends.push(append);
         }
-        eventually("the sync is under way", SOON, async || disk.waiting_syncs() == 1).await;
+        eventually("the sync is under way", HANG_TIMEOUT, async || disk.waiting_syncs() == 1).await;
         let after = disk.crash_keeping(|_, _| Some(kept));
         for append in appends {
             assert!(matches!(append.await, Err(StoreError::Poisoned(_))));
@@ -289,7 +289,7 @@ async fn a_deletion_ends_appends_that_wait_for_the_disk() {
         let log = store.log();
         async move { log.append(1, batch("before")).await }
     });
-    eventually("the sync is under way", SOON, async || disk.waiting_syncs() == 1).await;
+    eventually("the sync is under way", HANG_TIMEOUT, async || disk.waiting_syncs() == 1).await;
     let mut deletion = Box::pin(log.delete_shards(&[1]));
     assert!(futures::poll!(&mut deletion).is_pending());
     assert_eq!(log.append(1, batch("after")).await, Err(StoreError::ShardNotFound(1)));
@@ -323,7 +323,7 @@ async fn trims_and_deletions_do_not_wait_for_slow_file_removal() {
     let crashed = disk.crash();
     let reopened = open_with(&crashed, small()).await.unwrap();
     assert_eq!(reopened.log().trim_point(2).unwrap(), lsn(50));
-    eventually("the files are gone", SOON, async || segments(&crashed) <= 3).await;
+    eventually("the files are gone", HANG_TIMEOUT, async || segments(&crashed) <= 3).await;
 }
 
 #[tokio::test]
@@ -380,8 +380,10 @@ async fn append_times_never_step_back_and_determine_retention() {
     log.append(1, batch("d")).await.unwrap();
     assert_eq!(log.find_time(1, 5_001).await.unwrap(), lsn(3));
     now.store(15_001, SeqCst);
-    eventually("what is older than ten seconds is gone", SOON, async || log.trim_point(1) == Ok(lsn(3)))
-        .await;
+    eventually("what is older than ten seconds is gone", HANG_TIMEOUT, async || {
+        log.trim_point(1) == Ok(lsn(3))
+    })
+    .await;
     assert_eq!(texts(&read_all(&log, 1).await.1), ["d"]);
 }
 
@@ -403,7 +405,8 @@ async fn a_clock_that_is_ahead_for_a_moment_removes_nothing() {
     log.append(1, batch("kept")).await.unwrap();
     now.store(1_000_000_000, SeqCst);
     let before = asked.load(SeqCst);
-    eventually("old batches were looked for twice", SOON, async || asked.load(SeqCst) > before + 2).await;
+    eventually("old batches were looked for twice", HANG_TIMEOUT, async || asked.load(SeqCst) > before + 2)
+        .await;
     now.store(5_100, SeqCst);
     assert_eq!(texts(&read_all(&log, 1).await.1), ["kept"]);
 }
@@ -419,7 +422,7 @@ async fn close_completes_accepted_appends() {
         let log = store.log();
         async move { log.append(1, batch("accepted")).await }
     });
-    eventually("the sync is under way", SOON, async || disk.waiting_syncs() == 1).await;
+    eventually("the sync is under way", HANG_TIMEOUT, async || disk.waiting_syncs() == 1).await;
     disk.release_syncs();
     store.close().await;
     store.close().await;

@@ -7,24 +7,6 @@ use std::process::{Command, Stdio};
 
 const DIRECTORY: &str = "HSTREAM_TEST_KILLED_STORE";
 
-/// The body of the child process, not a real test. Prints each acknowledged batch.
-#[tokio::test]
-#[ignore = "run by acknowledged_batches_survive_a_process_kill"]
-async fn append_until_killed() {
-    let Some(path) = std::env::var_os(DIRECTORY) else { return };
-    let small = EmbeddedOptions { segment_bytes: 8192, ..options() };
-    let store = EmbeddedStore::open(Arc::new(LocalDisk::open(path).unwrap()), small).await.unwrap();
-    let log = store.log();
-    if log.shards().is_empty() {
-        log.create_shards(&[spec(1)]).await.unwrap();
-    }
-    loop {
-        let next = log.tail(1).unwrap() + 1;
-        let appended = log.append(1, batch(next.to_string().repeat(20))).await.unwrap();
-        println!("\nacknowledged {}", appended.lsn);
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_batches_survive_a_process_kill() {
     let dir = tempfile::tempdir().unwrap();
@@ -63,5 +45,27 @@ async fn acknowledged_batches_survive_a_process_kill() {
             assert_eq!(stored.bytes, stored.lsn.to_string().repeat(20).as_bytes());
         }
         store.close().await;
+    }
+}
+
+mod helper {
+    use super::*;
+
+    /// The body of the child process, not a real test. Prints each acknowledged batch.
+    #[tokio::test]
+    #[ignore = "run by acknowledged_batches_survive_a_process_kill"]
+    async fn append_until_killed() {
+        let path = std::env::var_os(DIRECTORY).expect("the parent test names the directory");
+        let small = EmbeddedOptions { segment_bytes: 8192, ..options() };
+        let store = EmbeddedStore::open(Arc::new(LocalDisk::open(path).unwrap()), small).await.unwrap();
+        let log = store.log();
+        if log.shards().is_empty() {
+            log.create_shards(&[spec(1)]).await.unwrap();
+        }
+        loop {
+            let next = log.tail(1).unwrap() + 1;
+            let appended = log.append(1, batch(next.to_string().repeat(20))).await.unwrap();
+            println!("\nacknowledged {}", appended.lsn);
+        }
     }
 }

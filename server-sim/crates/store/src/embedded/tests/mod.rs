@@ -19,12 +19,10 @@ use crate::{
     StoreError, StoredBatch,
 };
 use bytes::Bytes;
-use hstream_testkit::{eventually, sample};
+use hstream_testkit::{HANG_TIMEOUT, eventually, sample};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A timeout that only a hang exceeds.
-const SOON: Duration = Duration::from_secs(30);
 const ALL: ReadLimits = ReadLimits { max_batches: 1000, max_bytes: 64 << 20 };
 
 fn options() -> EmbeddedOptions {

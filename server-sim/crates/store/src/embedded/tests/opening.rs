@@ -24,7 +24,7 @@ async fn indexed() -> FaultDisk {
         log.append(2, batch(format!("two {n} {}", "y".repeat(100)))).await.unwrap();
     }
     log.trim(2, lsn(3)).await.unwrap();
-    eventually("every full segment has an index", SOON, async || {
+    eventually("every full segment has an index", HANG_TIMEOUT, async || {
         with_ending(&disk, ".idx").len() + 1 == with_ending(&disk, ".log").len()
     })
     .await;
@@ -103,7 +103,7 @@ async fn damaged_or_missing_index_loses_no_data_and_is_rebuilt() {
     }
     let log = opened(&disk, strict.clone()).await.unwrap();
     assert_whole(&log).await;
-    eventually("the indexes are back", SOON, async || {
+    eventually("the indexes are back", HANG_TIMEOUT, async || {
         indexes.iter().all(|name| disk.content(name).is_some_and(|content| !content.is_empty()))
     })
     .await;
@@ -182,7 +182,7 @@ async fn torn_write_does_not_count_as_damage_after_many_shard_deletions() {
     disk.hold_syncs();
     let mut append = log.append(1, batch(vec![7; 10_000]));
     assert!(futures::poll!(&mut append).is_pending());
-    eventually("the sync is under way", SOON, async || disk.waiting_syncs() == 1).await;
+    eventually("the sync is under way", HANG_TIMEOUT, async || disk.waiting_syncs() == 1).await;
     let disk = disk.crash_keeping(|_, _| Some(8000));
     let strict = EmbeddedOptions { serve_damaged: false, verify_log: true, ..options };
     assert_eq!(texts(&read_all(&opened(&disk, strict).await.unwrap(), 1).await.1), ["kept"]);
@@ -203,11 +203,11 @@ async fn segments_skipped_at_open_are_verified_in_the_background() {
     .await
     .unwrap();
     let shared = Arc::clone(&log.shared);
-    eventually("the damage is found", SOON, async || {
+    eventually("the damage is found", HANG_TIMEOUT, async || {
         shared.segments.in_order().first().is_some_and(|segment| segment.damaged)
     })
     .await;
-    eventually("all is checked", SOON, async || shared.segments.unverified().is_empty()).await;
+    eventually("all is checked", HANG_TIMEOUT, async || shared.segments.unverified().is_empty()).await;
 }
 
 #[tokio::test]
@@ -249,7 +249,7 @@ async fn a_segment_that_was_removed_meanwhile_gets_no_index() {
     }
     let listed = log.shared.segments.in_order().swap_remove(0);
     log.trim(1, lsn(10)).await.unwrap();
-    eventually("the trimmed segment is gone", SOON, async || {
+    eventually("the trimmed segment is gone", HANG_TIMEOUT, async || {
         !disk.list().unwrap().contains(&listed.id.name())
     })
     .await;

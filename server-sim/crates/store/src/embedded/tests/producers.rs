@@ -37,7 +37,7 @@ async fn duplicate_of_a_batch_in_flight_waits_until_it_is_durable() {
     drop(first);
     let mut repeat = log.append(1, stamped("a", 9, 0));
     assert!(futures::poll!(&mut repeat).is_pending());
-    eventually("the sync is under way", SOON, async || disk.waiting_syncs() == 1).await;
+    eventually("the sync is under way", HANG_TIMEOUT, async || disk.waiting_syncs() == 1).await;
     assert!(futures::poll!(&mut repeat).is_pending());
     disk.release_syncs();
     let repeat = repeat.await.unwrap();

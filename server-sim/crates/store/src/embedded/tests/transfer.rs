@@ -70,7 +70,7 @@ async fn an_export_keeps_its_content_through_trims_and_deletions_and_imports_who
     log.trim(1, lsn(39)).await.unwrap();
     assert!(segment_count(&disk) > 8);
     let items = items(export);
-    eventually("the space is freed", SOON, async || segment_count(&disk) <= 2).await;
+    eventually("the space is freed", HANG_TIMEOUT, async || segment_count(&disk) <= 2).await;
 
     let target = FaultDisk::new();
     import(&target, &items).unwrap();
@@ -209,7 +209,7 @@ async fn another_process_gets_the_export_through_the_socket() {
     // A client that goes away releases its snapshot.
     let remote = RemoteExport::connect(&directory).unwrap().unwrap();
     assert_eq!(remote.for_each(|_| Err(StoreError::Closed)), Err(StoreError::Closed));
-    eventually("the segments are released", SOON, async || !store.log.shared.is_pinned()).await;
+    eventually("the segments are released", HANG_TIMEOUT, async || !store.log.shared.is_pinned()).await;
     store.close().await;
     assert!(!directory.join("backup.sock").exists());
 }

@@ -5,6 +5,7 @@ use crate::subscription::Position;
 use futures::{StreamExt as _, stream};
 use hstream_records::encoder::Batch;
 use hstream_store::now_ms;
+use hstream_testkit::HANG_TIMEOUT;
 use hstreamdb_proto::api::{BatchHStreamRecords, HStreamRecord, HStreamRecordHeader, RecordId};
 use prost::Message as _;
 
@@ -70,7 +71,7 @@ impl Queue {
 
     /// Receives a batch and acknowledges it durably.
     async fn take(&self, consumer: &mut Fetch) -> Vec<HStreamRecord> {
-        let message = tokio::time::timeout(Duration::from_secs(20), consumer.next()).await.unwrap();
+        let message = tokio::time::timeout(HANG_TIMEOUT, consumer.next()).await.unwrap();
         let received = message.unwrap().unwrap().received_records.unwrap();
         let live = self.side.subscriptions.serve("sub", Claiming::IfPlacedHere).await.unwrap().0;
         live.ack(&received.record_ids, UPSTREAM);

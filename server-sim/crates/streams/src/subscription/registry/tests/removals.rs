@@ -4,6 +4,7 @@ use super::*;
 use crate::subscription::Position;
 use futures::{StreamExt as _, stream};
 use hstream_records::encoder::Batch;
+use hstream_testkit::HANG_TIMEOUT;
 use hstreamdb_proto::api::{HStreamRecord, RecordId};
 
 /// A node with the subscription `sub`, whose window is ten records.
@@ -50,7 +51,7 @@ impl Watched {
 }
 
 async fn receive(consumer: &mut Fetch) -> Vec<RecordId> {
-    let message = tokio::time::timeout(Duration::from_secs(20), consumer.next()).await.unwrap();
+    let message = tokio::time::timeout(HANG_TIMEOUT, consumer.next()).await.unwrap();
     message.unwrap().unwrap().received_records.unwrap().record_ids
 }
 
@@ -121,12 +122,13 @@ async fn a_delivered_record_counts_if_it_is_gone_when_it_is_due_again() {
     assert_eq!(watched.count().await, 0);
     drop(consumer);
     let live = watched.side.subscriptions.entry("sub").unwrap().live().unwrap();
-    let deadline = Duration::from_secs(20);
-    hstream_testkit::eventually("the consumer leaves", deadline, async || {
+    hstream_testkit::eventually("the consumer leaves", HANG_TIMEOUT, async || {
         (live.consumer_count() == 0).then_some(())
     })
     .await;
     let _next = watched.attach().await;
-    hstream_testkit::eventually("they count", deadline, async || (watched.count().await == 3).then_some(()))
-        .await;
+    hstream_testkit::eventually("they count", HANG_TIMEOUT, async || {
+        (watched.count().await == 3).then_some(())
+    })
+    .await;
 }

@@ -5,7 +5,7 @@ use crate::reader::{Offset, ShardRange};
 use crate::subscription::live::CheckpointWrite;
 use crate::subscription::seek::Position;
 use hstream_store::{Layer, Layered};
-use hstream_testkit::eventually;
+use hstream_testkit::{HANG_TIMEOUT, eventually};
 use std::sync::atomic::AtomicUsize;
 
 /// Counts the asynchronous calls of a log, other than appends and reads.
@@ -106,7 +106,7 @@ async fn shutdown_saves_a_subscription_while_another_one_waits() {
     let writing = slow.writing.lock().await;
     let resume = async {
         let is_saved = || async { other.writing.lock().await.last == CheckpointWrite::Sealed };
-        eventually("the other one is saved", Duration::from_secs(8), is_saved).await;
+        eventually("the other one is saved", HANG_TIMEOUT, is_saved).await;
         drop(writing);
     };
     tokio::join!(subscriptions.close(), resume);
@@ -121,7 +121,7 @@ async fn drained_subscriptions_of_a_stream_end_independently() {
         side.staged.stop(When::Before, Call::List, &side.subscriptions.get("a").unwrap().checkpoints());
     let resume = async {
         let has_ended = || async { !side.subscriptions.exists("b") };
-        eventually("the other one ends", Duration::from_secs(30), has_ended).await;
+        eventually("the other one ends", HANG_TIMEOUT, has_ended).await;
         slow.go();
     };
     tokio::join!(side.subscriptions.end_finished(), resume);

@@ -6,13 +6,13 @@ use crate::subscription::Position;
 use futures::StreamExt as _;
 use futures::channel::mpsc::{self, UnboundedSender};
 use hstream_records::encoder::Batch;
+use hstream_testkit::HANG_TIMEOUT;
 use hstream_testkit::sample::some_or_all;
 use hstreamdb_proto::api::{HStreamRecord, HStreamRecordHeader, RecordId};
 use hstreamdb_proto::directives::{self, Directive};
 use hstreamdb_proto::id_runs;
 use tokio::time::timeout;
 
-const DEADLINE: Duration = Duration::from_secs(30);
 const NACK_FOR_AN_HOUR: Directive = Directive::Nack(Some(3_600_000));
 
 /// A node with the subscription `sub`, whose dead letters go to the stream `dead`.
@@ -93,7 +93,7 @@ impl Queue {
 impl Worker {
     /// Returns the ids of the next batch, and its delivery count.
     async fn next(&mut self) -> (Vec<RecordId>, u32) {
-        let message = timeout(DEADLINE, self.fetch.next()).await.unwrap().unwrap().unwrap();
+        let message = timeout(HANG_TIMEOUT, self.fetch.next()).await.unwrap().unwrap().unwrap();
         let mut ids = message.received_records.unwrap().record_ids;
         let entries = ids.split_off(directives::start(&ids));
         let count = directives::parse(&entries).find_map(|(directive, _)| match directive {
@@ -122,7 +122,7 @@ impl Worker {
     async fn finish(mut self) {
         self.send(Vec::new());
         self.requests.close_channel();
-        while let Some(message) = timeout(DEADLINE, self.fetch.next()).await.unwrap() {
+        while let Some(message) = timeout(HANG_TIMEOUT, self.fetch.next()).await.unwrap() {
             message.unwrap();
         }
     }
@@ -191,7 +191,7 @@ async fn a_restart_with_an_attached_consumer_repeats_neither_records_nor_dead_le
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        timeout(DEADLINE, settled).await.unwrap();
+        timeout(HANG_TIMEOUT, settled).await.unwrap();
         queue.restart().await;
         let mut worker = queue.attach().await;
         assert_eq!(worker.next().await, (vec![first], 2));

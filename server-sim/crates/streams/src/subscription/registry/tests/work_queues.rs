@@ -4,6 +4,7 @@ use super::*;
 use crate::subscription::Position;
 use crate::subscription::settings_keys::{DEAD_LETTER_MAKERS, QUEUE_SETTINGS};
 use hstream_records::encoder::Batch;
+use hstream_testkit::HANG_TIMEOUT;
 use hstreamdb_proto::api::{HStreamRecord, RecordId};
 use hstreamdb_proto::directives::Directive;
 
@@ -47,7 +48,7 @@ async fn a_delay_is_stored_while_its_consumer_is_attached_and_removed_with_the_s
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    let snapshot = tokio::time::timeout(Duration::from_secs(20), stored).await.unwrap();
+    let snapshot = tokio::time::timeout(HANG_TIMEOUT, stored).await.unwrap();
     let [open] = &snapshot.open[..] else { panic!("{snapshot:?}") };
     assert_eq!((open.lsn, open.attempts), (FIRST_LSN, 1));
     assert!((before + 59_990..=hstream_store::now_ms() + 75_010).contains(&open.due_ms), "{open:?}");

@@ -1,5 +1,4 @@
 //! Test fixture that starts a server and runs `hstream` against it.
-#![allow(dead_code, reason = "not every test program uses all of it")]
 
 use hstream_testkit::{ServerOptions, ServerProcess};
 use std::io::Write as _;

@@ -1,0 +1,14 @@
+//! Runs `hstream` as a process, against real servers.
+
+mod bench;
+mod cluster;
+mod commands;
+mod connectors;
+mod doctor;
+mod inputs;
+mod managing;
+mod manual;
+mod records;
+mod sql;
+mod subscribe_and_copy;
+mod types;
