@@ -44,7 +44,7 @@ languages=(rust cc python node erlang)
 # The manual's REST examples use curl and jq.
 for_test=("${languages[@]}" erlang-eunit erlang-headers kill curl jq)
 # DuckDB needs Python 3.11.
-for_system=("${for_test[@]}" python-3.11 git openssl ip postgres pgbouncer)
+for_system=("${for_test[@]}" python-3.11 git openssl ip ps postgres pgbouncer)
 
 case ${1:-} in
 test*) [ "$(uname -s)" = Linux ] || fail "the tests need Linux; on this system, make demo checks the server and all clients" ;;

@@ -58,6 +58,7 @@ for need in "$@"; do
     erlang-headers) has_erlang_file eunit include/eunit.hrl || missing erlang-dev erlang-eunit erlang ;;
     erlang-*) has_erlang_file "${need#erlang-}" 'ebin/*.app' || missing "$need" "$need" erlang ;;
     kill) type -P kill >/dev/null || missing procps util-linux ;;
+    ps) has ps || missing procps procps-ng ;;
     ip) has ip || missing iproute2 iproute ;;
     postgres) has postgres || compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || missing postgresql "postgresql-server postgresql-contrib" ;;
     # With apt-get, dev/test-servers.sh unpacks these, because installing them starts a service.

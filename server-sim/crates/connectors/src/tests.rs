@@ -209,15 +209,15 @@ async fn a_warning_stays_until_a_run_has_completed_without_it() {
         "echo >> {begun}; case $(wc -l < {begun}) in 1) {skipped};; 2) while [ ! -e {begun}.go ]; do sleep 0.01; done; {whole};; *) {whole};; esac"
     );
     let connectors = harness.start(Registry::default().with(harness.program("some", ACCEPT, &read))).await;
-    let config = r#"{"config": {}, "interval": "1h"}"#;
+    let config = r#"{"config": {}, "interval": "1s"}"#;
     connectors.create(&Principal::anonymous(), "people", "source", "some", config).await.unwrap();
     let warned =
         |shown: &ConnectorInfo| shown.status.notes.iter().any(|note| note.contains("skipped stream s"));
-    let rests = until(&connectors, "people", |shown| is(Activity::Resting)(shown) && warned(shown)).await;
-    assert!(rests.status.line(0).contains("skipped stream s"), "{}", rests.status.line(0));
-    connectors.resume("people").await.unwrap();
+    let runs = || fs::read(begun.to_string()).map_or(0, |lines| lines.len());
+    hstream_testkit::eventually("the second run", HANG_TIMEOUT, async || runs() == 2).await;
     let second = until(&connectors, "people", is(Activity::Running)).await;
     assert!(warned(&second), "the second run has not ended: {second:?}");
+    assert!(second.status.line(0).contains("skipped stream s"), "{}", second.status.line(0));
     fs::write(format!("{begun}.go"), "").unwrap();
     until(&connectors, "people", |shown| is(Activity::Resting)(shown) && !warned(shown)).await;
     connectors.close(HANG_TIMEOUT).await;

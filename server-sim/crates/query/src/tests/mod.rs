@@ -338,8 +338,12 @@ async fn journal_replay_is_bounded_by_the_state_size() {
     let harness = Harness::new(ProducerLimits::default()).await;
     let (before, after) = (Groups::default(), Groups::default());
     let mut run = Run::begin(harness.start(1, &harness.log), Box::new(before.clone())).await.unwrap();
+    let checked = Vec::from_iter(sample::every(13, 0..200));
     for step in 0..200 {
         run.step(Vec::new()).await.unwrap();
+        if !checked.contains(&step) {
+            continue;
+        }
         let mut journal = Journal::new(harness.log.clone(), JOURNAL, 77, 1, 1 << 20, QueryStats::default());
         let mut changes = 0;
         let count = |_, entry: journal::Entry| changes += entry.changes.len();

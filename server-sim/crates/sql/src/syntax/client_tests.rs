@@ -4,6 +4,7 @@ use super::statement_ast::Statement;
 use super::{lexer, with_cursor};
 use hstream_query::engine::{self, Command, Dialect};
 use hstream_query::internal::CatalogCommand;
+use hstream_testkit::sample;
 use hstreamdb_proto::parse::sql::{self, StatementKind, TokenKind};
 use proptest::prelude::*;
 use std::fs;
@@ -110,7 +111,7 @@ fn clients_classify_statements_like_the_parser() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2000, ..hstream_testkit::sample::seeded() })]
+    #![proptest_config(ProptestConfig { cases: sample::some_or_all(400, 2000), ..sample::seeded() })]
 
     #[test]
     fn clients_find_the_strings_and_comments_of_the_lexer(text in "(a|ü| E'|@k|''|'|\"|`|\\$\\$|--|//|/\\*|\\*/|\\\\|;| |\r|\n|\u{feff}){0,10}") {

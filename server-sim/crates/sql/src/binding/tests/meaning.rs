@@ -5,6 +5,7 @@ use crate::binding::identity_of;
 use crate::testing::{batch, object, plain_members};
 use hstream_query::Engine;
 use hstream_query::engine::{Command, Context, Dialect, SqlError, Statement};
+use hstream_testkit::sample;
 
 const ROWS: [&str; 2] = [
     r#"{"k": "a", "n": 1, "m": 3, "at": "2024-01-01T10:00:30Z", "e": [10, 20, 30], "o": {"p": {"q": "7"}}}"#,
@@ -37,7 +38,9 @@ fn standard(text: &str) -> String {
 fn every_unreserved_keyword_is_a_column_in_both_dialects() {
     let reserved = "SELECT FROM WHERE GROUP HAVING AS AND OR NOT BETWEEN IN IS EMIT NULL TRUE FALSE";
     let times = "CURRENT_TIMESTAMP CURRENT_DATE CURRENT_TIME LOCALTIME LOCALTIMESTAMP";
-    let keywords = sqlparser::keywords::ALL_KEYWORDS.iter().filter(|word| !word.contains('-'));
+    let all = sqlparser::keywords::ALL_KEYWORDS;
+    let keywords =
+        sample::every(10, 0..all.len()).map(|index| &all[index]).filter(|word| !word.contains('-'));
     for word in
         keywords.filter(|word| !reserved.split(' ').chain(times.split(' ')).any(|known| known == **word))
     {

@@ -4,6 +4,7 @@ use crate::testing::*;
 use crate::values::Value;
 use bytes::Bytes;
 use chrono::DateTime;
+use hstream_testkit::sample;
 use proptest::prelude::*;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, params_from_iter};
@@ -177,7 +178,7 @@ fn last_results(text: &str, rows: &[Row], cuts: &[usize]) -> Vec<String> {
 }
 
 proptest! {
-    #![proptest_config(hstream_testkit::sample::seeded())]
+    #![proptest_config(ProptestConfig { cases: sample::some_or_all(32, 4096), ..sample::seeded() })]
 
     #[test]
     fn the_last_result_of_each_group_is_that_of_all_rows(

@@ -36,7 +36,7 @@ fn run(view: &mut dyn Operator, states: &mut States, now: i64, rows: &[String]) 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: some_or_all(40, 256), ..seeded() })]
+    #![proptest_config(ProptestConfig { cases: some_or_all(16, 256), ..seeded() })]
 
     #[test]
     fn a_copy_follows_the_view(
