@@ -155,13 +155,25 @@ async fn a_frozen_replica_delays_reads_only_briefly() {
     let leader = nats.leader_of(stream).unwrap();
     let reader = world.node_at(vec![nats.urls()[leader].clone()]).await;
     let wanted = ReadRequest { from: 1, max_messages: 1, bytes: 1, known: None };
-    nats.pause((leader + 1) % 3).unwrap();
-    eventually("an early retry of a lost request", HANG_TIMEOUT, async || {
+    // Returns the duration of a read whose first request was lost.
+    let retried_read = async || {
         let (before, asked) = (traffic(&reader).0, tokio::time::Instant::now());
         reader.engine.jetstream.reads.batch(stream, &subject, wanted).await.unwrap();
-        traffic(&reader).0 > before + 1 && asked.elapsed() < RESPONSE_TIMEOUT
+        (traffic(&reader).0 > before + 1).then(|| asked.elapsed())
+    };
+    // A follower begins to serve direct reads some seconds after it has caught up.
+    let follower = (leader + 1) % 3;
+    eventually("a request to the frozen replica", HANG_TIMEOUT, async || {
+        nats.pause(follower).unwrap();
+        let is_lost = retried_read().await.is_some();
+        if !is_lost {
+            nats.resume(follower).unwrap();
+        }
+        is_lost
     })
     .await;
+    let is_retried_early = async || retried_read().await.is_some_and(|took| took < RESPONSE_TIMEOUT);
+    eventually("an early retry of a lost request", HANG_TIMEOUT, is_retried_early).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
