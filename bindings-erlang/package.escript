@@ -1,7 +1,7 @@
 #!/usr/bin/env escript
 %% Writes a Hex package: escript package.escript FOLDER PACKAGE VERSION OUTPUT [REPOSITORY]
 %%
-%% The format is version 3 of package_tarball.md in hexpm/specifications. dependency.sh checks the result with rebar3.
+%% The format is version 3 of the package tarball in the Hex specifications. dependency.sh checks the result with rebar3.
 -mode(compile).
 
 -define(FORMAT, <<"3">>).

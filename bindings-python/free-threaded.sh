@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Builds the wheel for free-threaded Python 3.14 and runs the tests without the GIL: bindings-python/free-threaded.sh [FILE...]
 #
-# `HSTREAM_TEST_ALL=1 dev/setup.sh` installs the interpreter. Ends with `free-threaded: N passed, N failed, N skipped`.
+# `dev/free-threaded-python.sh` installs the interpreter. Ends with `free-threaded: N passed, N failed, N skipped`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 folder=$PWD/.setup/free-threaded
 python=$folder/env/bin/python
 if [ ! -x "$python" ]; then
-    echo "bindings-python/free-threaded.sh: the interpreter is missing; run HSTREAM_TEST_ALL=1 dev/setup.sh" >&2
+    echo "bindings-python/free-threaded.sh: the interpreter is missing; run dev/free-threaded-python.sh" >&2
     exit 1
 fi
 target=${CARGO_TARGET_DIR:-$PWD/target}

@@ -8,7 +8,6 @@ from base64 import b64decode
 from pathlib import Path
 from typing import List
 
-import pytest
 from kubernetes import Kubernetes, secret
 from records import Records
 from release import Release
