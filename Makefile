@@ -1,6 +1,12 @@
 # The only commands a newcomer needs.
 .PHONY: help python node erlang setup demo test test-system test-sql test-all test-connectors failover lint bench compare docs docs-site dist clean
 
+# Personal settings that would break the scripts or their virtual environments.
+unexport CDPATH
+export PIP_USER := 0
+# These commands run their programs from target/debug.
+demo lint test test-sql test-system test-all failover: export CARGO_TARGET_DIR := $(CURDIR)/target
+
 help:
 	@echo "make python           build the Python client, the server and the command line into dist/"
 	@echo "make node             the same for Node.js"

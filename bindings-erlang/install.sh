@@ -3,6 +3,7 @@
 #
 # The test commands also get the compiled tests, in _build/tests. Only test-all needs rebar3.
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "$0")"
 command=${1:-demo}
 case $command in

@@ -6,7 +6,7 @@ cd "$(dirname "$0")"
 install_packages() {
     # npm writes the first file after it has installed the packages in the second.
     [ "$1/node_modules/.package-lock.json" -nt "$1/package-lock.json" ] ||
-        (cd "$1" && npm ci --no-audit --no-fund --loglevel=error >/dev/null)
+        (cd "$1" && npm ci --include=dev --no-audit --no-fund --loglevel=error >/dev/null)
 }
 
 install_packages .

@@ -4,6 +4,7 @@
 #
 # Run `dev/build.sh -p hstreamdb-python` first. Other Python versions get the environments .setup/python-VERSION.
 set -euo pipefail
+export PIP_USER=0
 cd "$(dirname "$0")/.."
 for_every_version=('opentelemetry-sdk<2' 'protobuf<8' 'pydantic>=2,<3' 'uvloop<1')
 for_test=("${for_every_version[@]}" 'msgspec<1' 'pandas<4' 'polars<3' 'pyarrow<28' tzdata)

@@ -7,10 +7,12 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # The values that maturin passes to pyo3's build scripts. With other values, maturin would rebuild the Python binding.
-PYO3_PYTHON=$(python3 -c 'import sys; print(sys.executable)')
-PYO3_ENVIRONMENT_SIGNATURE=$("$PYO3_PYTHON" -c 'import struct, sys
+if command -v python3 >/dev/null; then
+    PYO3_PYTHON=$(python3 -c 'import sys; print(sys.executable)')
+    PYO3_ENVIRONMENT_SIGNATURE=$("$PYO3_PYTHON" -c 'import struct, sys
 print("cpython-%d.%d-%dbit" % (sys.version_info[:2] + (8 * struct.calcsize("P"),)))')
-export PYO3_PYTHON PYO3_ENVIRONMENT_SIGNATURE PYO3_BUILD_EXTENSION_MODULE=1 PYTHON_SYS_EXECUTABLE=$PYO3_PYTHON
+    export PYO3_PYTHON PYO3_ENVIRONMENT_SIGNATURE PYO3_BUILD_EXTENSION_MODULE=1 PYTHON_SYS_EXECUTABLE=$PYO3_PYTHON
+fi
 
 # Enables the same features of the core and of all dependencies as `cargo test`: see dev/workspace-hack.
 shared=(-p workspace-hack -p hstreamdb --features hstreamdb/opentelemetry)

@@ -81,7 +81,7 @@ node)
     rm -f "$dist"/hstreamdb-{,client-*-,server-,server-*-}"$version".tgz
     install -d "bindings-node/npm/$platform"
     install -m 644 "$(library hstreamdb_node)" "bindings-node/npm/$platform/hstreamdb.node"
-    [ -x bindings-node/node_modules/.bin/tsc ] || (cd bindings-node && npm ci --no-audit --no-fund --loglevel=error)
+    [ -x bindings-node/node_modules/.bin/tsc ] || (cd bindings-node && npm ci --include=dev --no-audit --no-fund --loglevel=error)
     node bindings-node/npm/pack.mjs "$dist"
     node server-sim/packages/npm/pack.mjs "$built/hstream-server" "$platform" "$version" "$dist"
     ;;

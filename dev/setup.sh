@@ -51,11 +51,11 @@ test*) [ "$(uname -s)" = Linux ] || fail "the tests need Linux; on this system, 
 esac
 case ${1:-} in
 demo)
-    needs=(rust cc)
-    for language in python node erlang; do
-        case ${LANGUAGES:-$language} in *"$language"*) needs+=("$language") ;; esac
+    IFS=, read -ra needs <<<"${LANGUAGES:-python,node,erlang}"
+    for language in "${needs[@]}"; do
+        [[ $language =~ ^(rust|python|node|erlang)$ ]] || fail "LANGUAGES has '$language'; choose from rust,python,node,erlang"
     done
-    dev/system-packages.sh "${needs[@]}"
+    dev/system-packages.sh rust cc "${needs[@]}"
     ;;
 lint)
     dev/system-packages.sh "${languages[@]}" erlang-tools erlang-edoc git shellcheck shfmt

@@ -25,7 +25,7 @@ missing() { # missing DEBIAN [FEDORA HOMEBREW]
 }
 
 # For what the system's packages often have in too old a version.
-missing_toolchain() { toolchains="$toolchains  $1"$'\n'; }
+missing_toolchain() { [[ $toolchains = *"$1"* ]] || toolchains="$toolchains  $1"$'\n'; }
 
 at_least() { # at_least VERSION COMMAND: compares with the first version that `COMMAND --version` prints.
     local found
@@ -79,6 +79,7 @@ if [ -n "$toolchains" ] || ! has apt-get || ! has "${sudo:-true}"; then
 fi
 
 echo "setup: installing it now" >&2
+trap 'echo "setup: that failed; have the packages above installed, and run the command again" >&2' ERR
 $sudo apt-get update -q
 case $packages in
 *postgresql*)
