@@ -35,8 +35,6 @@ def prepare(*, anew: bool) -> None:
         _git("clone", "--quiet", "--no-local", ROOT, CLONE)
         TARGET.mkdir(exist_ok=True)
         (CLONE / "target").symlink_to(TARGET)
-        # The pattern of .gitignore is for a folder, and does not fit a link to one.
-        (CLONE / ".git/info/exclude").write_text("/target\n")
     _git("-C", CLONE, "fetch", "--quiet", "origin", "HEAD")
     _git("-C", CLONE, "checkout", "--quiet", "--force", "-B", "main", "FETCH_HEAD")
     shutil.rmtree(HOME, ignore_errors=True)
