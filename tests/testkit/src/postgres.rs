@@ -56,7 +56,7 @@ impl Postgres {
         }
         let mut initdb = command("initdb", folder.path())?;
         initdb.arg("--pwfile").arg(&password).args(["-U", "tester", "-A", "scram-sha-256"]);
-        initdb.args(["-E", "UTF8", "--locale=C", "--no-sync", "--no-instructions"]);
+        initdb.args(["-E", "UTF8", "--locale=C", "--no-sync"]);
         ensure!(initdb.status()?.success(), "initdb has failed");
 
         let port = free_port();

@@ -44,6 +44,12 @@ pub struct Status {
     pub warning: Option<String>,
 }
 
+impl Status {
+    pub fn of_warnings(warnings: &[String]) -> Status {
+        Status { retained_bytes: None, warning: (!warnings.is_empty()).then(|| warnings.join("; ")) }
+    }
+}
+
 /// Returns the id that the runtime has given this connector. A recreated connector gets a new one.
 pub fn connector_id() -> Option<String> {
     std::env::var("HSTREAM_CONNECTOR_ID").ok().filter(|id| !id.is_empty())

@@ -4,6 +4,7 @@
 
 use super::{
     binlog::Interruption,
+    clause::Clause,
     definition::{Definition, describe},
     origin::Origin,
     position::Location,
@@ -33,8 +34,20 @@ pub async fn definition_at(
         };
         for (_, effect) in transaction.changes.effects.into_iter().filter(|(changed, _)| *changed == table) {
             match effect {
-                Effect::Extended(columns) => added.extend(columns),
-                Effect::Redefined | Effect::Reduced(_) | Effect::Replaced => return Ok(None),
+                Effect::Altered(clauses) => {
+                    for clause in clauses {
+                        match clause {
+                            Clause::Add { new, is_conditional: false }
+                                if !new.is_key && new.column.name.is_ascii() =>
+                            {
+                                added.push(new.column.name)
+                            }
+                            Clause::ChangeRows | Clause::OtherOption => {}
+                            _ => return Ok(None),
+                        }
+                    }
+                }
+                Effect::Replaced => return Ok(None),
                 Effect::Truncated | Effect::Written => {}
             }
         }

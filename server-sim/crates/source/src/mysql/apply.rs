@@ -4,22 +4,30 @@ use super::{
     alteration::definition_at,
     binlog::{Binlog, Interruption},
     changes::{Changes, TableEvent, TableIds},
+    clause::Clause,
+    definition::{Definition, describe},
+    derivation::derive,
+    gaps::Gaps,
     gtid::Gtid,
+    name::TableName,
     origin::Origin,
     position::Location,
     rows::RowsError,
     statement::Effect,
-    table::{Table, TableState},
+    table::{Basis, Table, TableState},
 };
 use crate::emitter::{Emitter, Truncation};
 use hstream_airbyte::{failure::Failure, output};
 use mysql_async::binlog::events::Event;
 
-/// One commit. A table that the log cannot keep right is set to `None`, which gives it a new snapshot.
+/// One commit. A table whose changes the log lacks is set to `None`, which skips to a new snapshot.
 pub struct Commit<'a> {
     pub origin: &'a Origin<'a>,
     pub tables: &'a mut [Option<Table>],
     pub emitter: &'a mut Emitter,
+    pub gaps: &'a mut Gaps,
+    /// The primary keys in the runtime's catalog.
+    pub keys: &'a [Vec<String>],
     pub gtid: Option<&'a Gtid>,
     pub end: &'a Location,
 }
@@ -67,37 +75,55 @@ impl Commit<'_> {
             Effect::Written => {
                 self.lose(index, "is logged as a statement; keep binlog_format at ROW in every session")?
             }
-            Effect::Replaced => self.renew(index, "has replaced the table, or rows of it")?,
-            Effect::Extended(_) | Effect::Redefined => self.redefine(index, &[]).await?,
-            Effect::Reduced(columns) => self.redefine(index, columns).await?,
+            Effect::Replaced => self.redefine(index, &[Clause::Unknown, Clause::ChangeRows]).await?,
+            Effect::Altered(clauses) => self.redefine(index, clauses).await?,
         }
         Ok(())
     }
 
-    /// Adopts the definition after an `ALTER TABLE`, unless that has changed rows. It has dropped the columns `names`.
-    async fn redefine(&mut self, index: usize, names: &[String]) -> Result<(), Interruption> {
+    /// Adopts the definition after a statement, and schedules a snapshot if that has changed rows.
+    async fn redefine(&mut self, index: usize, clauses: &[Clause]) -> Result<(), Interruption> {
         let (config, name) = (self.origin.config, &self.origin.selection.tables[index]);
-        let definition = definition_at(self.end, index, self.origin).await?;
         let Some(Table { state: old, .. }) = &self.tables[index] else { return Ok(()) };
-        let newly_dropped = names.iter().filter(|column| old.definition.has_column(column));
-        let dropped: Vec<String> =
-            old.dropped.iter().chain(newly_dropped).filter(|_| config.takes_snapshots).cloned().collect();
-        let reason = match definition {
-            None => "has altered the table, and a later one has altered it again",
-            Some(new) if new.key != old.definition.key => "has altered the primary key",
-            Some(new) if config.takes_snapshots && !new.keeps_values_of(&old.definition) => {
-                "may have converted the values of a column"
-            }
-            Some(new) if dropped.iter().any(|column| new.has_column(column)) => {
-                "has added a column with the name of a dropped one"
-            }
-            Some(new) => {
-                let state = TableState { dropped, ..TableState::new(name, new, None) };
-                self.tables[index] = Some(Table::new(name, state, config)?);
-                return Ok(());
-            }
+        let (definition, basis) = match definition_at(self.end, index, self.origin).await? {
+            Some(described) => (described, Basis::Server),
+            None => match derive(&old.definition, clauses).filter(|_| old.basis != Basis::Unknown) {
+                Some(derived) => (derived, Basis::Statement),
+                None => (old.definition.clone(), Basis::Unknown),
+            },
         };
-        Ok(self.renew(index, reason)?)
+        let has_new_key = definition.key != old.definition.key;
+        if has_new_key && definition.key != self.keys[index] {
+            let mut session = self.origin.session().await?;
+            let current = describe(&mut session, name).await;
+            session.close().await;
+            require_key(name, &current?.definition, &self.keys[index])?;
+        }
+        let newly_dropped = clauses.iter().filter_map(|clause| match clause {
+            Clause::Drop(column) if old.definition.has_column(column) => Some(column),
+            _ => None,
+        });
+        let dropped =
+            old.dropped.iter().chain(newly_dropped).filter(|_| config.takes_snapshots).cloned().collect();
+        let mut state = TableState { dropped, basis, ..TableState::new(name, definition, None) };
+        let change = unlogged_change(old, &state, clauses);
+        state.is_outdated = config.takes_snapshots && (old.is_outdated || change.is_some());
+        let table = self.tables[index].insert(Table::new(name, state, self.origin).await?);
+        if has_new_key && config.takes_snapshots {
+            // Readers must not hold rows under both keys.
+            table.writer.declare(self.emitter)?;
+            self.emitter.truncate(&config.stream(name), Truncation::Snapshot)?;
+        }
+        let Some(change) = change else { return Ok(()) };
+        let event = format!("a statement on {name} before {} {change}", self.end);
+        if config.takes_snapshots {
+            output::log("WARN", &format!("{event}. The table gets a new snapshot after its logged changes"))?;
+        } else {
+            self.gaps.report(format!(
+                "{event}. The stream has all logged changes, but not this one; a copy of the table needs \"snapshot\" and a reset"
+            ))?;
+        }
+        Ok(())
     }
 
     /// Emits the records of an event. `number` counts the rows events.
@@ -119,6 +145,9 @@ impl Commit<'_> {
                 *number += 1;
                 let Some(table) = self.tables[index].as_mut().filter(|_| is_wanted) else { return Ok(()) };
                 let Some(layout) = &table.layout else {
+                    if table.state.basis != Basis::Server {
+                        return self.skip(index);
+                    }
                     return self.lose(
                         index,
                         "has other columns than expected; do not alter the table with sql_log_bin = 0",
@@ -144,16 +173,20 @@ impl Commit<'_> {
         Ok(())
     }
 
-    /// Handles a statement after which the table needs a snapshot. `reason` completes "a statement …".
-    fn renew(&mut self, table: usize, reason: &str) -> Result<(), Failure> {
-        let event =
-            format!("a statement on {} before {} {reason}", self.origin.selection.tables[table], self.end);
+    /// Handles a change between two statements, of which the first has left the table's columns unknown.
+    fn skip(&mut self, index: usize) -> Result<(), Failure> {
+        let Some(table) = self.tables[index].as_mut().filter(|table| !table.has_gap) else { return Ok(()) };
+        let event = format!(
+            "the changes of {} from {} to its next migration cannot be read, because its columns at that time are unknown",
+            self.origin.selection.tables[index], self.end
+        );
         if !self.origin.config.takes_snapshots {
             return Err(Failure::config(format!(
-                "{event}. Set \"snapshot\" to true to copy the table, or reset the table to skip to its newest changes"
+                "{event}. Set \"snapshot\" to true to continue after them and copy the table, or reset the table to skip to its newest changes"
             )));
         }
-        self.drop_table(table, &event)
+        (table.has_gap, table.state.is_outdated) = (true, true);
+        self.gaps.report(format!("{event}. The stream lacks them, and a new snapshot restores the rows"))
     }
 
     /// Handles a change that the log does not have completely. `reason` completes "a change …".
@@ -165,12 +198,41 @@ impl Commit<'_> {
                 "{event}. To continue, reset the table, or set \"on_lost_position\" to snapshot"
             )));
         }
-        self.drop_table(table, &event)
-    }
-
-    fn drop_table(&mut self, table: usize, event: &str) -> Result<(), Failure> {
         self.tables[table] = None;
-        self.emitter.flush()?;
-        output::log("WARN", &format!("{event}. The table gets a new snapshot"))
+        self.gaps.report(format!("{event}. The stream lacks the changes from there to its new snapshot"))
     }
+}
+
+/// Ends the run if the table's current key is not the one in the runtime's catalog.
+pub fn require_key(name: &TableName, current: &Definition, key: &[String]) -> Result<(), Failure> {
+    if current.key == key {
+        return Ok(());
+    }
+    Err(Failure::transient(format!("{name} has a new primary key, which the next run will use")))
+}
+
+/// Returns why earlier records no longer equal the table's rows. The text completes "a statement …".
+fn unlogged_change(old: &TableState, new: &TableState, clauses: &[Clause]) -> Option<&'static str> {
+    let renames = |clause: &Clause| match clause {
+        Clause::Rename { old, new } => old != new,
+        Clause::Change { old, new } => *old != new.column.name,
+        _ => false,
+    };
+    let is_keyless = clauses.contains(&Clause::DropKey)
+        && !clauses.iter().any(|clause| matches!(clause, Clause::AddKey(_)));
+    Some(match () {
+        () if clauses.contains(&Clause::ChangeRows) => "has replaced the table, or rows of it",
+        () if is_keyless || new.definition.key != old.definition.key => "has altered the primary key",
+        () if clauses.iter().any(renames) => "has renamed a column",
+        () if new.basis == Basis::Unknown
+            || clauses.contains(&Clause::Unknown)
+            || !new.definition.keeps_values_of(&old.definition) =>
+        {
+            "may have converted the values of a column"
+        }
+        () if new.dropped.iter().any(|column| new.definition.has_column(column)) => {
+            "has added a column with the name of a dropped one"
+        }
+        () => return None,
+    })
 }

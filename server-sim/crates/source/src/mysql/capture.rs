@@ -1,11 +1,12 @@
 //! Runs a `read`: takes the missing snapshots, and follows the binlog.
 
 use super::{
-    apply::Commit,
+    apply::{Commit, require_key},
     binlog::{Binlog, Interruption},
     check,
     config::Config,
     definition::describe,
+    gaps::{self, Gaps},
     name::TableName,
     origin::Origin,
     position::Position,
@@ -13,7 +14,7 @@ use super::{
     resume,
     session::Session,
     snapshot,
-    statement::Selection,
+    statement::{Effect, Selection},
     table::{Table, TableState},
     transaction::{Outcome, Step, Transaction, Transactions},
 };
@@ -23,7 +24,10 @@ use hstream_airbyte::{
     output,
 };
 use serde_json::json;
-use std::time::{Duration, Instant};
+use std::{
+    cell::RefCell,
+    time::{Duration, Instant},
+};
 use tokio::sync::watch;
 
 /// Shortest interval between states while captured tables change, and while only others do.
@@ -39,6 +43,7 @@ struct Capture<'a> {
     tables: Vec<Option<Table>>,
     /// The primary keys at the start of the run, which the runtime's catalog has.
     keys: Vec<Vec<String>>,
+    gaps: Gaps,
     prepared: Prepared,
     emitter: Emitter,
     /// The last state that the runtime has saved, if it confirms states.
@@ -46,16 +51,29 @@ struct Capture<'a> {
     has_warned_of_statements: bool,
 }
 
+/// The reason why the reader has stopped following the log.
+enum Stop {
+    AtEnd,
+    ForSnapshot,
+}
+
 pub async fn read(config: &Config, names: &[TableName], state: &State) -> Result<()> {
     let mut session = Session::open(config).await?;
     check::require_log_settings(&session)?;
     let selection =
         Selection { tables: names, ignores_case: session.variable("lower_case_table_names") != "0" };
-    let origin = Origin { config, selection, server: session.server.clone(), is_mariadb: session.is_mariadb };
+    let origin = Origin {
+        config,
+        selection,
+        server: session.server.clone(),
+        is_mariadb: session.is_mariadb,
+        charsets: RefCell::default(),
+    };
     let mut capture = Capture {
         origin,
         position: resume::saved_position(state)?,
-        tables: names.iter().map(|name| restore(name, state, config)).collect::<Result<_>>()?,
+        tables: Vec::new(),
+        gaps: Gaps::of(state),
         keys: Vec::new(),
         prepared: Prepared::default(),
         emitter: Emitter::default(),
@@ -69,6 +87,11 @@ pub async fn read(config: &Config, names: &[TableName], state: &State) -> Result
             .iter()
             .flat_map(|table| &table.warnings)
             .try_for_each(|warning| output::log("WARN", warning))?;
+        let mut table = restore(name, state, &capture.origin).await?;
+        if let Some((table, current)) = table.as_mut().zip(description.as_ref()) {
+            table.state.definition.complete(&current.definition);
+        }
+        capture.tables.push(table);
         capture.keys.push(description.map(|table| table.definition.key).unwrap_or_default());
     }
     let has_tables = capture.tables.iter().any(Option::is_some);
@@ -79,11 +102,13 @@ pub async fn read(config: &Config, names: &[TableName], state: &State) -> Result
     }
     session.close().await;
 
+    let mut has_caught_up = false;
     loop {
-        capture.take_snapshots().await?;
+        capture.take_snapshots(std::mem::take(&mut has_caught_up)).await?;
         match capture.follow().await {
-            Ok(()) if capture.tables.iter().all(Option::is_some) => return Ok(()),
-            Ok(()) => {}
+            Ok(Stop::AtEnd) if capture.has_outdated() => has_caught_up = true,
+            Ok(Stop::AtEnd) => return Ok(()),
+            Ok(Stop::ForSnapshot) => {}
             Err(interruption) => capture.recover(interruption).await?,
         }
     }
@@ -95,13 +120,17 @@ fn confirmed_states() -> watch::Receiver<State> {
     receiver
 }
 
-fn restore(name: &TableName, state: &State, config: &Config) -> Result<Option<Table>> {
+async fn restore(name: &TableName, state: &State, origin: &Origin<'_>) -> Result<Option<Table>> {
+    let config = origin.config;
     let Some(saved) = state.streams.get(&config.stream(name)).filter(|_| !state.shared.is_null()) else {
         return Ok(None);
     };
-    let saved: TableState = serde_json::from_value(saved.clone())
+    let saved = TableState::of_entry(saved)
         .map_err(|error| Failure::system(format!("the saved state of {name} is malformed: {error}")))?;
-    (saved.database == name.database).then(|| Table::new(name, saved, config)).transpose()
+    if saved.database != name.database {
+        return Ok(None);
+    }
+    Table::new(name, saved, origin).await.map(Some)
 }
 
 impl Capture<'_> {
@@ -111,7 +140,9 @@ impl Capture<'_> {
         match interruption {
             Interruption::Failed(failure) => Err(failure),
             Interruption::Gap(reason) if self.origin.config.recovers_by_snapshot => {
-                output::log("WARN", &format!("{reason}. All tables get a new snapshot"))?;
+                self.gaps.report(format!(
+                    "{reason}. The streams lack the changes from there to their new snapshots"
+                ))?;
                 self.forget_tables().await
             }
             Interruption::Gap(reason) => Err(Failure::config(format!(
@@ -134,14 +165,20 @@ impl Capture<'_> {
             .map_err(|_| Failure::transient("the runtime has not confirmed the state before a new snapshot"))
     }
 
+    fn has_outdated(&self) -> bool {
+        self.tables.iter().flatten().any(|table| table.state.is_outdated)
+    }
+
+    /// Copies the new tables, and the outdated ones once the reader has caught up.
+    ///
     /// Each table has its own read view, so that the server keeps old row versions only for the time of one table.
-    async fn take_snapshots(&mut self) -> Result<()> {
+    async fn take_snapshots(&mut self, has_caught_up: bool) -> Result<()> {
         let config = self.origin.config;
         if self.tables.iter().all(Option::is_none) {
             (self.position, self.prepared) = (None, Prepared::default());
         }
         for (index, name) in self.origin.selection.tables.iter().enumerate() {
-            if self.tables[index].is_some() {
+            if self.tables[index].as_ref().is_some_and(|table| !(table.state.is_outdated && has_caught_up)) {
                 continue;
             }
             let mut session = self.origin.session().await?;
@@ -153,66 +190,85 @@ impl Capture<'_> {
                     "the snapshot of {name} would lack transactions that are still committing"
                 )));
             }
-            if definition.key != self.keys[index] {
-                return Err(Failure::transient(format!(
-                    "{name} has a new primary key, which the next run will use"
-                )));
-            }
-            let table = Table::new(name, TableState::new(name, definition, Some(position.clone())), config)?;
+            require_key(name, &definition, &self.keys[index])?;
+            let table =
+                Table::new(name, TableState::new(name, definition, Some(position.clone())), &self.origin)
+                    .await?;
             if config.takes_snapshots {
                 snapshot::copy(&mut session, name, &table.writer, config, &mut self.emitter).await?;
             }
             session.close().await;
-            self.tables[index] = Some(table);
+            match &mut self.tables[index] {
+                // The reader skips nothing: the snapshot lacks a row that was inserted and deleted just before it.
+                Some(followed) => {
+                    (followed.state.is_outdated, followed.is_declared, followed.has_gap) =
+                        (false, false, false);
+                    followed.state.dropped.clear();
+                }
+                new => *new = Some(table),
+            }
             self.position.get_or_insert(position);
             self.save()?;
         }
         Ok(())
     }
 
-    /// Emits changes until a table needs a snapshot. Without confirmations, it also returns at the current end of the log.
-    async fn follow(&mut self) -> std::result::Result<(), Interruption> {
-        let Some(mut saved) = self.position.clone() else { return Ok(()) };
+    /// Emits changes until a table needs a snapshot. Without confirmations or with an outdated table, it reads only to
+    /// the current end of the log.
+    async fn follow(&mut self) -> std::result::Result<Stop, Interruption> {
+        let Some(mut saved) = self.position.clone() else { return Ok(Stop::AtEnd) };
         let mut session = self.origin.session().await?;
-        let end = if confirmations::are_sent() { None } else { Some(session.end_of_log().await?.location) };
+        let end = if confirmations::are_sent() && !self.has_outdated() {
+            None
+        } else {
+            Some(session.end_of_log().await?.location)
+        };
         let replica = end.is_none().then_some(self.origin.config.server_id);
         let mut reader =
             Transactions::new(Binlog::after(session, &saved, replica).await?, self.origin.selection);
         let (mut saved_at, mut interval) = (Instant::now(), Duration::ZERO);
-        loop {
+        let stop = loop {
             let step = reader.next(&mut || self.emitter.flush()).await?;
             let binlog = &reader.binlog;
             let gtid = match step {
-                Step::End if end.is_some() => return Ok(self.save()?),
+                Step::End if end.is_some() => break Stop::AtEnd,
                 Step::End => {
                     return Err(Failure::transient("the server has stopped sending its binlog").into());
                 }
                 Step::Idle if binlog.created.is_none() => continue,
                 Step::Idle => None,
                 Step::Transaction(mut transaction) => {
+                    // A migration can end the run, and the changes before it need not repeat.
+                    if transaction.changes.effects.iter().any(|(_, effect)| *effect != Effect::Truncated) {
+                        self.save()?;
+                    }
                     if self.apply(&mut transaction, binlog).await? {
                         interval = interval.min(STATE_INTERVAL);
                     }
                     transaction.gtid
                 }
             };
-            let Some(position) = &mut self.position else { return Ok(()) };
+            let must_catch_up = end.is_none() && self.has_outdated();
+            let Some(position) = &mut self.position else { break Stop::AtEnd };
             position.server.clone_from(&self.origin.server);
             (position.location, position.created) = (binlog.location.clone(), binlog.created);
             if let Some((gtids, gtid)) = position.gtids.as_mut().zip(gtid) {
                 gtids.add(&gtid);
             }
-            if self.tables.iter().any(Option::is_none)
-                || end.as_ref().is_some_and(|end| binlog.location.has_reached(end))
-            {
-                return Ok(self.save()?);
+            if must_catch_up || self.tables.iter().any(Option::is_none) {
+                break Stop::ForSnapshot;
+            }
+            if end.as_ref().is_some_and(|end| binlog.location.has_reached(end)) {
+                break Stop::AtEnd;
             }
             if saved_at.elapsed() >= interval && *position != saved {
                 saved.clone_from(position);
                 self.save()?;
                 (saved_at, interval) = (Instant::now(), QUIET_STATE_INTERVAL);
             }
-        }
+        };
+        self.save()?;
+        Ok(stop)
     }
 
     /// Returns whether the transaction has changed a captured table.
@@ -226,6 +282,8 @@ impl Capture<'_> {
             origin: &self.origin,
             tables: &mut self.tables,
             emitter: &mut self.emitter,
+            gaps: &mut self.gaps,
+            keys: &self.keys,
             gtid: transaction.gtid.as_ref(),
             end: &binlog.location,
         };
@@ -260,10 +318,11 @@ impl Capture<'_> {
     fn save(&mut self) -> Result<()> {
         let Some(position) = &self.position else { return Ok(()) };
         let mut state = State { shared: json!(position), ..State::default() };
+        state.shared[gaps::FIELD] = json!(self.gaps);
         for (name, table) in self.origin.selection.tables.iter().zip(&mut self.tables) {
             let Some(table) = table else { continue };
             table.state.snapshot.take_if(|snapshot| position.includes(snapshot));
-            state.streams.insert(self.origin.config.stream(name), json!(table.state));
+            state.streams.insert(self.origin.config.stream(name), table.state.entry());
         }
         self.emitter.state(&state)
     }

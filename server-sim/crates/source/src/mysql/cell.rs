@@ -1,12 +1,6 @@
 //! Writes column values as JSON. The snapshot and the binlog both go through here, so their values are the same.
 
-use super::{
-    binary_json,
-    column::{Charset, Kind},
-    decimal,
-    moment::Moment,
-    wire::Input,
-};
+use super::{binary_json, column::Kind, decimal, moment::Moment, wire::Input};
 use crate::json;
 use base64::{prelude::BASE64_STANDARD, write::EncoderWriter};
 use serde::de::IgnoredAny;
@@ -33,7 +27,7 @@ pub enum Cell<'a> {
 }
 
 impl Cell<'_> {
-    /// Appends the value. Returns `None` if it is not a value of `kind`.
+    /// Appends a value other than text, which its character set writes. Returns `None` if it is not a value of `kind`.
     pub fn write(self, kind: &Kind, text: &mut Vec<u8>) -> Option<()> {
         match (self, kind) {
             (Cell::Null, _) => text.extend_from_slice(b"null"),
@@ -99,13 +93,6 @@ fn time(moment: &Moment, kind: &Kind, text: &mut Vec<u8>) -> Option<()> {
 
 fn string(bytes: &[u8], kind: &Kind, text: &mut Vec<u8>) -> Option<()> {
     match kind {
-        Kind::Text(Charset::Other(encoding)) => {
-            json::string(text, &encoding.decode_without_bom_handling_and_without_replacement(bytes)?);
-        }
-        Kind::Text(Charset::Utf32) => {
-            let character = |unit: &[u8]| char::from_u32(u32::from_be_bytes(unit.try_into().ok()?));
-            json::string(text, &bytes.chunks(4).map(character).collect::<Option<String>>()?);
-        }
         Kind::Bytes { padded_to } => {
             text.push(b'"');
             let mut encoder = EncoderWriter::new(text, &BASE64_STANDARD);

@@ -36,9 +36,11 @@ pub async fn check(config: &Config) -> Result<()> {
             "the user may not read the binlog; run GRANT REPLICATION SLAVE ON *.* TO {account}"
         ));
     }
+    let is_renamed = !session.is_mariadb && session.connection.server_version() >= (8, 0, 22);
+    let replica_status = if is_renamed { "SHOW REPLICA STATUS" } else { "SHOW SLAVE STATUS" };
     if [session.variable("log_slave_updates"), session.variable("log_replica_updates")].contains(&"OFF")
         // MariaDB shows this only to users with a further privilege.
-        && session.try_rows("SHOW REPLICA STATUS").await.is_ok_and(|rows| !rows.is_empty())
+        && session.try_rows(replica_status).await.is_ok_and(|rows| !rows.is_empty())
     {
         problems.push("the server is a replica that does not log its source's changes; start it with --log-slave-updates".to_owned());
     }
@@ -94,7 +96,7 @@ fn log_settings(session: &Session) -> Vec<String> {
     {
         let actual = session.variable(name);
         if actual != needed {
-            let remedy = match session.is_mariadb {
+            let remedy = match session.is_mariadb || session.connection.server_version().0 < 8 {
                 true => format!("SET GLOBAL {name} = '{needed}', add that to the server's option file"),
                 false => format!("SET PERSIST {name} = '{needed}'"),
             };

@@ -1,13 +1,15 @@
 //! The columns of a table, and their types.
 
 use crate::catalog;
-use encoding_rs::Encoding;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::ops::Not;
 
 /// The digits of the largest unsigned 64-bit integer.
 const UNSIGNED_PRECISION: u16 = 20;
+/// No `VARCHAR` is longer.
+const MAX_ROW_BYTES: usize = 0xffff;
+const MAX_CHARACTER_BYTES: usize = 4;
 
 /// A column as the server describes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +48,7 @@ pub enum Kind {
     Time(u8),
     DateTime(u8),
     Timestamp(u8),
-    Text(Charset),
+    Text,
     /// `BINARY(n)` is padded to `n` bytes.
     Bytes {
         padded_to: usize,
@@ -59,10 +61,10 @@ pub enum Kind {
     Inet6,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Charset {
-    Utf32,
-    Other(&'static Encoding),
+/// The length limit of a string type.
+enum Capacity {
+    Characters(usize),
+    Bytes(usize),
 }
 
 impl Column {
@@ -97,9 +99,10 @@ impl Column {
             "datetime" => Kind::DateTime(small(first)),
             "timestamp" => Kind::Timestamp(small(first)),
             "char" | "varchar" | "tinytext" | "text" | "mediumtext" | "longtext" => {
-                Kind::Text(charset(&self.charset).ok_or_else(|| {
-                    format!("has the unsupported character set {}; convert it to utf8mb4", self.charset)
-                })?)
+                if self.charset.is_empty() || !self.charset.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+                    return Err("has an unknown character set; convert it to utf8mb4".to_owned());
+                }
+                Kind::Text
             }
             "binary" => Kind::Bytes { padded_to: small(first).into() },
             "varbinary" | "tinyblob" | "blob" | "mediumblob" | "longblob" | "vector" | "geometry"
@@ -124,21 +127,59 @@ impl Column {
                 Kind::Integer { bytes, is_unsigned },
                 Kind::Integer { bytes: old_bytes, is_unsigned: was_unsigned },
             ) => (bytes >= old_bytes && is_unsigned == was_unsigned) || (bytes > old_bytes && was_unsigned),
-            (Kind::Enum(labels), Kind::Enum(old)) | (Kind::Set(labels), Kind::Set(old)) => {
-                labels.starts_with(&old)
+            (Kind::Enum(labels), Kind::Enum(old)) => old.iter().all(|label| labels.contains(label)),
+            (Kind::Set(labels), Kind::Set(old)) => labels.starts_with(&old),
+            (Kind::Text, Kind::Text) | (Kind::Bytes { padded_to: 0 }, Kind::Bytes { .. }) => {
+                self.holds_strings_of(old)
             }
-            (kind, old_kind) => {
-                let is_widened = self.base() == old.base() && self.arguments().0 >= old.arguments().0;
-                let is_decimal =
-                    matches!(kind, Kind::Decimal { .. }) && self.arguments().1 == old.arguments().1;
-                let has_same_sign = self.declared.contains("unsigned") == old.declared.contains("unsigned");
-                let is_string = kind == old_kind && matches!(kind, Kind::Text(_) | Kind::Bytes { .. });
-                is_widened && self.charset == old.charset && (is_string || is_decimal && has_same_sign)
+            (
+                Kind::Decimal { precision, scale },
+                Kind::Decimal { precision: old_precision, scale: old_scale },
+            ) => {
+                let loses_sign = self.declared.contains("unsigned") && !old.declared.contains("unsigned");
+                precision >= old_precision && scale == old_scale && !loses_sign
             }
+            (Kind::Bit(bits), Kind::Bit(old_bits)) => bits >= old_bits,
+            // Their arguments round the values.
+            (Kind::Float | Kind::Double, _) => false,
+            (kind, old_kind) => kind == old_kind,
         }
     }
 
-    fn base(&self) -> &str {
+    fn holds_strings_of(&self, old: &Column) -> bool {
+        // `utf8` is the older name of `utf8mb3`.
+        let is_same_set = self.charset.trim_end_matches("mb3") == old.charset.trim_end_matches("mb3");
+        let loses_spaces = self.base() == "char" && old.base() != "char";
+        if loses_spaces || !(is_same_set || self.charset == "utf8mb4") {
+            return false;
+        }
+        let keeps_bytes = is_same_set || old.charset.starts_with("utf8");
+        match (self.capacity(), old.capacity()) {
+            (Some(Capacity::Characters(new)), Some(Capacity::Characters(old) | Capacity::Bytes(old))) => {
+                new >= old
+            }
+            (Some(Capacity::Bytes(new)), Some(Capacity::Bytes(old))) if keeps_bytes => new >= old,
+            (Some(Capacity::Bytes(MAX_ROW_BYTES..)), Some(Capacity::Characters(_))) if keeps_bytes => true,
+            (Some(Capacity::Bytes(new)), Some(Capacity::Characters(old) | Capacity::Bytes(old))) => {
+                new >= old.saturating_mul(MAX_CHARACTER_BYTES)
+            }
+            _ => false,
+        }
+    }
+
+    fn capacity(&self) -> Option<Capacity> {
+        Some(match self.base() {
+            "char" | "varchar" | "binary" | "varbinary" => Capacity::Characters(self.arguments().0?),
+            "tinytext" | "tinyblob" => Capacity::Bytes(0xff),
+            "text" | "blob" => Capacity::Bytes(0xffff),
+            "mediumtext" | "mediumblob" => Capacity::Bytes(0xff_ffff),
+            "longtext" | "longblob" => Capacity::Bytes(usize::MAX),
+            _ => return None,
+        })
+    }
+
+    /// Returns the type's name without arguments and attributes.
+    pub fn base(&self) -> &str {
         self.declared.split(['(', ' ']).next().unwrap_or_default()
     }
 
@@ -170,34 +211,11 @@ impl Kind {
                 json!({"type": string, "contentEncoding": "base64", "hstream_type": "bytea"})
             }
             Kind::Json => catalog::json_column(),
-            Kind::Text(_) | Kind::Enum(_) | Kind::Set(_) | Kind::Uuid | Kind::Inet4 | Kind::Inet6 => {
+            Kind::Text | Kind::Enum(_) | Kind::Set(_) | Kind::Uuid | Kind::Inet4 | Kind::Inet6 => {
                 json!({"type": string})
             }
         }
     }
-}
-
-fn charset(name: &str) -> Option<Charset> {
-    let label = match name {
-        "utf32" => return Some(Charset::Utf32),
-        "utf8mb4" | "utf8mb3" | "utf8" | "ascii" => "utf-8",
-        "ucs2" | "utf16" => "utf-16be",
-        "utf16le" => "utf-16le",
-        // MySQL's latin1 is the Windows code page.
-        "latin1" => "cp1252",
-        "latin7" => "iso-8859-13",
-        "cp1250" | "cp1251" | "cp1256" | "cp1257" | "cp866" | "latin2" | "latin5" | "greek" | "hebrew"
-        | "gbk" | "gb2312" | "gb18030" | "big5" | "sjis" => name,
-        "koi8r" => "koi8-r",
-        "koi8u" => "koi8-u",
-        "macroman" => "macintosh",
-        "tis620" => "tis-620",
-        "cp932" => "sjis",
-        "ujis" | "eucjpms" => "euc-jp",
-        "euckr" => "euc-kr",
-        _ => return None,
-    };
-    Encoding::for_label(label.as_bytes()).map(Charset::Other)
 }
 
 /// Returns the labels in a type such as `enum('a','it''s')`.
@@ -239,6 +257,10 @@ mod tests {
             ("int unsigned", "bigint"),
             ("int(11)", "bigint(20)"),
             ("varchar(5)", "varchar(50)"),
+            ("varchar(200)", "text"),
+            ("char(5)", "varchar(5)"),
+            ("text", "mediumtext"),
+            ("varbinary(9)", "blob"),
             ("decimal(5,2)", "decimal(9,2)"),
             ("enum('a')", "enum('a','b')"),
         ] {
@@ -248,6 +270,8 @@ mod tests {
         for (old, new) in [
             ("int", "bigint unsigned"),
             ("binary(2)", "binary(3)"),
+            ("varchar(200)", "tinytext"),
+            ("text", "blob"),
             ("varchar(5)", "char(5)"),
             ("decimal(5,2)", "decimal(9,1)"),
             ("datetime(3)", "datetime"),

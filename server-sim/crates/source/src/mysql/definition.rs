@@ -1,9 +1,12 @@
 //! Reads the definition of a table from the server.
 
 use super::{
+    clause::charset_option,
     column::{Column, Kind},
     name::{TableName, quote, same},
     session::{Session, code_of, field},
+    token::tokens,
+    words::Words,
 };
 use hstream_airbyte::failure::{Failure, Result};
 use serde::{Deserialize, Serialize};
@@ -13,6 +16,9 @@ use serde::{Deserialize, Serialize};
 pub struct Definition {
     pub columns: Vec<Column>,
     pub key: Vec<String>,
+    /// The character set of new columns. The states of 0.7 lack it.
+    #[serde(default)]
+    pub charset: String,
 }
 
 /// A table that can be captured.
@@ -39,16 +45,29 @@ impl Definition {
 
     /// Returns whether a column has this name, in any case.
     pub fn has_column(&self, name: &str) -> bool {
-        self.columns.iter().any(|column| same(&column.name, name, true))
+        self.place(name).is_some()
+    }
+
+    pub fn place(&self, name: &str) -> Option<usize> {
+        self.columns.iter().position(|column| same(&column.name, name, true))
+    }
+
+    /// Takes a missing default character set from the table's current definition, unless a column has changed its own since.
+    pub fn complete(&mut self, current: &Definition) {
+        let is_converted = |column: &Column| {
+            let now = current.place(&column.name).map(|place| &current.columns[place].charset);
+            now.is_some_and(|now| *now != column.charset && !now.is_empty() && !column.charset.is_empty())
+        };
+        if self.charset.is_empty() && !self.columns.iter().any(is_converted) {
+            self.charset.clone_from(&current.charset);
+        }
     }
 
     /// Returns whether rows that were captured with `old` are still right, apart from added and dropped columns.
     pub fn keeps_values_of(&self, old: &Definition) -> bool {
         let is_kept = |column: &Column| {
-            old.columns
-                .iter()
-                .find(|old| old.name == column.name)
-                .is_none_or(|old| column.keeps_values_of(old))
+            let old = old.place(&column.name).map(|place| &old.columns[place]);
+            old.is_none_or(|old| old.name == column.name && column.keeps_values_of(old))
         };
         self.key == old.key && self.columns.iter().all(is_kept)
     }
@@ -90,9 +109,13 @@ pub async fn describe(session: &mut Session, table: &TableName) -> Result<Descri
         });
     }
     let key = session.rows(&format!("SHOW INDEX FROM {table} WHERE Key_name = 'PRIMARY'"), &doing).await?;
-    let definition = Definition { columns, key: key.iter().map(|row| field(row, 4).to_owned()).collect() };
-
     let options = created.lines().rfind(|line| line.starts_with(')')).unwrap_or_default();
+    let definition = Definition {
+        columns,
+        key: key.iter().map(|row| field(row, 4).to_owned()).collect(),
+        charset: charset_option(Words(&tokens(options))).unwrap_or_default(),
+    };
+
     let mut problems = Vec::new();
     if definition.key.is_empty() {
         problems.push(format!(

@@ -111,7 +111,7 @@ fn storage(code: u8, metadata: &mut Input<'_>, kind: &Kind) -> Option<Storage> {
         (metadata.byte()? == *places && *places <= 6).then_some(usize::from(places.div_ceil(2)))
     };
     let length_bytes = |max_length: usize| Storage::String(if max_length < 256 { 1 } else { 2 });
-    let is_string = matches!(kind, Kind::Text(_) | Kind::Bytes { .. });
+    let is_string = matches!(kind, Kind::Text | Kind::Bytes { .. });
     Some(match (code, kind) {
         (_, Kind::Integer { bytes, is_unsigned }) => {
             matches!((code, bytes), (1, 1) | (2, 2) | (9, 3) | (3, 4) | (BIGINT, 8)).then_some(())?;
@@ -136,7 +136,7 @@ fn storage(code: u8, metadata: &mut Input<'_>, kind: &Kind) -> Option<Storage> {
             (247, bytes, Kind::Enum(_)) | (248, bytes, Kind::Set(_)) => Storage::Unsigned(bytes),
             (247 | 248, ..) => return None,
             // Two bits of a fixed length are inverted, and stored in the type.
-            (real_type, low, Kind::Text(_) | Kind::Bytes { .. } | Kind::Uuid | Kind::Inet4 | Kind::Inet6) => {
+            (real_type, low, Kind::Text | Kind::Bytes { .. } | Kind::Uuid | Kind::Inet4 | Kind::Inet6) => {
                 length_bytes(usize::from(!real_type & 0x30) << 4 | low)
             }
             _ => return None,

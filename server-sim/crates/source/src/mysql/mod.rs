@@ -4,11 +4,12 @@
 //! | --- | --- |
 //! | `config`, `session`, `check`, `status`, `resume` | settings, connections, and what the server can do |
 //! | `name`, `column`, `definition` | tables as the server describes them |
-//! | `cell`, `moment`, `decimal`, `binary_json`, `record` | values and records as JSON |
+//! | `cell`, `charset`, `moment`, `decimal`, `binary_json`, `record` | values and records as JSON |
 //! | `gtid`, `position`, `wire`, `binlog`, `layout`, `rows` | the binlog and its events |
-//! | `token`, `statement`, `alteration` | logged statements |
+//! | `token`, `words`, `statement`, `clause`, `declaration` | logged statements |
+//! | `alteration`, `derivation` | a table's definition after a statement |
 //! | `changes`, `transaction`, `prepared` | transactions |
-//! | `origin`, `table`, `snapshot`, `apply`, `capture` | the `read` command |
+//! | `origin`, `table`, `snapshot`, `apply`, `gaps`, `capture` | the `read` command |
 
 mod alteration;
 mod apply;
@@ -17,11 +18,16 @@ mod binlog;
 mod capture;
 mod cell;
 mod changes;
+mod charset;
 mod check;
+mod clause;
 mod column;
 mod config;
 mod decimal;
+mod declaration;
 mod definition;
+mod derivation;
+mod gaps;
 mod gtid;
 mod layout;
 mod moment;
@@ -40,6 +46,7 @@ mod table;
 mod token;
 mod transaction;
 mod wire;
+mod words;
 
 use crate::{
     catalog::StreamName,

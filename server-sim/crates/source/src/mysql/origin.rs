@@ -2,13 +2,19 @@
 
 use super::{
     binlog::{Binlog, Interruption},
+    charset::Charset,
+    column::Kind,
     config::Config,
+    definition::Definition,
+    name::TableName,
     position::Location,
+    record::RecordWriter,
     session::Session,
     statement::Selection,
     transaction::Transactions,
 };
 use hstream_airbyte::failure::Failure;
+use std::{cell::RefCell, collections::HashMap, rc::Rc};
 
 #[derive(Debug)]
 pub struct Origin<'a> {
@@ -17,11 +23,35 @@ pub struct Origin<'a> {
     /// The server's identity. Locations are meaningless on any other.
     pub server: String,
     pub is_mariadb: bool,
+    /// The character sets that this run has loaded.
+    pub charsets: RefCell<HashMap<String, Rc<Charset>>>,
 }
 
 impl<'a> Origin<'a> {
     pub async fn session(&self) -> Result<Session, Failure> {
         Session::reopen(self.config, &self.server).await
+    }
+
+    /// Returns a writer that converts text as this server does.
+    pub async fn writer(&self, name: &TableName, definition: &Definition) -> Result<RecordWriter, Failure> {
+        let mut writer = RecordWriter::new(name, &self.config.stream(name), definition)?;
+        for (field, column) in writer.fields.iter_mut().zip(&definition.columns) {
+            if field.kind == Kind::Text {
+                field.charset = Some(self.charset(&column.charset).await?);
+            }
+        }
+        Ok(writer)
+    }
+
+    async fn charset(&self, name: &str) -> Result<Rc<Charset>, Failure> {
+        if let Some(known) = self.charsets.borrow().get(name) {
+            return Ok(known.clone());
+        }
+        let mut session = self.session().await?;
+        let charset = Rc::new(Charset::load(&mut session, name).await?);
+        session.close().await;
+        self.charsets.borrow_mut().insert(name.to_owned(), charset.clone());
+        Ok(charset)
     }
 
     /// Reads the transactions from `location` to the current end, on a connection of their own.

@@ -2,6 +2,7 @@
 
 use super::{
     cell::Cell,
+    charset::Charset,
     column::Kind,
     definition::Definition,
     name::{TableName, quote},
@@ -13,6 +14,7 @@ use crate::{
 };
 use hstream_airbyte::failure::{Failure, Result};
 use serde_json::Value;
+use std::rc::Rc;
 
 #[derive(Debug)]
 pub struct RecordWriter {
@@ -28,6 +30,9 @@ pub struct RecordWriter {
 pub struct Field {
     pub name: String,
     pub kind: Kind,
+    /// A text column needs it before its first record.
+    pub charset: Option<Rc<Charset>>,
+    is_key: bool,
     /// The name as JSON, and a colon.
     label: Vec<u8>,
 }
@@ -38,7 +43,7 @@ impl RecordWriter {
             let mut label = Vec::new();
             json::string(&mut label, name);
             label.push(b':');
-            Field { name: name.clone(), kind, label }
+            Field { name: name.clone(), kind, charset: None, is_key: definition.key.contains(name), label }
         };
         let names = definition.columns.iter().map(|column| &column.name);
         let fields: Vec<Field> = names.zip(definition.kinds(table)?).map(field).collect();
@@ -102,7 +107,11 @@ impl RecordWriter {
                 text.push(b',');
             }
             text.extend_from_slice(&field.label);
-            cell(index).write(&field.kind, text).ok_or_else(|| {
+            let written = match (cell(index), &field.charset) {
+                (Cell::Bytes(bytes), Some(charset)) => charset.write(bytes, field.is_key, text),
+                (cell, _) => cell.write(&field.kind, text),
+            };
+            written.ok_or_else(|| {
                 Failure::config(format!(
                     "the column {} of {} has a value that is invalid for its type or character set; correct the row, \
                      and reset the table",

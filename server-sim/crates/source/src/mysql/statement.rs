@@ -1,22 +1,17 @@
 //! Finds out what a logged statement does to the captured tables.
-//!
-//! It reads only the outline of a statement. Column types always come from the server.
 
 use super::{
-    name::{TableName, same},
-    token::{Token, tokens},
+    clause::{self, Clause},
+    name::TableName,
+    token::tokens,
+    words::Words,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
     Truncated,
-    /// These columns were added, and the others are as before.
-    Extended(Vec<String>),
-    /// The columns or the key may have changed in any way.
-    Redefined,
-    /// The same, and these columns were dropped. The statement may have added others under their names.
-    Reduced(Vec<String>),
-    /// The table was created, dropped or renamed, or its rows have changed without rows events.
+    Altered(Vec<Clause>),
+    /// The table was created, dropped or renamed.
     Replaced,
     /// A session has logged a write as a statement.
     Written,
@@ -55,42 +50,6 @@ impl Selection<'_> {
     }
 }
 
-/// The unread tokens.
-#[derive(Debug, Clone, Copy)]
-struct Words<'a>(&'a [Token<'a>]);
-
-impl<'a> Words<'a> {
-    fn eat(&mut self, keywords: &[&str]) -> bool {
-        let is_next = self.0.first().is_some_and(|token| token.is(keywords));
-        is_next && self.0.split_off_first().is_some()
-    }
-
-    fn skip_all(&mut self, keywords: &[&str]) {
-        while self.eat(keywords) {}
-    }
-
-    fn skip_past(&mut self, keywords: &[&str]) {
-        while self.0.split_off_first().is_some_and(|token| !token.is(keywords)) {}
-    }
-
-    fn name(&mut self) -> Option<&'a str> {
-        self.0.split_off_first()?.name()
-    }
-
-    fn has(&self, keywords: &[&str]) -> bool {
-        self.0.iter().any(|token| token.is(keywords))
-    }
-
-    /// Returns whether the primary key is mentioned, also as the name of an index.
-    fn has_primary(&self) -> bool {
-        self.0.iter().filter_map(Token::name).any(|name| name.eq_ignore_ascii_case("PRIMARY"))
-    }
-}
-
-const CONDITION: [&str; 3] = ["IF", "NOT", "EXISTS"];
-const INDEXES: [&str; 9] =
-    ["INDEX", "KEY", "UNIQUE", "FULLTEXT", "SPATIAL", "FOREIGN", "CHECK", "CONSTRAINT", "PARTITION"];
-
 struct Reader<'a> {
     selection: &'a Selection<'a>,
     database: &'a str,
@@ -125,7 +84,7 @@ impl Reader<'_> {
                 self.next_database(words);
             } else if words.eat(&["INDEX"]) && words.has_primary() {
                 words.skip_past(&["ON"]);
-                self.next_table(&mut words, Effect::Redefined);
+                self.next_table(&mut words, Effect::Altered(vec![Clause::DropKey]));
             }
         } else if words.eat(&["INSERT", "REPLACE"]) {
             self.statement.is_write = true;
@@ -138,54 +97,44 @@ impl Reader<'_> {
     }
 
     fn alter(&mut self, mut words: Words<'_>, drops_duplicates: bool) {
-        words.skip_all(&CONDITION);
+        words.eat_condition();
         let table = self.table(&mut words);
-        let (mut added, mut dropped) = (Vec::new(), Vec::new());
-        let (mut is_redefined, mut is_replaced) = (false, drops_duplicates);
         if words.eat(&["WAIT"]) {
             words.name();
         }
         words.eat(&["NOWAIT"]);
-        let mut depth = 0_i32;
-        let clauses = words.0.split(|token| {
-            depth += i32::from(*token == Token::Symbol('(')) - i32::from(*token == Token::Symbol(')'));
-            depth == 0 && *token == Token::Symbol(',')
-        });
-        for clause in clauses.map(Words) {
-            match clause_effect(clause) {
-                None => {}
-                Some(Effect::Extended(columns)) => added.extend(columns),
-                Some(Effect::Reduced(columns)) => dropped.extend(columns),
-                Some(Effect::Redefined) => is_redefined = true,
-                Some(_) => {
-                    is_replaced = true;
-                    let mut other = clause;
-                    if other.eat(&["RENAME"]) && !other.eat(&["COLUMN"]) {
-                        other.eat(&["TO", "AS"]);
-                    } else {
-                        other.skip_past(&["TABLE"]);
-                    }
-                    self.next_table(&mut other, Effect::Replaced);
-                }
+        let (mut clauses, mut is_renamed) =
+            (Vec::from_iter(drops_duplicates.then_some(Clause::ChangeRows)), false);
+        for item in words.items() {
+            let mut rest = item;
+            if rest.eat(&["RENAME"]) && !rest.eat(&["COLUMN", "INDEX", "KEY"]) {
+                rest.eat(&["TO", "AS"]);
+                self.next_table(&mut rest, Effect::Replaced);
+                is_renamed = true;
+                continue;
             }
+            // A partition is exchanged with a table, or converted from or to one.
+            let is_exchange = rest.eat(&["EXCHANGE"]);
+            rest.skip_past(&["TABLE"]);
+            self.next_table(
+                &mut rest,
+                if is_exchange { Effect::Altered(vec![Clause::ChangeRows]) } else { Effect::Replaced },
+            );
+            clauses.extend(clause::parse(item).unwrap_or_else(|| vec![Clause::Unknown]));
         }
-        let effect = match () {
-            () if is_replaced => Effect::Replaced,
-            () if !dropped.is_empty() => Effect::Reduced(dropped),
-            () if is_redefined => Effect::Redefined,
-            () if added.is_empty() => return,
-            () => Effect::Extended(added),
-        };
-        self.add(table, effect);
+        if is_renamed {
+            self.add(table, Effect::Replaced);
+        } else if !clauses.is_empty() {
+            self.add(table, Effect::Altered(clauses));
+        }
     }
 
     /// Reads a name, and returns its table if that is captured.
     fn table(&self, words: &mut Words<'_>) -> Option<usize> {
         let first = words.name()?;
-        if words.0.first() != Some(&Token::Symbol('.')) {
+        if !words.eat_symbol('.') {
             return self.selection.find(self.database, first);
         }
-        words.0.split_off_first();
         self.selection.find(first, words.name()?)
     }
 
@@ -207,48 +156,13 @@ impl Reader<'_> {
     }
 
     fn next_database(&mut self, mut words: Words<'_>) {
-        words.skip_all(&CONDITION);
+        words.eat_condition();
         let Some(database) = words.name() else { return };
         for (index, table) in self.selection.tables.iter().enumerate() {
             if table.is_in(database, self.selection.ignores_case) {
                 self.add(Some(index), Effect::Replaced);
             }
         }
-    }
-}
-
-/// Classifies one clause of `ALTER TABLE`. It returns `None` if the rows and the definition stay as they are.
-fn clause_effect(mut clause: Words<'_>) -> Option<Effect> {
-    let Token::Word(verb) = clause.0.split_off_first()? else { return Some(Effect::Redefined) };
-    let unless_primary = clause.has_primary().then_some(Effect::Redefined);
-    match verb.to_ascii_uppercase().as_str() {
-        "ALGORITHM" | "LOCK" | "COMMENT" | "AUTO_INCREMENT" | "FORCE" | "ALTER" | "ENABLE" | "DISABLE" => {
-            None
-        }
-        "TRUNCATE" | "EXCHANGE" | "DISCARD" | "IMPORT" => Some(Effect::Replaced),
-        "DROP" | "CONVERT" if clause.eat(&["PARTITION", "TABLE"]) => Some(Effect::Replaced),
-        "ADD" | "DROP" | "RENAME" if clause.eat(&INDEXES) => unless_primary,
-        "RENAME" => Some(Effect::Replaced),
-        "ADD" => {
-            clause.eat(&["COLUMN"]);
-            let is_plain = unless_primary.is_none() && !clause.eat(&["IF", "SYSTEM", "PERIOD"]);
-            let name = clause.name().filter(|_| is_plain);
-            Some(name.map_or(Effect::Redefined, |name| Effect::Extended(vec![name.to_owned()])))
-        }
-        "DROP" if !clause.eat(&["PRIMARY"]) => {
-            clause.eat(&["COLUMN"]);
-            clause.skip_all(&CONDITION);
-            Some(clause.name().map_or(Effect::Redefined, |name| Effect::Reduced(vec![name.to_owned()])))
-        }
-        // A generated column gets new values.
-        "MODIFY" | "CHANGE" if clause.has(&["AS"]) => Some(Effect::Replaced),
-        "CHANGE" => {
-            clause.eat(&["COLUMN"]);
-            clause.skip_all(&CONDITION);
-            let keeps_name = clause.name().zip(clause.name()).is_some_and(|(old, new)| same(old, new, false));
-            Some(if keeps_name { Effect::Redefined } else { Effect::Replaced })
-        }
-        _ => Some(Effect::Redefined),
     }
 }
 
@@ -260,32 +174,20 @@ mod tests {
     fn statements_are_classified() {
         let tables = [TableName { database: "shop".into(), table: "t".into() }];
         let selection = Selection { tables: &tables, ignores_case: false };
-        let extended = |names: &[&str]| Some(Extended(names.iter().map(|name| (*name).to_owned()).collect()));
+        let altered = |clause| Some(Altered(vec![clause]));
         for (sql, expected) in [
             ("/* why */ truncate `shop` . \"t\" -- now", Some(Truncated)),
             ("SET STATEMENT lock_wait_timeout=1 FOR TRUNCATE TABLE t", Some(Truncated)),
             ("TRUNCATE other.t", None),
             ("TRUNCATE T", None),
-            (
-                "ALTER TABLE t ADD a DECIMAL(5,2) DEFAULT ',\\' drop', ADD COLUMN `b``` INT, ADD KEY (a, b)",
-                extended(&["a", "b`"]),
-            ),
             ("ALTER TABLE t ADD INDEX i (a), DROP FOREIGN KEY f, ALGORITHM=INPLACE", None),
             ("/*!40000 ALTER TABLE `t` DISABLE KEYS */", None),
             ("ALTER TABLE u ADD FOREIGN KEY (a) REFERENCES t (id), DROP COLUMN t", None),
-            ("ALTER TABLE t ADD (a INT, b INT)", Some(Redefined)),
-            ("ALTER TABLE t ADD COLUMN IF NOT EXISTS a INT", Some(Redefined)),
-            ("ALTER TABLE t DROP PRIMARY KEY, ADD CONSTRAINT k PRIMARY KEY (a)", Some(Redefined)),
-            (
-                "ALTER TABLE t DROP a, DROP COLUMN IF EXISTS `key`, DROP KEY k, ADD a INT",
-                Some(Reduced(vec!["a".into(), "key".into()])),
-            ),
-            ("DROP INDEX `PRIMARY` ON t", Some(Redefined)),
-            ("ALTER TABLE t CHANGE a a BIGINT", Some(Redefined)),
-            ("ALTER TABLE t CHANGE a b INT, CHANGE b a INT", Some(Replaced)),
-            ("ALTER TABLE t /*!50100 DROP PARTITION p0 */", Some(Replaced)),
-            ("ALTER IGNORE TABLE t ADD UNIQUE (a)", Some(Replaced)),
-            ("ALTER TABLE u EXCHANGE PARTITION p WITH TABLE t", Some(Replaced)),
+            ("DROP INDEX `PRIMARY` ON t", altered(Clause::DropKey)),
+            ("ALTER TABLE t ADD SYSTEM VERSIONING", altered(Clause::Unknown)),
+            ("ALTER TABLE t /*!50100 DROP PARTITION p0 */", altered(Clause::ChangeRows)),
+            ("ALTER IGNORE TABLE t ADD UNIQUE (a)", altered(Clause::ChangeRows)),
+            ("ALTER TABLE u EXCHANGE PARTITION p WITH TABLE t", altered(Clause::ChangeRows)),
             ("ALTER TABLE u RENAME TO shop.t", Some(Replaced)),
             ("RENAME TABLE t TO old, new TO t", Some(Replaced)),
             ("DROP TABLE IF EXISTS `u`,`t` /* generated by server */", Some(Replaced)),

@@ -1,10 +1,11 @@
-//! Warns before the saved position expires.
+//! Warns before the saved position expires, and after a gap.
 //!
 //! The server keeps no binlog for a reader's sake, so there are no retained bytes to report.
 
 use super::{
     binlog::{Binlog, Interruption},
     config::Config,
+    gaps::Gaps,
     position::{Location, Position},
     resume,
     session::{Session, field},
@@ -13,8 +14,9 @@ use crate::{source::Status, state::State};
 use hstream_airbyte::failure::Result;
 
 pub async fn status(config: &Config, state: &State) -> Result<Status> {
+    let gap = Gaps::of(state).warning();
     let Some(saved) = resume::saved_position(state)?.filter(|_| !state.streams.is_empty()) else {
-        return Ok(Status::default());
+        return Ok(Status::of_warnings(gap.as_slice()));
     };
     let mut session = Session::open(config).await?;
     let warning = expiry(config, &mut session, &saved).await;
@@ -24,7 +26,7 @@ pub async fn status(config: &Config, state: &State) -> Result<Status> {
         Err(Interruption::Gap(reason)) => Some(format!("{reason}. The tables need a new snapshot")),
         Err(Interruption::Failed(failure)) => return Err(failure),
     };
-    Ok(Status { warning, ..Status::default() })
+    Ok(Status::of_warnings(&Vec::from_iter(warning.into_iter().chain(gap))))
 }
 
 /// Returns a warning once half of the retention time of the position's file has passed.

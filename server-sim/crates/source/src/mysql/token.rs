@@ -6,7 +6,9 @@ pub enum Token<'a> {
     Word(&'a str),
     /// A name in backticks or double quotes.
     Quoted(String),
-    /// A punctuation mark, or `'` for a whole string.
+    /// The text between single quotes, with its escapes.
+    Text(&'a str),
+    /// A punctuation mark.
     Symbol(char),
 }
 
@@ -20,7 +22,7 @@ impl Token<'_> {
         match self {
             Token::Word(name) => Some(name),
             Token::Quoted(name) => Some(name),
-            Token::Symbol(_) => None,
+            Token::Text(_) | Token::Symbol(_) => None,
         }
     }
 }
@@ -47,9 +49,10 @@ pub fn tokens(mut sql: &str) -> Vec<Token<'_>> {
         } else if first == '#' || starts_line_comment {
             after(sql, "\n")
         } else if "'\"`".contains(first) {
-            let (content, rest) = quoted(rest, first);
-            tokens.push(if first == '\'' { Token::Symbol(first) } else { Token::Quoted(content) });
-            rest
+            let (content, next) = quoted(rest, first);
+            let raw = rest[..rest.len() - next.len()].strip_suffix(first).unwrap_or_default();
+            tokens.push(if first == '\'' { Token::Text(raw) } else { Token::Quoted(content) });
+            next
         } else if is_in_word(first) {
             let (word, rest) =
                 sql.split_at(sql.find(|character| !is_in_word(character)).unwrap_or(sql.len()));

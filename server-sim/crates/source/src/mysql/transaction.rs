@@ -29,6 +29,11 @@ const WITHOUT_ROWS: [u8; 14] = [3, 5, 9, 11, 13, 14, 17, 29, 35, 36, 37, 160, 16
 const IGNORABLE: u16 = 0x80;
 /// The flag of a MariaDB transaction that is one statement without a commit.
 const STANDALONE: u8 = 1;
+/// Its flags for a commit id and for an XA id, which precede the further flags.
+const GROUP_COMMIT: u8 = 2;
+const XA: u8 = 0xc0;
+/// The further flags for the start and the rollback of an `ALTER TABLE`, which `binlog_alter_two_phase` logs too.
+const UNCOMMITTED_ALTER: u8 = 0x0a;
 
 /// The end of a transaction. The strings are XA ids.
 #[derive(Debug)]
@@ -65,6 +70,8 @@ struct Unfinished {
     /// It ends with a commit, and not with its first statement.
     has_begun: bool,
     is_compressed: bool,
+    /// Its statement has not taken effect.
+    is_void: bool,
     xa_id: String,
 }
 
@@ -148,13 +155,14 @@ impl Unfinished {
     fn begin(event: &Event, end: &Location) -> Option<Unfinished> {
         let header = event.header();
         let mut input = Input(event.data());
+        let mut is_void = false;
         let (gtid, has_begun) = match header.event_type_raw() {
             MARIADB_GTID => {
                 let (number, domain) = (input.little(8)?, input.little(4)? as u32);
-                (
-                    Some(Gtid::Mariadb { domain, server: header.server_id(), number }),
-                    input.byte()? & STANDALONE == 0,
-                )
+                let flags = input.byte()?;
+                let further = input.0.get(if flags & GROUP_COMMIT == 0 { 0 } else { 8 });
+                is_void = flags & XA == 0 && further.is_some_and(|further| further & UNCOMMITTED_ALTER != 0);
+                (Some(Gtid::Mariadb { domain, server: header.server_id(), number }), flags & STANDALONE == 0)
             }
             ANONYMOUS_GTID => (None, false),
             _ => {
@@ -169,6 +177,7 @@ impl Unfinished {
             changes: Changes::starting_at(start),
             has_begun,
             is_compressed: false,
+            is_void,
             xa_id: String::new(),
         })
     }
@@ -193,7 +202,7 @@ impl Unfinished {
             return Some(Outcome::CommitPrepared(id.to_owned()));
         } else if let Some(id) = sql.strip_prefix("XA ROLLBACK ") {
             return Some(Outcome::RollBackPrepared(id.to_owned()));
-        } else {
+        } else if !self.is_void {
             let statement = selection.examine(database, sql);
             self.changes.has_statement_write |= statement.is_write;
             self.changes.add_effects(statement.effects);

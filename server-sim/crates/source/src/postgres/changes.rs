@@ -33,6 +33,9 @@ struct Captured {
     since: Lsn,
     /// `None` if the log's current description of the table lacks the key.
     layout: Option<Layout>,
+    /// The place of each field of `layout` in the log's rows, and the number of columns there.
+    places: Vec<usize>,
+    width: usize,
     /// Whether the runtime knows `layout`. That waits for a record: a description can be older than the snapshot.
     is_declared: bool,
 }
@@ -53,7 +56,10 @@ impl<'a> Changes<'a> {
     pub fn new(tables: Vec<Table>, progress: &Progress, lookup: Lookup<'a>) -> Changes<'a> {
         let captured = |table: Table| {
             let since = progress.since(&table.stream()).unwrap_or(Lsn(0));
-            (table.oid, Captured { table, since, layout: None, is_declared: false })
+            (
+                table.oid,
+                Captured { table, since, layout: None, places: Vec::new(), width: 0, is_declared: false },
+            )
         };
         Changes { lookup, tables: tables.into_iter().map(captured).collect(), transaction: None }
     }
@@ -101,15 +107,22 @@ impl<'a> Changes<'a> {
 
     /// PostgreSQL describes a table before its first change, and after each change of its columns.
     fn describe(&mut self, oid: u32, columns: &[ColumnInfo], open: Transaction) -> Result<()> {
-        let Some(Captured { table, layout, is_declared, .. }) = self.tables.get_mut(&oid) else {
+        let Some(Captured { table, layout, places, width, is_declared, .. }) = self.tables.get_mut(&oid)
+        else {
             return Ok(());
         };
+        let optional: Vec<&str> =
+            columns.iter().filter(|column| !column.is_key()).map(|column| &*column.name).collect();
+        let unwanted = self.lookup.unwanted_columns(table, &optional, open.id)?;
+        *width = columns.len();
+        *places =
+            (0..*width).filter(|&place| unwanted.iter().all(|name| **name != *columns[place].name)).collect();
         let typed = |column: &ColumnInfo| {
             let kind = self.lookup.column_type(column.type_id, open.id)?;
             Ok((column.name.to_string(), kind.modified(column.type_modifier)))
         };
-        let typed = columns.iter().map(typed).collect::<Result<_>>()?;
-        let is_identified = |layout: &Layout| layout.key.iter().all(|&index| columns[index].is_key());
+        let typed = places.iter().map(|&place| &columns[place]).map(typed).collect::<Result<_>>()?;
+        let is_identified = |layout: &Layout| layout.key.iter().all(|&index| columns[places[index]].is_key());
         *layout = Layout::new(&table.stream(), typed, table.key_columns()).filter(is_identified);
         *is_declared = false;
         Ok(())
@@ -124,14 +137,14 @@ impl<'a> Changes<'a> {
         open: Transaction,
         emitter: &mut Emitter,
     ) -> Result<Outcome> {
-        let Some(Captured { table, layout, is_declared, .. }) =
+        let Some(Captured { table, layout, places, width, is_declared, .. }) =
             self.tables.get_mut(&oid).filter(|found| open.commit >= found.since)
         else {
             return Ok(Outcome::Continued);
         };
-        let before = |index| cell(old, index);
+        let before = |index: usize| cell(old, places[index]);
         // An old row has NULL in the columns that are not part of the identity.
-        let after = |index| match cell(new, index) {
+        let after = |index: usize| match cell(new, places[index]) {
             Cell::Unchanged if matches!(before(index), Cell::Text(_)) => before(index),
             cell => cell,
         };
@@ -140,7 +153,7 @@ impl<'a> Changes<'a> {
                 (old.is_none() || matches!(before(index), Cell::Text(_)))
                     && (new.is_none() || matches!(after(index), Cell::Text(_)))
             };
-            layout.key.iter().all(has_key) && new.is_none_or(|new| new.columns.len() == layout.fields.len())
+            layout.key.iter().all(has_key) && new.is_none_or(|new| new.columns.len() == *width)
         };
         let Some(layout) = layout.as_ref().filter(is_complete) else {
             return Ok(Outcome::Unidentified(table.stream()));
@@ -195,7 +208,7 @@ fn upsert_completed<'a>(
         let name = &table.sql_name;
         let warning = format!(
             "a row of {name} got a new key and has changed again, so one record lacks its large values; \
-             ALTER TABLE {name} REPLICA IDENTITY FULL prevents this"
+             ALTER TABLE {name} REPLICA IDENTITY FULL prevents this, but must not be used with a virtual column or a column list"
         );
         output::log("WARN", &warning)?;
         return layout.upsert(emitter, row);

@@ -3,13 +3,15 @@
 use super::{
     config::Config,
     publication::{self, Publication},
+    refusal::Refusal,
     session,
     slot::Slot,
-    table::{Part, Table},
+    table::Table,
 };
 use crate::catalog::StreamName;
 use hstream_airbyte::{
     failure::{Failure, Result},
+    output,
     postgres::error::ErrorContext as _,
 };
 use postgres::Client;
@@ -71,6 +73,9 @@ impl Inspection {
                 unresolved.push(problem);
             } else if tables.iter().all(|other| other.oid != table.oid) {
                 publication.iter().for_each(|publication| publication.narrow(&mut table));
+                if config.publication.is_none() {
+                    table.capture_generated_identity();
+                }
                 tables.push(table);
             }
         }
@@ -121,6 +126,7 @@ impl Inspection {
             }
         }
         refuse(problems)?;
+        inspection.refusals().iter().try_for_each(|warning| output::log("WARN", warning))?;
         Ok(inspection)
     }
 
@@ -128,7 +134,7 @@ impl Inspection {
     pub fn table_problems(&self, config: &Config) -> Vec<String> {
         let mut problems = self.unresolved.clone();
         for table in &self.tables {
-            problems.extend(self.identity_problems(table));
+            problems.extend(self.identity_problems(table, config));
             problems.extend(table.missing_grants(&escape_identifier(&config.server.user)));
             let contains = |other: &&Table| {
                 let has = |oid| other.parts.iter().skip(1).any(|part| part.oid == oid);
@@ -172,19 +178,26 @@ impl Inspection {
         problems
     }
 
-    /// Returns why the log would not identify the table's rows, and what that does to the application.
-    pub fn identity_problems(&self, table: &Table) -> Vec<String> {
+    /// Returns why the log would not identify the table's rows, or why publishing it would stop the application's writes.
+    pub fn identity_problems(&self, table: &Table, config: &Config) -> Vec<String> {
         let mut problems = table.identity_problems();
-        if let Some((last, publication)) = problems.last_mut().zip(self.publication.as_ref())
-            && publication.includes(table)
-            && let Some(Part { sql_name, .. }) = table.part_without_identity()
-        {
-            *last += &format!(
-                " (until then, PostgreSQL refuses every UPDATE and DELETE of {sql_name}, because it is published; \
-                 ALTER TABLE {sql_name} REPLICA IDENTITY FULL allows them again)"
-            );
+        let is_published = self.publication.as_ref().is_some_and(|publication| publication.includes(table));
+        let of_user = self.publication.as_ref().filter(|_| config.publication.is_some());
+        let refusal = Refusal::of(table, of_user).map(|refusal| refusal.message(is_published));
+        match (problems.last_mut(), refusal) {
+            (Some(last), Some(refusal)) if is_published => *last += &format!(" ({refusal})"),
+            // The user may have published a table that gets only inserts. `refusals` warns of it.
+            (None, Some(refusal)) if of_user.is_none() || !is_published => problems.push(refusal),
+            _ => {}
         }
         problems
+    }
+
+    /// Describes the tables whose writes the publication blocks now.
+    pub fn refusals(&self) -> Vec<String> {
+        let Some(publication) = &self.publication else { return Vec::new() };
+        let published = self.tables.iter().filter(|table| publication.includes(table));
+        published.filter_map(|table| Some(Refusal::of(table, Some(publication))?.message(true))).collect()
     }
 
     /// Returns the rights that the user lacks for maintaining the source's own publication.

@@ -50,6 +50,28 @@ impl<'a> Lookup<'a> {
         Ok(found)
     }
 
+    /// Returns those of `names` that are generated, and that only the source's own publication has put into the log.
+    pub fn unwanted_columns(
+        &mut self,
+        table: &Table,
+        names: &[&str],
+        transaction: u32,
+    ) -> Result<Vec<String>> {
+        let is_ordinary = |name: &&str| {
+            table.columns.iter().any(|column| column.name == *name && column.generation.is_none())
+        };
+        if !table.can_publish_generated || self.config.publication.is_some() || names.is_empty() {
+            return Ok(Vec::new());
+        }
+        if !names.iter().all(is_ordinary) {
+            self.await_visible(transaction)?;
+        }
+        let doing = format!("look up the generated columns of {}", table.sql_name);
+        let sql = "SELECT ARRAY(SELECT attname::text FROM pg_attribute
+            WHERE attrelid = $1 AND attgenerated <> '' AND attname::text = ANY ($2))";
+        self.client()?.query_one(sql, &[&table.oid, &names]).and_then(|row| row.try_get(0)).reason(&doing)
+    }
+
     /// Reads the current values of some columns of a row that `transaction` has written. Returns `None` if the row no
     /// longer has this key, or if a column has since been dropped or has changed its type.
     pub fn values(

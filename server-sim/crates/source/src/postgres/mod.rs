@@ -14,7 +14,9 @@ mod log;
 mod lookup;
 mod names;
 mod progress;
+mod protection;
 mod publication;
+mod refusal;
 mod session;
 mod slot;
 mod snapshot;
@@ -71,7 +73,7 @@ impl Source for Postgres {
         let mut client = session::ordinary(&self.0)?;
         let found = Inspection::of(&mut client, &self.0, None)?;
         let keyless = found.tables.iter().filter(|table| table.key().is_none());
-        let key_problems = keyless.flat_map(|table| found.identity_problems(table));
+        let key_problems = keyless.flat_map(|table| found.identity_problems(table, &self.0));
         inspection::refuse(found.unresolved.iter().cloned().chain(key_problems).collect())?;
         let mut streams = Vec::new();
         for table in &found.tables {
@@ -93,8 +95,16 @@ impl Source for Postgres {
 
     fn status(&self, state: &State) -> Result<Status> {
         let config = self.config(state);
-        let slot = Slot::find(&mut session::ordinary(&config)?, config.slot_name())?;
-        Ok(status::of(&config, slot.as_ref(), !state.streams.is_empty()))
+        let mut client = session::ordinary(&config)?;
+        let slot = Slot::find(&mut client, config.slot_name())?;
+        let status = status::of(&config, slot.as_ref(), !state.streams.is_empty());
+        // No other command runs while the source is paused or has failed.
+        let mut warnings = match protection::protect(&mut client, &config, None) {
+            Ok(found) => status::table_warnings(&found, state),
+            Err(failure) => vec![failure.message],
+        };
+        warnings.splice(..0, status.warning);
+        Ok(Status { retained_bytes: status.retained_bytes, ..Status::of_warnings(&warnings) })
     }
 
     fn cleanup(&self, state: &State) -> Result<()> {

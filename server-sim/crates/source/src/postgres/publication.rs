@@ -9,22 +9,28 @@ use postgres::Client;
 use postgres_protocol::escape::escape_identifier;
 use serde::Deserialize;
 
-/// Column lists and row filters exist since PostgreSQL 15, so the query does not name their columns.
+/// Column lists and row filters exist since PostgreSQL 15, and generated columns since 18, so the query reads them from JSON.
 const DESCRIPTION: &str = "
     SELECT json_build_object(
         'oid', p.oid::int8, 'sql_name', quote_ident(p.pubname), 'is_via_root', p.pubviaroot,
         'has_all_operations', p.pubinsert AND p.pubupdate AND p.pubdelete AND p.pubtruncate,
         'is_owned', pg_has_role(p.pubowner, 'USAGE'),
+        'has_generated', (to_json(p) ->> 'pubgencols' = 's') IS TRUE,
         'published', ARRAY(SELECT to_json(t) FROM pg_publication_tables t WHERE t.pubname = p.pubname),
-        'entries', ARRAY(SELECT json_build_object('oid', oid::int8, 'table', prrelid::int8, 'sql_name', prrelid::regclass)
-                         FROM pg_publication_rel WHERE prpubid = p.oid))::text
+        'entries', ARRAY(SELECT json_build_object('oid', oid::int8, 'table', prrelid::int8, 'sql_name', prrelid::regclass,
+                                                  'has_column_list', to_json(r) ->> 'prattrs' IS NOT NULL)
+                         FROM pg_publication_rel r WHERE prpubid = p.oid))::text
     FROM pg_publication p WHERE p.pubname = $1::text::name";
+
+pub const GENERATED_OPTION: &str = "publish_generated_columns = stored";
 
 #[derive(Debug, Deserialize)]
 pub struct Publication {
     pub oid: u32,
     pub sql_name: String,
     pub is_owned: bool,
+    /// Whether it publishes stored generated columns.
+    pub has_generated: bool,
     is_via_root: bool,
     has_all_operations: bool,
     /// All tables whose changes it sends, also those that it includes by schema.
@@ -41,10 +47,17 @@ struct Published {
     rowfilter: Option<String>,
 }
 
+impl Published {
+    fn is(&self, table: &Table) -> bool {
+        self.schemaname == table.schema && self.tablename == table.name
+    }
+}
+
 #[derive(Debug, Deserialize)]
 struct Entry {
     oid: u32,
     table: u32,
+    has_column_list: bool,
     sql_name: String,
 }
 
@@ -57,7 +70,15 @@ impl Publication {
     }
 
     fn published(&self, table: &Table) -> Option<&Published> {
-        self.published.iter().find(|found| found.schemaname == table.schema && found.tablename == table.name)
+        self.published.iter().find(|found| found.is(table))
+    }
+
+    /// Looks up the published tables that are not in `known`, such as one that was renamed.
+    pub fn other_tables(&self, client: &mut Client, known: &[Table]) -> Result<Vec<Table>> {
+        let others = self.published.iter().filter(|found| !known.iter().any(|table| found.is(table)));
+        others
+            .filter_map(|found| Table::find_exact(client, &found.schemaname, &found.tablename).transpose())
+            .collect()
     }
 
     pub fn includes(&self, table: &Table) -> bool {
@@ -69,11 +90,19 @@ impl Publication {
         self.entries.iter().find(|entry| entry.table == table.oid).map(|entry| entry.oid)
     }
 
+    pub fn column_list(&self, table: &Table) -> Option<&[String]> {
+        self.entries.iter().find(|entry| entry.table == table.oid && entry.has_column_list)?;
+        self.published(table)?.attnames.as_deref()
+    }
+
     /// Applies the column list and the row filter, so that the snapshot matches the log.
     pub fn narrow(&self, table: &mut Table) {
         let Some(published) = self.published(table) else { return };
         if let Some(names) = &published.attnames {
-            table.columns.retain(|column| names.contains(&column.name));
+            for column in &mut table.columns {
+                column.is_captured = names.contains(&column.name)
+                    && (column.generation.is_none() || table.can_publish_generated);
+            }
         }
         table.filter.clone_from(&published.rowfilter);
     }
@@ -100,10 +129,12 @@ impl Publication {
 
 /// Returns the statement that creates a suitable publication. `ONLY` keeps out inheriting tables, which may have no key.
 pub fn creation(name: &str, tables: &[Table]) -> String {
+    let has_generated = tables.iter().any(|table| table.can_publish_generated);
+    let generated = if has_generated { format!(", {GENERATED_OPTION}") } else { String::new() };
     let tables: Vec<String> = tables.iter().map(Table::row_source).collect();
     let tables = if tables.is_empty() { "<tables>".to_owned() } else { tables.join(", ") };
     format!(
-        "CREATE PUBLICATION {} FOR TABLE {tables} WITH (publish_via_partition_root = true)",
+        "CREATE PUBLICATION {} FOR TABLE {tables} WITH (publish_via_partition_root = true{generated})",
         escape_identifier(name)
     )
 }

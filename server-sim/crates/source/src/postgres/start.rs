@@ -5,6 +5,7 @@ use super::{
     continuity::{History, REMEDY},
     inspection::Inspection,
     progress::{LsnText, Position, Progress, TableIdentity, TableProgress},
+    protection,
     publication::{self, Publication},
     session,
     slot::{self, Purpose, Slot},
@@ -41,6 +42,7 @@ pub fn start(
 ) -> Result<Started> {
     let mut client = session::ordinary(config)?;
     slot::end_stale_connections(&mut client, &config.own_name)?;
+    protection::protect(&mut client, config, None)?;
     let Inspection { tables, publication: existing, .. } =
         Inspection::checked(&mut client, config, Some(selected))?;
     let mut connection = session::replication(config)?;

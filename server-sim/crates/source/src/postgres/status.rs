@@ -1,7 +1,7 @@
-//! Reports the WAL that the slot retains.
+//! Reports the WAL that the slot retains, and the tables that need an operator.
 
-use super::{config::Config, continuity::REMEDY, slot::Slot};
-use crate::source::Status;
+use super::{config::Config, continuity::REMEDY, inspection::Inspection, protection, slot::Slot};
+use crate::{source::Status, state::State};
 
 /// The slot is in danger once the spare WAL is less than one part in this many of the retained WAL.
 const DANGER_RATIO: u64 = 4;
@@ -31,4 +31,11 @@ pub fn of(config: &Config, slot: Option<&Slot>, has_position: bool) -> Status {
         }),
     };
     Status { retained_bytes, warning }
+}
+
+pub fn table_warnings(found: &Inspection, state: &State) -> Vec<String> {
+    let Some(publication) = &found.publication else { return Vec::new() };
+    let captured = found.tables.iter().filter(|table| state.streams.contains_key(&table.stream()));
+    let withdrawn = captured.filter(|table| !publication.includes(table)).map(protection::withdrawal);
+    found.refusals().into_iter().chain(withdrawn).collect()
 }

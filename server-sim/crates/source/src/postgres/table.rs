@@ -6,7 +6,7 @@ use hstream_airbyte::{
     failure::{Failure, Result},
     postgres::error::ErrorContext as _,
 };
-use postgres::Client;
+use postgres::{Client, types::ToSql};
 use postgres_protocol::escape::escape_identifier;
 use serde::Deserialize;
 
@@ -26,6 +26,8 @@ pub struct Table {
     /// The row filter of the publication.
     #[serde(skip)]
     pub filter: Option<String>,
+    /// Since version 18, PostgreSQL can publish stored generated columns, and demands that for a replica identity.
+    pub can_publish_generated: bool,
     /// `pg_class.relkind`.
     kind: char,
     is_system_table: bool,
@@ -40,8 +42,16 @@ pub struct Column {
     pub name: String,
     type_oid: u32,
     type_modifier: i32,
-    is_generated: bool,
+    pub generation: Option<Generation>,
+    /// Whether records have it.
+    pub is_captured: bool,
     may_select: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+pub enum Generation {
+    Stored,
+    Virtual,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -63,10 +73,36 @@ pub struct Index {
     is_deferrable: bool,
 }
 
+impl Part {
+    pub fn has_full_identity(&self) -> bool {
+        self.identity == 'f'
+    }
+
+    /// Returns the statement that makes the key the replica identity.
+    pub fn key_identity_statement(&self) -> String {
+        let identity = if self.has_primary_key { "DEFAULT" } else { "USING INDEX <a unique index>" };
+        format!("ALTER TABLE {} REPLICA IDENTITY {identity}", self.sql_name)
+    }
+}
+
 impl Table {
     pub fn find(client: &mut Client, name: &TableName) -> Result<Option<Table>> {
-        let doing = format!("look up the table {name}");
-        let (schemas, tables) = (name.schema.spellings().to_vec(), name.table.spellings().to_vec());
+        let (schemas, tables) = (name.schema.spellings(), name.table.spellings());
+        Table::look_up(client, &schemas, &tables, &name.to_string())
+    }
+
+    /// Looks up a table by its names in the catalog.
+    pub fn find_exact(client: &mut Client, schema: &str, name: &str) -> Result<Option<Table>> {
+        Table::look_up(client, &[schema], &[name], &format!("{schema}.{name}"))
+    }
+
+    fn look_up<T: ToSql + Sync>(
+        client: &mut Client,
+        schemas: &[T],
+        tables: &[T],
+        shown: &str,
+    ) -> Result<Option<Table>> {
+        let doing = format!("look up the table {shown}");
         let Some(row) = client.query_opt(include_str!("table.sql"), &[&schemas, &tables]).reason(&doing)?
         else {
             return Ok(None);
@@ -112,7 +148,33 @@ impl Table {
     }
 
     fn logged_columns(&self) -> impl Iterator<Item = &Column> {
-        self.columns.iter().filter(|column| !column.is_generated)
+        self.columns.iter().filter(|column| column.is_captured)
+    }
+
+    /// Returns whether the replica identity of `part` includes a column.
+    pub fn is_in_identity(&self, part: &Part, column: &Column) -> bool {
+        let index = match part.identity {
+            'f' => return true,
+            'd' => &self.primary_key,
+            _ => &part.identity_index,
+        };
+        index.as_ref().is_some_and(|index| index.columns.contains(&column.name))
+    }
+
+    /// Adds the stored generated columns of the replica identity to the records.
+    pub fn capture_generated_identity(&mut self) {
+        let Some(root) = self.parts.first().filter(|_| self.can_publish_generated) else { return };
+        for index in 0..self.columns.len() {
+            let column = &self.columns[index];
+            if column.generation == Some(Generation::Stored) {
+                self.columns[index].is_captured = self.is_in_identity(root, column);
+            }
+        }
+    }
+
+    /// Returns the table, or its partitions that hold rows.
+    pub fn leaves(&self) -> impl Iterator<Item = &Part> {
+        self.parts.iter().skip(self.is_partitioned().into())
     }
 
     /// Returns why this relation cannot be published at all.
@@ -179,7 +241,7 @@ impl Table {
 
     /// Returns a table or partition that PostgreSQL cannot update while it is published.
     pub fn part_without_identity(&self) -> Option<&Part> {
-        self.parts.iter().skip(self.is_partitioned().into()).find(|part| match part.identity {
+        self.leaves().find(|part| match part.identity {
             'f' => false,
             'd' => !part.has_primary_key,
             _ => part.identity_index.is_none(),

@@ -26,13 +26,15 @@ WITH RECURSIVE found AS (
 SELECT json_build_object(
     'oid', f.oid::int8, 'schema', f.nspname, 'name', f.relname, 'sql_name', f.oid::regclass, 'kind', f.relkind,
     'is_system_table', f.oid < 16384,
+    'can_publish_generated', current_setting('server_version_num')::int >= 180000,
     'may_use_schema', has_schema_privilege(f.relnamespace, 'USAGE'),
     'is_owned', pg_has_role(f.relowner, 'USAGE'),
     'hides_rows', row_security_active(f.oid),
     'primary_key', (SELECT description FROM indexes WHERE indrelid = f.oid AND indisprimary),
     'columns', ARRAY(
         SELECT json_build_object(
-            'name', attname, 'type_oid', atttypid::int8, 'type_modifier', atttypmod, 'is_generated', attgenerated <> '',
+            'name', attname, 'type_oid', atttypid::int8, 'type_modifier', atttypmod, 'is_captured', attgenerated = '',
+            'generation', CASE attgenerated WHEN 's' THEN 'Stored' WHEN 'v' THEN 'Virtual' END,
             'may_select', has_column_privilege(f.oid, attnum, 'SELECT') IS TRUE)
         FROM pg_attribute WHERE attrelid = f.oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum),
     'parts', ARRAY(

@@ -4,7 +4,7 @@ use super::{
     config::Config,
     inspection::{Inspection, refuse},
     progress::{Progress, TableIdentity},
-    session,
+    protection, session,
     table::Table,
     wire::Transport,
 };
@@ -32,7 +32,7 @@ pub fn unchanged_tables(client: &mut Client, config: &Config, progress: &Progres
 
 fn inspect(client: &mut Client, config: &Config, progress: &Progress) -> Result<Inspection> {
     let selected: Vec<StreamName> = progress.tables.keys().cloned().collect();
-    Inspection::of(client, config, Some(&selected))
+    protection::protect(client, config, Some(&selected))
 }
 
 /// Its failures are transient: a migration may be under way, and the next start decides.

@@ -24,17 +24,9 @@ fn the_check_names_every_remedy_at_once(flavour: Flavour) {
     assert_eq!(connector.check(), None);
     connector.read_to_end().unwrap();
 
-    server.run(
-        "CREATE TABLE keyless (n INT); CREATE TABLE plain (id INT PRIMARY KEY) ENGINE=MyISAM;
-         CREATE TABLE rare (id INT PRIMARY KEY, c CHAR(1) CHARACTER SET swe7)",
-    );
-    let message = server.connector("keyless,plain,rare,absent").check().unwrap();
-    for expected in [
-        "`keyless` has no primary key",
-        "`plain` ENGINE=InnoDB",
-        "character set swe7",
-        "no table `shop`.`absent`",
-    ] {
+    server.run("CREATE TABLE keyless (n INT); CREATE TABLE plain (id INT PRIMARY KEY) ENGINE=MyISAM");
+    let message = server.connector("keyless,plain,absent").check().unwrap();
+    for expected in ["`keyless` has no primary key", "`plain` ENGINE=InnoDB", "no table `shop`.`absent`"] {
         assert!(message.contains(expected), "{message}");
     }
     connector.config["password"] = json!("mistaken");

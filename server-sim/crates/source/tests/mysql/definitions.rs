@@ -4,7 +4,7 @@ use super::server::{Flavour, Server};
 use crate::support::{Connector, declared_columns};
 use serde_json::{Value, json};
 
-fn snapshots(connector: &Connector, stream: &str) -> usize {
+pub fn snapshots(connector: &Connector, stream: &str) -> usize {
     connector.store.records(stream).iter().filter(|record| record["truncate"] == "snapshot").count()
 }
 
@@ -41,16 +41,15 @@ fn altered_columns_are_never_confused(flavour: Flavour) {
     let reordered =
         "ALTER TABLE t DROP d, MODIFY a BIGINT AFTER b, MODIFY c ENUM('x', 'y'); UPDATE t SET c = 'y'";
     assert_eq!(after(reordered), (vec![json!({"id": 1, "a": 1, "b": 2, "c": "y"})], 1));
-    // The definition between the two statements is unknown.
     let twice = "ALTER TABLE t DROP c; UPDATE t SET a = 3; ALTER TABLE t MODIFY b INT FIRST; INSERT INTO u VALUES (1, 1)";
-    assert_eq!(after(twice), (vec![json!({"id": 1, "a": 3, "b": 2})], 2));
-    assert_eq!(after("ALTER TABLE t MODIFY a CHAR(9)"), (vec![json!({"id": 1, "a": "3", "b": 2})], 3));
-    assert_eq!(after("ALTER TABLE t RENAME COLUMN a TO z"), (vec![json!({"id": 1, "z": "3", "b": 2})], 4));
+    assert_eq!(after(twice), (vec![json!({"id": 1, "a": 3, "b": 2})], 1));
+    assert_eq!(after("ALTER TABLE t MODIFY a CHAR(9)"), (vec![json!({"id": 1, "a": "3", "b": 2})], 2));
+    assert_eq!(after("ALTER TABLE t RENAME COLUMN a TO z"), (vec![json!({"id": 1, "z": "3", "b": 2})], 3));
     let swapped = "CREATE TABLE new (id INT PRIMARY KEY) PARTITION BY HASH (id) PARTITIONS 2; INSERT INTO new VALUES (7);
         RENAME TABLE t TO old, new TO t; DELETE FROM old";
-    assert_eq!(after(swapped), (vec![json!({"id": 7})], 5));
-    assert_eq!(after("INSERT INTO t VALUES (8)"), (vec![json!({"id": 8})], 5));
-    assert_eq!(after("ALTER TABLE t TRUNCATE PARTITION p1"), (vec![json!({"id": 8})], 6));
+    assert_eq!(after(swapped), (vec![json!({"id": 7})], 4));
+    assert_eq!(after("INSERT INTO t VALUES (8)"), (vec![json!({"id": 8})], 4));
+    assert_eq!(after("ALTER TABLE t TRUNCATE PARTITION p1"), (vec![json!({"id": 8})], 5));
     assert_eq!(connector.store.records("u").len(), 2);
 
     server.run("SET sql_log_bin = 0; ALTER TABLE t ADD e INT FIRST; SET sql_log_bin = 1; UPDATE t SET e = 1");
@@ -115,6 +114,7 @@ fn a_dropped_table_or_a_new_key_ends_the_run(flavour: Flavour) {
         ("DROP TABLE t", "no table"),
     ] {
         let mut run = connector.start();
+        run.message("the snapshot", |message| message["type"] == "RECORD");
         run.state();
         server.run(sql);
         let failed = run.end().unwrap_err();

@@ -17,7 +17,9 @@ macro_rules! test_on {
 }
 
 mod access;
+mod charsets;
 mod definitions;
+mod migrations;
 mod positions;
 mod server;
 mod transactions;

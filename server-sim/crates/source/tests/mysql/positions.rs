@@ -78,6 +78,7 @@ fn assert_is_lost(connector: &mut Connector, server: &Server, reason: &str) {
     drop(run);
     connector.read_to_end().unwrap();
     assert_eq!(connector.store.rows("t"), server.rows("t"));
+    assert!(connector.status().unwrap()["warning"].as_str().unwrap().contains("streams lack the changes"));
     connector.config["on_lost_position"] = json!("fail");
 }
 
@@ -107,7 +108,7 @@ fn an_expired_or_reset_binlog_is_noticed(flavour: Flavour) {
     server.purge();
     assert_is_lost(&mut connector, &server, "no longer has the saved position");
 
-    let reset = if flavour == Flavour::Mariadb { "RESET MASTER" } else { "RESET BINARY LOGS AND GTIDS" };
+    let reset = if server.is_mysql_from((8, 2)) { "RESET BINARY LOGS AND GTIDS" } else { "RESET MASTER" };
     server.run(&format!("UPDATE t SET id = 3; {reset}; UPDATE t SET n = 3"));
     assert_is_lost(&mut connector, &server, "lacks transactions");
 
@@ -135,7 +136,11 @@ fn only_gtids_survive_a_failover(flavour: Flavour) {
     primary.run(&format!("{TABLE}; INSERT INTO t VALUES (1, 1)"));
     let mut connector = primary.connector("t");
     connector.read_to_end().unwrap();
-    let tag = if flavour == Flavour::Mysql { "SET gtid_next = 'AUTOMATIC:nightly';" } else { "" };
+    let tag = if flavour == Flavour::Mysql && primary.is_mysql_from((8, 3)) {
+        "SET gtid_next = 'AUTOMATIC:nightly';"
+    } else {
+        ""
+    };
     primary.run(&format!("{tag} INSERT INTO t VALUES (2, 2)"));
     connector.read_to_end().unwrap();
     primary.run("INSERT INTO t VALUES (3, 3)");

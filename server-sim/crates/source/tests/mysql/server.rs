@@ -48,11 +48,9 @@ fn installed(path: &str) -> PathBuf {
 }
 
 fn program(flavour: Flavour, data: &Path) -> Command {
-    let mut command = Command::new(installed(if flavour == Flavour::Mariadb {
-        "bin/mariadbd"
-    } else {
-        "mysql/bin/mysqld"
-    }));
+    let mysqld = std::env::var("HSTREAM_MYSQL_SERVER").unwrap_or_else(|_| "bin/mysqld".to_owned());
+    let mut command =
+        Command::new(installed(if flavour == Flavour::Mariadb { "bin/mariadbd" } else { &mysqld }));
     command.arg("--no-defaults").arg(format!("--datadir={}", data.display()));
     // A server ignores this option unless root starts it.
     command.args([
@@ -171,6 +169,12 @@ impl Server {
     /// Runs statements in a new session, and returns the rows of the first.
     pub fn run(&self, sql: &str) -> Vec<Vec<String>> {
         self.client().run(sql)
+    }
+
+    /// Returns whether this is MySQL of at least this major and minor version.
+    pub fn is_mysql_from(&self, version: (u16, u16)) -> bool {
+        let (major, minor, _) = self.client().connection.as_ref().unwrap().server_version();
+        self.flavour != Flavour::Mariadb && (major, minor) >= version
     }
 
     /// Returns the rows of a table with the columns `id` and `n`, as records have them.

@@ -127,11 +127,13 @@ fn columns_may_be_added_changed_and_dropped() {
 
 #[test]
 fn columns_are_declared_before_their_first_record() {
-    let database = Database::new(
-        "CREATE DOMAIN price AS numeric(12,2);
-         CREATE TABLE t (id int PRIMARY KEY, z numeric(20,4), y price, x numeric, w numeric(2,-3), v numeric(3,5), u money);
-         INSERT INTO t VALUES (1)",
-    );
+    let database = Database::new("CREATE DOMAIN price AS numeric(12,2)");
+    // Earlier versions have no scale outside of the precision.
+    let (w, v) = if database.version() >= 15 { ("2,-3", "3,5") } else { ("5,0", "5,5") };
+    database.run(&format!(
+        "CREATE TABLE t (id int PRIMARY KEY, z numeric(20,4), y price, x numeric, w numeric({w}), v numeric({v}), u money);
+         INSERT INTO t VALUES (1)"
+    ));
     let mut connector = database.connector("t");
     let discovered = connector.discover().unwrap().remove(0);
     assert_eq!(

@@ -62,7 +62,6 @@ fn a_table_without_a_usable_identity_is_never_published() {
          CREATE TABLE nameless (id int PRIMARY KEY); ALTER TABLE nameless REPLICA IDENTITY NOTHING;
          CREATE TABLE indexed (id int PRIMARY KEY, code int NOT NULL UNIQUE);
          ALTER TABLE indexed REPLICA IDENTITY USING INDEX indexed_code_key;
-         CREATE TABLE derived (n int, id int PRIMARY KEY GENERATED ALWAYS AS (n) STORED);
          CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY LIST (id);
          CREATE TABLE part PARTITION OF parted DEFAULT; ALTER TABLE part REPLICA IDENTITY NOTHING"
     ));
@@ -73,7 +72,6 @@ fn a_table_without_a_usable_identity_is_never_published() {
         ("deferred", "public.deferred is deferrable"),
         ("nameless", "ALTER TABLE public.nameless REPLICA IDENTITY DEFAULT"),
         ("indexed", "ALTER TABLE public.indexed REPLICA IDENTITY DEFAULT"),
-        ("derived", "of public.derived is generated"),
         ("parted", "ALTER TABLE public.part REPLICA IDENTITY DEFAULT"),
     ] {
         let failed = database.connector(&format!("items,{table}")).read_to_end().unwrap_err();

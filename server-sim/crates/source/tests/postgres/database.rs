@@ -61,6 +61,11 @@ impl Database {
         database
     }
 
+    /// Returns the server's major version.
+    pub fn version(&self) -> u32 {
+        self.run("SHOW server_version_num")[0].parse::<u32>().unwrap() / 10_000
+    }
+
     /// Opens another session.
     pub fn session(&self) -> Client {
         connect(self.port, &self.name)

@@ -3,6 +3,7 @@
 mod changes;
 mod checks;
 mod database;
+mod generated;
 mod login;
 mod positions;
 mod publications;
