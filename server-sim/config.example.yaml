@@ -30,6 +30,10 @@ hserver:
   #  memory-limit: 512MiB
   # Pause the existing queries and views instead of starting them.
   pause-queries: false
+  # Pause the existing connectors instead of starting them.
+  pause-connectors: false
+  # Count delayed records towards a subscription's max_unacked_records.
+  count-delayed-records: false
   # SQL dialect of statements that do not choose one: 2 is standard SQL, and 1 is the SQL of release bcdba41e.
   sql-dialect: 2
   # Callers must send one of these as `authorization: Basic <token>`. Without tokens there is no authentication.

@@ -79,6 +79,7 @@ pub struct StopResult {
 /// Where the records of a consumer come from, as far as that is known.
 #[napi(object, object_from_js = false)]
 pub struct Origin {
+    pub span_name: String,
     pub stream: Option<String>,
     pub host: Option<String>,
     pub port: Option<u16>,
@@ -175,7 +176,7 @@ impl NativeConsumer {
     pub fn origin(&self) -> Origin {
         let node = self.inner.server_address();
         let (host, port) = node.map(|node| (node.host().to_owned(), node.port())).unzip();
-        Origin { stream: self.inner.stream_name(), host, port }
+        Origin { span_name: self.inner.span_name(), stream: self.inner.stream_name(), host, port }
     }
 
     #[napi]

@@ -166,3 +166,27 @@ test('handlers and onFailure see the AsyncLocalStorage of run, and not the chang
   await storage.run('tenant', () => consumer.runRecords(handler, { onFailure }))
   assert.deepEqual(seen, ['tenant', 'tenant', 'tenant', 'tenant'])
 })
+
+test('a call ends with all promises in its result, and fails with the first of them', async (t) => {
+  logged(t)
+  const results = [
+    (all) => all,
+    async (all) => new Set(all),
+    (all) => ({ all }),
+    (all) => [Promise.resolve(new Map(all.entries()))],
+  ]
+  for (const [index, resultOf] of results.entries()) {
+    await queue(`returned-${index}`, ['bad', 'slow'])
+    const events = []
+    const work = async ({ payload }, { tries }) => {
+      if (String(payload) === 'slow') await sleep(10)
+      else if (tries === 1) throw new Error('on purpose')
+      events.push(`${payload}${tries}`)
+      if (events.length === 3) await consumer.stop()
+    }
+    const consumer = await client.consumer(`returned-${index}`)
+    const handler = ({ records }, context) => resultOf(records.map((record) => work(record, context)))
+    await consumer.run(handler, { retries: 1, retryBaseMs: 0 })
+    assert.deepEqual(events, ['slow1', 'bad2', 'slow2'])
+  }
+})

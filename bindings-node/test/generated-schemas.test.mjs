@@ -1,4 +1,4 @@
-// Tests with generated schemas and values that an append either fails and names a field, or is read back equal.
+// Tests with generated schemas and values that a strict append either fails and names a field, or is read back equal.
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 
@@ -7,7 +7,7 @@ import { z as z4 } from 'zod'
 import { z as z3 } from 'zod/v3'
 
 import { conversionsOf } from '../dist/codec.js'
-import { Decimal, SqlDate, SqlInterval, SqlTime } from '../dist/index.js'
+import { Decimal, SqlDate, SqlInterval, SqlTime, strictCodec } from '../dist/index.js'
 import { promiseOf } from '../dist/validations.js'
 import { client, firstRecords, queue } from './queue.mjs'
 import { seeded } from './random.mjs'
@@ -167,7 +167,10 @@ for (const [index, [name, lib]] of Object.entries(LIBRARIES).entries()) {
       const { schema, value, isLossy } = next()
       const append = async (given) => {
         try {
-          accepted.set(String(await client.append(stream, given, { codec: schema })), [schema, given])
+          accepted.set(String(await client.append(stream, given, { codec: isLossy ? strictCodec(schema) : schema })), [
+            schema,
+            given,
+          ])
         } catch (error) {
           if (!isLossy) throw error
           assert.equal(error.name, 'InvalidArgumentError')

@@ -8,7 +8,7 @@ import { z } from 'zod'
 import * as mini from 'zod/mini'
 import { z as z3 } from 'zod/v3'
 
-import { Decimal, SqlDate, SqlInterval, SqlTime } from '../dist/index.js'
+import { Decimal, SqlDate, SqlInterval, SqlTime, strictCodec } from '../dist/index.js'
 import { client, firstRecords, queue } from './queue.mjs'
 
 let streams = 0
@@ -51,7 +51,56 @@ test('a schema that converts in both directions stores its input type', async ()
   assert.deepEqual((await stored({ a: 12 }, mini.object({ a: cents(mini) }))).json(), { a: 1200 })
 })
 
-test('a value that would not come back is refused with its field', async () => {
+test('a schema may normalise a value or drop a field, and the record has what was given', async (t) => {
+  const warnings = t.mock.method(process, 'emitWarning', () => undefined).mock
+  const email = z.string().toLowerCase()
+  for (const [field, given, read] of [
+    [z.array(z.object({})), [{ more: 1 }], [{}]],
+    [z.string().transform(async (text) => text.trim()), ' x', 'x'],
+    [z.string().transform((text) => new URL(text)), 'https://example.com', new URL('https://example.com')],
+    [z.object({ a_b: z.int() }).transform(({ a_b }) => ({ aB: a_b })), { a_b: 1 }, { aB: 1 }],
+    [z.coerce.number(), '5', 5],
+    [z.stringbool(), 'yes', true],
+    [z.int().catch(0), 'x', 0],
+  ]) {
+    const codec = z.object({ email, field }).transform((value) => ({ ...value, nonce: Math.random() }))
+    const value = { email: 'Ann@x.org', field: given }
+    const record = await stored(value, codec, strictCodec(codec))
+    assert.deepEqual([record.json(), record.value.email, record.value.field], [value, 'ann@x.org', read])
+    await assert.rejects(stored(value, strictCodec(codec)), { name: 'InvalidArgumentError' })
+  }
+  assert.match(warnings.calls[0].arguments[0], /field "field\[0\]\.more"/)
+  assert.deepEqual((await stored({ a: 0.126 }, z.object({ a: cents(z) }))).json(), { a: 13 })
+  assert.deepEqual((await stored({ a: ' x' }, yup.object({ a: yup.string().trim() }))).value, { a: 'x' })
+  assert.throws(() => strictCodec({ encode() {}, decode() {} }), { name: 'InvalidArgumentError' })
+})
+
+test('a value that is unreadable, converted twice or hidden in a getter is refused', async () => {
+  class Account {
+    get owner() {
+      return 'me'
+    }
+    id = 1
+  }
+  const small = z.number().max(100)
+  for (const [field, given] of [
+    [z.uuid(), 'x'],
+    [z.array(z.number().transform((n) => n * 100)), [0, 12]],
+    [z.number().transform(async (n) => n * 100), 12],
+    [small.transform((n) => n * 100), 12],
+    [z.number().transform((n) => Math.floor(n / 1000)), 12],
+    [z.codec(z.int(), small, { decode: (n) => n / 100, encode: (n) => n * 100 }), 1250],
+    [z.object({ id: z.int(), owner: z.string().optional() }), new Account()],
+  ]) {
+    const codec = z.object({ email: z.string().toLowerCase(), field })
+    await assert.rejects(stored({ email: 'Ann', field: given }, codec), {
+      name: 'InvalidArgumentError',
+      message: /"field/,
+    })
+  }
+})
+
+test('a strict codec refuses a value that would not come back, and names its field', async () => {
   class Account {
     get owner() {
       return 'me'
@@ -76,7 +125,7 @@ test('a value that would not come back is refused with its field', async () => {
     [yup.object({ a: yup.string().trim() }), { a: ' x' }, /field "a" .*another value/],
     [yup.object({ a: yup.number().min(2) }), { a: 1 }, /field "a": /],
   ]) {
-    await assert.rejects(stored(value, codec), { name: 'InvalidArgumentError', message })
+    await assert.rejects(stored(value, strictCodec(codec)), { name: 'InvalidArgumentError', message })
   }
 })
 
@@ -231,7 +280,7 @@ test('the encoder of a field runs whatever the other fields are', async () => {
   const upper = z.string().transform((text) => text.toUpperCase())
   const card = z.object({ card: secret })
   for (const [codec, more] of [
-    [card.extend({ code: upper }), { code: 'X' }],
+    [card.extend({ code: upper }), { code: 'x' }],
     [card.extend({ code: z.preprocess((text) => text || undefined, z.string().optional()) }), { code: 'X' }],
     [card.extend({ code: z.string().default('X'), n: cents(z).default(1), m: cents(z).catch(1) }), {}],
     [card.extend({ code: z.string().default('X') }).refine(({ code }) => code.length > 0), {}],
@@ -248,7 +297,6 @@ test('the encoder of a field runs whatever the other fields are', async () => {
   ]) {
     assert.deepEqual((await stored({ card: '4111', ...more }, codec)).json(), { card: 'hidden:4111', ...more })
   }
-  await assert.rejects(stored({ card: '4111', code: 'x' }, card.extend({ code: upper })), /field "code"/)
 })
 
 test('the method encode of another library is not called', async () => {
@@ -313,7 +361,7 @@ test('a type is converted behind metadata, refinements, preprocessing and lazy s
   assert.throws(() => wrong.value, { name: 'CodecError' })
 })
 
-test('a codec that loses private state is refused', async () => {
+test('a strict codec notices the loss of private state', async () => {
   class Money {
     #amount
     constructor(amount) {
@@ -336,7 +384,7 @@ test('a codec that loses private state is refused', async () => {
     [query, new URLSearchParams('a=1'), new URLSearchParams('a=1&a=2')],
   ]) {
     await stored({ field: exact }, z.object({ field }))
-    await assert.rejects(stored({ field: lossy }, z.object({ field })), /field "field" .*another value/)
+    await assert.rejects(stored({ field: lossy }, strictCodec(z.object({ field }))), /field "field" .*another value/)
   }
 })
 
@@ -346,7 +394,7 @@ test('the integers of a row are appended as integers', async () => {
   await queue('integers', [json])
   const [[record], [row]] = [await firstRecords('integers', 1), await client.select('SELECT * FROM integers').all()]
   for (const given of [row, record.row()]) assert.deepEqual((await stored(given, null, null)).json(), json)
-  assert.deepEqual(JSON.parse(JSON.stringify(row)).list, [big.$numberLong])
+  assert.deepEqual((await stored(JSON.parse(JSON.stringify(row)), null, null)).json().list, [big.$numberLong])
 })
 
 test('a parameter takes the maps and undefined fields of a record', async () => {

@@ -15,6 +15,7 @@ import type {
   NodeStats,
   ProducerName,
   QueryInfo,
+  RetentionReport,
   Row,
   Schema,
   ShardInfo,
@@ -100,13 +101,23 @@ export abstract class Calls extends Emitter<ClientEvents> {
   }
 
   /**
-   * Returns the size of a stream and its size limit.
+   * Returns the size of a stream, its size limit, and the readers that hold its records.
    *
    * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
    * `ecff041c`.
    */
   streamStorage(name: string, options?: CallOptions): Promise<StreamStorage> {
     return this.call('stream_storage', { name }, options)
+  }
+
+  /**
+   * Lists the subscriptions, tables, views, queries and sinks that have lost records to retention or a trim, and
+   * the streams whose holds exceed the size limit or do not protect all records.
+   *
+   * Rejects with `UnimplementedError` on an upstream server or before 0.8.
+   */
+  checkRetention(options?: CallOptions): Promise<RetentionReport> {
+    return this.call('check_retention', {}, options)
   }
 
   /**
@@ -177,11 +188,13 @@ export abstract class Calls extends Emitter<ClientEvents> {
 
   /**
    * Deletes the records that were appended before a given time, in all shards. `latest` deletes all records.
-   * Records that are appended during the call are kept.
+   * Records that are appended during the call are kept. With `force`, held records are deleted too, and their
+   * holders lose them.
    *
-   * Rejects with `NotFoundError`; `InvalidArgumentError` for a record id; use `trimShard` instead.
+   * Rejects with `NotFoundError`; `InvalidArgumentError` for a record id; use `trimShard` instead;
+   * `FailedPreconditionError` if a record is held and `force` is not set.
    */
-  trimStream(stream: string, before: Offset, options?: CallOptions): Promise<void> {
+  trimStream(stream: string, before: Offset, options?: { force?: boolean | undefined } & CallOptions): Promise<void> {
     return this.call('trim_stream', { stream, before }, options)
   }
 
@@ -189,9 +202,15 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * Deletes the records of one shard before a given time, like `trimStream`, or before a given record. The
    * whole batch that contains that record is kept.
    *
-   * Rejects with `NotFoundError`; `InvalidArgumentError` if the record is in another shard or beyond the newest record.
+   * Rejects with `NotFoundError`; `InvalidArgumentError` if the record is in another shard or beyond the newest record;
+   * `FailedPreconditionError` if a record is held and `force` is not set.
    */
-  trimShard(stream: string, shardId: bigint | string, before: Offset, options?: CallOptions): Promise<void> {
+  trimShard(
+    stream: string,
+    shardId: bigint | string,
+    before: Offset,
+    options?: { force?: boolean | undefined } & CallOptions,
+  ): Promise<void> {
     return this.call('trim_shard', { stream, shard_id: shardId, before }, options)
   }
 
@@ -199,9 +218,14 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * Trims each shard up to the earliest of its records in `ids`, like `trimShard`. Returns that earliest id
    * for each shard.
    *
-   * Rejects with `NotFoundError`; `InvalidArgumentError` if a record is in another stream or beyond the newest record.
+   * Rejects with `NotFoundError`; `InvalidArgumentError` if a record is in another stream or beyond the newest record;
+   * `FailedPreconditionError` if a record is held and `force` is not set.
    */
-  trimShards(stream: string, ids: readonly (RecordId | string)[], options?: CallOptions): Promise<RecordId[]> {
+  trimShards(
+    stream: string,
+    ids: readonly (RecordId | string)[],
+    options?: { force?: boolean | undefined } & CallOptions,
+  ): Promise<RecordId[]> {
     return this.call('trim_shards', { stream, ids }, options)
   }
 
@@ -266,7 +290,8 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * argument is invalid, nothing changes.
    *
    * Rejects with `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no setting is
-   * given or one is invalid; `UnimplementedError` on an upstream server or before 0.7; `OutcomeUnknownError`.
+   * given or one is invalid; `UnimplementedError` on an upstream server, before 0.7, or before 0.8 for `holdRecords`;
+   * `OutcomeUnknownError`.
    */
   alterSubscription(
     subscription: string,
@@ -278,6 +303,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
       deadLetterStream?: string | undefined
       backoffBaseMs?: number | undefined
       backoffMaxMs?: number | undefined
+      holdRecords?: boolean | undefined
     } & CallOptions,
   ): Promise<SubscriptionSettings> {
     return this.call('alter_subscription', { subscription }, options)

@@ -29,9 +29,9 @@ export interface ProtobufType<T> {
 /** The option that gives a producer, an append, a consumer, a reader or a query the type `T`. */
 export interface CodecOption<T> {
   /**
-   * Encodes appended values, and decodes `record.value` and rows. With a Standard Schema, an append fails unless the
-   * schema reads the value back equal. In structured records, a `Date`, a `Decimal`, a `bigint` and bytes are stored
-   * with their SQL types.
+   * Encodes appended values, and decodes `record.value` and rows. With a Standard Schema, an append fails if the
+   * schema would refuse the record or convert the value twice; see also {@link strictCodec}. In structured records, a
+   * `Date`, a `Decimal`, a `bigint` and bytes are stored with their SQL types.
    */
   codec?: StandardSchema<T> | ProtobufType<T> | Codec<T> | undefined
 }
@@ -62,12 +62,30 @@ export interface Conversions {
   store(value: unknown): unknown
 }
 
+/** The schema behind each result of `strictCodec`. */
+const strictSchemas = new WeakMap<object, StandardSchema<unknown>>()
+
+/**
+ * Returns a codec that refuses every value that the schema would not read back equal. The schema alone also accepts
+ * what it normalises or drops, such as a string before `trim` or an undeclared field.
+ */
+export function strictCodec<T>(schema: StandardSchema<T>): StandardSchema<T> {
+  if (!isSchema(schema)) throw refuse(`strictCodec takes a Standard Schema, not this ${describe(schema)}`)
+  const codec = { '~standard': schema['~standard'] }
+  strictSchemas.set(codec, strictSchemas.get(schema) ?? schema)
+  return codec
+}
+
+function isSchema(codec: Partial<StandardSchema<unknown>> | undefined): boolean {
+  return typeof codec?.['~standard']?.validate === 'function'
+}
+
 /** Validates the option `codec`. Returns `undefined` if it is not set. */
 export function conversionsOf(codec: unknown): Conversions | undefined {
   if (codec === undefined || codec === null) return undefined
   const given = Object(codec) as Partial<StandardSchema<unknown> & Codec<unknown>>
   // First, because zod's schemas also have `encode` and `decode`.
-  if (typeof given['~standard']?.validate === 'function') return withSchema(given as StandardSchema<unknown>)
+  if (isSchema(given)) return withSchema(given as StandardSchema<unknown>)
   if (typeof given.encode !== 'function' || typeof given.decode !== 'function') {
     throw refuse(
       `a codec is a Standard Schema, or has the methods encode and decode; this ${describe(codec)} is neither`,
@@ -83,8 +101,9 @@ export function conversionsOf(codec: unknown): Conversions | undefined {
 }
 
 function withSchema(schema: StandardSchema<unknown>): Conversions {
-  const codec = SchemaCodec.of(schema)
-  const encode = refusing((value) => codec.encode(value), throwSchemaException)
+  const strict = strictSchemas.get(schema)
+  const codec = SchemaCodec.of(strict ?? schema)
+  const encode = refusing((value) => codec.encode(value, strict !== undefined), throwSchemaException)
   const decode = validator(codec)
   const store = refusing((value) => codec.store(value))
   if (!codec.mayWait) return { encode, decode, store }

@@ -11,6 +11,7 @@ import type { NativeConsumer } from './native.js'
 import type { KeepAlive } from './port.js'
 import { idsOf } from './record-id.js'
 import { BatchRecord } from './record.js'
+import { finished } from './returned-work.js'
 import type { Tracing } from './tracing.js'
 
 /** @internal */
@@ -107,7 +108,7 @@ export class HandlerCall extends AsyncResource {
     if (idsOf(ids).some((id) => own.has(String(id)))) this.#rejection = reason
   }
 
-  /** Calls the handler. A thenable result is returned as a `Promise`. */
+  /** Calls the handler. Returns a `Promise` if its result has unfinished work. */
   start(): unknown {
     return this.#enter(HandlerCall.#start)
   }
@@ -145,8 +146,7 @@ export class HandlerCall extends AsyncResource {
   }
 
   static #start(call: HandlerCall): unknown {
-    const result = call.#run.abandoned.size > 0 && call.#busyRecord() ? call.#beginLater() : call.#begin()
-    return typeof (result as PromiseLike<unknown> | undefined)?.then === 'function' ? Promise.resolve(result) : result
+    return call.#run.abandoned.size > 0 && call.#busyRecord() ? call.#beginLater() : call.#begin()
   }
 
   /** Returns the id of a record that an abandoned call still has. */
@@ -179,7 +179,7 @@ export class HandlerCall extends AsyncResource {
       this.#position === undefined ? undefined : (this.#batch.records[this.#position] as BatchRecord<unknown>)
     const decoding = source.decode && (record ? BatchRecord.decode(record) : ReceivedBatch.validate(this.#batch))
     const given = (record ?? this.#batch) as never
-    return decoding ? decoding.then(() => handler(given, context)) : handler(given, context)
+    return finished(decoding ? decoding.then(() => handler(given, context)) : handler(given, context))
   }
 
   async #trace(tracing: Tracing): Promise<unknown> {

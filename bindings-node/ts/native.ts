@@ -112,6 +112,7 @@ export interface NativeAcker {
 
 /** Where the records of a consumer come from, as far as that is known. */
 export interface NativeOrigin {
+  spanName: string
   stream?: string
   host?: string
   port?: number

@@ -107,6 +107,8 @@ export interface SubscriptionOptions {
   strictOrder?: boolean | undefined
   /** Let all consumers share every shard, instead of assigning each shard to one consumer. Records then run in no order, or with `strictOrder` in order per key. Requires server support. Default: false. */
   shared?: boolean | undefined
+  /** Keep the stream's records until the subscription has acknowledged them, beyond the retention time and the size limit. A trim of held records needs force. Requires server support, and the right to manage the stream. Default: false. */
+  holdRecords?: boolean | undefined
   /** Succeed if the subscription exists, and leave it unchanged. If its stream, or a given `strictOrder` or shared, differs, the call fails. If another given option differs, the client logs a warning. Default: false. */
   ifNotExists?: boolean | undefined
 }
@@ -173,6 +175,8 @@ export interface ConsumerOptions {
   leaseMs?: number | undefined
   /** How long the consumer keeps extending the ack deadline of records that the application has pulled and not yet acknowledged. 0: no extension. Requires server support. Unit: milliseconds. Default: 0. */
   autoExtendMs?: number | undefined
+  /** With tracing, name the spans of handlers after the subscription instead of the stream. Erlang creates no spans. Default: false. */
+  subscriptionSpanNames?: boolean | undefined
 }
 
 /** Options of `consumer.run` and `consumer.runRecords`. */
@@ -197,6 +201,8 @@ export interface HandlerOptions {
   expect?: 'any' | 'raw' | 'hrecord' | undefined
   /** How long the consumer keeps extending the ack deadline of a batch or record while its handler runs or waits for a retry. The handler is then cancelled, and its attempt fails. 0: no extension and no limit. Requires server support. Unit: milliseconds. Default: 3600000. */
   maxAckExtensionMs?: number | undefined
+  /** Cancel a handler that exceeds `maxAckExtensionMs`. false: it keeps running, and the server redelivers its records after the ack timeout. Default: true. */
+  cancelOverdue?: boolean | undefined
   /** Timeout for stopping the consumer after a failure, and for handlers that are still running when the consumer has ended. Unit: milliseconds. Default: 30000. */
   stopTimeoutMs?: number | undefined
 }

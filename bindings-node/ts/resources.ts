@@ -34,7 +34,21 @@ export interface StreamRetention {
   notice?: string
 }
 
-/** The size of a stream. */
+/** A reader that holds a stream's records. */
+export interface StreamHolder {
+  /** One of "subscription", "table", "view", "query" and "connector". Later servers may add others. */
+  kind: string
+  /** Name of the reader, if the token may see it. */
+  name?: string
+  /** Number of records that the reader has not durably processed. */
+  records: number
+  /** Size of those records. */
+  bytes: number
+  /** Append time of the oldest of them, in milliseconds since the Unix epoch. */
+  oldestMs?: number
+}
+
+/** The size of a stream, and the readers that hold its records. */
 export interface StreamStorage {
   /** Size of the readable records as they were appended, after compression, for one replica. */
   bytes: number
@@ -44,6 +58,49 @@ export interface StreamStorage {
   isEstimate: boolean
   /** Size limit in bytes. 0 is unlimited. */
   retentionBytes: number
+  /** The readers that hold the records until they have processed them. */
+  holders: StreamHolder[]
+  /** Size of the records that at least one holder has not processed. */
+  heldBytes: number
+  /** The amount by which the held records exceed the size limit. */
+  heldBytesAboveLimit: number
+  /**
+   * On NATS, the time by which held records from before the stream's first hold still expire, in milliseconds
+   * since the Unix epoch.
+   */
+  earlierRecordsExpireMs?: number
+  /** An explanation for the user, if the holds do not protect all records yet. */
+  notice?: string
+}
+
+/** The records that a reader has lost since it was created. */
+export interface ReaderLoss {
+  /** One of "subscription", "table", "view", "query" and "connector". Later servers may add others. */
+  kind: string
+  /** Name of the reader. */
+  name: string
+  /** Number of records that retention or a trim has removed before the reader read them. */
+  removedUnreadRecords: number
+  /** Whether the reader may have lost more. */
+  isLowerBound: boolean
+}
+
+/** A stream whose holds need attention. */
+export interface HoldNotice {
+  /** Name of the stream. */
+  stream: string
+  /** The amount by which the held records exceed the size limit. */
+  heldBytesAboveLimit: number
+  /** The condition, as text for people. */
+  text: string
+}
+
+/** The readers that have lost records, and the holds that need attention. */
+export interface RetentionReport {
+  /** The readers that have lost records, in order of kind and name. */
+  losses: ReaderLoss[]
+  /** The streams whose holds exceed the size limit or do not protect all records, in order of their names. */
+  holds: HoldNotice[]
 }
 
 /** The replica count of a stream. */
@@ -96,6 +153,8 @@ export interface SubscriptionPolicy {
   strictOrder: boolean
   /** Whether all consumers share every shard. */
   shared: boolean
+  /** Whether the stream keeps its records until the subscription has acknowledged them. */
+  holdRecords: boolean
 }
 
 /** The settings of a subscription. */
@@ -204,6 +263,13 @@ export interface SubscriptionStatus {
   deadLetterProblem?: string
   /** Whether one of the numbers is an estimate. */
   isEstimate: boolean
+  /**
+   * Number of records that retention or a trim has removed before their delivery, since the subscription was
+   * created. A server before 0.8 reports 0.
+   */
+  removedUnreadRecords: number
+  /** Whether more records than that may have been removed. */
+  isRemovedUnreadLowerBound: boolean
 }
 
 /** The lag of a subscription in one shard. */

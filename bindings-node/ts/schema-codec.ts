@@ -1,22 +1,34 @@
-/** Encodes and decodes with a Standard Schema. An append reads its own record back, and fails unless that is equal. */
+/** Encodes and decodes with a Standard Schema. An append reads its own record back to check it. */
 import { types } from 'node:util'
 
 import { Analysis, type Describer } from './analysis.js'
+import { changesType, conversionsIn, repeatedOf } from './conversions.js'
 import { differenceOf, snapshotOf, type Difference } from './equality.js'
 import { withCause } from './errors.js'
 import { encodeFields, hrecordJson, type Encoded } from './fields.js'
 import { HiddenTypes } from './hidden-types.js'
 import { labelNameOf, nativeContentOf, unstorable, withLabels } from './labels.js'
-import { textOfIssues, type Issue, type StandardSchema, type Validation } from './standard-schema.js'
+import {
+  pathOf,
+  textOfIssues,
+  textOfPath,
+  type Issue,
+  type StandardSchema,
+  type Validation,
+} from './standard-schema.js'
 import { copyStoredForms, rememberedDates } from './stored-forms.js'
 import { describeValibot } from './valibot.js'
 import { AsyncValue, promiseOf, type MaybeAsync } from './validations.js'
-import { describe, isPlain, refuse } from './values.js'
+import { describe, isPlain, messageOf, refuse } from './values.js'
+import { warn } from './warnings.js'
 import { zodEncoder, zodValidation, type Validate } from './zod-runs.js'
 import { describeZod3, describeZod4, type Zod4 } from './zod.js'
 
 type Result = Validation<unknown>
 type Schema = StandardSchema<unknown> & Partial<Zod4>
+
+const CONVERTED_TWICE =
+  'the schema would read it back as another value, which is 0 or which it converts again; convert in both directions, as z.codec does, or give the producer a schema of the input type'
 
 const codecs = new WeakMap<object, SchemaCodec>()
 
@@ -26,6 +38,7 @@ export class SchemaCodec {
   readonly #validator: { validate: Validate }
   /** Only zod 4 has one. A method `encode` of another library may mean anything. */
   readonly #encoder: Validate | undefined
+  #hasWarned = false
 
   private constructor(schema: Schema) {
     const describer = describerOf(schema)
@@ -84,16 +97,18 @@ export class SchemaCodec {
     return types.isPromise(result) ? result.then(restore) : restore(result)
   }
 
-  /** Returns the payload of a value. Throws unless `decode` returns an equal value for it. */
-  encode(value: unknown): MaybeAsync<Encoded> {
+  /** Returns the payload of a value. Throws if `decode` would fail, convert it twice or, with `isStrict`, change it. */
+  encode(value: unknown, isStrict: boolean): MaybeAsync<Encoded> {
     const encoder = this.#encoder
-    if (encoder === undefined) return this.#checked(value, value)
+    if (encoder === undefined) return this.#checked(value, value, isStrict)
     const input = encoder(value)
-    if (!types.isPromise(input)) return this.#checkedInput(value, input)
+    if (!types.isPromise(input)) return this.#checkedInput(value, input, isStrict)
     // The application may change the value while the encoder waits.
     input.catch(() => undefined)
     const given = snapshotOf(value)
-    return new AsyncValue(Promise.resolve(encoder(given)).then((input) => promiseOf(this.#checkedInput(given, input))))
+    return new AsyncValue(
+      Promise.resolve(encoder(given)).then((input) => promiseOf(this.#checkedInput(given, input, isStrict))),
+    )
   }
 
   /** Returns the JSON of a value without checking it, and without waiting. */
@@ -103,34 +118,93 @@ export class SchemaCodec {
     return withLabels(types.isPromise(input) || input.issues ? value : input.value)
   }
 
-  #checkedInput(value: unknown, input: Result): MaybeAsync<Encoded> {
-    if (input.issues) throw misfit(input.issues)
-    return this.#checked(value, input.value)
+  #checkedInput(value: unknown, input: Result, isStrict: boolean): MaybeAsync<Encoded> {
+    if (!input.issues) return this.#checked(value, input.value, isStrict)
+    if (isStrict) throw misfit(input.issues)
+    return this.#storedAsInput(value, input.issues)
   }
 
-  #checked(value: unknown, input: unknown): MaybeAsync<Encoded> {
+  /** Accepts a value that the encoder has refused because it has the input type already. */
+  #storedAsInput(value: unknown, issues: readonly Issue[]): MaybeAsync<Encoded> {
+    const stored = withLabels(value)
+    const encoded = encodeFields(stored)
+    const decide = (result: Result) => {
+      if (result.issues || !issues.every((issue) => changesType(value, result.value, pathOf(issue))))
+        throw misfit(issues)
+      return encoded
+    }
+    const result = this.#readBack(stored, encoded)
+    return isThenable(result) ? new AsyncValue(result.then(decide)) : decide(result)
+  }
+
+  #checked(value: unknown, input: unknown, isStrict: boolean): MaybeAsync<Encoded> {
     const stored = withLabels(input)
     const encoded = encodeFields(stored)
-    const { payload } = encoded
+    const result = this.#readBack(stored, encoded)
+    return isThenable(result)
+      ? this.#comparedLater(snapshotOf(value), result, encoded, isStrict)
+      : this.#compared(value, result, encoded, isStrict)
+  }
+
+  #readBack(stored: unknown, { payload }: Encoded): Result | Promise<Result> {
     // Only plain JSON is encoded as bytes. The application's code gets a copy, which it may change.
     const isShared = typeof payload !== 'string' && this.#analysis.isPure
-    const result = this.decode(
+    return this.decode(
       isShared ? stored : JSON.parse(typeof payload === 'string' ? payload : hrecordJson(stored as object)),
     )
-    return isThenable(result)
-      ? this.#comparedLater(snapshotOf(value), result, encoded)
-      : this.#compared(value, result, encoded)
   }
 
-  #comparedLater(value: unknown, result: Promise<Result>, encoded: Encoded): AsyncValue<Encoded> {
-    return new AsyncValue(result.then((result) => this.#compared(value, result, encoded)))
+  #comparedLater(value: unknown, result: Promise<Result>, encoded: Encoded, isStrict: boolean): AsyncValue<Encoded> {
+    return new AsyncValue(result.then((result) => promiseOf(this.#compared(value, result, encoded, isStrict))))
   }
 
-  #compared(value: unknown, result: Result, encoded: Encoded): Encoded {
+  #compared(value: unknown, result: Result, encoded: Encoded, isStrict: boolean): MaybeAsync<Encoded> {
     if (result.issues) throw misfit(result.issues)
     const difference = differenceOf(value, result.value, this.#analysis.fieldNames)
-    if (difference) throw unstorable(difference.path, reasonFor(difference))
-    return encoded
+    if (difference === undefined) return encoded
+    if (isStrict) throw unstorable(difference.path, reasonFor(difference))
+    return this.#convertedOnce(value, result.value, encoded)
+  }
+
+  /** Accepts a value that is read back differently, unless another round trip would change the same part again. */
+  #convertedOnce(value: unknown, read: unknown, encoded: Encoded): MaybeAsync<Encoded> {
+    const all = [...conversionsIn(value, read, this.#analysis.fieldNames)]
+    const getter = all.find(({ isGetter }) => isGetter)
+    if (getter) throw unstorable(getter.path, 'it is a getter of a class; pass an object with this field')
+    const dropped = all.find((each) => each.read === undefined)
+    if (dropped && !this.#hasWarned) {
+      this.#hasWarned = true
+      warn(
+        `the schema does not read back field "${textOfPath(dropped.path)}", which may still be stored; ` +
+          'remove it before the append, or refuse such values with strictCodec(schema)',
+      )
+    }
+    const conversions = all.filter((each) => each.read !== undefined)
+    if (conversions.length === 0) return encoded
+    const decide = (again: Result) => {
+      const repeated = repeatedOf(conversions, value, read, again)
+      if (repeated) throw unstorable(repeated.path, CONVERTED_TWICE)
+      return encoded
+    }
+    const again = this.#repeat(read)
+    return isThenable(again) ? new AsyncValue(again.then(decide)) : decide(again)
+  }
+
+  /** Returns the result of a round trip. An exception counts as an issue of the whole value. */
+  #repeat(value: unknown): Result | Promise<Result> {
+    const failed = (error: unknown): Result => ({ issues: [{ message: messageOf(error) }] })
+    const readBack = (input: Result) => {
+      if (input.issues) return input
+      const stored = withLabels(input.value)
+      return this.#readBack(stored, encodeFields(stored))
+    }
+    try {
+      const input = this.#encoder?.(value) ?? { value }
+      const result = isThenable(input) ? input.then(readBack) : readBack(input)
+      return isThenable(result) ? result.catch(failed) : result
+    } catch (error) {
+      return failed(error)
+    }
   }
 }
 

@@ -69,7 +69,7 @@ export class Tracing {
    * @param handle resolves with the reason if the handler has rejected a record.
    */
   async process(
-    { subscription, stream, host, port }: NativeOrigin & { subscription: string },
+    { subscription, spanName, stream, host, port }: NativeOrigin & { subscription: string },
     batch: ReceivedBatch,
     isBulk: boolean,
     handle: () => Promise<string | undefined>,
@@ -89,7 +89,7 @@ export class Tracing {
     const sender = isBulk ? undefined : contexts[0]
     const parent = sender ? trace.setSpanContext(context.active(), sender) : trace.deleteSpan(context.active())
     const options = { kind: SpanKind.CONSUMER, attributes, links: linksTo(contexts) }
-    const span = this.#tracer.startSpan(stream === undefined ? 'process' : `process ${stream}`, options, parent)
+    const span = this.#tracer.startSpan(spanName, options, parent)
     try {
       const rejection = await context.with(trace.setSpan(parent, span), handle)
       if (rejection !== undefined) this.#setError(span, 'rejected', rejection)

@@ -1,11 +1,10 @@
 /** Calls a handler for one worker of the core, which this thread polls. `src/workers.rs` is the other half. */
-import { types } from 'node:util'
-
 import { ReceivedBatch } from './batch.js'
 import { isInvalidRecord } from './codec.js'
 import { inNextTurn, isTurnOver } from './event-loop.js'
 import { HandlerCall, NO_GENERATOR, type Run } from './handler-call.js'
 import type { Cancellation, NativeWorker } from './native.js'
+import { isLazy } from './returned-work.js'
 import type { SharedBatch, SharedBatches } from './shared-batches.js'
 import { refuse, summaryOf } from './values.js'
 
@@ -116,9 +115,9 @@ export class Worker {
   }
 
   #succeed(call: HandlerCall, result: unknown): boolean {
-    if (typeof result === 'object' && types.isGeneratorObject(result)) {
+    if (isLazy(result)) {
       // A wrapper has hidden a generator function. That is no fault of the records.
-      const error = refuse(`a handler ${NO_GENERATOR}`)
+      const error = refuse(`a handler ${NO_GENERATOR}; it cannot return a lazy iterator either`)
       call.report(error)
       if (this.#call === call) this.#native.fail(summaryOf(error), error, 'stop', false)
     }

@@ -4,7 +4,11 @@
 pub const CLASSES: &[(&str, &str)] = &[
     ("StreamInfo", "Stream"),
     ("StreamRetention", "StreamRetention"),
+    ("StreamHolder", "StreamHolder"),
     ("StreamStorage", "StreamStorage"),
+    ("ReaderLoss", "ReaderLoss"),
+    ("HoldNotice", "HoldNotice"),
+    ("RetentionReport", "RetentionReport"),
     ("StreamReplicas", "StreamReplicas"),
     ("ShardInfo", "Shard"),
     ("ProducerName", "ProducerName"),

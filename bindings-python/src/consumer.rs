@@ -32,8 +32,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The stop report of a consumer that was never started.
 const NOTHING_TO_STOP: StopReport = StopReport { unsent_acks: 0, clean: true, unfinished_handlers: 0 };
 
-/// A stream's name, and a host with its port.
-type Origin = (Option<String>, Option<(String, u16)>);
+/// A span's name, a stream's name, and a host with its port.
+type Origin = (String, Option<String>, Option<(String, u16)>);
 
 /// Base class of `Consumer` and `SyncConsumer`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Consumer")]
@@ -255,11 +255,12 @@ impl ConsumerBase {
         self.caller.tracer().map(crate::tracer::Tracer::object)
     }
 
-    /// Returns the stream, and the host and port of the node, as far as they are known. Spans have them.
+    /// Returns the name of a handler's span, and its stream, host and port as far as they are known.
     fn _origin(&self, py: Python<'_>) -> PyResult<Origin> {
         let consumer = self.core(py)?;
-        let (stream, node) = gate::detach(py, || (consumer.stream_name(), consumer.server_address()));
-        Ok((stream, node.map(|node| (node.host().to_owned(), node.port()))))
+        let (name, stream, node) =
+            gate::detach(py, || (consumer.span_name(), consumer.stream_name(), consumer.server_address()));
+        Ok((name, stream, node.map(|node| (node.host().to_owned(), node.port()))))
     }
 
     /// Acknowledges one record id or an iterable of ids. Never blocks.

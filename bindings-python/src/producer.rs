@@ -184,7 +184,7 @@ impl ProducerBase {
     ) -> PyResult<(Answer<'py>, Completion)> {
         if self.caller.is_blocking() {
             let (receipt, done) = receipt(&self.caller, convert, waits);
-            return Ok((Answer::Receipt(receipt), done));
+            return Ok((Answer::Receipt(receipt.with_producer(&self.slot)), done));
         }
         let (promise, awaitable) = Promise::new(py)?;
         let failures = self.failures.get().cloned();
@@ -279,7 +279,7 @@ impl ProducerBase {
             }
             waited?;
         }
-        Ok(receipt)
+        Ok(receipt.with_producer(&self.slot))
     }
 }
 
@@ -619,7 +619,7 @@ impl SyncProducer {
             }
             // This short call keeps the GIL. A record that must wait or is rejected takes the general path.
             match try_append_view(&this.core(py)?, &record) {
-                Ok(receipt) => Ok(Receipt::of_record(&this.caller, receipt)),
+                Ok(receipt) => Ok(Receipt::of_record(&this.caller, receipt).with_producer(&this.slot)),
                 Err(_) => this.submit_with_receipt(py, (record, None), only_id),
             }
         })

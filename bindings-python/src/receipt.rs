@@ -7,19 +7,22 @@ use crate::{
     errors,
     fork_guard::ForkGuard,
     gate,
+    lazy_handle::LazyHandle,
 };
 use hstreamdb::{
-    AppendOutcome, Receipt as CoreReceipt,
-    bindings::{mark_seen, poll_receipt, receipt_result},
+    AppendOutcome, Producer, ProducerBuilder, Receipt as CoreReceipt,
+    bindings::{end_linger, mark_seen, poll_receipt, receipt_result},
 };
 use pyo3::{exceptions::PyTimeoutError, prelude::*, sync::PyOnceLock};
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
 /// Converts an append outcome to a Python value.
 pub type Convert = fn(Python<'_>, AppendOutcome) -> PyResult<Py<PyAny>>;
+
+type ProducerSlot = LazyHandle<ProducerBuilder, Producer>;
 
 /// The pending result of `SyncProducer.submit`, `submit_many` or `append_nowait`. `result()` waits for it.
 ///
@@ -27,6 +30,7 @@ pub type Convert = fn(Python<'_>, AppendOutcome) -> PyResult<Py<PyAny>>;
 #[pyclass(frozen, module = "hstreamdb.sync")]
 pub struct Receipt {
     caller: Caller,
+    producer: Weak<ProducerSlot>,
     source: ForkGuard<Source>,
     convert: Convert,
     /// The value or exception, converted on first access.
@@ -78,7 +82,18 @@ impl Receipt {
     }
 
     fn of(caller: &Caller, source: Source, convert: Convert) -> Self {
-        Receipt { caller: caller.clone(), source: ForkGuard::new(source), convert, result: PyOnceLock::new() }
+        Receipt {
+            caller: caller.clone(),
+            producer: Weak::new(),
+            source: ForkGuard::new(source),
+            convert,
+            result: PyOnceLock::new(),
+        }
+    }
+
+    /// Names the producer of a receipt that the application gets.
+    pub fn with_producer(self, producer: &Arc<ProducerSlot>) -> Self {
+        Receipt { producer: Arc::downgrade(producer), ..self }
     }
 
     /// Waits for the outcome and converts it.
@@ -140,6 +155,15 @@ impl Receipt {
             Source::Call(slot) => slot.was_there(),
             Source::Record(receipt, _) => receipt_result(receipt).is_some(),
         }
+    }
+
+    /// Sends the append without waiting for `batch_max_age_ms`.
+    fn _end_linger(&self, py: Python<'_>) -> PyResult<()> {
+        self.caller.check(py)?;
+        if let Some(producer) = self.producer.upgrade().and_then(|slot| slot.get().ok()) {
+            gate::detach(py, || end_linger(&producer));
+        }
+        Ok(())
     }
 
     fn __repr__(&self) -> &'static str {

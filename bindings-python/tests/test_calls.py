@@ -2,6 +2,7 @@
 
 import datetime
 import os
+import pickle
 import time
 import unittest
 
@@ -35,6 +36,15 @@ class Results(ServerTestCase):
         self.assertEqual(self.client.trim_shards(self.stream, ids), first)
         one = ids[0]
         self.assertEqual(self.client.trim_shards(self.stream, one), {one.shard_id: one})
+
+    def test_released_tuples_keep_their_length_and_gain_attributes(self) -> None:
+        name = self.unique("sub")
+        policy = self.client.create_subscription(name, self.stream, hold_records=True).policy
+        status = self.client.subscription_status(name)
+        storage = pickle.loads(pickle.dumps(self.client.stream_storage(self.stream)))
+        self.assertEqual((len(policy), len(status), len(storage)), (6, 16, 4))
+        self.assertEqual((policy.hold_records, status.removed_unread_records, storage.holders[0].name), (True, 0, name))
+        self.assertIn("holders=[StreamHolder(", repr(storage))
 
     def test_a_subscription_comes_with_its_checkpoints(self):
         name = self.unique("sub")

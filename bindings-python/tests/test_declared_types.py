@@ -49,7 +49,8 @@ class Numbers(ModelCase):
         self.assertEqual(self.stored(one(List[inner])([inner(0.5), inner(2)]))["x"][0], {"x": HALF})
         self.assertEqual(self.stored(inner(2)), {"x": 2})
         self.assertEqual(self.stored(one(Union[Decimal, float])(0.5)), {"x": 0.5})
-        self.assert_refused(r'field "x": .*Decimal\(str', inner(0.1))
+        self.assertEqual(self.converted(r'field "x": .*Decimal\(str', inner(0.1)), inner(Decimal("0.1")))
+        self.assertEqual(read({"x": 0.1}, inner), inner(Decimal("0.1")))
         both = make_dataclass("Both", [("fee", Decimal), ("event", Union[Created, Closed])])
         self.assertEqual(self.stored(both(0.5, Closed(1))), {"fee": HALF, "event": {"id": 1, "type": "Closed"}})
 
@@ -100,7 +101,7 @@ class Advice(ModelCase):
             ),
         ]:
             with self.subTest(advice):
-                self.assert_refused('field "x": .*' + advice, refused)
+                self.converted('field "x": .*' + advice, refused)
                 self.stored(accepted)
 
     def test_a_validator_that_expects_text(self):

@@ -7,10 +7,10 @@ from dataclasses import InitVar, dataclass, field, make_dataclass
 from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
 from typing import Any, Dict, FrozenSet, Generic, List, NamedTuple, Optional, OrderedDict, Tuple, TypeVar, Union
-from uuid import UUID
+from uuid import UUID, uuid4
 
 import hstreamdb
-from hstreamdb import ReceivedRecord
+from hstreamdb import ReceivedRecord, StrictCodec
 from subscription_case import optional
 from test_structured import python_calls
 
@@ -81,6 +81,11 @@ class ModelCase(unittest.TestCase):
     def assert_refused(self, message, value, codec=None):
         self.assertRaisesRegex(hstreamdb.InvalidArgumentError, message, ReceivedRecord, value, codec=codec)
 
+    def converted(self, message, value, codec=None):
+        """Checks that only the strict codec refuses the value, and returns what the other one reads back."""
+        self.assert_refused(message, value, StrictCodec(codec or type(value)))
+        return ReceivedRecord(value, codec=codec).value()
+
 
 class Dataclasses(ModelCase):
     def test_a_union_in_a_record_names_its_class_only_if_the_fields_do_not(self):
@@ -91,19 +96,32 @@ class Dataclasses(ModelCase):
         self.stored(one(FrozenSet[Union[Created, Closed]])(frozenset([Created(1), Closed(1)])))
         self.stored(one(Union[List[Created], List[Refunded]])([Refunded(1, Decimal(5))]))
 
-    def test_a_value_that_would_change_is_refused(self):
-        self.assert_refused(r"Paid would be read back as Created; .*Created \| Paid", Paid(1, 5), Created)
-        for hint, value, message in [
-            (Created, Paid(1, 5), "Paid would be read back as Created"),
-            (str, None, "expected str, got None"),
-            (Union[str, UUID], UUID(int=1), "UUID would be read back as str"),
-            (Any, (1, 2), "tuple would be read back as list"),
-            (Any, Created(1), "Created would be read back as dict"),
-            (Any, {"$date": "2026-01-31"}, "type label"),
-            (Dict[str, str], {"$date": "2026-01-31"}, "expected an object, got date"),
-            (float, 2**53 + 1, "int would be read back as float"),
+    def test_a_value_is_read_back_with_its_declared_type(self):
+        self.assertEqual(self.converted(r"Paid would .* Created; .*Created \| Paid", Paid(1, 5), Created), Created(1))
+        heir = make_dataclass("Heir", [], bases=(Closed,), frozen=True)
+        for hint, value, back, message in [
+            (Created, Paid(1, 5), Created(1), "Paid would be read back as Created"),
+            (Union[Created, Closed], heir(1), Closed(1), "Heir would be read back as Closed"),
+            (Union[str, UUID], UUID(int=1), str(UUID(int=1)), "UUID would be read back as str"),
+            (Any, (1, 2), [1, 2], "tuple would be read back as list"),
+            (Any, Created(1), {"id": 1}, "Created would be read back as dict"),
+            (Any, {"$date": "2026-01-31"}, date(2026, 1, 31), "type label"),
+            (float, 2**53 + 1, 2.0**53, "int would be read back as float"),
         ]:
-            self.assert_refused('field "x": .*' + message, one(hint)(value))
+            self.assertEqual(self.converted('field "x": .*' + message, one(hint)(value)).x, back)
+
+    def test_a_value_that_is_unreadable_or_becomes_another_class_is_refused(self):
+        for hint, value, message in [
+            (str, None, "expected str, got None"),
+            (Dict[str, str], {"$date": "2026-01-31"}, "expected an object, got date"),
+            (Tuple[Created, Closed], (Closed(1), Closed(1)), "Closed would be read back as Created"),
+        ]:
+            self.assert_refused('field "x.*' + message, one(hint)(value))
+
+    def test_a_strict_codec_takes_a_model(self):
+        record = ReceivedRecord(Closed(1), codec=StrictCodec(Union[Created, Closed]))
+        self.assertEqual(pickle.loads(pickle.dumps(record)).value(), Closed(1))
+        self.assertRaisesRegex(TypeError, "declared fields", ReceivedRecord, {}, codec=StrictCodec(dict))
 
     def test_an_equality_of_ids_does_not_hide_a_change(self):
         @dataclass(eq=False)
@@ -115,12 +133,12 @@ class Dataclasses(ModelCase):
                 return self.id == other.id
 
         self.stored(Entity(1, Decimal(1)))
-        self.assert_refused('field "extra"', Entity(1, UUID(int=1)))
+        self.converted('field "extra"', Entity(1, UUID(int=1)))
 
     def test_generics(self):
         self.stored(CreatedPage([Created(1)]))
         self.stored(Page([Page([date.min])]), Page[Page[date]])
-        self.assert_refused(r'field "items\[0\]"', Page([Created(1)]))
+        self.converted(r'field "items\[0\]"', Page([Created(1)]))
 
     def test_constructors(self):
         @dataclass
@@ -142,12 +160,14 @@ class Dataclasses(ModelCase):
         self.assertEqual(self.stored(Account("a", "secret")), {"name": "a", "length": 6})
         self.assertEqual(read({"name": "a", "password": "abc"}, Account).length, 3)
         self.assert_refused('field "cents": .*another value', Price(12))
+        twin = make_dataclass("Twin", [("cents", int)])
+        self.assert_refused(r'field "x.a\[0\].cents"', one(Dict[str, List[Union[twin, Price]]])({"a": (Price(12),)}))
 
     def test_typed_dicts_and_named_tuples(self):
         row = typing_form("TypedDict")("Row", {"id": UUID, "at": Point}, total=False)
         self.assertEqual(self.stored({"at": Point(1)}, row), {"at": [1, None]})
         self.stored({"id": UUID(int=1), "at": Point(1, date.max)}, row)
-        self.assert_refused('field "other": it would not be read back', {"other": 1}, row)
+        self.converted('field "other": it would not be read back', {"other": 1}, row)
         self.assertEqual(self.stored(Point(1)), {"x": 1, "day": None})
 
     def test_a_label_stands_for_its_value(self):
@@ -235,7 +255,20 @@ class Pydantic(ModelCase):
         self.assertEqual(self.stored(User(user_id=7, years=8)), {"userId": 7, "age": 8})
         self.assertEqual(read({"user_id": 7, "years": 8}, User), User(user_id=7, years=8))
 
-    def test_code_that_changes_a_value_is_refused(self):
+    def test_a_serializer_that_runs_only_for_json_is_reported(self):
+        class Card(self.pydantic.BaseModel):
+            number: str
+            site: Optional[self.pydantic.AnyUrl] = None
+
+            @self.pydantic.field_serializer("number", when_used="json")
+            def masked(self, value):
+                return "***"
+
+        with self.assertLogs("hstreamdb", "WARNING") as logs:
+            self.assertEqual(self.stored(Card(number="123"))["number"], "123")
+        self.assertRegex(logs.output[0], r"\([^ ]*Card.masked\)")
+
+    def test_code_may_convert_or_omit_a_value_but_not_convert_it_twice(self):
         pydantic = self.pydantic
 
         class Price(pydantic.BaseModel):
@@ -243,7 +276,19 @@ class Pydantic(ModelCase):
             count: int = pydantic.Field(1, gt=0)
             note: str = pydantic.Field("", exclude=True)
             ratio: float = 0
+            email: str = ""
+            seconds: int = 0
             _cache: Optional[int] = None
+
+            @pydantic.field_validator("email")
+            @classmethod
+            def in_lower_case(cls, value):
+                return value.lower()
+
+            @pydantic.field_validator("seconds")
+            @classmethod
+            def from_milliseconds(cls, value):
+                return value // 1000
 
             @pydantic.field_validator("cents")
             @classmethod
@@ -258,11 +303,30 @@ class Pydantic(ModelCase):
             def total(self) -> int:
                 return self.cents * self.count
 
-        self.assertEqual(self.stored(Price()), {"cents": 0, "count": 1, "ratio": 0})
-        for name, value in ("cents", 12), ("note", "a"), ("ratio", 0.25), ("count", 0), ("_cache", 1):
+        self.assertEqual(self.stored(Price()), {"cents": 0, "count": 1, "ratio": 0, "email": "", "seconds": 0})
+        for name, value, back in ("note", "a", ""), ("ratio", 0.26, 0.3), ("_cache", 1, None), ("email", "A", "a"):
             price = Price()
             setattr(price, name, value)
-            self.assert_refused(name, price)
+            self.assertEqual(getattr(self.converted(name, price), name), back)
+            for refused in {"cents": 12}, {"seconds": 12}, {"count": 0}:
+                self.assert_refused(*refused, price.model_copy(update=refused))
+
+    def test_a_serializer_runs_once_and_generated_defaults_are_omitted(self):
+        pydantic = self.pydantic
+
+        class User(pydantic.BaseModel):
+            name: str
+            fee: Decimal = 0.1
+            session: UUID = pydantic.Field(default_factory=uuid4, exclude=True)
+            _key: UUID = pydantic.PrivateAttr(default_factory=uuid4)
+
+            @pydantic.field_serializer("name")
+            def hashed(self, value):
+                return "hash of " + value
+
+        in_database = pydantic.create_model("UserInDb", __base__=User, password=(str, ...))
+        record = ReceivedRecord(in_database(name="Ann", password="secret"), codec=User)
+        self.assertEqual(record.json(), {"name": "hash of Ann", "fee": {"$numberDecimal": "0.1"}})
 
     def test_a_secret_needs_a_serializer(self):
         pydantic = self.pydantic
@@ -284,8 +348,8 @@ class Pydantic(ModelCase):
         class Box(pydantic.BaseModel, Generic[T]):
             items: List[T]
 
-        self.assert_refused("Heir would be read back as First", heir(id=1, amount=5), first)
-        self.assert_refused(r'field "items\[0\]": the Heir', Box[first](items=[heir(id=1, amount=5)]))
+        self.converted("Heir would be read back as First", heir(id=1, amount=5), first)
+        self.converted(r'field "items\[0\]": the Heir', Box[first](items=[heir(id=1, amount=5)]))
         stored = self.stored(Box[Union[first, second]](items=[first(id=1), second(id=2)]))
         self.assertEqual(stored, {"items": [{"id": 1}, {"id": 2, "type": "Second"}]})
         self.stored(Closed(1), pydantic.TypeAdapter(Union[Created, Closed]))
@@ -307,10 +371,10 @@ class Pydantic(ModelCase):
         for hint, value in (List[int], [1]), (bytes, b"a"):
             self.assert_refused("a record has named fields", pydantic.RootModel[hint](value))
         ordered = pydantic.create_model("Ordered", x=(OrderedDict[str, int], ...))
-        self.assert_refused('field "x"', ordered(x={"b": 1, "a": 2}))
+        self.converted('field "x"', ordered(x={"b": 1, "a": 2}))
         loose = pydantic.create_model("Loose", __config__={"extra": "allow"})
         self.stored(loose(a=Decimal(1)))
-        self.assert_refused('field "a"', loose(a=UUID(int=1)))
+        self.converted('field "a"', loose(a=UUID(int=1)))
 
     def test_a_recursive_model(self):
         class Node(self.pydantic.BaseModel):
@@ -334,12 +398,12 @@ class Msgspec(ModelCase):
         self.assertEqual(self.stored(order(7), Union[order, define("Other", [], tag=True)])["type"], "order")
         self.assert_refused("a record has named fields", pair(1, date.min))
 
-    def test_a_value_that_would_change_is_refused(self):
+    def test_values_of_other_types(self):
         base = self.msgspec.defstruct("Base", [("x", str)])
         heir = self.msgspec.defstruct("Heir", [("y", int)], bases=(base,))
         self.assert_refused(r"\$\.x", base(None))
         self.assert_refused('field "x": .*object', base(object()))
-        self.assert_refused("Heir would be read back as Base", heir("a", 1), base)
+        self.converted("Heir would be read back as Base", heir("a", 1), base)
 
     def test_generics(self):
         class Box(self.msgspec.Struct, Generic[T]):

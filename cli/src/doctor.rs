@@ -24,7 +24,7 @@ struct Finding {
     step: String,
     is_ok: bool,
     saw: String,
-    /// The suggested fix.
+    /// The suggested fix. A step that is ok and has one is a warning, which does not change the exit code.
     advice: String,
 }
 
@@ -34,6 +34,10 @@ struct Findings(Vec<Finding>);
 impl Findings {
     fn ok(&mut self, step: &str, saw: impl Into<String>) {
         self.0.push(Finding { step: step.to_owned(), is_ok: true, saw: saw.into(), advice: String::new() });
+    }
+
+    fn warning(&mut self, step: &str, saw: String, advice: &str) {
+        self.0.push(Finding { step: step.to_owned(), is_ok: true, saw, advice: advice.to_owned() });
     }
 
     fn problem(&mut self, step: &str, saw: impl Into<String>, advice: impl Into<String>) {
@@ -48,9 +52,13 @@ impl Findings {
             .map(|found| json!({"step": found.step, "ok": found.is_ok, "saw": found.saw, "advice": found.advice}))
             .collect();
         show.either(json, || {
-            let word = |is_ok| if is_ok { "ok" } else { "PROBLEM" };
+            let word = |found: &Finding| match (found.is_ok, found.advice.is_empty()) {
+                (true, true) => "ok",
+                (true, false) => "WARNING",
+                (false, _) => "PROBLEM",
+            };
             let rows = self.0.iter().map(|found| {
-                [plain(&found.step), word(found.is_ok).to_owned(), plain(&found.saw), plain(&found.advice)]
+                [plain(&found.step), word(found).to_owned(), plain(&found.saw), plain(&found.advice)]
             });
             table(["Step", "Result", "Seen", "What to do"], rows)
         })?;
@@ -63,7 +71,7 @@ impl Findings {
 ///
 /// # Errors
 /// An option is invalid.
-pub(crate) async fn run(access: &Access, show: Show) -> Result<ExitCode> {
+pub(crate) async fn run(access: &Access, is_connection_only: bool, show: Show) -> Result<ExitCode> {
     let _ = access.builder()?;
     let mut findings = Findings::default();
     let mut reached = false;
@@ -72,12 +80,47 @@ pub(crate) async fn run(access: &Access, show: Show) -> Result<ExitCode> {
     }
     if reached && let Some(client) = check_credentials(access, &mut findings).await? {
         let nodes = check_advertised_addresses(&client, &mut findings).await;
-        for NodeProblem { node, resource, notice, advice } in node_problems::of_nodes(&client, &nodes).await {
-            findings.problem(&resource, format!("node {node}: {notice}"), advice);
+        if !is_connection_only {
+            for NodeProblem { node, resource, notice, advice } in
+                node_problems::of_nodes(&client, &nodes).await
+            {
+                findings.problem(&resource, format!("node {node}: {notice}"), advice);
+            }
+            check_retention(&client, &mut findings).await;
         }
         let _ = client.close(STEP_TIMEOUT).await;
     }
     findings.show(show)
+}
+
+/// Warns of lost records, and of holds that need attention.
+async fn check_retention(client: &Client, findings: &mut Findings) {
+    let unknown = "lost records and holds are unknown: try again when the store is reachable";
+    let report = match timeout(STEP_TIMEOUT, client.check_retention()).await {
+        Ok(Ok(report)) => report,
+        Ok(Err(error)) if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::PermissionDenied) => {
+            return;
+        }
+        Ok(Err(error)) => return findings.warning("retention", error.to_string(), unknown),
+        Err(_) => return findings.warning("retention", "the check timed out".to_owned(), unknown),
+    };
+    for hold in report.holds {
+        let advice = match hold.held_bytes_above_limit {
+            0 => "keep the holders running, so that they read these records in time",
+            _ => "resume or speed up the holders, end their holds, or raise the limit",
+        };
+        findings.warning("holds", format!("stream {}: {}", hold.stream, hold.text), advice);
+    }
+    for loss in report.losses {
+        let bound = if loss.is_lower_bound { "at least " } else { "" };
+        let records = text::records(loss.removed_unread_records);
+        let saw = format!("{} {} has lost {bound}{records} to retention or a trim", loss.kind, loss.name);
+        findings.warning(
+            "lost records",
+            saw,
+            "its results lack them; a hold or a longer retention prevents further losses",
+        );
+    }
 }
 
 /// `host:port` of each node in a URL.

@@ -109,7 +109,11 @@ enum Command {
     /// Run a server admin command; `hstream admin help` lists them
     Admin(admin::Admin),
     /// Diagnose connection problems
-    Doctor,
+    Doctor {
+        /// Check only the connection, so that problems of the nodes, such as a full disk, do not affect the exit code
+        #[arg(long)]
+        connection_only: bool,
+    },
     /// Save and select named connection settings
     #[command(subcommand)]
     Context(contexts::Contexts),
@@ -149,7 +153,9 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
     let show = Show { json: arguments.json };
     let connection = &arguments.connection;
     match &arguments.command {
-        Command::Doctor => return doctor::run(&connection.access()?, show).await,
+        Command::Doctor { connection_only } => {
+            return doctor::run(&connection.access()?, *connection_only, show).await;
+        }
         Command::Context(command) => return command.run(|| connection.given(), show),
         Command::Completions { shell } => return complete(*shell),
         Command::Man { folder } => return write_manual(folder),
@@ -175,7 +181,7 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
         Command::Call(command) => command.run(&client, show).await,
         Command::Admin(command) => command.run(&client, show).await,
         // Handled above.
-        Command::Doctor | Command::Context(_) | Command::Completions { .. } | Command::Man { .. } => {
+        Command::Doctor { .. } | Command::Context(_) | Command::Completions { .. } | Command::Man { .. } => {
             Ok(ExitCode::SUCCESS)
         }
     };

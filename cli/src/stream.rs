@@ -7,7 +7,7 @@ use crate::stream_storage;
 use crate::table::table;
 use anyhow::{Result, bail};
 use clap::Subcommand;
-use hstreamdb::{Client, Offset, ReadFrom, bindings::Value};
+use hstreamdb::{Client, Offset, ReadFrom, TrimOptions, bindings::Value};
 use hstreamdb_proto::parse::duration;
 use std::process::ExitCode;
 
@@ -102,6 +102,9 @@ pub(crate) enum Stream {
         /// Trim only this shard
         #[arg(long, value_name = "ID")]
         shard: Option<u64>,
+        /// Delete held records too; the tables and other readers that hold them lose them
+        #[arg(long, short)]
+        force: bool,
     },
     /// Append lines such as key@record from stdin; see `hstream append` for more options
     Append {
@@ -210,13 +213,16 @@ impl Stream {
                 let arguments = [("stream", stream.name.as_str().into()), ("name", producer.as_str().into())];
                 show.call(client, "delete_producer_name", arguments).await
             }
-            Stream::Trim { stream, before, shard } => {
+            Stream::Trim { stream, before, shard, force } => {
+                let options = TrimOptions::new().force(*force);
                 match (shard, before) {
-                    (Some(shard), _) => client.trim_shard(&stream.name, *shard, *before).await?,
-                    (None, Offset::Record(id)) => {
-                        client.trim_shard(&stream.name, id.shard_id, *before).await?
+                    (Some(shard), _) => {
+                        client.trim_shard_with(&stream.name, *shard, *before, options).await?
                     }
-                    (None, _) => client.trim_stream(&stream.name, *before).await?,
+                    (None, Offset::Record(id)) => {
+                        client.trim_shard_with(&stream.name, id.shard_id, *before, options).await?
+                    }
+                    (None, _) => client.trim_stream_with(&stream.name, *before, options).await?,
                 }
                 show.either(Value::Null, || "Done.".to_owned())
             }

@@ -4,13 +4,14 @@ use crate::show::{Show, rows};
 use crate::table::table;
 use crate::text::plain;
 use anyhow::Result;
-use hstreamdb::{AlterStreamOptions, Client, ErrorKind, StreamStorage, bindings::Value};
+use chrono::{DateTime, SecondsFormat};
+use hstreamdb::{AlterStreamOptions, Client, ErrorKind, StreamHolder, StreamStorage, bindings::Value};
 use serde_json::Value as Json;
 use std::process::ExitCode;
 
 const UNLIMITED: &str = "without limit";
 
-/// Shows the settings of a stream, and its size if the server reports one.
+/// Shows the settings of a stream, and its size and holders if the server reports them.
 pub(crate) async fn describe(client: &Client, show: Show, name: &str) -> Result<ExitCode> {
     let settings = Value::from(client.get_stream(name).await?);
     let mut text = match &settings {
@@ -20,7 +21,7 @@ pub(crate) async fn describe(client: &Client, show: Show, name: &str) -> Result<
     let mut json = Json::from(settings);
     match client.stream_storage(name).await {
         Ok(storage) => {
-            text = format!("{text}\n{}", storage_table(&storage));
+            text = format!("{text}\n{}", storage_text(&storage));
             json["storage"] = Value::from(storage).into();
         }
         Err(error) if error.kind() == ErrorKind::Unimplemented => {}
@@ -30,14 +31,37 @@ pub(crate) async fn describe(client: &Client, show: Show, name: &str) -> Result<
     show.either(json, || text)
 }
 
-fn storage_table(storage: &StreamStorage) -> String {
+fn storage_text(storage: &StreamStorage) -> String {
     let about = if storage.is_estimate { "about " } else { "" };
     let row = [
         format!("{about}{}", size(storage.bytes)),
         format!("{about}{}", storage.records),
         limit(storage.retention_bytes),
     ];
-    table(["Size", "Records", "Size Limit"], [row])
+    let mut parts = vec![table(["Size", "Records", "Size Limit"], [row])];
+    if !storage.holders.is_empty() {
+        parts.push(table(
+            ["Holder", "Held Records", "Held Size", "Oldest"],
+            storage.holders.iter().map(holder_row),
+        ));
+    }
+    if storage.held_bytes_above_limit > 0 {
+        parts
+            .push(format!("Held records exceed the size limit by {}.", size(storage.held_bytes_above_limit)));
+    }
+    parts.extend(storage.notice.as_deref().map(|notice| format!("Note: {}", plain(notice))));
+    parts.join("\n")
+}
+
+fn holder_row(holder: &StreamHolder) -> [String; 4] {
+    let name = holder.name.as_deref().unwrap_or("(hidden from this token)");
+    let oldest = holder.oldest_ms.and_then(DateTime::from_timestamp_millis);
+    [
+        plain(&format!("{} {name}", holder.kind)),
+        holder.records.to_string(),
+        size(holder.bytes),
+        oldest.map(|time| time.to_rfc3339_opts(SecondsFormat::Secs, true)).unwrap_or_default(),
+    ]
 }
 
 /// Parses a size limit. `10.000` may mean ten thousand, and a limit of ten bytes would empty the stream.

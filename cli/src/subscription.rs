@@ -24,7 +24,7 @@ pub(crate) enum Subscription {
     Describe(Id),
     /// Create a subscription
     Create(Create),
-    /// Change the ack timeout, the window, the back-off or the delivery limit, also while consumers run
+    /// Change the ack timeout, the window, the back-off, the delivery limit or the hold, also while consumers run
     Alter(Alter),
     /// Delete a subscription
     Delete {
@@ -98,6 +98,9 @@ pub(crate) struct Create {
     /// Let all consumers share every shard, instead of assigning each shard to one consumer
     #[arg(long)]
     shared: bool,
+    /// Keep the stream's records until they are acknowledged, beyond its retention time and size limit
+    #[arg(long)]
+    hold_records: bool,
     /// Succeed if the subscription exists; another stream, order or sharing is an error, and other differences give a warning
     #[arg(long)]
     if_not_exists: bool,
@@ -135,6 +138,9 @@ struct Settings {
     /// Maximum delay before a redelivery; 0s selects 10m
     #[arg(long, value_name = "TIME", value_parser = milliseconds)]
     backoff_max: Option<u32>,
+    /// Whether the stream keeps its records until they are acknowledged, beyond its retention time and size limit
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    hold_records: Option<bool>,
 }
 
 fn milliseconds(text: &str) -> Result<u32, String> {
@@ -164,6 +170,7 @@ impl Subscription {
                     ("backoff_max_ms", create.backoff_max.into()),
                     ("strict_order", create.strict_order.then_some(true).into()),
                     ("shared", create.shared.then_some(true).into()),
+                    ("hold_records", create.hold_records.then_some(true).into()),
                 ]);
                 let stream = ("stream", create.stream.as_str().into());
                 show.call(
@@ -183,6 +190,7 @@ impl Subscription {
                     ("max_deliveries", settings.max_deliveries.into()),
                     ("backoff_base_ms", settings.backoff_base.into()),
                     ("backoff_max_ms", settings.backoff_max.into()),
+                    ("hold_records", settings.hold_records.into()),
                 ];
                 show.call(client, "alter_subscription", arguments).await
             }
@@ -259,6 +267,10 @@ fn status_text(status: &SubscriptionStatus) -> String {
         ("Rejected", number(status.rejected_records)),
         ("Dead Letters", number(status.dead_letters)),
     ];
+    if status.removed_unread_records > 0 {
+        let bound = if status.is_removed_unread_lower_bound { "at least " } else { "" };
+        rows.push(("Removed Unread", Some(format!("{bound}{}", status.removed_unread_records))));
+    }
     if let Some(record) = &status.blocking_record {
         rows.extend([
             ("Blocking Record", Some(record.id.to_string())),

@@ -229,3 +229,27 @@ fn creations_can_be_repeated_and_report_differences() {
     let (code, _, stderr) = cluster.run(&["stream", "delete-producer-name", "s", "job"]);
     assert!(code == Some(1) && stderr.contains("job"), "{stderr}");
 }
+
+#[test]
+fn doctor_warns_of_holds_and_lost_records_and_still_succeeds() {
+    let cluster = Cluster::start(&[]);
+    cluster.printed(&["stream", "create", "s", "--retention-bytes", "1"]);
+    cluster.printed(&["sub", "create", "x", "--stream", "s", "--hold-records"]);
+    cluster.with_input(&["append", "s"], b"a\nb\nc\n");
+    let prints = |words: &[&str], expected: &str| {
+        let printed = cluster.printed(words);
+        assert!(printed.contains(expected), "{words:?}: {printed}");
+    };
+    prints(&["stream", "describe", "s"], "| subscription x | 3 ");
+    prints(&["doctor"], "subscription x holds the most");
+
+    assert_eq!(cluster.run(&["stream", "trim", "s", "--before", "latest"]).0, Some(1));
+    cluster.printed(&["stream", "trim", "s", "--before", "latest", "--force"]);
+    prints(&["sub", "status", "x"], "| Removed Unread | 3 ");
+    prints(&["doctor"], "| WARNING | subscription x has lost 3 records");
+    assert!(!cluster.printed(&["doctor", "--connection-only"]).contains("subscription x"));
+    assert_eq!(
+        json(&cluster, &["sub", "alter", "x", "--hold-records", "false"])["policy"]["hold_records"],
+        false
+    );
+}

@@ -109,6 +109,11 @@ pub fn try_append_view(producer: &Producer, record: &RecordView<'_>) -> Result<R
     producer.try_append_view(record)
 }
 
+/// Sends the batches that wait for `batch_max_age`. Unlike a flush, it neither waits nor reports failures.
+pub fn end_linger(producer: &Producer) {
+    producer.end_linger();
+}
+
 /// Returns the result of a receipt if its record is resolved. Takes no lock.
 pub fn receipt_result(receipt: &Receipt) -> Option<Result<RecordId>> {
     receipt.result()

@@ -37,12 +37,13 @@ mod value;
 pub use admin::{
     AdminAnswer, AlterStreamOptions, AlterSubscriptionOptions, BlockingRecord, ClusterDescription,
     ClusterRates, ClusterStats, Column, ConnectorInfo, ConnectorKind, ConnectorState, ConnectorTest,
-    ConsumerInfo, DeleteStreamOptions, DeleteSubscriptionOptions, NodeFailure, NodeStats, ParsedSql,
-    ProducerName, QueryInfo, QueryKind, ResourceKind, Row, Schema, SeekOptions, ShardInfo, ShardLag,
-    SourceColumn, SourceStream, StartFrom, Stat, StatRefusal, StatSubject, StatUnit, StatValues, StreamInfo,
-    StreamOptions, StreamRate, StreamReplicas, StreamRetention, StreamStorage, SubscriptionDetails,
-    SubscriptionInfo, SubscriptionLag, SubscriptionOptions, SubscriptionPolicy, SubscriptionSettings,
-    SubscriptionStatus, TaskState, ViewInfo,
+    ConsumerInfo, DeleteStreamOptions, DeleteSubscriptionOptions, HoldNotice, NodeFailure, NodeStats,
+    ParsedSql, ProducerName, QueryInfo, QueryKind, ReaderLoss, ResourceKind, RetentionReport, Row, Schema,
+    SeekOptions, ShardInfo, ShardLag, SourceColumn, SourceStream, StartFrom, Stat, StatRefusal, StatSubject,
+    StatUnit, StatValues, StreamHolder, StreamInfo, StreamOptions, StreamRate, StreamReplicas,
+    StreamRetention, StreamStorage, SubscriptionDetails, SubscriptionInfo, SubscriptionLag,
+    SubscriptionOptions, SubscriptionPolicy, SubscriptionSettings, SubscriptionStatus, TaskState,
+    TrimOptions, ViewInfo,
 };
 pub use bytes::Bytes;
 pub use client::{Client, ClientBuilder};
@@ -70,8 +71,8 @@ pub use record::{
 };
 pub use routing::ShardMap;
 pub use typed::{
-    Codec, CodecError, Protobuf, Serde, TypedBatch, TypedConsumer, TypedConsumerBuilder, TypedDelivery,
-    TypedProducer, TypedProducerBuilder, TypedRecord, interval,
+    Codec, CodecError, Protobuf, Serde, StrictSerde, TypedBatch, TypedConsumer, TypedConsumerBuilder,
+    TypedDelivery, TypedProducer, TypedProducerBuilder, TypedRecord, interval,
 };
 
 /// Former paths of the items in [`bindings`].

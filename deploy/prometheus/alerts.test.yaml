@@ -373,6 +373,63 @@ tests:
               summary: "Stream over holds 2GiB, well above its size limit"
               description: "Trims fail, or the size of its oldest records is only an estimate. Check the nodes' logs, or trim the stream."
 
+  - name: held records that stay above the size limit raise their own alert
+    interval: 1m
+    input_series:
+      - series: hstream_stream_bytes{job="hstream",instance="a",stream="held"}
+        values: "3221225472x60"
+      - series: hstream_stream_held_bytes{job="hstream",instance="a",stream="held"}
+        values: "3221225472x60"
+      - series: hstream_stream_retention_bytes{job="hstream",instance="a",stream="held"}
+        values: "1073741824x60"
+      - series: hstream_stream_held_bytes{job="hstream",instance="a",stream="burst"}
+        values: "0x35 5000x5 0x20"
+      - series: hstream_stream_retention_bytes{job="hstream",instance="a",stream="burst"}
+        values: "1000x60"
+      - series: hstream_stream_held_bytes{job="hstream",instance="a",stream="unlimited"}
+        values: "3221225472x60"
+    alert_rule_test:
+      - alertname: HStreamHeldRecordsOverSizeLimit
+        eval_time: 5m
+        exp_alerts: []
+      - alertname: HStreamHeldRecordsOverSizeLimit
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: hstream, stream: held }
+            exp_annotations:
+              summary: "Held records exceed the size limit of stream held by 2GiB"
+              description: "`hstream stream describe held` names the holders. Resume or speed them up, or end their holds, before the disk is full."
+      - alertname: HStreamStreamOverSizeLimit
+        eval_time: 40m
+        exp_alerts: []
+
+  - name: an alert precedes the expiry of unread records
+    interval: 1m
+    input_series:
+      - series: hstream_stream_retention_seconds{job="hstream",instance="a",stream="s"}
+        values: "3600x60"
+      - series: hstream_reader_unread_expiry_seconds{job="hstream",instance="a",kind="table",reader="paused",stream="s"}
+        values: "3600-60x60"
+      - series: hstream_reader_unread_expiry_seconds{job="hstream",instance="a",kind="subscription",reader="current",stream="s"}
+        values: "3590x60"
+      - series: hstream_reader_unread_expiry_seconds{job="hstream",instance="a",kind="connector",reader="earlier",stream="unlimited"}
+        values: "24000-60x60"
+    alert_rule_test:
+      - alertname: HStreamUnreadRecordsExpireSoon
+        eval_time: 35m
+        exp_alerts: []
+      - alertname: HStreamUnreadRecordsExpireSoon
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: { severity: warning, kind: table, reader: paused, stream: s }
+            exp_annotations:
+              summary: "Records of stream s that table paused has not read expire in 10m 0s"
+              description: "Resume or speed up the reader, or let it hold its records. On NATS, a hold or a longer retention protects only later records."
+          - exp_labels: { severity: warning, kind: connector, reader: earlier, stream: unlimited }
+            exp_annotations:
+              summary: "Records of stream unlimited that connector earlier has not read expire in 5h 50m 0s"
+              description: "Resume or speed up the reader, or let it hold its records. On NATS, a hold or a longer retention protects only later records."
+
   - name: records that are removed unread raise an alert for half an hour, also in a new series
     interval: 1m
     input_series:
@@ -382,6 +439,10 @@ tests:
         values: "0x40 7x80"
       - series: hstream_subscription_removed_unread_records_total{instance="a",subscription="new",stream="s"}
         values: "_x40 3x80"
+      - series: hstream_query_removed_unread_records_total{instance="a",query="q"}
+        values: "0x40 2000x80"
+      - series: hstream_connector_removed_unread_records_total{instance="a",connector="c"}
+        values: "_x40 5x80"
     alert_rule_test:
       - alertname: HStreamRecordsRemovedUnread
         eval_time: 35m
@@ -392,11 +453,19 @@ tests:
           - exp_labels: { severity: warning, subscription: slow, stream: s }
             exp_annotations:
               summary: "Records of stream s were removed before subscription slow delivered them"
-              description: "The node's log has their number. Raise the retention of the stream, add consumers, or delete the subscription if it is unused."
+              description: "`hstream doctor` has their number. Let the reader hold its records, raise the retention of the stream, or delete the reader if it is unused."
           - exp_labels: { severity: warning, subscription: new, stream: s }
             exp_annotations:
               summary: "Records of stream s were removed before subscription new delivered them"
-              description: "The node's log has their number. Raise the retention of the stream, add consumers, or delete the subscription if it is unused."
+              description: "`hstream doctor` has their number. Let the reader hold its records, raise the retention of the stream, or delete the reader if it is unused."
+          - exp_labels: { severity: warning, query: q }
+            exp_annotations:
+              summary: "Records were removed before query q read them"
+              description: "`hstream doctor` has their number. Let the reader hold its records, raise the retention of the stream, or delete the reader if it is unused."
+          - exp_labels: { severity: warning, connector: c }
+            exp_annotations:
+              summary: "Records were removed before sink c read them"
+              description: "`hstream doctor` has their number. Let the reader hold its records, raise the retention of the stream, or delete the reader if it is unused."
       - alertname: HStreamRecordsRemovedUnread
         eval_time: 90m
         exp_alerts: []

@@ -125,6 +125,16 @@ pub const READ_GAPS: &str = "x-hstream-read-gaps";
 /// shards.
 pub const TRIM_BEFORE: &str = "x-hstream-trim-before";
 
+/// Capability: the server accepts [`HOLD_RECORDS`], and `hold_records` in `AlterSubscription`.
+pub const CAPABILITY_HOLDS: &str = "holds";
+
+/// `CreateSubscription` request metadata: `true` or `false`. Whether the stream keeps its records until the
+/// subscription has acknowledged them.
+pub const HOLD_RECORDS: &str = "x-hstream-hold-records";
+
+/// Request metadata of `TrimStream`, `TrimShard` and `TrimShards`: `true` to delete held records too.
+pub const TRIM_FORCE: &str = "x-hstream-trim-force";
+
 /// `CreateShardReader` request metadata: `1` to start at the exact record of a record offset instead of at its
 /// batch.
 pub const EXACT_START: &str = "x-hstream-exact-start";

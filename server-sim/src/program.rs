@@ -71,15 +71,30 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     }
     let lowers_replicas = arguments.lowers_replicas();
     let backup_flags = arguments.backup;
-    let (mut settings, ProcessSettings { log_format, memory_limit, pauses_queries }) =
-        match arguments.settle_process() {
-            Ok(settings) => settings,
-            Err(text) => return fail(&text),
-        };
+    let (
+        mut settings,
+        ProcessSettings {
+            log_format,
+            memory_limit,
+            pauses_queries,
+            pauses_connectors,
+            counts_delayed_records,
+        },
+    ) = match arguments.settle_process() {
+        Ok(settings) => settings,
+        Err(text) => return fail(&text),
+    };
     let limit = memory::apply_limit(memory_limit);
     settings.node.limits = settings.node.limits.scaled();
+    hstream_records::internal::expect_batches_of(settings.node.max_record_size as usize);
+    if counts_delayed_records {
+        hstream_streams::subscription::Subscriptions::count_delayed_records();
+    }
     if pauses_queries {
         query::pause_at_start();
+    }
+    if pauses_connectors {
+        hstream_connectors::internal::pause_all_at_start();
     }
     // The settings have `--sql-dialect` as the default of their own engine.
     settings.node.sql = match settings.node.sql.as_ref().map(|own| (own.default_dialect(), own.dialect())) {

@@ -21,6 +21,8 @@ mod release;
 mod retention;
 #[path = "upgrade/stored_state.rs"]
 mod stored_state;
+#[path = "upgrade/tables.rs"]
+mod tables;
 #[path = "upgrade/views.rs"]
 mod views;
 #[path = "upgrade/work_queues.rs"]

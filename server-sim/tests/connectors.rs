@@ -31,6 +31,7 @@ mod connectors {
     mod reruns;
     mod restoring;
     mod secrets;
+    mod sink_holds;
     mod sink_resets;
     mod sources;
     mod table_sinks;

@@ -16,6 +16,7 @@ mod connections;
 mod data_loss;
 mod deleted_streams;
 mod full_disk;
+mod holds;
 mod http;
 mod lifecycle;
 mod listeners;

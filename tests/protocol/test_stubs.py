@@ -199,6 +199,7 @@ class Stubs(unittest.TestCase):
         self.assertEqual(list(self.stub.RaiseReplicas(streams.RaiseReplicasRequest()).streams), [])
         self.assertEqual(list(self.stub.LowerReplicas(streams.LowerReplicasRequest(stream_name="s")).streams), [])
         self.assertEqual(list(self.stub.CheckStreams(streams.CheckStreamsRequest()).notices), [])
+        self.assertEqual(list(self.stub.CheckRetention(streams.CheckRetentionRequest()).holds), [])
 
     def test_reflection_needs_a_token_and_describes_the_services(self) -> None:
         with self.assertRaises(grpc.RpcError) as refused:

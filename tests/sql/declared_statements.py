@@ -42,6 +42,11 @@ paid::TEXT; at::TEXT; seen::TEXT; sold::TEXT; opens::TEXT; '\\x00ff'::BYTEA::TEX
 'ab'::BYTEA::TEXT; at::DATE; at::TIME::TEXT
 (price * 0)::TEXT; (0.00 * units)::TEXT; (price * 0 + units)::TEXT; (price - price)::TEXT; (price * 0 % 3)::TEXT
 extra->'n' = '3'; extra->'n' IN ('1', '2'); '5' < extra->'n'; extra->'list'->0 = '"p"'; extra#>'{list}' = '["p", "q"]'
+extra || '{"b": 2}'; '{"n": 0, "b": 2}' || extra || '{"c": null}'; extra->'list' || '"r"'; extra->'n' || '[1]'
+extra->'list' || (extra->'list'->0); COALESCE(extra->'x', '{}'); COALESCE(extra->'x', '0'); COALESCE(extra->'x', '"a"')
+COALESCE(extra->'x', '[]') || '[1]'; NULLIF(extra->'n', '3'); CASE WHEN id > 3 THEN extra->'n' ELSE 'true' END
+COALESCE(extra->'list'->>'q', 'none'); COALESCE(extra#>>'{n,q}', 'none'); COALESCE(extra->0, '1')
+COALESCE(JSONB_EXTRACT_PATH(extra, 'x'), '{}'); JSONB_SET(extra, '{x}', COALESCE(extra->'x', '{}') || '{"y": 1}')
 TIMESTAMP '2026-03-29 02:30' AT TIME ZONE 'Europe/Berlin'; TIMESTAMP '2026-10-25 02:30' AT TIME ZONE 'Europe/Berlin'
 TIMESTAMP '2026-03-08 02:00' AT TIME ZONE 'America/New_York'; COALESCE(id, 1 / (id - id))
 TIMESTAMP '2026-11-01 01:00' AT TIME ZONE 'America/New_York'

@@ -12,6 +12,8 @@
     alter_stream/3,
     stream_storage/2,
     stream_storage/3,
+    check_retention/1,
+    check_retention/2,
     raise_replicas/1,
     raise_replicas/2,
     lower_replicas/1,
@@ -168,17 +170,21 @@
     connector_info/0,
     connector_test/0,
     consumer_info/0,
+    hold_notice/0,
     node_info/0,
     node_failure/0,
     node_stats/0,
     producer_name/0,
     query_info/0,
+    reader_loss/0,
+    retention_report/0,
     schema/0,
     shard_info/0,
     shard_lag/0,
     source_column/0,
     source_stream/0,
     stat_refusal/0,
+    stream_holder/0,
     stream_info/0,
     stream_replicas/0,
     stream_retention/0,
@@ -314,6 +320,18 @@
 %% <li>`user_agent': The consumer's user agent.</li>
 %% </ul>
 
+-type hold_notice() :: #{
+    stream := binary(),
+    held_bytes_above_limit := integer(),
+    text := binary()
+}.
+%% A stream whose holds need attention.
+%% <ul>
+%% <li>`stream': Name of the stream.</li>
+%% <li>`held_bytes_above_limit': The amount by which the held records exceed the size limit.</li>
+%% <li>`text': The condition, as text for people.</li>
+%% </ul>
+
 -type node_info() :: #{
     id := integer(),
     address := binary(),
@@ -387,6 +405,32 @@
 %% <li>`result': The stream or view that the query writes to.</li>
 %% <li>`kind': Whether the query writes to a stream or a view.</li>
 %% <li>`node_id': Id of the node that runs the query.</li>
+%% </ul>
+
+-type reader_loss() :: #{
+    kind := binary(),
+    name := binary(),
+    removed_unread_records := integer(),
+    is_lower_bound := boolean()
+}.
+%% The records that a reader has lost since it was created.
+%% <ul>
+%% <li>`kind': One of "subscription", "table", "view", "query" and "connector". Later servers may add others.</li>
+%% <li>`name': Name of the reader.</li>
+%% <li>`removed_unread_records': Number of records that retention or a trim has removed before the reader read
+%% them.</li>
+%% <li>`is_lower_bound': Whether the reader may have lost more.</li>
+%% </ul>
+
+-type retention_report() :: #{
+    losses := [reader_loss()],
+    holds := [hold_notice()]
+}.
+%% The readers that have lost records, and the holds that need attention.
+%% <ul>
+%% <li>`losses': The readers that have lost records, in order of kind and name.</li>
+%% <li>`holds': The streams whose holds exceed the size limit or do not protect all records, in order of their
+%% names.</li>
 %% </ul>
 
 -type schema() :: #{
@@ -477,6 +521,22 @@
 %% <li>`message': The node's error message.</li>
 %% </ul>
 
+-type stream_holder() :: #{
+    kind := binary(),
+    name := binary() | undefined,
+    records := integer(),
+    bytes := integer(),
+    oldest_ms := integer() | undefined
+}.
+%% A reader that holds a stream's records.
+%% <ul>
+%% <li>`kind': One of "subscription", "table", "view", "query" and "connector". Later servers may add others.</li>
+%% <li>`name': Name of the reader, if the token may see it.</li>
+%% <li>`records': Number of records that the reader has not durably processed.</li>
+%% <li>`bytes': Size of those records.</li>
+%% <li>`oldest_ms': Append time of the oldest of them, in milliseconds since the Unix epoch.</li>
+%% </ul>
+
 -type stream_info() :: #{
     name := binary(),
     replication_factor := integer(),
@@ -521,14 +581,25 @@
     bytes := integer(),
     records := integer(),
     is_estimate := boolean(),
-    retention_bytes := integer()
+    retention_bytes := integer(),
+    holders := [stream_holder()],
+    held_bytes := integer(),
+    held_bytes_above_limit := integer(),
+    earlier_records_expire_ms := integer() | undefined,
+    notice := binary() | undefined
 }.
-%% The size of a stream.
+%% The size of a stream, and the readers that hold its records.
 %% <ul>
 %% <li>`bytes': Size of the readable records as they were appended, after compression, for one replica.</li>
 %% <li>`records': Number of readable records.</li>
 %% <li>`is_estimate': Whether the size and the number of records are estimates.</li>
 %% <li>`retention_bytes': Size limit in bytes. 0 is unlimited.</li>
+%% <li>`holders': The readers that hold the records until they have processed them.</li>
+%% <li>`held_bytes': Size of the records that at least one holder has not processed.</li>
+%% <li>`held_bytes_above_limit': The amount by which the held records exceed the size limit.</li>
+%% <li>`earlier_records_expire_ms': On NATS, the time by which held records from before the stream's first hold still
+%% expire, in milliseconds since the Unix epoch.</li>
+%% <li>`notice': An explanation for the user, if the holds do not protect all records yet.</li>
 %% </ul>
 
 -type subscription_details() :: #{
@@ -597,7 +668,8 @@
     backoff_base_ms := integer(),
     backoff_max_ms := integer(),
     strict_order := boolean(),
-    shared := boolean()
+    shared := boolean(),
+    hold_records := boolean()
 }.
 %% The settings of a subscription that control redelivery. Each field is the option of the same name.
 %% <ul>
@@ -612,6 +684,7 @@
 %% <li>`strict_order': Whether a record waits until all earlier records of its key are acknowledged or
 %% dead-lettered.</li>
 %% <li>`shared': Whether all consumers share every shard.</li>
+%% <li>`hold_records': Whether the stream keeps its records until the subscription has acknowledged them.</li>
 %% </ul>
 
 -type subscription_settings() :: #{
@@ -642,7 +715,9 @@
     awaits_former_consumers := boolean(),
     dead_letters := integer(),
     dead_letter_problem := binary() | undefined,
-    is_estimate := boolean()
+    is_estimate := boolean(),
+    removed_unread_records := integer(),
+    is_removed_unread_lower_bound := boolean()
 }.
 %% The states of the unacknowledged records of a subscription, and what holds them up.
 %% <ul>
@@ -664,6 +739,9 @@
 %% <li>`dead_letters': Number of dead letters that a redrive would return.</li>
 %% <li>`dead_letter_problem': Why the dead-letter stream cannot be written, with the remedy.</li>
 %% <li>`is_estimate': Whether one of the numbers is an estimate.</li>
+%% <li>`removed_unread_records': Number of records that retention or a trim has removed before their delivery, since
+%% the subscription was created. A server before 0.8 reports 0.</li>
+%% <li>`is_removed_unread_lower_bound': Whether more records than that may have been removed.</li>
 %% </ul>
 
 -type view_info() :: #{
@@ -749,12 +827,24 @@ alter_stream(Client, Name, Options) ->
 -spec stream_storage(client(), text()) -> {ok, stream_storage()} | {error, error()}.
 stream_storage(Client, Name) -> stream_storage(Client, Name, #{}).
 
-%% @doc Returns the size of a stream and its size limit.
+%% @doc Returns the size of a stream, its size limit, and the readers that hold its records.
 %%
 %% Errors: `not_found'; `invalid_argument'; `unimplemented' on an upstream server or before `ecff041c'.
 -spec stream_storage(client(), text(), options()) -> {ok, stream_storage()} | {error, error()}.
 stream_storage(Client, Name, Options) ->
     manage(Client, stream_storage, [{name, hstreamdb_term:text(Name)}], named, Options).
+
+%% @equiv check_retention(Client, #{})
+-spec check_retention(client()) -> {ok, retention_report()} | {error, error()}.
+check_retention(Client) -> check_retention(Client, #{}).
+
+%% @doc Lists the subscriptions, tables, views, queries and sinks that have lost records to retention or a trim, and
+%% the streams whose holds exceed the size limit or do not protect all records.
+%%
+%% Errors: `unimplemented' on an upstream server or before 0.8.
+-spec check_retention(client(), options()) -> {ok, retention_report()} | {error, error()}.
+check_retention(Client, Options) ->
+    manage(Client, check_retention, [], named, Options).
 
 %% @equiv raise_replicas(Client, #{})
 -spec raise_replicas(client()) -> {ok, [stream_replicas()]} | {error, error()}.
@@ -864,9 +954,13 @@ tail_record_id(Client, Stream, ShardId, Options) ->
 trim_stream(Client, Stream, Before) -> trim_stream(Client, Stream, Before, #{}).
 
 %% @doc Deletes the records that were appended before a given time, in all shards. `latest' deletes all records.
-%% Records that are appended during the call are kept.
+%% Records that are appended during the call are kept. With `force', held records are deleted too, and their holders
+%% lose them.
 %%
-%% Errors: `not_found'; `invalid_argument' for a record id; use `trim_shard' instead.
+%% Options: `force' (false).
+%%
+%% Errors: `not_found'; `invalid_argument' for a record id; use `trim_shard' instead; `failed_precondition' if a
+%% record is held and `force' is not set.
 -spec trim_stream(client(), text(), offset(), options()) -> ok | {error, error()}.
 trim_stream(Client, Stream, Before, Options) ->
     manage(
@@ -887,7 +981,10 @@ trim_shard(Client, Stream, ShardId, Before) -> trim_shard(Client, Stream, ShardI
 %% @doc Deletes the records of one shard before a given time, like `trim_stream', or before a given record. The whole
 %% batch that contains that record is kept.
 %%
-%% Errors: `not_found'; `invalid_argument' if the record is in another shard or beyond the newest record.
+%% Options: `force' (false).
+%%
+%% Errors: `not_found'; `invalid_argument' if the record is in another shard or beyond the newest record;
+%% `failed_precondition' if a record is held and `force' is not set.
 -spec trim_shard(client(), text(), non_neg_integer(), offset(), options()) -> ok | {error, error()}.
 trim_shard(Client, Stream, ShardId, Before, Options) ->
     manage(
@@ -909,7 +1006,10 @@ trim_shards(Client, Stream, Ids) -> trim_shards(Client, Stream, Ids, #{}).
 %% @doc Trims each shard up to the earliest of its records in `ids', like `trim_shard'. Returns that earliest id for
 %% each shard.
 %%
-%% Errors: `not_found'; `invalid_argument' if a record is in another stream or beyond the newest record.
+%% Options: `force' (false).
+%%
+%% Errors: `not_found'; `invalid_argument' if a record is in another stream or beyond the newest record;
+%% `failed_precondition' if a record is held and `force' is not set.
 -spec trim_shards(client(), text(), [#record_id{}], options()) -> {ok, [#record_id{}]} | {error, error()}.
 trim_shards(Client, Stream, Ids, Options) ->
     manage(Client, trim_shards, [{stream, hstreamdb_term:text(Stream)}, {ids, Ids}], named, Options).
@@ -957,7 +1057,7 @@ create_subscription(Client, Subscription, Stream) -> create_subscription(Client,
 %%
 %% Options: `ack_timeout_secs' (600), `max_unacked_records' (10000), `offset' (latest), `redeliver_on_disconnect'
 %% (false), `max_deliveries' (0), `dead_letter_stream', `backoff_base_ms' (0), `backoff_max_ms' (0), `strict_order'
-%% (false), `shared' (false), `if_not_exists' (false).
+%% (false), `shared' (false), `hold_records' (false), `if_not_exists' (false).
 %%
 %% Errors: `already_exists'; `failed_precondition' if the stream does not exist, or the subscription may exist and has
 %% another stream, order or sharing; `invalid_argument'; `not_found' if the dead-letter stream does not exist;
@@ -1009,10 +1109,10 @@ alter_subscription(Client, Subscription) -> alter_subscription(Client, Subscript
 %% invalid, nothing changes.
 %%
 %% Options: `ack_timeout_secs', `max_unacked_records', `redeliver_on_disconnect', `max_deliveries',
-%% `dead_letter_stream', `backoff_base_ms', `backoff_max_ms'.
+%% `dead_letter_stream', `backoff_base_ms', `backoff_max_ms', `hold_records'.
 %%
 %% Errors: `not_found' also if the dead-letter stream does not exist; `invalid_argument' if no setting is given or one
-%% is invalid; `unimplemented' on an upstream server or before 0.7; `outcome_unknown'.
+%% is invalid; `unimplemented' on an upstream server, before 0.7, or before 0.8 for `hold_records'; `outcome_unknown'.
 -spec alter_subscription(client(), text(), options()) -> {ok, subscription_settings()} | {error, error()}.
 alter_subscription(Client, Subscription, Options) ->
     manage(Client, alter_subscription, [{subscription, hstreamdb_term:text(Subscription)}], named, Options).

@@ -14,19 +14,21 @@
 %%
 %% Two codecs need no module. `structured' converts maps of {@type hstreamdb:native_value()} terms. A {@type schema()}
 %% also validates the fields, and gives them its own keys. `{union, Schemas}' takes several kinds of records. `{elixir,
-%% Codec}' decodes null as `nil', and times and decimals as Elixir's structs.
+%% Codec}' decodes null as `nil', and times and decimals as Elixir's structs. `{strict, Codec}' makes a schema refuse the
+%% values that it would read back as other terms, such as an atom in `any'.
 -module(hstreamdb_codec).
 
 -export([check/2, encode/2, decode/2, with_value/3, encode_records/2]).
 -export_type([t/0, schema/0, type/0]).
 
--type t() :: built_in() | {elixir, built_in()} | module().
--type built_in() :: structured | schema() | {union, [schema(), ...]}.
+-type t() :: built_in() | {elixir, built_in()} | {strict, declared() | {elixir, declared()}} | module().
+-type built_in() :: structured | declared().
+-type declared() :: schema() | {union, [schema(), ...]}.
 %% The type of each field. An Elixir struct with types as its values decodes to that struct. Decoding ignores other
 %% fields, and encoding refuses them.
 -type schema() :: #{atom() | binary() => type() | module()}.
 %% `string', `uuid' and `bytes' are binaries. A missing optional field is `undefined', or `nil' anywhere in a struct.
-%% `any' takes only the terms that are read back without a type: no atoms, and only binaries as keys.
+%% In `any', atoms and keys are read back as binaries.
 -type type() ::
     integer | float | boolean | string | uuid | bytes | any
     | decimal | date | time | timestamp | interval
@@ -73,7 +75,7 @@ encode(Codec, Value) when Codec =:= structured; Codec =:= {elixir, structured} -
     end;
 encode(Codec, Value) when not is_atom(Codec) ->
     {Language, Schema} = language(Codec),
-    case hstreamdb_schema:cast(encode, Language, Schema, Value) of
+    case hstreamdb_schema:cast(direction(Codec), Language, Schema, Value) of
         {ok, Fields} -> encode(structured, Fields);
         {error, Reason} -> hstreamdb_reply:invalid("encode value: ~ts", [Reason])
     end;
@@ -105,6 +107,10 @@ form(_Codec) -> precise.
 fields(#{kind := hrecord, payload := Payload}, Form) -> hstreamdb_hrecord:decode(Payload, Form);
 fields(#{kind := raw, payload := Payload}, _Form) -> hstreamdb_reply:call(hstreamdb_nif:payload_row(Payload, false, true)).
 
+direction({strict, _Codec}) -> encode;
+direction(_Codec) -> convert.
+
+language({strict, Codec}) -> language(Codec);
 language({elixir, Schema}) -> {structs, Schema};
 language(Schema) -> {erlang, Schema}.
 

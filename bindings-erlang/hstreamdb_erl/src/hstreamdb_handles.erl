@@ -58,7 +58,7 @@ replace_stopped(Name, Producer) ->
     Status.
 
 by_name(Name, Wait, Function, Tries) ->
-    case await(Name, Wait) of
+    case resolve(Name, Wait, fun handle/1) of
         {ok, Handle} ->
             case Function(Handle) of
                 {error, #{kind := closed, may_have_been_applied := false}} = Error when Tries > 1 ->
@@ -96,7 +96,7 @@ with_consumer(Target, Function) ->
             true -> 0;
             false -> default
         end,
-    apply_to(await(Target, Wait, Find), Function).
+    apply_to(resolve(Target, Wait, Find), Function).
 
 %% Calls `Function' with a consumer, or with the pid of an {@link hstreamdb_consumer} process.
 -spec with_process(hstreamdb:consumer_or_process(), fun((hstreamdb:consumer() | pid()) -> Result)) -> Result | failed().
@@ -109,13 +109,28 @@ with_process(Name, Function) ->
             Process -> {ok, Process}
         end
     end,
-    apply_to(await(Name, default, Find), Function).
+    apply_to(resolve(Name, default, Find), Function).
 
 apply_to({ok, Found}, Function) -> Function(Found);
 apply_to({error, _} = Error, _Function) -> Error.
 
 process(Process) when is_pid(Process) -> Process;
 process(Name) -> hstreamdb_names:whereis_name(Name).
+
+%% Like await/3, unless the application's `when_not_ready' is `exit'.
+resolve(Target, Wait, Find) ->
+    case Find(Target) of
+        error ->
+            case application:get_env(hstreamdb_erl, when_not_ready, wait) of
+                wait -> await(Target, Wait, Find);
+                exit -> exit(noproc(Target));
+                Other -> error({bad_config, {when_not_ready, Other, "expected wait or exit"}})
+            end;
+        Found ->
+            Found
+    end.
+
+noproc(Target) -> {noproc, {hstreamdb_names, handle, [Target]}}.
 
 await(Target, Wait, Find) ->
     case Find(Target) of
@@ -128,7 +143,7 @@ poll(Target, Find, {Start, Wait} = Timer, PauseMs, WasAlive) ->
         undefined when WasAlive ->
             failed(closed, Target, "has stopped before it was ready", #{});
         undefined ->
-            exit({noproc, {hstreamdb_names, handle, [Target]}});
+            exit(noproc(Target));
         {IsAlive, Details} ->
             WaitedMs = erlang:monotonic_time(millisecond) - Start,
             LimitMs = limit(Wait, Details),

@@ -1,4 +1,4 @@
-%% @private Converts single values to the types of a schema. It accepts another form of a value only if nothing is lost.
+%% @private Converts single values to the types of a schema.
 -module(hstreamdb_scalar).
 
 -export([is_type/1, is_stored_form/2, cast/3]).
@@ -24,7 +24,13 @@ is_stored_form(Type, {Tag, _}) -> Tag =:= Type orelse Tag =:= hstreamdb_elixir:t
 is_stored_form(_Type, _Value) -> false.
 
 %% `encode' returns a term that `hstreamdb_hrecord:encode_typed/1' takes. `decode' takes a value of the form `precise'.
--spec cast(encode | decode, hstreamdb_codec:type(), term()) -> {ok, term()} | error.
+%% `convert' is like `encode', but rounds to the precision of the type.
+-spec cast(encode | convert | decode, hstreamdb_codec:type(), term()) -> {ok, term()} | error.
+cast(convert, Type, Value) ->
+    case cast(encode, Type, Value) of
+        {ok, _} = Exact -> Exact;
+        error -> rounded(Type, Value)
+    end;
 %% A label, as a plain read returns it.
 cast(encode, Type, Label) when map_size(Label) =:= 1 ->
     case hstreamdb_hrecord:read_back(Label) of
@@ -74,6 +80,11 @@ cast(Direction, Module, Value) ->
         {ok, Native} -> exact_struct(Module, Native, hstreamdb_elixir:is_exact(Native));
         error -> error
     end.
+
+rounded(Type, Value) when Type =:= float; Type =:= 'Elixir.Time'; Type =:= 'Elixir.DateTime'; Type =:= 'Elixir.NaiveDateTime' ->
+    cast(decode, Type, Value);
+rounded(_Type, _Value) ->
+    error.
 
 exact_struct(Module, Native, true) -> hstreamdb_elixir:struct(Module, Native);
 exact_struct(_Module, _Native, false) -> error.

@@ -57,8 +57,9 @@ check_member(Path, Member) when Member =:= any; element(1, Member) =:= union; el
 check_member(Path, Member) ->
     check(Path, Member).
 
-%% `decode' converts the fields of a record, in the form `precise'. `encode' converts a value to native values.
--spec cast(encode | decode, language(), hstreamdb_codec:type(), term()) -> {ok, map()} | {error, binary()}.
+%% `decode' converts the fields of a record, in the form `precise'. `encode' converts a value to native values that
+%% are read back equal. `convert' also takes those that are read back in the form of their type.
+-spec cast(encode | convert | decode, language(), hstreamdb_codec:type(), term()) -> {ok, map()} | {error, binary()}.
 cast(Direction, Language, Schema, Value) ->
     case attempt(Direction, Language, [], Schema, Value) of
         {ok, _} = Converted -> Converted;
@@ -80,6 +81,8 @@ cast(_Direction, _Language, _Path, Type, Value) when
     Type =:= boolean, is_boolean(Value)
 ->
     Value;
+cast(convert, _Language, _Path, any, Value) ->
+    Value;
 cast(encode, _Language, Path, any, Value) ->
     ok = check_untyped(Path, Value),
     Value;
@@ -94,7 +97,7 @@ cast(decode, structs, Path, Tag, Value) when Tag =:= decimal; Tag =:= date; Tag 
         Native -> Native
     end;
 cast(Direction, Language, Path, {optional, Type}, Nothing) when ?IS_NOTHING(Nothing) ->
-    case Direction =:= encode andalso Nothing =/= nothing(Language) andalso has_atom(Type, Nothing) of
+    case Direction =/= decode andalso Nothing =/= nothing(Language) andalso has_atom(Type, Nothing) of
         true -> cast(encode, Language, Path, Type, Nothing);
         false -> nothing(Language)
     end;
@@ -102,7 +105,7 @@ cast(Direction, Language, Path, {optional, Type}, Value) ->
     cast(Direction, Language, Path, Type, Value);
 %% `undefined' also stands for a missing field, so it is never the atom of an enum.
 cast(Direction, _Language, Path, Type, Nothing) when ?IS_NOTHING(Nothing) ->
-    Direction =:= encode andalso Nothing =/= undefined andalso has_atom(Type, Nothing) orelse refuse(Path, "a value is required"),
+    Direction =/= decode andalso Nothing =/= undefined andalso has_atom(Type, Nothing) orelse refuse(Path, "a value is required"),
     atom_to_binary(Nothing);
 cast(Direction, Language, Path, [Type], Items) when length(Items) >= 0 ->
     [cast(Direction, Language, [Index | Path], Type, Item) || {Index, Item} <- lists:enumerate(Items)];
@@ -111,6 +114,7 @@ cast(Direction, Language, Path, {union, Members}, Value) ->
     Chosen =
         case Direction of
             encode -> hstreamdb_union:encode(Members, Value, Path =:= [], Cast);
+            convert -> convert_member(Members, Value, Path =:= [], Cast);
             decode -> hstreamdb_union:decode(Members, Value, Cast)
         end,
     case Chosen of
@@ -121,13 +125,13 @@ cast(Direction, Language, Path, {union, Members}, Value) ->
     end;
 cast(decode, Language, Path, #{} = Schema, #{} = Fields) ->
     maps:from_list(decode_fields(language(Schema, Language), Path, maps:to_list(Schema), Fields));
-cast(encode, _Language, Path, #{} = Schema, #{'__struct__' := Module}) when
-    not is_map_key('__struct__', Schema); map_get('__struct__', Schema) =/= Module
+cast(Direction, _Language, Path, #{} = Schema, #{'__struct__' := Module}) when
+    Direction =:= encode, not is_map_key('__struct__', Schema); map_get('__struct__', Schema) =/= Module
 ->
     refuse(Path, io_lib:format("a struct ~0tP would be read back as ~ts; put that struct in the schema", [Module, 5, type_name(Schema)]));
-cast(encode, Language, Path, #{} = Schema, #{} = Fields) ->
+cast(Direction, Language, Path, #{} = Schema, #{} = Fields) ->
     Types = maps:remove('__struct__', Schema),
-    Encoded = encode_fields(language(Schema, Language), Path, maps:to_list(Types), maps:remove('__struct__', Fields)),
+    Encoded = encode_fields(Direction, language(Schema, Language), Path, maps:to_list(Types), maps:remove('__struct__', Fields)),
     map_size(Encoded) =:= map_size(Types) orelse
         refuse(Path, io_lib:format("the schema has no field ~0tP", [hd(maps:keys(Encoded) -- maps:keys(Types)), 20])),
     Encoded;
@@ -135,6 +139,17 @@ cast(Direction, _Language, Path, Type, Value) ->
     case hstreamdb_scalar:cast(Direction, Type, Value) of
         {ok, Converted} -> Converted;
         error -> refuse(Path, ["expected ", type_name(Type)])
+    end.
+
+%% Prefers a member that keeps the value as it is.
+convert_member(Members, Value, IsRecord, Cast) ->
+    Convert = fun
+        (encode, Member, Each) -> Cast(convert, Member, Each);
+        (decode, Member, Each) -> Cast(decode, Member, Each)
+    end,
+    case hstreamdb_union:encode(Members, Value, IsRecord, Cast) of
+        {ok, _} = Exact -> Exact;
+        _ -> hstreamdb_union:encode(Members, Value, IsRecord, Convert)
     end.
 
 reason(Path, {Path, Reason}) -> ["; ", Reason];
@@ -158,13 +173,13 @@ decode_fields(_Language, _Path, [], _Fields) ->
     [].
 
 %% Copies the map only for the fields that change.
-encode_fields(Language, Path, [{Name, Type} | Types], Fields) ->
+encode_fields(Direction, Language, Path, [{Name, Type} | Types], Fields) ->
     Given = maps:get(Name, Fields, undefined),
-    case cast(encode, Language, [Name | Path], Type, Given) of
-        Given when Given =/= undefined -> encode_fields(Language, Path, Types, Fields);
-        Stored -> encode_fields(Language, Path, Types, Fields#{Name => Stored})
+    case cast(Direction, Language, [Name | Path], Type, Given) of
+        Given when Given =/= undefined -> encode_fields(Direction, Language, Path, Types, Fields);
+        Stored -> encode_fields(Direction, Language, Path, Types, Fields#{Name => Stored})
     end;
-encode_fields(_Language, _Path, [], Fields) ->
+encode_fields(_Direction, _Language, _Path, [], Fields) ->
     Fields.
 
 %% Refuses the terms that only a declared type can restore. The encoder refuses those that it cannot store.

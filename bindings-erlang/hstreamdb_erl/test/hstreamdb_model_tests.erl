@@ -79,9 +79,29 @@ event_types_test() ->
     assert_refused("field \"sum\": a value is required", read_as(#{event => refunded}, structured, Own)),
     assert_refused("two members", hstreamdb_codec:check({union, [?CREATED, #{'__struct__' => 'Elixir.Created'}]}, encode)).
 
-lost_values_are_refused_test() ->
+a_schema_converts_values_to_its_types_test() ->
+    Created = maps:merge(?CREATED, #{id => 7}),
     [
-        assert_refused("field \"v.*" ++ Reason, hstreamdb_codec:encode(#{v => Type}, #{v => Value}))
+        ?assertEqual({ok, #{v => Expected}}, read_as(#{v => Value}, #{v => Type}, {strict, #{v => Type}}))
+     || {Type, Value, Expected} <- [
+            {float, (1 bsl 53) + 1, float(1 bsl 53)},
+            {#{id => integer}, Created, #{id => 7}},
+            {any, #{state => [paid]}, #{<<"state">> => [<<"paid">>]}},
+            {any, 1 bsl 64, {decimal, <<"18446744073709551616">>}},
+            {{union, [integer, #{note => any}]}, #{note => paid}, #{note => <<"paid">>}}
+        ]
+    ],
+    ?assertMatch(#{<<"v">> := #{<<"$time">> := <<"00:00:00", _/binary>>}}, stored(#{v => {time, {0, 0, 1.0e-9}}}, #{v => 'Elixir.Time'})),
+    [
+        assert_refused("field \"v\"", hstreamdb_codec:encode(#{v => Type}, #{v => Value}))
+     || {Type, Value} <- [{?REFUNDED, Created}, {integer, <<"7">>}, {'Elixir.Time', {time, soon}}, {{union, [string, {enum, [new]}]}, new}]
+    ],
+    ?assertEqual(ok, hstreamdb_codec:check({strict, {elixir, ?CREATED}}, encode)),
+    assert_refused("not a valid schema", hstreamdb_codec:check({strict, structured}, encode)).
+
+a_strict_schema_refuses_lost_values_test() ->
+    [
+        assert_refused("field \"v.*" ++ Reason, hstreamdb_codec:encode({strict, #{v => Type}}, #{v => Value}))
      || {Type, Value, Reason} <- [
             {float, (1 bsl 53) + 1, "expected"},
             {integer, <<"7">>, "expected"},

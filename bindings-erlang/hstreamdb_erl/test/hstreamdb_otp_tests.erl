@@ -94,6 +94,10 @@ not_open(_Server) ->
     ?assertMatch({error, #{kind := unavailable}}, hstreamdb:append(waiting, "k", "x")),
     ?assertMatch({error, #{kind := unavailable}}, hstreamdb:append_async(waiting, [{"k", "x"}])),
     ?assertMatch({error, #{kind := unavailable}}, hstreamdb:flush(waiting)),
+    ok = application:set_env(hstreamdb_erl, when_not_ready, exit),
+    Exited = (catch hstreamdb:append(waiting, "k", "x")),
+    ok = application:unset_env(hstreamdb_erl, when_not_ready),
+    ?assertMatch({'EXIT', {noproc, _}}, Exited),
     stop(Supervisor).
 
 crash_of_one(Server) ->

@@ -45,7 +45,7 @@ from ._native import (
 from .aio.client import HStreamDBClient, insecure_client, secure_client
 from .aio.messages import ShardOffset, SpecialOffset
 from .aio.producer import BufferedProducer
-from .codec import Codec
+from .codec import Codec, StrictCodec
 from .errors import *  # noqa: F401,F403
 from .errors import __all__ as _errors
 from .record_id import RecordId
@@ -86,6 +86,7 @@ __all__ += [
     "RecordId",
     "Rows",
     "StreamPosition",
+    "StrictCodec",
     "connect",
     "hrecord_decode",
     "hrecord_encode",

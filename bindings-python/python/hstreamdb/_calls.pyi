@@ -86,12 +86,22 @@ class ClientCalls:
         """
 
     def stream_storage(self, name: str, *, timeout: Optional[Seconds] = None) -> Future[resources.StreamStorage]:
-        """Returns the size of a stream and its size limit.
+        """Returns the size of a stream, its size limit, and the readers that hold its records.
 
         Result: `StreamStorage`.
 
         Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
         `ecff041c`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def check_retention(self, *, timeout: Optional[Seconds] = None) -> Future[resources.RetentionReport]:
+        """Lists the subscriptions, tables, views, queries and sinks that have lost records to retention or a
+        trim, and the streams whose holds exceed the size limit or do not protect all records.
+
+        Result: `RetentionReport`.
+
+        Raises `UnimplementedError` on an upstream server or before 0.8; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def raise_replicas(
@@ -177,15 +187,24 @@ class ClientCalls:
         Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
-    def trim_stream(self, stream: str, before: Offset, *, timeout: Optional[Seconds] = None) -> Future[None]:
+    def trim_stream(
+        self,
+        stream: str,
+        before: Offset,
+        *,
+        force: bool = False,
+        timeout: Optional[Seconds] = None,
+    ) -> Future[None]:
         """Deletes the records that were appended before a given time, in all shards. `latest` deletes all
-        records. Records that are appended during the call are kept.
+        records. Records that are appended during the call are kept. With `force`, held records are deleted
+        too, and their holders lose them.
 
         `before`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime`, milliseconds since 1970
         or a `timedelta` before now.
 
-        Raises `NotFoundError`; `InvalidArgumentError` for a record id; use `trim_shard` instead; or, like
-        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError`; `InvalidArgumentError` for a record id; use `trim_shard` instead;
+        `FailedPreconditionError` if a record is held and `force` is not set; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def trim_shard(
@@ -194,6 +213,7 @@ class ClientCalls:
         shard_id: int,
         before: Offset,
         *,
+        force: bool = False,
         timeout: Optional[Seconds] = None,
     ) -> Future[None]:
         """Deletes the records of one shard before a given time, like `trim_stream`, or before a given record.
@@ -203,7 +223,8 @@ class ClientCalls:
         or a `timedelta` before now.
 
         Raises `NotFoundError`; `InvalidArgumentError` if the record is in another shard or beyond the
-        newest record; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        newest record; `FailedPreconditionError` if a record is held and `force` is not set; or, like every
+        call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def trim_shards(
@@ -211,6 +232,7 @@ class ClientCalls:
         stream: str,
         ids: Union[Id, Iterable[Id]],
         *,
+        force: bool = False,
         timeout: Optional[Seconds] = None,
     ) -> Future[Dict[int, RecordId]]:
         """Trims each shard up to the earliest of its records in `ids`, like `trim_shard`. Returns that
@@ -219,7 +241,8 @@ class ClientCalls:
         Result: `Dict[int, RecordId]` by shard.
 
         Raises `NotFoundError`; `InvalidArgumentError` if a record is in another stream or beyond the newest
-        record; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        record; `FailedPreconditionError` if a record is held and `force` is not set; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def list_producer_names(
@@ -289,6 +312,9 @@ class ClientCalls:
         - `shared=False`: Let all consumers share every shard, instead of assigning each shard to one
           consumer. Records then run in no order, or with strict_order in order per key. Requires server
           support.
+        - `hold_records=False`: Keep the stream's records until the subscription has acknowledged them,
+          beyond the retention time and the size limit. A trim of held records needs force. Requires server
+          support, and the right to manage the stream.
         - `exist_ok=False`: Succeed if the subscription exists, and leave it unchanged. If its stream, or a
           given strict_order or shared, differs, the call fails. If another given option differs, the client
           logs a warning.
@@ -332,6 +358,7 @@ class ClientCalls:
         dead_letter_stream: Optional[str] = None,
         backoff_base_ms: Optional[Union[int, timedelta]] = None,
         backoff_max_ms: Optional[Union[int, timedelta]] = None,
+        hold_records: Optional[bool] = None,
         timeout: Optional[Seconds] = None,
     ) -> Future[resources.SubscriptionSettings]:
         """Changes the settings of a subscription, also while consumers run. The arguments are the options of
@@ -342,8 +369,9 @@ class ClientCalls:
         Result: `SubscriptionSettings`.
 
         Raises `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no
-        setting is given or one is invalid; `UnimplementedError` on an upstream server or before 0.7;
-        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        setting is given or one is invalid; `UnimplementedError` on an upstream server, before 0.7, or
+        before 0.8 for `hold_records`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
         """
 
     def subscription_status(
@@ -1144,12 +1172,22 @@ class SyncClientCalls:
         """
 
     def stream_storage(self, name: str, *, timeout: Optional[Seconds] = None) -> resources.StreamStorage:
-        """Returns the size of a stream and its size limit.
+        """Returns the size of a stream, its size limit, and the readers that hold its records.
 
         Result: `StreamStorage`.
 
         Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
         `ecff041c`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def check_retention(self, *, timeout: Optional[Seconds] = None) -> resources.RetentionReport:
+        """Lists the subscriptions, tables, views, queries and sinks that have lost records to retention or a
+        trim, and the streams whose holds exceed the size limit or do not protect all records.
+
+        Result: `RetentionReport`.
+
+        Raises `UnimplementedError` on an upstream server or before 0.8; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def raise_replicas(
@@ -1235,18 +1273,35 @@ class SyncClientCalls:
         Raises `NotFoundError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
-    def trim_stream(self, stream: str, before: Offset, *, timeout: Optional[Seconds] = None) -> None:
+    def trim_stream(
+        self,
+        stream: str,
+        before: Offset,
+        *,
+        force: bool = False,
+        timeout: Optional[Seconds] = None,
+    ) -> None:
         """Deletes the records that were appended before a given time, in all shards. `latest` deletes all
-        records. Records that are appended during the call are kept.
+        records. Records that are appended during the call are kept. With `force`, held records are deleted
+        too, and their holders lose them.
 
         `before`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime`, milliseconds since 1970
         or a `timedelta` before now.
 
-        Raises `NotFoundError`; `InvalidArgumentError` for a record id; use `trim_shard` instead; or, like
-        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError`; `InvalidArgumentError` for a record id; use `trim_shard` instead;
+        `FailedPreconditionError` if a record is held and `force` is not set; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
-    def trim_shard(self, stream: str, shard_id: int, before: Offset, *, timeout: Optional[Seconds] = None) -> None:
+    def trim_shard(
+        self,
+        stream: str,
+        shard_id: int,
+        before: Offset,
+        *,
+        force: bool = False,
+        timeout: Optional[Seconds] = None,
+    ) -> None:
         """Deletes the records of one shard before a given time, like `trim_stream`, or before a given record.
         The whole batch that contains that record is kept.
 
@@ -1254,7 +1309,8 @@ class SyncClientCalls:
         or a `timedelta` before now.
 
         Raises `NotFoundError`; `InvalidArgumentError` if the record is in another shard or beyond the
-        newest record; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        newest record; `FailedPreconditionError` if a record is held and `force` is not set; or, like every
+        call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def trim_shards(
@@ -1262,6 +1318,7 @@ class SyncClientCalls:
         stream: str,
         ids: Union[Id, Iterable[Id]],
         *,
+        force: bool = False,
         timeout: Optional[Seconds] = None,
     ) -> Dict[int, RecordId]:
         """Trims each shard up to the earliest of its records in `ids`, like `trim_shard`. Returns that
@@ -1270,7 +1327,8 @@ class SyncClientCalls:
         Result: `Dict[int, RecordId]` by shard.
 
         Raises `NotFoundError`; `InvalidArgumentError` if a record is in another stream or beyond the newest
-        record; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        record; `FailedPreconditionError` if a record is held and `force` is not set; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def list_producer_names(self, stream: str, *, timeout: Optional[Seconds] = None) -> List[resources.ProducerName]:
@@ -1335,6 +1393,9 @@ class SyncClientCalls:
         - `shared=False`: Let all consumers share every shard, instead of assigning each shard to one
           consumer. Records then run in no order, or with strict_order in order per key. Requires server
           support.
+        - `hold_records=False`: Keep the stream's records until the subscription has acknowledged them,
+          beyond the retention time and the size limit. A trim of held records needs force. Requires server
+          support, and the right to manage the stream.
         - `exist_ok=False`: Succeed if the subscription exists, and leave it unchanged. If its stream, or a
           given strict_order or shared, differs, the call fails. If another given option differs, the client
           logs a warning.
@@ -1372,6 +1433,7 @@ class SyncClientCalls:
         dead_letter_stream: Optional[str] = None,
         backoff_base_ms: Optional[Union[int, timedelta]] = None,
         backoff_max_ms: Optional[Union[int, timedelta]] = None,
+        hold_records: Optional[bool] = None,
         timeout: Optional[Seconds] = None,
     ) -> resources.SubscriptionSettings:
         """Changes the settings of a subscription, also while consumers run. The arguments are the options of
@@ -1382,8 +1444,9 @@ class SyncClientCalls:
         Result: `SubscriptionSettings`.
 
         Raises `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no
-        setting is given or one is invalid; `UnimplementedError` on an upstream server or before 0.7;
-        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        setting is given or one is invalid; `UnimplementedError` on an upstream server, before 0.7, or
+        before 0.8 for `hold_records`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
         """
 
     def subscription_status(

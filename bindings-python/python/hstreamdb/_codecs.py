@@ -15,6 +15,7 @@ from typing import Any, Callable, Dict, NamedTuple, Optional
 from . import _annotations, _msgspec_shapes, _pydantic_shapes
 from ._annotations import bare, class_of, is_named_tuple, is_typed_dict, is_union
 from ._event_types import naming_twins, union_encoder, warning_of_others
+from ._json_serializers import warn_of_skipped
 from ._numbers import digit_restorer
 from ._plans import Plan, can_build, plan_of
 from ._restoring import needs_restoring, restorer
@@ -22,6 +23,7 @@ from ._round_trip import RoundTrip
 from ._shapes import Choice, Convert, Either, Foreign, Items, Opaque, Row, Scalar, Shape, generic_origin
 from ._unions import Members
 from ._validation import validator
+from .codec import StrictCodec
 
 
 class _Unconverted:
@@ -72,6 +74,11 @@ class _Converter(NamedTuple):
 
 def adapt(codec: Any) -> Adapter:
     """Raises `TypeError` for an unsupported codec, or a dataclass with an unsupported field."""
+    if isinstance(codec, StrictCodec):
+        adapter = adapt(codec.model)
+        if adapter.verify is None:
+            raise TypeError("StrictCodec: expected a model with declared fields; got %r" % (codec.model,))
+        return adapter._replace(verify=functools.partial(adapter.verify, is_strict=True))
     if _is_instance(codec, "pydantic.type_adapter", "TypeAdapter"):
         return _of_type_adapter(codec)
     hint = bare(codec)
@@ -122,7 +129,8 @@ def simplify(value: Any) -> Any:
     if _is_instance(value, "zoneinfo", "ZoneInfo") and value.key is not None:
         return value.key
     if hasattr(value, "get_secret_value"):
-        raise TypeError("a %s is not stored by itself; give the field a serializer that reveals it" % cls.__name__)
+        remedy = 'give the field a serializer that reveals it, without when_used="json"'
+        raise TypeError("a %s is not stored by itself; %s" % (cls.__name__, remedy))
     if cls.__module__.startswith(("pydantic", "ipaddress", "pathlib")):
         return str(value)
     raise TypeError("a value of type %s cannot be stored; convert it first" % cls.__name__)
@@ -202,7 +210,7 @@ def _adapter(converter: _Converter) -> Adapter:
             raise TypeError(reason % (type(value).__name__, type(fields).__name__))
         return fields
 
-    verify = RoundTrip(shape, encode_fields, decode, simplify).verify
+    verify = RoundTrip(shape, encode_fields, decode, simplify, field_name).verify
     read = decode if isinstance(shape, Either) and shape.is_codec else warning_of_others(shape, decode)
     return Adapter(encode_fields, read, True, verify, plan_of(shape), can_build(shape), digit_restorer(shape))
 
@@ -270,6 +278,7 @@ def _of_pydantic(model: Any) -> _Converter:
     try:
         # This builds a deferred schema.
         shape = _pydantic_shapes.shape_of(dict(model.core_schema))
+        warn_of_skipped(dict(model.core_schema))
     except sys.modules["pydantic"].PydanticUserError:
         # The model refers to a class that is not defined yet.
         shape = Opaque()

@@ -49,6 +49,8 @@ def check_result(noun: str, result: Any, blocking: bool) -> Any:
         if inspect.iscoroutine(result):
             result.close()
         raise UnusableHandler(_not_plain(noun))
+    if type(result) is map:
+        raise UnusableHandler("%s cannot return a lazy map, whose function would never run; return a list" % noun)
     # `contextlib.contextmanager` wraps its generator.
     inner = getattr(result, "gen", None) if type(result).__module__ == "contextlib" else result
     is_unstarted = inspect.isgenerator(inner) and inspect.getgeneratorstate(inner) == inspect.GEN_CREATED

@@ -48,8 +48,7 @@ class _CallSeries:
         self.call = self.call.admit()
         while self.call is not None:
             try:
-                # Each call gets a copy of the caller's context variables.
-                contextvars.copy_context().run(handling.handle_now, self.call, signals)
+                handling.handle_now(self.call, signals)
             except BaseException:
                 # The call has failed with this exception, which stops the consumer.
                 pass

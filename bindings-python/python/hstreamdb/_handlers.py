@@ -34,7 +34,8 @@ _DOC = """Calls `handler` for every %(what)s and acknowledges the %(what)s when 
 `run_records` is the recommended way to process a subscription. Use `run` if the handler works on whole batches, as a
 bulk insert does.
 
-Runs until the consumer ends. `handler` is a coroutine function or a plain function.
+Runs until the consumer ends. `handler` is a coroutine function or a plain function. If it returns a
+`Receipt`, a future or a collection of them, the call ends with that work, and fails if the work fails.
 
 Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true), `order_by` (`"shard"`, or
 `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave unacknowledged for redelivery), `on_unreadable`,
@@ -73,7 +74,7 @@ def _methods(consumer_class: Any, records: bool, blocking: bool) -> None:
         )
         if on_failure is not None:
             check_function("on_failure", on_failure, ("failure",), blocking)
-        handling = Handling(self, handler, on_failure, with_context)
+        handling = Handling(self, handler, on_failure, with_context, records and options.get("concurrency") is None)
         started = self._start_run(records, options)
         if not blocking:
             return run_in_tasks(started, handling)

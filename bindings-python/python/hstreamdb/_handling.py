@@ -10,6 +10,7 @@ from typing import Any, Callable, Dict, Optional, Set
 
 from ._handler_checks import UnusableHandler, check_result
 from ._native import FailedPreconditionError, HandlerContext, ReceivedRecord
+from ._returned_work import ReturnedWork
 from ._signals import SignalBarrier
 from .record_id import RecordId
 from .reports import HandlerFailure
@@ -30,13 +31,16 @@ current_handler: "contextvars.ContextVar[Optional[HandlerContext]]" = contextvar
 class Handling:
     """The application's functions for one run."""
 
-    def __init__(self, consumer: Any, handler: Handler, on_failure: OnFailure, with_context: bool) -> None:
+    def __init__(
+        self, consumer: Any, handler: Handler, on_failure: OnFailure, with_context: bool, is_serial: bool
+    ) -> None:
         self._subscription = consumer.subscription
         self._origin = consumer._origin
         self._tracer = consumer._tracer
         self._handler = handler
         self._on_failure = on_failure
         self._with_context = with_context
+        self._returned = ReturnedWork(self._subscription, is_serial)
         #: The records of handlers that run on after `max_ack_extension_ms`, by their task or future.
         self._abandoned: Dict[Any, Set[RecordId]] = {}
 
@@ -52,8 +56,10 @@ class Handling:
             try:
                 # A null context manager would cost a tenth of an empty handler's call.
                 result = self._call_handler(call) if self._tracer is None else self._await_in_span(call)
-                if type(result) is CoroutineType or _is_awaitable(result):
-                    await result
+                if type(result) is CoroutineType:
+                    result = await result
+                if result is not None:
+                    await self._returned.finish(result)
             except asyncio.CancelledError:
                 # It is an `Exception` in Python 3.7.
                 raise
@@ -87,14 +93,18 @@ class Handling:
             call.fail(error, None if has_failed else "skip")
 
     def handle_now(self, call: Any, signals: Optional[SignalBarrier] = None) -> None:
-        before = current_handler.set(call.context)
+        """Makes the call in a copy of the thread's context."""
+        contextvars.copy_context().run(self._handle_now, call, signals)
+
+    def _handle_now(self, call: Any, signals: Optional[SignalBarrier]) -> None:
+        current_handler.set(call.context)
         try:
             try:
                 if self._tracer is None:
-                    check_result("a handler", self._call_handler(call), True)
+                    self._returned.finish_now(self._call_handler(call), call.context)
                 else:
                     with self._tracer.process(self._subscription, *self._origin(), call.work):
-                        check_result("a handler", self._call_handler(call), True)
+                        self._returned.finish_now(self._call_handler(call), call.context)
             except UnusableHandler as error:
                 self._stop(call, "the handler did not run", error)
             except Exception as error:
@@ -107,14 +117,10 @@ class Handling:
         except BaseException as error:
             self._exit(call, error)
             raise
-        finally:
-            current_handler.reset(before)
 
     async def _await_in_span(self, call: Any) -> None:
         with self._tracer.process(self._subscription, *self._origin(), call.work):
-            result = self._call_handler(call)
-            if _is_awaitable(result):
-                await result
+            await self._returned.finish(self._call_handler(call))
 
     def _call_handler(self, call: Any) -> Any:
         work = call.decoded_work()
@@ -150,10 +156,6 @@ class Handling:
             name = "the batch of record %s" % (work.ids[0],) if len(work) else "an empty batch"
         text = '%s on %s of subscription "%s" (attempt %d)'
         logger.error(text, event, name, self._subscription, call.context.tries, exc_info=error)
-
-
-def _is_awaitable(result: Any) -> bool:
-    return result is not None and inspect.isawaitable(check_result("a handler", result, False))
 
 
 def _ids_of(work: Any) -> Set[RecordId]:

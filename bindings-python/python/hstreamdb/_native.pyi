@@ -1,5 +1,6 @@
 # `cargo run -p hstreamdb-surface` copies the docstrings from the sources of the extension. Edit them there.
 import builtins
+import concurrent.futures
 from asyncio import Future
 from datetime import date, timedelta
 from typing import (
@@ -37,7 +38,7 @@ from ._options import (
     ProducerOptions,
     ReaderOptions,
 )
-from .codec import Codec
+from .codec import Codec, StrictCodec
 from .record_id import RecordId
 from .reports import (
     BatchReport,
@@ -81,8 +82,8 @@ Token = Union[str, Tuple[str, Seconds]]
 TokenProvider = Callable[[], Union[Token, Awaitable[Token]]]
 NameResolver = Callable[[str], Union[Iterable[str], Awaitable[Iterable[str]]]]
 _Decision = Union[FailureAction, Seconds, None]
-#: The result of a plain function, which the client ignores. It excludes generators and coroutines, which would not run.
-_Ignored = Union[None, float, Sized, "Receipt"]
+#: The result of a plain function. It excludes generators and coroutines, which would not run.
+_PlainResult = Union[None, float, Sized, "Receipt", concurrent.futures.Future[Any]]
 _OnFailure = Callable[[HandlerFailure], Union[_Decision, Awaitable[_Decision]]]
 _SyncOnFailure = Callable[[HandlerFailure], _Decision]
 #: The type of received values, and of the values that a producer takes. The defaults apply without a codec.
@@ -104,12 +105,12 @@ class _UnionOfClasses(Protocol[_V_co]):
 class _SpecialForm(Protocol[_V_contra]):
     def __getitem__(self, __parameters: _V_contra) -> object: ...
 
-_Codec = Union[Type[_V], Codec[_V], _TypeAdapter[_V], _UnionOfClasses[_V], _SpecialForm[_V], None]
-_Callback = Callable[[_V], Union[_Ignored, Future[Any]]]
-_Handler = Callable[[_V], Union[_Ignored, Awaitable[object]]]
-_ContextHandler = Callable[[_V, "HandlerContext"], Union[_Ignored, Awaitable[object]]]
-_SyncHandler = Callable[[_V], _Ignored]
-_SyncContextHandler = Callable[[_V, "HandlerContext"], _Ignored]
+_Codec = Union[Type[_V], Codec[_V], StrictCodec[_V], _TypeAdapter[_V], _UnionOfClasses[_V], _SpecialForm[_V], None]
+_Callback = Callable[[_V], Union[_PlainResult, Future[Any]]]
+_Handler = Callable[[_V], Union[_PlainResult, Awaitable[object]]]
+_ContextHandler = Callable[[_V, "HandlerContext"], Union[_PlainResult, Awaitable[object]]]
+_SyncHandler = Callable[[_V], _PlainResult]
+_SyncContextHandler = Callable[[_V, "HandlerContext"], _PlainResult]
 
 def connect(
     url: str,
@@ -491,6 +492,9 @@ class Receipt:
 
     def exception(self, timeout: Optional[Seconds] = None) -> Optional[BaseException]:
         """Waits for the append and returns its error, or `None`. Times out like `result`."""
+
+    def _end_linger(self) -> None:
+        """Sends the append without waiting for `batch_max_age_ms`."""
 
     def done(self) -> bool:
         """Returns whether the append is stored or has failed. Never blocks."""
@@ -1406,7 +1410,9 @@ class Consumer(Generic[_T]):
         `run_records` is the recommended way to process a subscription. Use `run` if the handler works on
         whole batches, as a bulk insert does.
 
-        Runs until the consumer ends. `handler` is a coroutine function or a plain function.
+        Runs until the consumer ends. `handler` is a coroutine function or a plain function. If it returns a
+        `Receipt`, a future or a collection of them, the call ends with that work, and fails if the work
+        fails.
 
         Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
         `order_by` (`"shard"`, or `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave
@@ -1457,7 +1463,9 @@ class Consumer(Generic[_T]):
         `run_records` is the recommended way to process a subscription. Use `run` if the handler works on
         whole batches, as a bulk insert does.
 
-        Runs until the consumer ends. `handler` is a coroutine function or a plain function.
+        Runs until the consumer ends. `handler` is a coroutine function or a plain function. If it returns a
+        `Receipt`, a future or a collection of them, the call ends with that work, and fails if the work
+        fails.
 
         Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
         `order_by` (`"shard"`, or `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave
@@ -1632,7 +1640,9 @@ class SyncConsumer(Generic[_T]):
         `run_records` is the recommended way to process a subscription. Use `run` if the handler works on
         whole batches, as a bulk insert does.
 
-        Runs until the consumer ends. `handler` is a coroutine function or a plain function.
+        Runs until the consumer ends. `handler` is a coroutine function or a plain function. If it returns a
+        `Receipt`, a future or a collection of them, the call ends with that work, and fails if the work
+        fails.
 
         Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
         `order_by` (`"shard"`, or `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave
@@ -1683,7 +1693,9 @@ class SyncConsumer(Generic[_T]):
         `run_records` is the recommended way to process a subscription. Use `run` if the handler works on
         whole batches, as a bulk insert does.
 
-        Runs until the consumer ends. `handler` is a coroutine function or a plain function.
+        Runs until the consumer ends. `handler` is a coroutine function or a plain function. If it returns a
+        `Receipt`, a future or a collection of them, the call ends with that work, and fails if the work
+        fails.
 
         Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
         `order_by` (`"shard"`, or `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave

@@ -22,6 +22,16 @@ def float_finder(shape: Shape) -> Optional[Test]:
     return _finder(shape, {})
 
 
+def with_decimals(stored: Any, declared: Any) -> Any:
+    """Replaces each float of a record for which `declared`, the record of the value that was read, has the decimal."""
+    if isinstance(stored, dict) and isinstance(declared, dict):
+        return {name: with_decimals(part, declared.get(name)) for name, part in stored.items()}
+    if isinstance(stored, list) and isinstance(declared, list) and len(stored) == len(declared):
+        return list(map(with_decimals, stored, declared))
+    is_same = type(stored) is float and isinstance(declared, decimal.Decimal) and float(declared) == stored
+    return declared if is_same else stored
+
+
 def _is_stray(value: Any) -> bool:
     # A small whole float is stored like an integer, which SQL and tables combine with decimals exactly.
     return isinstance(value, float) and not (value.is_integer() and abs(value) < 2**53)

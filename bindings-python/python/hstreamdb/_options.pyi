@@ -79,6 +79,7 @@ class ConsumerOptions(TypedDict, total=False):
     probe_interval_ms: Union[int, timedelta, None]
     lease_ms: Union[int, timedelta, None]
     auto_extend_ms: Union[int, timedelta, None]
+    subscription_span_names: Union[bool, None]
 
 class HandlerOptions(TypedDict, total=False):
     concurrency: Union[int, None]
@@ -91,6 +92,7 @@ class HandlerOptions(TypedDict, total=False):
     on_unreadable: Union[Literal["acknowledge", "skip", "stop", "nack", "reject"], None]
     expect: Union[Literal["any", "raw", "hrecord"], None]
     max_ack_extension_ms: Union[int, timedelta, None]
+    cancel_overdue: Union[bool, None]
     stop_timeout_ms: Union[int, timedelta, None]
 
 class ReaderOptions(TypedDict, total=False):
@@ -125,4 +127,5 @@ class SubscriptionOptions(TypedDict, total=False):
     backoff_max_ms: Union[int, timedelta, None]
     strict_order: Union[bool, None]
     shared: Union[bool, None]
+    hold_records: Union[bool, None]
     exist_ok: Union[bool, None]

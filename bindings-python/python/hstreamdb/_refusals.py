@@ -22,6 +22,15 @@ def changed(value: Any, back: Any, path: str) -> ValidationError:
     return ValidationError("the %s would be read back as %s; %s" % (written, read, _advice(value, back)), path)
 
 
+def converted_twice(path: str) -> ValidationError:
+    """Returns the error for a value that each validation changes."""
+    reason = (
+        "it would be read back with another value, because the model converts it again at every read; add a "
+        "serializer that reverses the conversion, or convert it outside the model"
+    )
+    return ValidationError(reason, path)
+
+
 def _advice(value: Any, back: Any) -> str:
     if isinstance(value, enum.Enum) and type(back) is type(value.value):
         return "declare the enum, or pass its value; with use_enum_values, a default needs validate_default=True"

@@ -93,7 +93,7 @@ class Tracer:
 
     @contextlib.contextmanager
     def process(
-        self, subscription: str, stream: Optional[str], node: Optional[Tuple[str, int]], work: Any
+        self, subscription: str, name: str, stream: Optional[str], node: Optional[Tuple[str, int]], work: Any
     ) -> Iterator[None]:
         """Makes a new span current during one call of a handler. `node` is a host and a port."""
         attributes = {**_operation("process"), "messaging.destination.subscription.name": subscription}
@@ -115,7 +115,7 @@ class Tracer:
             attributes["messaging.batch.message_count"] = len(work)
             attributes["messaging.destination.partition.id"] = str(work.shard_id)
         span = self._tracer.start_span(
-            "process" if stream is None else "process " + stream,
+            name,
             trace.set_span_in_context(trace.NonRecordingSpan(parent)),
             trace.SpanKind.CONSUMER,
             attributes,

@@ -7,6 +7,7 @@ from typing import Any, Dict, Iterable, List, Optional, Union
 
 import pyarrow as pa
 
+from ._frame_index import with_index
 from ._native import Producer, ReceivedBatch, SyncProducer
 from .cells import values_of
 from .columns import names_of
@@ -80,6 +81,7 @@ def append(producer: Union[Producer, SyncProducer], table: Any, *, key: Optional
     Raises the errors of `append_many`. Before appending anything, it raises `KeyError` for an unknown column,
     `ValueError` for duplicate column names, and `TypeError` with the field and row for an unsupported value.
     """
+    table = with_index(table)
     names = names_of(table.schema.names)
     if key is not None and key not in names:
         raise KeyError(key)

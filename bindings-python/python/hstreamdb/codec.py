@@ -1,7 +1,7 @@
 """The interface of the `codec` option of producers, consumers and readers."""
 
 import sys
-from typing import Any, TypeVar
+from typing import Any, Generic, Type, TypeVar, overload
 
 if sys.version_info >= (3, 8):
     from typing import Protocol
@@ -32,3 +32,21 @@ class Codec(Protocol[T]):
         Raises an exception if the payload is invalid.
         """
         raise NotImplementedError
+
+
+class StrictCodec(Generic[T]):
+    """A model as a codec that refuses every value that it would not read back equal: `codec=StrictCodec(Order)`.
+
+    The model alone also accepts what it converts or omits, such as a rounded number or an excluded field. Both store
+    and read the same records. `model` is a class with declared fields, a union of such classes or a `TypeAdapter`.
+    """
+
+    @overload
+    def __init__(self, model: Type[T]) -> None: ...
+    @overload
+    def __init__(self: "StrictCodec[Any]", model: object) -> None: ...
+    def __init__(self, model: object) -> None:
+        self.model = model
+
+    def __repr__(self) -> str:
+        return "StrictCodec(%r)" % (self.model,)

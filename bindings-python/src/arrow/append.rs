@@ -227,7 +227,8 @@ impl TableAppend {
             window.failures.push((0..UNKNOWN_END, error));
             return Ok(());
         }
-        let stream = capsule::stream(table)?;
+        let table = py.import("hstreamdb._frame_index")?.call_method1("with_index", (table,))?;
+        let stream = capsule::stream(&table)?;
         let mut batches = gate::detach(py, || ImportedStream::new(stream))
             .map_err(|error| invalid(&format_args!("the table cannot be read: {error}")))?;
         let empty = arrow_array::RecordBatch::new_empty(batches.schema.clone());

@@ -95,7 +95,7 @@ impl ClientBase {
         self.call(py, "alter_stream", timeout, named_values![name, backlog_duration_secs, retention_bytes])
     }
 
-    /// Returns the size of a stream and its size limit.
+    /// Returns the size of a stream, its size limit, and the readers that hold its records.
     ///
     /// Result: `StreamStorage`.
     ///
@@ -109,6 +109,18 @@ impl ClientBase {
         timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "stream_storage", timeout, named_values![name])
+    }
+
+    /// Lists the subscriptions, tables, views, queries and sinks that have lost records to retention or a
+    /// trim, and the streams whose holds exceed the size limit or do not protect all records.
+    ///
+    /// Result: `RetentionReport`.
+    ///
+    /// Raises `UnimplementedError` on an upstream server or before 0.8; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (*, timeout = None))]
+    fn check_retention<'py>(&self, py: Python<'py>, timeout: Option<Seconds>) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "check_retention", timeout, named_values![])
     }
 
     /// Adds replicas to `stream`, or to all streams, up to `replication_factor` or the server's default.
@@ -234,22 +246,25 @@ impl ClientBase {
     }
 
     /// Deletes the records that were appended before a given time, in all shards. `latest` deletes all
-    /// records. Records that are appended during the call are kept.
+    /// records. Records that are appended during the call are kept. With `force`, held records are deleted
+    /// too, and their holders lose them.
     ///
     /// `before`: `"earliest"`, `"latest"`, a `RecordId`, or a time as `datetime`, milliseconds since 1970
     /// or a `timedelta` before now.
     ///
-    /// Raises `NotFoundError`; `InvalidArgumentError` for a record id; use `trim_shard` instead; or, like
-    /// every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (stream, before, *, timeout = None))]
+    /// Raises `NotFoundError`; `InvalidArgumentError` for a record id; use `trim_shard` instead;
+    /// `FailedPreconditionError` if a record is held and `force` is not set; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (stream, before, *, force = false, timeout = None))]
     fn trim_stream<'py>(
         &self,
         py: Python<'py>,
         stream: String,
         before: Offset,
+        force: bool,
         timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        self.call(py, "trim_stream", timeout, named_values![stream, before])
+        self.call(py, "trim_stream", timeout, named_values![stream, before, force])
     }
 
     /// Deletes the records of one shard before a given time, like `trim_stream`, or before a given record.
@@ -259,18 +274,20 @@ impl ClientBase {
     /// or a `timedelta` before now.
     ///
     /// Raises `NotFoundError`; `InvalidArgumentError` if the record is in another shard or beyond the
-    /// newest record; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (stream, shard_id, before, *, timeout = None))]
+    /// newest record; `FailedPreconditionError` if a record is held and `force` is not set; or, like every
+    /// call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (stream, shard_id, before, *, force = false, timeout = None))]
     fn trim_shard<'py>(
         &self,
         py: Python<'py>,
         stream: String,
         shard_id: &Bound<'py, PyAny>,
         before: Offset,
+        force: bool,
         timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let shard_id = integer("shard_id", shard_id)?;
-        self.call(py, "trim_shard", timeout, named_values![stream, shard_id, before])
+        self.call(py, "trim_shard", timeout, named_values![stream, shard_id, before, force])
     }
 
     /// Trims each shard up to the earliest of its records in `ids`, like `trim_shard`. Returns that
@@ -279,16 +296,18 @@ impl ClientBase {
     /// Result: `Dict[int, RecordId]` by shard.
     ///
     /// Raises `NotFoundError`; `InvalidArgumentError` if a record is in another stream or beyond the newest
-    /// record; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (stream, ids, *, timeout = None))]
+    /// record; `FailedPreconditionError` if a record is held and `force` is not set; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (stream, ids, *, force = false, timeout = None))]
     fn trim_shards<'py>(
         &self,
         py: Python<'py>,
         stream: String,
         ids: RecordIds,
+        force: bool,
         timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        self.call(py, "trim_shards", timeout, named_values![stream, ids])
+        self.call(py, "trim_shards", timeout, named_values![stream, ids, force])
     }
 
     /// Lists the names of a stream's named producers, each with its highest sequence number and its last
@@ -360,6 +379,9 @@ impl ClientBase {
     /// - `shared=False`: Let all consumers share every shard, instead of assigning each shard to one
     ///   consumer. Records then run in no order, or with strict_order in order per key. Requires server
     ///   support.
+    /// - `hold_records=False`: Keep the stream's records until the subscription has acknowledged them,
+    ///   beyond the retention time and the size limit. A trim of held records needs force. Requires server
+    ///   support, and the right to manage the stream.
     /// - `exist_ok=False`: Succeed if the subscription exists, and leave it unchanged. If its stream, or a
     ///   given strict_order or shared, differs, the call fails. If another given option differs, the client
     ///   logs a warning.
@@ -414,9 +436,10 @@ impl ClientBase {
     /// Result: `SubscriptionSettings`.
     ///
     /// Raises `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no
-    /// setting is given or one is invalid; `UnimplementedError` on an upstream server or before 0.7;
-    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (subscription, *, ack_timeout_secs = None, max_unacked_records = None, redeliver_on_disconnect = None, max_deliveries = None, dead_letter_stream = None, backoff_base_ms = None, backoff_max_ms = None, timeout = None))]
+    /// setting is given or one is invalid; `UnimplementedError` on an upstream server, before 0.7, or
+    /// before 0.8 for `hold_records`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
+    /// `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (subscription, *, ack_timeout_secs = None, max_unacked_records = None, redeliver_on_disconnect = None, max_deliveries = None, dead_letter_stream = None, backoff_base_ms = None, backoff_max_ms = None, hold_records = None, timeout = None))]
     fn alter_subscription<'py>(
         &self,
         py: Python<'py>,
@@ -428,6 +451,7 @@ impl ClientBase {
         dead_letter_stream: Option<String>,
         backoff_base_ms: Option<&Bound<'py, PyAny>>,
         backoff_max_ms: Option<&Bound<'py, PyAny>>,
+        hold_records: Option<bool>,
         timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let ack_timeout_secs = integer("ack_timeout_secs", ack_timeout_secs)?;
@@ -443,7 +467,8 @@ impl ClientBase {
             max_deliveries,
             dead_letter_stream,
             backoff_base_ms,
-            backoff_max_ms
+            backoff_max_ms,
+            hold_records
         ];
         self.call(py, "alter_subscription", timeout, values)
     }

@@ -40,6 +40,8 @@ class Text:
 async def codecs(client: hstreamdb.Client) -> None:
     assert_type(client.producer("s", codec=Created), Producer[Created])
     assert_type(client.producer("s", codec=Text()), Producer[str])
+    assert_type(client.producer("s", codec=hstreamdb.StrictCodec(Created)), Producer[Created])
+    await client.producer("s", codec=hstreamdb.StrictCodec(Created | Refunded)).append(Refunded(1))
     assert_type(client.producer("s", codec=TypeAdapter(List[Created])), Producer[List[Created]])
     await client.producer("s", codec=Created | Refunded).append(Refunded(1))
     await client.producer("s", codec=Event).append(Refunded(1))

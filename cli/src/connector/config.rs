@@ -26,7 +26,7 @@ const SOURCE_SETTINGS: [(&str, &str); 9] = [
     ("error_stream", "--set error_stream=failures"),
 ];
 /// Server settings for sinks. Without these flags, the configuration may contain `stream` itself, as with upstream servers.
-const SINK_SETTINGS: [(&str, &str); 8] = [
+const SINK_SETTINGS: [(&str, &str); 9] = [
     ("view", "--view totals"),
     ("streams", "--streams users,orders"),
     ("from", "--set from=latest"),
@@ -34,6 +34,7 @@ const SINK_SETTINGS: [(&str, &str); 8] = [
     ("primary_key", "--set primary_key=id"),
     ("state_every", "--set state_every=1m"),
     ("rotate_after", "--set rotate_after=10m"),
+    ("hold_records", "--hold-records"),
     ("error_stream", "--set error_stream=failures"),
 ];
 
@@ -99,6 +100,9 @@ pub(crate) struct Settings {
     /// For a sink, the view to export as upserts by its key
     #[arg(long, value_name = "NAME", conflicts_with_all = ["streams", "stream"])]
     view: Option<String>,
+    /// For a sink, keep records in their stream until they are exported; --set hold_records=false releases them
+    #[arg(long)]
+    hold_records: bool,
     /// Prefix for the names of the streams that a source writes to
     #[arg(long)]
     prefix: Option<String>,
@@ -197,6 +201,9 @@ impl Settings {
                 given.insert(name.into(), Value::String(value.clone()));
             }
         }
+        if self.hold_records {
+            given.insert("hold_records".into(), true.into());
+        }
         given
     }
 }
@@ -245,6 +252,7 @@ mod tests {
 
     fn settings(streams: &[&str], interval: Option<&str>, others: &[&str]) -> Settings {
         Settings {
+            hold_records: false,
             stream: Vec::new(),
             streams: streams.iter().map(|name| (*name).to_owned()).collect(),
             view: None,

@@ -50,6 +50,9 @@ pub(crate) struct Output {
     /// CSV: write text unchanged; by default, text that a spreadsheet would run as a formula is prefixed with '
     #[arg(long)]
     raw: bool,
+    /// CSV: print a text record whole in the column `value`, even if it is a JSON object
+    #[arg(long)]
+    whole_text: bool,
 }
 
 /// A buffered record writer. Call [`flush`](Self::flush) to make the records visible.
@@ -70,6 +73,8 @@ pub(crate) struct Columns {
     are_raw: bool,
     /// Whether the columns come from `--fields` instead of the first record.
     are_chosen: bool,
+    /// Whether JSON text is one field, like other text.
+    keeps_text_whole: bool,
     is_terminal: bool,
     has_header: bool,
     /// Fields that have no column.
@@ -110,8 +115,14 @@ impl Printer {
 impl<W: Write> Printer<W> {
     fn to(out: W, is_terminal: bool, style: Style, output: &Output) -> Self {
         let (names, are_raw) = (output.fields.clone(), output.raw);
-        let columns =
-            Columns { are_chosen: !names.is_empty(), names, are_raw, is_terminal, ..Columns::default() };
+        let columns = Columns {
+            are_chosen: !names.is_empty(),
+            keeps_text_whole: output.whole_text,
+            names,
+            are_raw,
+            is_terminal,
+            ..Columns::default()
+        };
         Printer { out: BufWriter::with_capacity(WRITE_BYTES, out), columns, style, is_terminal }
     }
 
@@ -199,6 +210,7 @@ impl Columns {
     /// The fields of an HRecord or of a JSON object in a text. Any other payload is one field.
     fn fields<'a>(&self, record: &'a ReceivedRecord) -> Result<BTreeMap<String, Field<'a>>> {
         if record.kind == PayloadKind::Raw
+            && !self.keeps_text_whole
             && let Ok(fields) = serde_json::from_slice::<BTreeMap<String, &RawValue>>(&record.payload)
             && !self.wants_text(&fields)
         {
@@ -348,7 +360,7 @@ mod tests {
     fn printed(style: Style, is_terminal: bool, raw: bool) -> String {
         let json = r#"{"\u001b]0;":"\u001b[2J\r","list":["\u009b2J\u007f"]}"#;
         let fields = ["@key", "\u{1b}]0;", "list"].map(str::to_owned).to_vec();
-        print(json, is_terminal, &Output { output: style, fields, raw })
+        print(json, is_terminal, &Output { output: style, fields, raw, ..Output::default() })
     }
 
     fn print(json: &str, is_terminal: bool, output: &Output) -> String {
@@ -401,9 +413,14 @@ mod tests {
             output: Style::Csv,
             fields: fields.iter().map(|name| (*name).to_owned()).collect(),
             raw,
+            ..Output::default()
         };
+        table_of(texts, &output)
+    }
+
+    fn table_of(texts: &[&str], output: &Output) -> (String, Option<String>) {
         let mut out = Vec::new();
-        let mut printer = Printer::to(&mut out, false, Style::Csv, &output);
+        let mut printer = Printer::to(&mut out, false, Style::Csv, output);
         for text in texts {
             let record = ReceivedRecord {
                 id: RecordId::default(),
@@ -445,6 +462,15 @@ mod tests {
             expected.replace("value", "value\nstarted")
         );
         assert_eq!(table(&[r#"{"a":1}"#, r#"{"value":2}"#], &["a", "value"], false).0, "a,value\n1,\n,2\n");
+    }
+
+    #[test]
+    fn whole_text_is_not_split_into_columns() {
+        let output = Output { whole_text: true, ..Output::default() };
+        assert_eq!(
+            table_of(&[r#"{"value":1}"#], &output),
+            ("value\n\"{\"\"value\"\":1}\"\n".to_owned(), None)
+        );
     }
 
     #[test]

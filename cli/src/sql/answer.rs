@@ -61,6 +61,7 @@ fn message(label: &str, value: &Json, statement: &Statement) -> String {
                 |one: &Json| Some(format!("{} {}", one.get("kind")?.as_str()?, one.get("name")?.as_str()?));
             format!("Dropped {}.", resources.iter().filter_map(name).collect::<Vec<_>>().join(", "))
         }
+        ("altered_query", Json::String(name)) => format!("Query {name} changed."),
         ("altered_table", Json::String(name)) => format!("Table {name} changed."),
         ("view_query_id", Json::String(id)) => match target() {
             Some(table) if statement.creates_table() => format!("Table {table} created."),

@@ -2,6 +2,7 @@
 //!
 //! The creation comes first, because only the server can decide between callers that race. No server support is needed.
 
+use super::warning::warn;
 use crate::{
     client::Client,
     cluster::with_timers,
@@ -9,11 +10,7 @@ use crate::{
     retry::ExactBackoff,
 };
 use hstreamdb_proto::management::Comparison;
-use std::{
-    io::{self, Write as _},
-    time::Duration,
-};
-use tracing::subscriber::NoSubscriber;
+use std::time::Duration;
 
 /// Waits before further attempts, if the existing resource is incomplete, not visible yet or deleted meanwhile.
 const FIRST_DELAY: Duration = Duration::from_millis(50);
@@ -73,13 +70,7 @@ impl Client {
 fn accept<T>(existing: Existing<T>, refusal: &Error) -> Result<T> {
     match existing.comparison {
         Comparison::Same => {}
-        Comparison::Differs(text)
-            if tracing::dispatcher::get_default(tracing::Dispatch::is::<NoSubscriber>) =>
-        {
-            // Unlike `eprintln`, this does not panic if stderr is closed.
-            let _ = writeln!(io::stderr(), "hstreamdb: {text}");
-        }
-        Comparison::Differs(text) => tracing::warn!("{text}"),
+        Comparison::Differs(text) => warn(&text),
         Comparison::Conflicts(text) => {
             return Err(
                 Error::new(ErrorKind::FailedPrecondition, refusal.operation().to_owned()).with_message(text)

@@ -2,7 +2,7 @@
 
 use crate::{
     client::Client,
-    cluster::{NodeClient, Target},
+    cluster::{NodeAddress, NodeClient, Target},
     error::{Error, ErrorKind, Result},
     retry::Operation,
 };
@@ -24,6 +24,17 @@ impl Client {
         target: Target<'_>,
         request: C,
     ) -> Result<C::Response> {
+        Ok(self.manage_with_node(operation, name, target, request).await?.1)
+    }
+
+    /// Like [`Client::manage`], and also returns the node that has answered.
+    pub(super) async fn manage_with_node<C: ManagementCall>(
+        &self,
+        operation: Operation,
+        name: Option<&str>,
+        target: Target<'_>,
+        request: C,
+    ) -> Result<(NodeAddress, C::Response)> {
         if let Some(name) = name
             && let Err(bad) = name::check(name)
         {
@@ -35,6 +46,7 @@ impl Client {
             let grpc = Grpc::new(node.channel.clone()).max_decoding_message_size(max_bytes);
             management::call(grpc, Request::new(request.clone()))
         };
-        Ok(self.cluster.call_contact(operation, name, target, call).await?.1.into_inner())
+        let (node, response) = self.cluster.call_contact(operation, name, target, call).await?;
+        Ok((node, response.into_inner()))
     }
 }

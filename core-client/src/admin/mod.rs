@@ -17,6 +17,7 @@ mod readers;
 mod row;
 mod schemas;
 mod stats;
+mod storage;
 mod stream_changes;
 mod stream_creation;
 mod streams;
@@ -27,6 +28,7 @@ mod subscription_status;
 mod subscriptions;
 mod trims;
 mod views;
+mod warning;
 
 pub use answer::AdminAnswer;
 pub use backlog::{ShardLag, SubscriptionLag};
@@ -44,13 +46,15 @@ pub use stats::{
     ClusterRates, ClusterStats, NodeFailure, NodeStats, Stat, StatRefusal, StatSubject, StatUnit, StatValues,
     StreamRate,
 };
-pub use stream_changes::{AlterStreamOptions, StreamReplicas, StreamRetention, StreamStorage};
+pub use storage::{HoldNotice, ReaderLoss, RetentionReport, StreamHolder, StreamStorage};
+pub use stream_changes::{AlterStreamOptions, StreamReplicas, StreamRetention};
 pub use streams::{DeleteStreamOptions, ShardInfo, StreamInfo, StreamOptions};
 pub use subscription_changes::{AlterSubscriptionOptions, SubscriptionSettings};
 pub use subscription_flags::{DeleteSubscriptionOptions, SeekOptions};
 pub use subscription_results::SubscriptionDetails;
 pub use subscription_status::{BlockingRecord, SubscriptionStatus};
 pub use subscriptions::{ConsumerInfo, StartFrom, SubscriptionInfo, SubscriptionOptions};
+pub use trims::TrimOptions;
 pub use views::ViewInfo;
 
 use prost_types::Timestamp;

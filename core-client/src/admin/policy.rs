@@ -30,6 +30,8 @@ described! {
         pub strict_order: bool,
         /// Whether all consumers share every shard.
         pub shared: bool,
+        /// Whether the stream keeps its records until the subscription has acknowledged them.
+        pub hold_records: bool,
     }
 }
 
@@ -41,6 +43,7 @@ impl SubscriptionPolicy {
             (metadata::REDELIVER_ON_DISCONNECT, self.redeliver_on_disconnect),
             (metadata::STRICT_ORDER, self.strict_order),
             (metadata::SHARED, self.shared),
+            (metadata::HOLD_RECORDS, self.hold_records),
         ] {
             if is_set {
                 keys.insert(key, MetadataValue::from_static("true"));
@@ -63,6 +66,9 @@ impl SubscriptionPolicy {
 
     /// Explains why a node cannot apply a policy that is not the default. It would silently ignore the settings.
     pub(super) fn unsupported_by(&self, node: Capabilities) -> Option<&'static str> {
+        if self.hold_records && !node.holds {
+            return Some("the server cannot hold records; upgrade it to 0.8, or leave out hold_records");
+        }
         if self.shared && !node.session_leases {
             return Some("the server has no shared subscriptions; upgrade it to 0.7, or leave out shared");
         }
@@ -92,6 +98,7 @@ impl SubscriptionPolicy {
             backoff_max_ms: milliseconds(queue.backoff_max_ms),
             strict_order: queue.strict_order,
             shared: queue.shared,
+            hold_records: policy.hold_records,
         };
         (policy.subscription_id, settings)
     }

@@ -1,4 +1,4 @@
-//! Changes the retention and the replicas of existing streams, and reports their size.
+//! Changes the retention and the replicas of existing streams.
 
 use crate::{
     client::Client,
@@ -75,22 +75,6 @@ described! {
 }
 
 described! {
-    /// The size of a stream.
-    #[derive(Debug, Clone, PartialEq, Eq)]
-    #[non_exhaustive]
-    pub struct StreamStorage {
-        /// Size of the readable records as they were appended, after compression, for one replica.
-        pub bytes: u64 as Count,
-        /// Number of readable records.
-        pub records: u64 as Count,
-        /// Whether the size and the number of records are estimates.
-        pub is_estimate: bool,
-        /// Size limit in bytes. 0 is unlimited.
-        pub retention_bytes: u64 as Count,
-    }
-}
-
-described! {
     /// The replica count of a stream.
     #[derive(Debug, Clone, PartialEq, Eq)]
     #[non_exhaustive]
@@ -126,17 +110,6 @@ impl Client {
         let wire::StreamRetention { backlog_duration_secs, retention_bytes, new_records_only, notice } =
             self.manage(Operation::once("alter stream"), Some(name), Target::Any, request).await?;
         Ok(StreamRetention { backlog_duration_secs, retention_bytes, new_records_only, notice })
-    }
-
-    /// Returns the size of a stream and its size limit.
-    ///
-    /// # Errors
-    /// `NotFound`, `InvalidArgument` for a malformed name, `Unimplemented` on an upstream server or a release before `ecff041c`.
-    pub async fn stream_storage(&self, name: &str) -> Result<StreamStorage> {
-        let request = wire::GetStreamStorageRequest { stream_name: name.to_owned() };
-        let wire::StreamStorage { bytes, records, is_estimate, retention_bytes } =
-            self.manage(Operation::read("get stream storage"), Some(name), Target::Any, request).await?;
-        Ok(StreamStorage { bytes, records, is_estimate, retention_bytes })
     }
 
     /// Adds replicas to one stream or to all, up to `replication_factor` or the server's default for new streams.

@@ -1,7 +1,13 @@
 //! Changes the settings of existing subscriptions.
 
 use super::policy::SubscriptionPolicy;
-use crate::{client::Client, cluster::Target, error::Result, retry::Operation, value::described};
+use crate::{
+    client::Client,
+    cluster::Target,
+    error::{Error, ErrorKind, Result},
+    retry::Operation,
+    value::described,
+};
 use hstreamdb_proto::management as wire;
 
 /// New settings for [`Client::alter_subscription`]. A setting that is not set stays unchanged.
@@ -26,6 +32,7 @@ pub struct AlterSubscriptionOptions {
     pub(crate) dead_letter_stream: Option<String>,
     pub(crate) backoff_base_ms: Option<u32>,
     pub(crate) backoff_max_ms: Option<u32>,
+    pub(crate) hold_records: Option<bool>,
 }
 
 impl AlterSubscriptionOptions {
@@ -80,6 +87,13 @@ impl AlterSubscriptionOptions {
         self.backoff_max_ms = Some(ms);
         self
     }
+
+    /// Sets whether the stream keeps its records until the subscription has acknowledged them. Ending a hold deletes
+    /// the records that only the hold has kept. Requires a server of release 0.8.
+    pub fn hold_records(mut self, holds: bool) -> Self {
+        self.hold_records = Some(holds);
+        self
+    }
 }
 
 described! {
@@ -97,15 +111,17 @@ described! {
 }
 
 impl Client {
-    /// Changes the ack timeout, the window, the back-off or the delivery limit of a subscription. Attached consumers
-    /// keep running. If one setting is invalid, none changes.
+    /// Changes the ack timeout, the window, the back-off, the delivery limit or the hold of a subscription. Attached
+    /// consumers keep running. If one setting is invalid, none changes.
     ///
     /// # Errors
     /// - `NotFound` if the subscription or the dead-letter stream does not exist.
     /// - `InvalidArgument` for a malformed id, or if no setting is given or one is invalid.
     /// - `PermissionDenied` unless the token may read the stream. With a dead-letter stream, a change of the ack
-    ///   timeout, the back-off or the delivery limit also needs the right to write to that stream.
-    /// - `Unimplemented` if the subscription's node is an upstream server or runs a release before 0.7.
+    ///   timeout, the back-off or the delivery limit also needs the right to write to that stream. A hold needs the
+    ///   right to manage the stream.
+    /// - `Unimplemented` if the subscription's node is an upstream server or runs a release before 0.7, or before 0.8
+    ///   for `hold_records`.
     /// - `OutcomeUnknown` if the connection broke after the request was sent. The call can be repeated.
     pub async fn alter_subscription(
         &self,
@@ -121,11 +137,32 @@ impl Client {
             dead_letter_stream: options.dead_letter_stream,
             backoff_base_ms: options.backoff_base_ms.map(u64::from),
             backoff_max_ms: options.backoff_max_ms.map(u64::from),
+            hold_records: options.hold_records,
         };
         let operation = Operation::once("alter subscription");
+        // An earlier release would ignore the field. A node that knows it forwards the call only to an owner that does too.
+        let target = match options.hold_records {
+            Some(_) => {
+                let holding = SubscriptionPolicy { hold_records: true, ..SubscriptionPolicy::default() };
+                self.node_for(operation.name, &holding, id).await?
+            }
+            None => Target::Subscription(id),
+        };
         let wire::SubscriptionSettings { ack_timeout_secs, max_unacked_records, policy } =
-            self.manage(operation, Some(id), Target::Subscription(id), request).await?;
+            self.manage(operation, Some(id), target, request).await?;
         let (_, policy) = SubscriptionPolicy::from_wire(policy.unwrap_or_default());
+        if options.hold_records == Some(true) {
+            // Behind a load balancer, the call may have reached another node than the one that was asked.
+            if !policy.hold_records {
+                let error = Error::new(ErrorKind::Unimplemented, operation.name).with_resource(id);
+                return Err(error.with_message(
+                    "a node before 0.8 has ignored hold_records and applied the other settings; upgrade it",
+                ));
+            }
+            if let Ok((subscription, _)) = self.get_subscription(id).await {
+                self.warn_of_partial_hold(id, &subscription.stream).await;
+            }
+        }
         Ok(SubscriptionSettings { ack_timeout_secs, max_unacked_records, policy })
     }
 }

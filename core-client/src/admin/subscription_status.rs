@@ -49,6 +49,11 @@ described! {
         pub dead_letter_problem: Option<String>,
         /// Whether one of the numbers is an estimate.
         pub is_estimate: bool,
+        /// Number of records that retention or a trim has removed before their delivery, since the subscription was
+        /// created. A server before 0.8 reports 0.
+        pub removed_unread_records: u64 as Count,
+        /// Whether more records than that may have been removed.
+        pub is_removed_unread_lower_bound: bool,
     }
 }
 
@@ -108,6 +113,8 @@ impl Client {
             dead_letters: status.dead_letters,
             dead_letter_problem: status.dead_letter_problem,
             is_estimate: status.is_estimate,
+            removed_unread_records: status.removed_unread_records,
+            is_removed_unread_lower_bound: status.is_removed_unread_lower_bound,
         })
     }
 }

@@ -145,6 +145,13 @@ impl SubscriptionOptions {
         self
     }
 
+    /// Sets whether the stream keeps its records until the subscription has acknowledged them, beyond its retention time
+    /// and its size limit. Default: false. Requires a server of release 0.8, and the right to manage the stream.
+    pub fn hold_records(mut self, holds: bool) -> Self {
+        self.chosen.hold_records = Some(holds);
+        self
+    }
+
     /// Sets whether the call succeeds if the subscription exists, and leaves it unchanged. Default: false.
     ///
     /// The stream and the options that were set are compared with the subscription. Another stream,
@@ -177,6 +184,7 @@ impl SubscriptionOptions {
             "dead_letter_stream" => self.chosen.dead_letter_stream = Some(setting.text()?),
             "backoff_base_ms" => self.chosen.backoff_base_ms = Some(setting.integer()?),
             "backoff_max_ms" => self.chosen.backoff_max_ms = Some(setting.integer()?),
+            "hold_records" => self.chosen.hold_records = Some(setting.bool()?),
             "shared" => self.chosen.shared = Some(setting.bool()?),
             "strict_order" => self.chosen.strict_order = Some(setting.bool()?),
             _ => return Err(setting.refuse("this option is not implemented; this is a bug in the client")),
@@ -203,6 +211,7 @@ impl SubscriptionOptions {
             backoff_max_ms: chosen.backoff_max_ms.unwrap_or(0),
             strict_order: chosen.strict_order.unwrap_or(false),
             shared: chosen.shared.unwrap_or(false),
+            hold_records: chosen.hold_records.unwrap_or(false),
         };
         (subscription, policy)
     }
@@ -313,7 +322,7 @@ impl Client {
         // node. Another call asks beforehand, because any failure within its attempt would leave the outcome unknown.
         let (target, asks_node) = match (keys.is_empty(), operation.effect) {
             (true, _) => (Target::Any, false),
-            (false, Effect::Once) => (self.node_for(policy, id).await?, false),
+            (false, Effect::Once) => (self.node_for(operation.name, policy, id).await?, false),
             (false, _) => (Target::Any, true),
         };
         let created = self.cluster.call(operation, Some(id), target, |mut client| {
@@ -329,7 +338,11 @@ impl Client {
                 client.create_subscription(request).await
             }
         });
-        Ok((created.await?.into(), policy.clone()))
+        let created = created.await?;
+        if policy.hold_records {
+            self.warn_of_partial_hold(id, &request.stream_name).await;
+        }
+        Ok((created.into(), policy.clone()))
     }
 
     async fn existing_subscription(
@@ -346,8 +359,13 @@ impl Client {
     }
 
     /// Finds a node that supports the policy.
-    async fn node_for(&self, policy: &SubscriptionPolicy, id: &str) -> Result<Target<'static>> {
-        let describe = Operation::read("create subscription");
+    pub(super) async fn node_for(
+        &self,
+        operation: &'static str,
+        policy: &SubscriptionPolicy,
+        id: &str,
+    ) -> Result<Target<'static>> {
+        let describe = Operation::read(operation);
         let (node, response) = self
             .cluster
             .call_response(describe, Some(id), Target::Any, |mut client| async move {
@@ -357,7 +375,7 @@ impl Client {
         self.cluster.note_capabilities(&node, response.metadata());
         match policy.unsupported_by(self.cluster.capabilities(&node).await?) {
             None => Ok(Target::Node(node)),
-            Some(reason) => Err(Error::new(ErrorKind::Unimplemented, "create subscription")
+            Some(reason) => Err(Error::new(ErrorKind::Unimplemented, operation)
                 .with_resource(id)
                 .with_node(&node)
                 .with_message(reason)),

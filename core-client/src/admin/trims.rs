@@ -2,7 +2,7 @@
 
 use crate::{
     client::Client,
-    cluster::{Target, unary},
+    cluster::Target,
     error::{Error, ErrorKind, Result},
     reader::opening::{first_batch, shards, tail},
     record::{Offset, RecordId},
@@ -12,11 +12,39 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use hstreamdb_proto::api::{
     self, ShardOffset, SpecialOffset, StreamOffset, TimestampOffset, shard_offset, stream_offset,
 };
-use hstreamdb_proto::metadata::TRIM_BEFORE;
-use tonic::Request;
+use hstreamdb_proto::metadata::{TRIM_BEFORE, TRIM_FORCE};
+use tonic::{Request, metadata::MetadataValue};
 
 /// Maximum number of concurrent shard lookups when the server cannot trim by time.
 const MAX_CONCURRENT_LOOKUPS: usize = 16;
+
+/// Options for [`Client::trim_stream_with`] and the other trims. By default, a trim of held records fails.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[must_use]
+pub struct TrimOptions {
+    force: bool,
+}
+
+impl TrimOptions {
+    /// Returns the default options.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets whether to delete held records too. Their holders lose them, and report the loss.
+    pub fn force(mut self, force: bool) -> Self {
+        self.force = force;
+        self
+    }
+
+    fn request<M>(self, message: M) -> Request<M> {
+        let mut request = Request::new(message);
+        if self.force {
+            request.metadata_mut().insert(TRIM_FORCE, MetadataValue::from_static("true"));
+        }
+        request
+    }
+}
 
 fn shard_offset(offset: Offset) -> ShardOffset {
     use shard_offset::Offset as Wire;
@@ -52,12 +80,21 @@ impl Client {
     /// [`Offset::Earliest`] deletes none. Records that are appended during the call are kept.
     ///
     /// # Errors
+    /// `FailedPrecondition` if a reader holds one of the records; nothing is deleted then.
     /// `InvalidArgument` if a timestamp is evidently not in milliseconds, or for a record offset (use
     /// [`trim_shard`](Client::trim_shard) or [`trim_shards`](Client::trim_shards)); `NotFound`, `Unavailable`,
     /// `Timeout`, `Closed`. Trimming is idempotent, so the client retries it even if the outcome is unknown.
     pub async fn trim_stream(&self, name: &str, before: Offset) -> Result<()> {
+        self.trim_stream_with(name, before, TrimOptions::new()).await
+    }
+
+    /// Like [`trim_stream`](Client::trim_stream), with named options.
+    ///
+    /// # Errors
+    /// As [`trim_stream`](Client::trim_stream).
+    pub async fn trim_stream_with(&self, name: &str, before: Offset, options: TrimOptions) -> Result<()> {
         if let Offset::Timestamp(ms) = before.check()? {
-            return self.trim_before(name, None, ms).await;
+            return self.trim_before(name, None, ms, options).await;
         }
         let trim_point = stream_offset(before).ok_or_else(|| {
             Error::new(ErrorKind::InvalidArgument, "trim stream")
@@ -65,7 +102,12 @@ impl Client {
                 .with_message("a record id names one shard; use trim_shard or trim_shards")
         })?;
         let request = api::TrimStreamRequest { stream_name: name.to_owned(), trim_point: Some(trim_point) };
-        unary!(self.cluster, trim_stream(request), Operation::repeatable("trim stream"), Some(name)).await
+        let trim =
+            self.cluster.call(Operation::repeatable("trim stream"), Some(name), Target::Any, |mut client| {
+                let request = options.request(request.clone());
+                async move { client.trim_stream(request).await }
+            });
+        trim.await
     }
 
     /// Deletes the records of one shard before an offset, like [`trim_stream`](Client::trim_stream). With a record
@@ -74,11 +116,25 @@ impl Client {
     /// # Errors
     /// As [`trim_stream`](Client::trim_stream), except that a record offset in this shard is allowed.
     pub async fn trim_shard(&self, stream: &str, shard_id: u64, before: Offset) -> Result<()> {
+        self.trim_shard_with(stream, shard_id, before, TrimOptions::new()).await
+    }
+
+    /// Like [`trim_shard`](Client::trim_shard), with named options.
+    ///
+    /// # Errors
+    /// As [`trim_shard`](Client::trim_shard).
+    pub async fn trim_shard_with(
+        &self,
+        stream: &str,
+        shard_id: u64,
+        before: Offset,
+        options: TrimOptions,
+    ) -> Result<()> {
         let resource = format!("{stream:?} shard {shard_id}");
         match before.check()? {
-            Offset::Timestamp(ms) => return self.trim_before(stream, Some(shard_id), ms).await,
+            Offset::Timestamp(ms) => return self.trim_before(stream, Some(shard_id), ms, options).await,
             Offset::Record(id) if id.shard_id == shard_id => {
-                return self.trim_shards(stream, &[id]).await.map(drop);
+                return self.trim_shards_with(stream, &[id], options).await.map(drop);
             }
             Offset::Record(id) => {
                 return Err(Error::new(ErrorKind::InvalidArgument, "trim")
@@ -92,7 +148,12 @@ impl Client {
             shard_id,
             trim_point: Some(shard_offset(before)),
         };
-        unary!(self.cluster, trim_shard(request), Operation::repeatable("trim"), Some(&resource)).await
+        let trim =
+            self.cluster.call(Operation::repeatable("trim"), Some(&resource), Target::Any, |mut client| {
+                let request = options.request(request.clone());
+                async move { client.trim_shard(request).await }
+            });
+        trim.await
     }
 
     /// Trims each shard up to the earliest of its records in `records`, like [`trim_shard`](Client::trim_shard).
@@ -102,14 +163,33 @@ impl Client {
     /// `InvalidArgument` if a record is in another stream or beyond the tail, `Codec` if the response is malformed,
     /// and the errors of [`trim_stream`](Client::trim_stream).
     pub async fn trim_shards(&self, stream: &str, records: &[RecordId]) -> Result<Vec<(u64, RecordId)>> {
-        self.trim_points(stream, records, None).await
+        self.trim_shards_with(stream, records, TrimOptions::new()).await
+    }
+
+    /// Like [`trim_shards`](Client::trim_shards), with named options.
+    ///
+    /// # Errors
+    /// As [`trim_shards`](Client::trim_shards).
+    pub async fn trim_shards_with(
+        &self,
+        stream: &str,
+        records: &[RecordId],
+        options: TrimOptions,
+    ) -> Result<Vec<(u64, RecordId)>> {
+        self.trim_points(stream, records, None, options).await
     }
 
     /// Deletes the records appended before a time, in one shard or in all shards.
-    async fn trim_before(&self, stream: &str, shard_id: Option<u64>, ms: i64) -> Result<()> {
+    async fn trim_before(
+        &self,
+        stream: &str,
+        shard_id: Option<u64>,
+        ms: i64,
+        options: TrimOptions,
+    ) -> Result<()> {
         // An id with batch 0 selects a shard without naming a record.
         let named = shard_id.map(|shard_id| RecordId { shard_id, ..RecordId::default() });
-        if !self.trim_points(stream, named.as_slice(), Some(ms)).await?.is_empty() {
+        if !self.trim_points(stream, named.as_slice(), Some(ms), options).await?.is_empty() {
             return Ok(());
         }
         // The server cannot trim by time and has deleted nothing. Look up the first record to keep in each shard.
@@ -123,7 +203,7 @@ impl Client {
             .try_filter_map(|first| std::future::ready(Ok(first)));
         let first: Vec<RecordId> = first.try_collect().await?;
         if !first.is_empty() {
-            self.trim_points(stream, &first, None).await?;
+            self.trim_points(stream, &first, None, options).await?;
         }
         Ok(())
     }
@@ -133,6 +213,7 @@ impl Client {
         stream: &str,
         records: &[RecordId],
         before_ms: Option<i64>,
+        options: TrimOptions,
     ) -> Result<Vec<(u64, RecordId)>> {
         let request = api::TrimShardsRequest {
             stream_name: stream.to_owned(),
@@ -141,7 +222,7 @@ impl Client {
         let answer = self
             .cluster
             .call(Operation::repeatable("trim shards of"), Some(stream), Target::Any, |mut client| {
-                let mut request = Request::new(request.clone());
+                let mut request = options.request(request.clone());
                 if let Some(ms) = before_ms {
                     request.metadata_mut().insert(TRIM_BEFORE, ms.into());
                 }

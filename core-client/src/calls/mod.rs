@@ -17,9 +17,10 @@ use crate::{
     admin::{
         AlterStreamOptions, AlterSubscriptionOptions, ClusterDescription, ClusterRates, ClusterStats,
         ConnectorInfo, ConnectorKind, ConnectorTest, ConsumerInfo, DeleteStreamOptions, NodeStats, ParsedSql,
-        ProducerName, QueryInfo, ResourceKind, Row, Schema, ShardInfo, SourceStream, Stat, StreamInfo,
-        StreamOptions, StreamRate, StreamReplicas, StreamRetention, StreamStorage, SubscriptionLag,
-        SubscriptionOptions, SubscriptionSettings, SubscriptionStatus, ViewInfo,
+        ProducerName, QueryInfo, ResourceKind, RetentionReport, Row, Schema, ShardInfo, SourceStream, Stat,
+        StreamInfo, StreamOptions, StreamRate, StreamReplicas, StreamRetention, StreamStorage,
+        SubscriptionLag, SubscriptionOptions, SubscriptionSettings, SubscriptionStatus, TrimOptions,
+        ViewInfo,
         subscription_results::{self, SubscriptionDetails, SubscriptionInfo},
     },
     client::Client,
@@ -270,10 +271,16 @@ calls! {
             AlterStreamOptions { backlog_duration_secs, retention_bytes: retention_bytes.map(u64::from) },
         );
 
-        /// Returns the size of a stream and its size limit.
+        /// Returns the size of a stream, its size limit, and the readers that hold its records.
         stream_storage(name: String) -> StreamStorage,
         [NotFound, InvalidArgument, Unimplemented "on an upstream server or before `ecff041c`"],
         |client| client.stream_storage(&name);
+
+        /// Lists the subscriptions, tables, views, queries and sinks that have lost records to retention or a trim, and
+        /// the streams whose holds exceed the size limit or do not protect all records.
+        check_retention() -> RetentionReport,
+        [Unimplemented "on an upstream server or before 0.8"],
+        |client| client.check_retention();
 
         /// Adds replicas to `stream`, or to all streams, up to `replication_factor` or the server's default. Returns
         /// the streams that got more replicas, which include those that the store keeps together with `stream`. The
@@ -325,22 +332,35 @@ calls! {
         |client| client.tail_record_id(&stream, shard_id);
 
         /// Deletes the records that were appended before a given time, in all shards. `latest` deletes all records.
-        /// Records that are appended during the call are kept.
-        trim_stream(stream: String, before: Offset) -> (),
-        [NotFound, InvalidArgument "for a record id; use `trim_shard` instead"],
-        |client| client.trim_stream(&stream, before);
+        /// Records that are appended during the call are kept. With `force`, held records are deleted too, and their
+        /// holders lose them.
+        trim_stream(stream: String, before: Offset; force: bool = false) -> (),
+        [
+            NotFound, InvalidArgument "for a record id; use `trim_shard` instead",
+            FailedPrecondition "if a record is held and `force` is not set"
+        ],
+        |client| client.trim_stream_with(&stream, before, TrimOptions::new().force(force));
 
         /// Deletes the records of one shard before a given time, like `trim_stream`, or before a given record. The
         /// whole batch that contains that record is kept.
-        trim_shard(stream: String, shard_id: u64, before: Offset) -> (),
-        [NotFound, InvalidArgument "if the record is in another shard or beyond the newest record"],
-        |client| client.trim_shard(&stream, shard_id, before);
+        trim_shard(stream: String, shard_id: u64, before: Offset; force: bool = false) -> (),
+        [
+            NotFound, InvalidArgument "if the record is in another shard or beyond the newest record",
+            FailedPrecondition "if a record is held and `force` is not set"
+        ],
+        |client| client.trim_shard_with(&stream, shard_id, before, TrimOptions::new().force(force));
 
         /// Trims each shard up to the earliest of its records in `ids`, like `trim_shard`. Returns that earliest id
         /// for each shard.
-        trim_shards(stream: String, ids: Vec<RecordId>) -> Vec<RecordId>,
-        [NotFound, InvalidArgument "if a record is in another stream or beyond the newest record"],
-        |client| async { Ok(client.trim_shards(&stream, &ids).await?.into_iter().map(|(_, id)| id).collect()) };
+        trim_shards(stream: String, ids: Vec<RecordId>; force: bool = false) -> Vec<RecordId>,
+        [
+            NotFound, InvalidArgument "if a record is in another stream or beyond the newest record",
+            FailedPrecondition "if a record is held and `force` is not set"
+        ],
+        |client| async {
+            let points = client.trim_shards_with(&stream, &ids, TrimOptions::new().force(force)).await?;
+            Ok(points.into_iter().map(|(_, id)| id).collect())
+        };
 
         /// Lists the names of a stream's named producers, each with its highest sequence number and its last use.
         list_producer_names(stream: String) -> Vec<ProducerName>,
@@ -387,18 +407,18 @@ calls! {
             subscription: String;
             ack_timeout_secs: Option<u32>, max_unacked_records: Option<u32>, redeliver_on_disconnect: Option<bool>,
             max_deliveries: Option<u32>, dead_letter_stream: Option<String>, backoff_base_ms: Option<u32>,
-            backoff_max_ms: Option<u32>
+            backoff_max_ms: Option<u32>, hold_records: Option<bool>
         ) -> SubscriptionSettings,
         [
             NotFound "also if the dead-letter stream does not exist",
             InvalidArgument "if no setting is given or one is invalid",
-            Unimplemented "on an upstream server or before 0.7", OutcomeUnknown
+            Unimplemented "on an upstream server, before 0.7, or before 0.8 for `hold_records`", OutcomeUnknown
         ],
         |client| client.alter_subscription(
             &subscription,
             AlterSubscriptionOptions {
                 ack_timeout_secs, max_unacked_records, redeliver_on_disconnect, max_deliveries, dead_letter_stream,
-                backoff_base_ms, backoff_max_ms,
+                backoff_base_ms, backoff_max_ms, hold_records,
             },
         );
 

@@ -24,6 +24,9 @@ const WITHOUT_ROW: &[&str] = &[
     "delete_subscription_with",
     "seek_subscription_with",
     "execute_query_with",
+    "trim_stream_with",
+    "trim_shard_with",
+    "trim_shards_with",
     "create_query_with_namespace",
     "execute_view_query_with_namespace",
 ];

@@ -76,8 +76,8 @@ use dialer::Dialer;
 use futures::future::{BoxFuture, join_all, pending};
 use hstreamdb_proto::metadata::{
     CAPABILITIES, CAPABILITY_ACK_CONFIRMATION, CAPABILITY_APPEND_BATCHES, CAPABILITY_BATCH_CREDIT,
-    CAPABILITY_PRODUCER_SEQUENCE, CAPABILITY_PUSH_QUERY, CAPABILITY_READ_SHARDS, CAPABILITY_SELECT,
-    CAPABILITY_SESSION_LEASES, CAPABILITY_SUBSCRIPTION_POLICY, CAPABILITY_WORK_QUEUES,
+    CAPABILITY_HOLDS, CAPABILITY_PRODUCER_SEQUENCE, CAPABILITY_PUSH_QUERY, CAPABILITY_READ_SHARDS,
+    CAPABILITY_SELECT, CAPABILITY_SESSION_LEASES, CAPABILITY_SUBSCRIPTION_POLICY, CAPABILITY_WORK_QUEUES,
 };
 use identity::Identity;
 use members::Members;
@@ -127,6 +127,8 @@ pub(crate) struct Capabilities {
     pub work_queues: bool,
     /// Grants leases to consumers, and accepts shared subscriptions.
     pub session_leases: bool,
+    /// Accepts `hold_records` for a subscription.
+    pub holds: bool,
 }
 
 impl Capabilities {
@@ -145,6 +147,7 @@ impl Capabilities {
             select: has(CAPABILITY_SELECT),
             work_queues: has(CAPABILITY_WORK_QUEUES),
             session_leases: has(CAPABILITY_SESSION_LEASES),
+            holds: has(CAPABILITY_HOLDS),
         })
     }
 }

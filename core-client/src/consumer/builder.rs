@@ -166,6 +166,12 @@ impl ConsumerBuilder {
         self
     }
 
+    /// Sets whether the spans of handlers are named after the subscription instead of the stream. Default: false.
+    pub fn subscription_span_names(mut self, is_on: bool) -> Self {
+        self.settings.subscription_span_names = is_on;
+        self
+    }
+
     /// Sets a listener for consumer events.
     ///
     /// The listener runs on the client's tasks and must not block. A panic in it is caught.

@@ -347,6 +347,12 @@ impl Consumer {
         self.0.shared.stream.lock().as_deref().map(str::to_owned)
     }
 
+    /// Returns the name of a handler's span, for bindings that create the spans.
+    #[doc(hidden)]
+    pub fn span_name(&self) -> String {
+        self.0.shared.span_name()
+    }
+
     /// Returns the address of the node of the latest session, without a call to the server. It is `None` before the first
     /// session, and can change with each reconnect.
     pub fn server_address(&self) -> Option<NodeAddress> {

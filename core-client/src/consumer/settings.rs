@@ -30,6 +30,7 @@ pub(super) struct Settings {
     pub lease: Duration,
     /// How long the ack deadline of pulled records is extended.
     pub auto_extend: Duration,
+    pub subscription_span_names: bool,
     pub listener: Option<EventListener>,
     pub tracing: Tracing,
 }
@@ -48,6 +49,7 @@ impl Default for Settings {
             probe_interval: Duration::from_secs(15),
             lease: Duration::from_secs(5),
             auto_extend: Duration::ZERO,
+            subscription_span_names: false,
             listener: None,
             tracing: Tracing::default(),
         }
@@ -83,6 +85,7 @@ impl Settings {
             "probe_interval_ms" => self.probe_interval = setting.millis()?,
             "lease_ms" => self.lease = setting.millis()?,
             "auto_extend_ms" => self.auto_extend = setting.millis()?,
+            "subscription_span_names" => self.subscription_span_names = setting.bool()?,
             _ => return Err(setting.refuse("this version does not use the option")),
         }
         Ok(())
@@ -102,6 +105,7 @@ mod tests {
             let other = match row.kind {
                 OptionKind::Integer { max, .. } => OptionValue::Integer(max),
                 OptionKind::Choice(words) => OptionValue::from(*words.last().unwrap()),
+                OptionKind::Bool => OptionValue::from(if row.default == "true" { "false" } else { "true" }),
                 _ => OptionValue::from("x"),
             };
             let mut changed = Settings::default();

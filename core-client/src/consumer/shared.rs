@@ -181,8 +181,22 @@ impl ConsumerShared {
         move || {
             let stream = shared.stream.lock().clone();
             let node = shared.node.lock().as_ref().map(|node| (node.host().to_owned(), node.port()));
-            Origin { subscription: Arc::clone(&shared.subscription), stream, node }
+            Origin {
+                subscription: Arc::clone(&shared.subscription),
+                stream,
+                node,
+                span_name: shared.span_name(),
+            }
         }
+    }
+
+    /// Returns the name of a handler's span.
+    pub fn span_name(&self) -> String {
+        let subject = match self.settings.subscription_span_names {
+            true => Some(Arc::clone(&self.subscription)),
+            false => self.stream.lock().clone(),
+        };
+        subject.map_or_else(|| "process".to_owned(), |subject| format!("process {subject}"))
     }
 
     pub fn set_state(&self, state: ConsumerState) {

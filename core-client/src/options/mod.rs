@@ -219,6 +219,7 @@ static TABLE: &[OptionSpec] = &[
     spec(Subscription, "backoff_max_ms", integer(0, 86_400_000), "milliseconds", "0", "Maximum delay before a redelivery. It needs backoff_base_ms, and must not be less. 0: 10 minutes, or backoff_base_ms if that is longer."),
     spec(Subscription, "strict_order", Bool, "", "false", "Deliver a record only when all earlier records of its key are acknowledged or dead-lettered, so that no record overtakes a failed one. Records without a key share one key. Requires server support."),
     spec(Subscription, "shared", Bool, "", "false", "Let all consumers share every shard, instead of assigning each shard to one consumer. Records then run in no order, or with strict_order in order per key. Requires server support."),
+    spec(Subscription, "hold_records", Bool, "", "false", "Keep the stream's records until the subscription has acknowledged them, beyond the retention time and the size limit. A trim of held records needs force. Requires server support, and the right to manage the stream."),
     spec(Subscription, "if_not_exists", Bool, "", "false", "Succeed if the subscription exists, and leave it unchanged. If its stream, or a given strict_order or shared, differs, the call fails. If another given option differs, the client logs a warning."),
 
     spec(Producer, "batch_max_records", integer(1, MAX_I32), "records", "5000", "Maximum number of records in a batch. The producer sends a batch when it is full."),
@@ -250,6 +251,7 @@ static TABLE: &[OptionSpec] = &[
     spec(Consumer, "probe_interval_ms", integer(0, MAX_MS), "milliseconds", "15000", "If the server sends nothing for this long, the consumer checks that its session still exists. 0: never."),
     spec(Consumer, "lease_ms", integer(0, 600_000), "milliseconds", "5000", "Time after which the server gives the unstarted records of a silent consumer to others. At most 600000; the server raises values below 1000. 0: no lease, so these records wait for the ack timeout and strict order does not survive a lost session. Requires server support."),
     spec(Consumer, "auto_extend_ms", integer(0, MAX_MS), "milliseconds", "0", "How long the consumer keeps extending the ack deadline of records that the application has pulled and not yet acknowledged. 0: no extension. Requires server support."),
+    spec(Consumer, "subscription_span_names", Bool, "", "false", "With tracing, name the spans of handlers after the subscription instead of the stream. Erlang creates no spans."),
 
     spec(Handler, "concurrency", integer(1, 100_000), "handlers", "1", "Maximum number of handlers that run concurrently."),
     spec(Handler, "ordered", Bool, "", "true", "Handle the records of each shard, or of each key, in order and one at a time, even with concurrent handlers."),
@@ -261,6 +263,7 @@ static TABLE: &[OptionSpec] = &[
     spec(Handler, "on_unreadable", Choice(&["acknowledge", "skip", "stop", "nack", "reject"]), "", "acknowledge", "Action for a batch that cannot be decoded. The choices are those of on_error."),
     spec(Handler, "expect", Choice(&["any", "raw", "hrecord"]), "", "any", "Payload kind that a per-record handler accepts. A record of another kind counts as a failure."),
     spec(Handler, "max_ack_extension_ms", integer(0, MAX_MS), "milliseconds", "3600000", "How long the consumer keeps extending the ack deadline of a batch or record while its handler runs or waits for a retry. The handler is then cancelled, and its attempt fails. 0: no extension and no limit. Requires server support."),
+    spec(Handler, "cancel_overdue", Bool, "", "true", "Cancel a handler that exceeds max_ack_extension_ms. false: it keeps running, and the server redelivers its records after the ack timeout."),
     spec(Handler, "stop_timeout_ms", integer(0, MAX_MS), "milliseconds", "30000", "Timeout for stopping the consumer after a failure, and for handlers that are still running when the consumer has ended."),
 
     spec(Reader, "from", Text, "", "earliest", "Start position: earliest, latest, a record id, a time, or the position of an earlier reader. A time is ISO 8601, such as 2026-01-31T13:00:00Z (local time if it has no Z or UTC offset), or milliseconds since the Unix epoch."),

@@ -287,6 +287,10 @@ impl Producer {
         wait.wait().await.inspect_err(|_| self.shared().unseen.flushed(shard_id))
     }
 
+    pub(crate) fn end_linger(&self) {
+        self.shared().intake().end_linger();
+    }
+
     /// Waits until no previously posted record is waiting for capacity.
     pub(crate) async fn wait_for_posts(&self) {
         self.shared().flow.wait_for_posts().await;

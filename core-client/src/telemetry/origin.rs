@@ -9,4 +9,5 @@ pub(crate) struct Origin {
     pub stream: Option<Arc<str>>,
     /// The host and the port.
     pub node: Option<(String, u16)>,
+    pub span_name: String,
 }

@@ -117,7 +117,7 @@ impl ProcessSpan {
         }
         let destination = origin.stream.as_deref();
         let process = Operation { name: "process", kind: SpanKind::Consumer, destination, attributes, links };
-        ProcessSpan(process.start(parent))
+        ProcessSpan(process.start(origin.span_name, parent))
     }
 
     fn fail(&self, error: &(dyn StdError + 'static)) {

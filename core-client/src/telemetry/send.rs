@@ -54,7 +54,7 @@ impl SendSpan {
             attributes,
             links,
         };
-        SendSpan(send.start(&Context::current()))
+        SendSpan(send.start(format!("send {stream}"), &Context::current()))
     }
 
     fn carrier(&self) -> Option<Carrier> {

@@ -24,15 +24,13 @@ pub(super) struct Operation<'a> {
 
 impl Operation<'_> {
     /// Starts the span, and returns a context in which it is current.
-    pub fn start(mut self, parent: &Context) -> Context {
+    pub fn start(mut self, name: String, parent: &Context) -> Context {
         self.attributes.extend([
             KeyValue::new("messaging.system", "hstreamdb"),
             KeyValue::new("messaging.operation.name", self.name),
             KeyValue::new("messaging.operation.type", self.name),
         ]);
-        let mut name = self.name.to_owned();
         if let Some(stream) = self.destination {
-            name.extend([" ", stream]);
             self.attributes.push(KeyValue::new("messaging.destination.name", stream.to_owned()));
         }
         let span = SpanBuilder::from_name(name)

@@ -1,6 +1,6 @@
 //! The [`Codec`] trait, and its implementations for serde and protobuf.
 
-use super::read_back;
+use super::read_back::{self, Rule};
 use crate::record::{PayloadKind, ReceivedRecord, Record};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{any::type_name, error::Error as StdError, fmt, marker::PhantomData, sync::Arc};
@@ -95,8 +95,8 @@ stateless_codec! {
     /// keep their values and get their SQL types. NaN and infinities are refused. The codec also decodes the results
     /// of queries, and raw records that are JSON objects.
     ///
-    /// A value that would not decode, or would decode to a value that serialises differently, is refused. The codec
-    /// cannot see what the type does not serialise, such as a field with `#[serde(skip)]`.
+    /// The type may normalise a value or omit a field. A value is refused if it would not decode, would decode to
+    /// another variant, or would change again with each round trip. [`StrictSerde`] refuses every change.
     ///
     /// ```
     /// use hstreamdb::{Codec, ReceivedRecord, Serde};
@@ -118,11 +118,30 @@ impl<T: Serialize + DeserializeOwned + 'static> Codec for Serde<T> {
     type Value = T;
 
     fn encode(&self, value: &T) -> Result<Record, CodecError> {
-        Ok(Record::structured(read_back::encode(value)?))
+        Ok(Record::structured(read_back::encode(value, Rule::Stable)?))
     }
 
     fn decode(&self, record: &ReceivedRecord) -> Result<T, CodecError> {
         Ok(read_back::decode(record.kind, &record.payload)?)
+    }
+}
+
+stateless_codec! {
+    /// Like [`Serde`], but also refuses a value that would decode to one that serialises differently.
+    ///
+    /// The codec cannot see what the type does not serialise, such as a field with `#[serde(skip)]`.
+    StrictSerde
+}
+
+impl<T: Serialize + DeserializeOwned + 'static> Codec for StrictSerde<T> {
+    type Value = T;
+
+    fn encode(&self, value: &T) -> Result<Record, CodecError> {
+        Ok(Record::structured(read_back::encode(value, Rule::Equal)?))
+    }
+
+    fn decode(&self, record: &ReceivedRecord) -> Result<T, CodecError> {
+        Serde::new().decode(record)
     }
 }
 

@@ -13,7 +13,7 @@ mod record;
 #[cfg(test)]
 mod tests;
 
-pub use codec::{Codec, CodecError, Protobuf, Serde};
+pub use codec::{Codec, CodecError, Protobuf, Serde, StrictSerde};
 pub use consumer::{TypedConsumer, TypedConsumerBuilder};
 pub use producer::{TypedProducer, TypedProducerBuilder};
 pub use record::{TypedBatch, TypedDelivery, TypedRecord};

@@ -23,16 +23,30 @@ const OTHER_VARIANT: &str =
     r#"the value would read back as another variant; give the enum #[serde(tag = "type")]"#;
 
 thread_local! {
-    /// The shapes of rigid types that have read back.
+    /// The shapes of rigid types that have read back equal.
     static CHECKED: RefCell<BTreeSet<(u64, TypeId)>> = const { RefCell::new(BTreeSet::new()) };
 }
 
+/// The requirement for the value that is read back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rule {
+    /// It has the same variants, and another round trip does not change it.
+    Stable,
+    /// It equals the written value.
+    Equal,
+}
+
 /// Encodes a value, unless it would not read back.
-pub(super) fn encode<T: Serialize + DeserializeOwned + 'static>(value: &T) -> Result<Bytes, Refused> {
+pub(super) fn encode<T: Serialize + DeserializeOwned + 'static>(
+    value: &T,
+    rule: Rule,
+) -> Result<Bytes, Refused> {
     let (payload, shape) = structured::encode_labelled(value, Style::Stored)?;
     let shape = (shape, TypeId::of::<T>());
     // The set is missing only while the thread ends.
-    if CHECKED.try_with(|checked| checked.borrow().contains(&shape)) != Ok(true) && check(value, &payload)? {
+    if CHECKED.try_with(|checked| checked.borrow().contains(&shape)) != Ok(true)
+        && check(value, &payload, rule)?
+    {
         let _ = CHECKED.try_with(|checked| {
             let mut checked = checked.borrow_mut();
             if checked.len() >= MAX_SHAPES {
@@ -59,8 +73,8 @@ pub(super) fn decode<T: Serialize + DeserializeOwned>(
     Ok(value)
 }
 
-/// Compares a value with what its payload decodes to. Returns whether the type is rigid.
-fn check<T: Serialize + DeserializeOwned>(value: &T, payload: &[u8]) -> Result<bool, Refused> {
+/// Compares a value with what its payload decodes to. Returns whether all values of its shape read back equal.
+fn check<T: Serialize + DeserializeOwned>(value: &T, payload: &[u8], rule: Rule) -> Result<bool, Refused> {
     let unreadable = |refused: Refused| {
         refused.map_reason(|reason| {
             format!("the value would not read back ({reason}); change the type or its serde attributes")
@@ -75,13 +89,66 @@ fn check<T: Serialize + DeserializeOwned>(value: &T, payload: &[u8]) -> Result<b
     }
     let (written, _) = structured::encode_labelled(value, Style::Exact)?;
     let (read, _) = structured::encode_labelled(&decoded, Style::Exact).map_err(unreadable)?;
-    if written != read
-        && let Some(refused) =
-            find_change(&json_of(PayloadKind::HRecord, &written), &json_of(PayloadKind::HRecord, &read))
-    {
-        return Err(refused);
+    if written != read {
+        let (written, read) = (json_of(PayloadKind::HRecord, &written), json_of(PayloadKind::HRecord, &read));
+        match find_change(&written, &read) {
+            Some(refused) if rule == Rule::Equal => return Err(refused),
+            Some(changed) => {
+                check_variants(&written, &read)?;
+                return find_second_change(&decoded, &read, payload)
+                    .unwrap_or(Some(changed))
+                    .map_or(Ok(false), Err);
+            }
+            None => {}
+        }
     }
     Ok(findings.is_rigid && structured::serializes_plainly(value, &findings))
+}
+
+/// Returns what another round trip changes in the value of `payload`, whose exact form is `read`.
+fn find_second_change<T: Serialize + DeserializeOwned>(
+    decoded: &T,
+    read: &Json,
+    payload: &[u8],
+) -> Result<Option<Refused>, Refused> {
+    let change_in = |payload: &[u8]| -> Result<Option<Refused>, Refused> {
+        let (value, _) = structured::decode_labelled::<T>(PayloadKind::HRecord, payload, false)?;
+        let (exact, _) = structured::encode_labelled(&value, Style::Exact)?;
+        Ok(find_change(read, &json_of(PayloadKind::HRecord, &exact)))
+    };
+    let (again, _) = structured::encode_labelled(decoded, Style::Stored)?;
+    match change_in(&again)? {
+        // A generated default, such as the current time, differs even between two reads of one record.
+        Some(_) if change_in(payload)?.is_some() => Ok(None),
+        change => Ok(change),
+    }
+}
+
+/// Fails if the exact forms of two values have different structs, or different variants of one name.
+fn check_variants(written: &Json, read: &Json) -> Result<(), Refused> {
+    fn unit_variant(text: &str) -> Option<&str> {
+        let (name, _index) = text.strip_prefix('\0')?.rsplit_once(' ')?;
+        (!name.starts_with('$') && !text.starts_with(EXACT_SOME)).then_some(name)
+    }
+    match (written, read) {
+        _ if find_change(written, read).is_none() => Ok(()),
+        (Json::Object(written), Json::Object(read)) if written.get(EXACT_TYPE) != read.get(EXACT_TYPE) => {
+            Err(Refused::new(OTHER_VARIANT))
+        }
+        (Json::Object(written), Json::Object(read)) => written.iter().try_for_each(|(name, field)| {
+            check_variants(field, read.get(name).unwrap_or(field)).map_err(|refused| refused.in_field(name))
+        }),
+        (Json::Array(written), Json::Array(read)) => {
+            find_in_items(written, read, |written, read| check_variants(written, read).err())
+                .map_or(Ok(()), Err)
+        }
+        (Json::String(written), Json::String(read))
+            if unit_variant(written).is_some_and(|name| unit_variant(read) == Some(name)) =>
+        {
+            Err(Refused::new(OTHER_VARIANT))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Converts a payload that is known to be valid.

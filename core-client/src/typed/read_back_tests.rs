@@ -1,6 +1,6 @@
 //! Tests that `Serde` reads back what it accepts, and converts other writers' values without loss.
 
-use super::{Codec, Serde, interval};
+use super::{Codec, Serde, StrictSerde, interval};
 use crate::{allocations, push_query::Parameters, record::Record};
 use chrono::{DateTime, NaiveDate, NaiveDateTime, TimeDelta, Utc};
 use hstreamdb_proto::label::SqlValue;
@@ -11,6 +11,7 @@ use serde_json::{Value as Json, json};
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     fmt::Debug,
+    sync::atomic::{AtomicU32, Ordering},
     time::Duration,
 };
 use uuid::Uuid;
@@ -45,10 +46,10 @@ models! {
 trait Model: Serialize + DeserializeOwned + PartialEq + Debug + Clone + 'static {}
 impl<T: Serialize + DeserializeOwned + PartialEq + Debug + Clone + 'static> Model for T {}
 
-/// Returns the reason for a refusal. An accepted value must read back equal.
+/// Returns the reason for a refusal of the strict codec. An accepted value must read back equal.
 #[track_caller]
 fn append<T: Model>(value: &T) -> Result<(), String> {
-    let record = Serde::new().encode(value).map_err(|error| error.to_string())?;
+    let record = StrictSerde::new().encode(value).map_err(|error| error.to_string())?;
     assert_eq!(&Serde::<T>::new().decode(&record.into()).unwrap(), value);
     Ok(())
 }
@@ -57,6 +58,12 @@ fn append<T: Model>(value: &T) -> Result<(), String> {
 fn assert_refused<T: Model>(value: T, start: &str) {
     let reason = append(&value).unwrap_err();
     assert!(reason.starts_with(start), "{reason}");
+}
+
+/// Returns what the default codec reads back, or `None` if it refuses the value.
+fn converted<T: Model>(value: &T) -> Option<T> {
+    let record = Serde::new().encode(value).ok()?;
+    Some(Serde::<T>::new().decode(&record.into()).unwrap())
 }
 
 fn decode<T: Model>(record: &Json) -> Result<T, String> {
@@ -69,7 +76,7 @@ fn read<T: Model>(v: Json) -> Result<T, String> {
 }
 
 #[test]
-fn attributes_that_lose_a_value_fail_the_append() {
+fn attributes_that_lose_a_value_fail_a_strict_append() {
     fn seven() -> u8 {
         7
     }
@@ -83,6 +90,10 @@ fn attributes_that_lose_a_value_fail_the_append() {
         struct WrongDefault { #[serde(skip_serializing_if = "is_zero", default = "seven")] count: u8 }
     }
 
+    // The default codec's result must not vouch for the strict one.
+    assert_eq!(converted(&WriteOnly { total: 7 }), Some(WriteOnly { total: 0 }));
+    assert_eq!(converted(&Field::<Option<Option<u8>>> { v: Some(None) }), Some(Field { v: None }));
+    assert_eq!(converted(&ReadOnly { secret: 1 }), None);
     // A value that happens to equal the default must not vouch for the others.
     append(&Lopsided { count: 0 }).unwrap();
     assert_refused(Lopsided { count: 7 }, r#"field "n": the value would read back changed"#);
@@ -116,6 +127,7 @@ fn conversions_and_validators_are_checked_for_every_value() {
         }
     }
 
+    assert_eq!(converted(&Login { name: "Ann".into() }), Some(Login { name: "ann".into() }));
     append(&Login { name: "ann".into() }).unwrap();
     assert_refused(Login { name: "Ann".into() }, r#"field "name": the value would read back changed"#);
     for v in [vec![], vec![None], vec![Some(Even(2))]] {
@@ -177,6 +189,7 @@ fn a_value_that_survives_a_conversion_does_not_vouch_for_others() {
     }
     #[track_caller]
     fn assert_second_refused<T: Model>(values: [T; 2]) {
+        assert_eq!(values.clone().map(|v| converted(&Field { v }).is_some()), [true, false]);
         let [first, second] = values.clone().map(|v| append(&Field { v }));
         assert!(first.is_ok() && second.is_err(), "{first:?} {second:?}");
         let [first, second] = values.map(|v| append(&Field { v: vec![Some(Box::new(v))] }));
@@ -190,6 +203,19 @@ fn a_value_that_survives_a_conversion_does_not_vouch_for_others() {
     assert_second_refused([0, 5].map(Scalar));
     assert_second_refused([0, 5].map(Newtype));
     assert_second_refused([Alike::A, Alike::B]);
+}
+
+#[test]
+fn a_generated_default_is_not_a_second_conversion() {
+    fn next() -> u32 {
+        static NEXT: AtomicU32 = AtomicU32::new(1);
+        NEXT.fetch_add(1, Ordering::Relaxed)
+    }
+    models! {
+        struct Numbered { id: u8, #[serde(skip_deserializing, default = "next")] number: u32 }
+    }
+
+    assert_eq!(converted(&Numbered { id: 7, number: 0 }).unwrap().id, 7);
 }
 
 #[test]
@@ -214,6 +240,7 @@ fn an_ambiguous_variant_is_refused_and_a_tag_names_the_event() {
     assert_refused(Inline::Refunded { id: 1 }, "the value would read back as another variant");
     append(&Field { v: Untagged::Created(Created { id: 1 }) }).unwrap();
     let refunded = Field { v: Untagged::Refunded(Refunded { id: 1 }) };
+    assert_eq!(converted(&refunded), None);
     assert_refused(refunded, r#"field "v": the value would read back as another variant"#);
     append(&Field { v: Untagged::Float(1.5) }).unwrap();
     assert_refused(Field { v: Untagged::Float(1.0) }, r#"field "v": "#);

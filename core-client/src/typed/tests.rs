@@ -135,6 +135,17 @@ fn labels_reach_into_cells_and_through_structs_in_variants() {
 }
 
 #[test]
+fn serialize_with_stores_a_decimal_in_a_cell_as_a_string() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Line {
+        #[serde(serialize_with = "Serialize::serialize")]
+        price: RefCell<Decimal>,
+    }
+
+    assert_eq!(stored(Line { price: Decimal::new(10, 2).into() }), json!({"price": "0.10"}));
+}
+
+#[test]
 fn results_of_queries_and_untyped_records_are_converted_to_the_type_of_the_field() {
     assert_eq!(read(json!({"$numberLong": "7"})), Ok(7_u8));
     assert_eq!(read(json!({"$numberLong": "7"})), Ok(7.0));

@@ -4,7 +4,9 @@ use crate::node_under_test::{TestNode, connect_to, soon};
 use crate::wire_peer::{Reply, WirePeer};
 use hstream_server::store::now_ms;
 use hstream_testkit::{Fault, RpcProxy, simulated_test};
-use hstreamdb::{ErrorKind, Offset, RecordId, SubscriptionOptions, SubscriptionPolicy};
+use hstreamdb::{
+    AlterSubscriptionOptions, ErrorKind, Offset, RecordId, SubscriptionOptions, SubscriptionPolicy,
+};
 use hstreamdb_proto::{api, management::RedriveSubscriptionResponse};
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -74,6 +76,8 @@ async fn a_server_without_the_commands_is_refused_by_name() {
     proxy.answer("SendAdminCommand", 13, "Invalid argument `lag' Usage: server sub COMMAND");
     let client = connect_to(&proxy.url()).await.unwrap();
     let strict = SubscriptionOptions::new().strict_order(true);
+    let holding = SubscriptionOptions::new().hold_records(true);
+    let hold = AlterSubscriptionOptions::new().ack_timeout_secs(5).hold_records(true);
     for (error, says) in [
         (client.subscription_lag("sub").await.unwrap_err(), "`sub lag`"),
         (client.seek_subscription("sub", Offset::Latest, false).await.unwrap_err(), "`sub seek`"),
@@ -88,6 +92,8 @@ async fn a_server_without_the_commands_is_refused_by_name() {
             "shared",
         ),
         (client.create_subscription("new", "s", strict).await.unwrap_err(), "strict_order"),
+        (client.create_subscription("new", "s", holding).await.unwrap_err(), "hold_records"),
+        (client.alter_subscription("sub", hold).await.unwrap_err(), "hold_records"),
     ] {
         assert_eq!(
             (error.kind(), error.may_have_been_applied()),
@@ -135,7 +141,7 @@ async fn create_get_and_list_report_the_policy() {
         Value::from(client.call(name, arguments.map(|(name, value)| (name, value.into()))).await.unwrap())
     };
     let policy = json!({"redeliver_on_disconnect": true, "max_deliveries": 3, "dead_letter_stream": "dead",
-        "backoff_base_ms": 100, "backoff_max_ms": 0, "strict_order": true, "shared": false});
+        "backoff_base_ms": 100, "backoff_max_ms": 0, "strict_order": true, "shared": false, "hold_records": true});
     let created =
         call("create_subscription", json!({"subscription": "a", "stream": "s", "options": policy})).await;
     assert_eq!(created["policy"], policy);

@@ -87,13 +87,23 @@ groups:
           description: "Trim or delete the largest streams (hstream_stream_bytes), shorten the retention, or enlarge the disk or the NATS account limit."
 
       - alert: HStreamStreamOverSizeLimit
-        # A stream normally exceeds its limit by a batch per shard and by a few seconds of appends.
-        expr: max by (job, stream) (hstream_stream_bytes) > max by (job, stream) (hstream_stream_retention_bytes) * 1.25 + 64 * 1024 * 1024
+        # A stream normally exceeds its limit by a batch per shard and by a few seconds of appends. The next alert covers holds.
+        expr: |
+          max by (job, stream) (hstream_stream_bytes) > max by (job, stream) (hstream_stream_retention_bytes) * 1.25 + 64 * 1024 * 1024
+            unless on (job, stream) hstream_stream_held_bytes > hstream_stream_retention_bytes
         for: 30m
         labels: { severity: warning }
         annotations:
           summary: "Stream {{ $labels.stream }} holds {{ $value | humanize1024 }}B, well above its size limit"
           description: "Trims fail, or the size of its oldest records is only an estimate. Check the nodes' logs, or trim the stream."
+
+      - alert: HStreamHeldRecordsOverSizeLimit
+        expr: max by (job, stream) (hstream_stream_held_bytes - hstream_stream_retention_bytes) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Held records exceed the size limit of stream {{ $labels.stream }} by {{ $value | humanize1024 }}B"
+          description: "`hstream stream describe {{ $labels.stream }}` names the holders. Resume or speed them up, or end their holds, before the disk is full."
 
       - alert: HStreamSubscriptionLagGrows
         # Also fires if a backlog has no consumers and no new records arrive.
@@ -112,18 +122,43 @@ groups:
           summary: "Subscription {{ $labels.subscription }} has reached its memory limit, or cannot write its dead letters"
           description: "`hstream subscription status` gives the reason and the blocking record."
 
+      - alert: HStreamUnreadRecordsExpireSoon
+        # In the last quarter of the retention time. On NATS, records also expire after that time was removed; then in their last 6 hours.
+        expr: |
+          min by (kind, reader, stream) (
+            hstream_reader_unread_expiry_seconds < ignoring (kind, reader) group_left hstream_stream_retention_seconds / 4
+              or hstream_reader_unread_expiry_seconds < 6 * 3600
+                unless ignoring (kind, reader) hstream_stream_retention_seconds
+          )
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Records of stream {{ $labels.stream }} that {{ $labels.kind }} {{ $labels.reader }} has not read expire in {{ $value | humanizeDuration }}"
+          description: "Resume or speed up the reader, or let it hold its records. On NATS, a hold or a longer retention protects only later records."
+
       - alert: HStreamRecordsRemovedUnread
-        # The second part covers records that were removed before the first scrape of the series.
+        # The second part of each sum covers records that were removed before the first scrape of the series.
         expr: |
           sum by (subscription, stream) (
             increase(hstream_subscription_removed_unread_records_total[30m]) > 0
               or hstream_subscription_removed_unread_records_total > 0
                 unless hstream_subscription_removed_unread_records_total offset 30m
+          ) or sum by (query) (
+            increase(hstream_query_removed_unread_records_total[30m]) > 0
+              or hstream_query_removed_unread_records_total > 0
+                unless hstream_query_removed_unread_records_total offset 30m
+          ) or sum by (connector) (
+            increase(hstream_connector_removed_unread_records_total[30m]) > 0
+              or hstream_connector_removed_unread_records_total > 0
+                unless hstream_connector_removed_unread_records_total offset 30m
           )
         labels: { severity: warning }
         annotations:
-          summary: "Records of stream {{ $labels.stream }} were removed before subscription {{ $labels.subscription }} delivered them"
-          description: "The node's log has their number. Raise the retention of the stream, add consumers, or delete the subscription if it is unused."
+          summary: >-
+            {{ if $labels.query }}Records were removed before query {{ $labels.query }} read them
+            {{- else if $labels.connector }}Records were removed before sink {{ $labels.connector }} read them
+            {{- else }}Records of stream {{ $labels.stream }} were removed before subscription {{ $labels.subscription }} delivered them{{ end }}
+          description: "`hstream doctor` has their number. Let the reader hold its records, raise the retention of the stream, or delete the reader if it is unused."
 
       - alert: HStreamConnectorFailed
         # A failed connector runs briefly at each retry. Retries are at most 5 minutes apart.

@@ -185,6 +185,9 @@ memoryLimit: ""
 # The nodes pause all queries when they start. RESUME QUERY continues each.
 pauseQueries: false
 
+# Each node that starts pauses all connectors. RESUME CONNECTOR continues each. Nodes before 0.8 do not start with this.
+pauseConnectors: false
+
 # Pod anti-affinity, for both the nodes and the NATS peers.
 antiAffinity:
   # preferred  pods of the same component run on different machines if possible

@@ -199,10 +199,11 @@ def test_optional_server_settings_get_into_the_configuration() -> None:
     assert server({"sqlDialect": 1})["sql-dialect"] == 1
     assert server({"memoryLimit": "512Mi"})["memory-limit"] == "512Mi"
     assert server({"pauseQueries": True})["pause-queries"] is True
+    assert server({"pauseConnectors": True})["pause-connectors"] is True
     io = server({"connectors": {"allowedHosts": ["db:5432"], "exportPath": "/exports"}})["hstream-io"]
     assert (io["allowed-hosts"], io["export-path"]) == (["db:5432"], "/exports")
     assert not {"allowed-hosts", "export-path"} & set(server({})["hstream-io"])
-    optional = {"log-format", "sql-dialect", "memory-limit", "pause-queries"}
+    optional = {"log-format", "sql-dialect", "memory-limit", "pause-queries", "pause-connectors"}
     assert not optional & set(server({})), "nodes of an earlier release do not know the keys"
 
 

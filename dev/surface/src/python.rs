@@ -8,7 +8,8 @@ use crate::{
     text::{lines, wrap},
 };
 use hstreamdb::bindings::{
-    ArgumentKind, ArgumentSpec, CallSpec, OptionKind, OptionScope, OptionSpec, Shape, StructSpec, call_table,
+    ArgumentKind, ArgumentSpec, CallSpec, FieldSpec, OptionKind, OptionScope, OptionSpec, Shape, StructSpec,
+    call_table,
 };
 use std::fmt::Write as _;
 
@@ -30,7 +31,11 @@ const RESULTS: &[(&str, &str, &str)] = &[
 ];
 
 /// Hand-written classes, whose fields differ from the core's table for compatibility.
-const BY_HAND: &[&str] = &["Shard", "Stream", "Subscription", "SubscriptionPolicy"];
+const BY_HAND: &[&str] = &["Shard", "Stream", "Subscription"];
+
+/// Released tuples that have gained fields, each with its length. Programs unpack them, so later fields are attributes.
+const TUPLE_LENGTHS: &[(&str, usize)] =
+    &[("StreamStorage", 4), ("SubscriptionPolicy", 6), ("SubscriptionStatus", 16)];
 
 /// Additional members of the generated classes.
 const MEMBERS: &[(&str, &str)] = &[
@@ -78,11 +83,15 @@ from .resources import Node
 
 const CLASSES_HEAD: &str = r#""""Results of the management calls. `hstreamdb.resources` exports them."""
 
-from typing import Any, Dict, List, NamedTuple, Optional
+from typing import Any, Dict, List, NamedTuple, Optional, Sequence
 
-from ._subscription_policy import SubscriptionPolicy
 from .errors import HStreamError
 from .record_id import RecordId
+
+
+def _repr_with_attributes(result: Any) -> str:
+    fields = [*zip(result._fields, result), *((name, value) for name, value in vars(result).items() if value)]
+    return "%s(%s)" % (type(result).__name__, ", ".join("%s=%r" % field for field in fields))
 
 
 "#;
@@ -420,20 +429,15 @@ fn classes() -> String {
             continue;
         }
         names.push(class);
-        let _ = writeln!(file, "class {class}(NamedTuple):");
-        let _ = writeln!(
-            file,
-            "    \"\"\"{}\"\"\"\n",
-            wrap(&lines(spec.doc).join(" "), PYTHON_WIDTH - 10).join("\n    ")
-        );
-        for field in spec.fields {
-            let mut text = lines(field.doc).join(" ");
-            if let Shape::Word(words) = field.shape {
-                let _ = write!(text, " One of {}.", quoted(words));
-            }
-            for line in wrap(&text, PYTHON_WIDTH - 7) {
-                let _ = writeln!(file, "    #: {line}");
-            }
+        let length = TUPLE_LENGTHS.iter().find(|(name, _)| *name == class).map(|(_, length)| *length);
+        let (items, attributes) = spec.fields.split_at(length.unwrap_or(spec.fields.len()));
+        let doc = wrap(&lines(spec.doc).join(" "), PYTHON_WIDTH - 10).join("\n    ");
+        let _ = match attributes {
+            [] => writeln!(file, "class {class}(NamedTuple):\n    \"\"\"{doc}\"\"\"\n"),
+            _ => writeln!(file, "class _{class}(NamedTuple):"),
+        };
+        for field in items {
+            file.push_str(&field_comment(field));
             // These names shadow methods of `tuple`.
             let hides = match field.name {
                 "index" | "count" => {
@@ -443,6 +447,9 @@ fn classes() -> String {
             };
             let _ = writeln!(file, "    {}: {}{hides}", field.name, shape_type(field.shape, ""));
         }
+        if !attributes.is_empty() {
+            file.push_str(&subclass(class, &doc, items, attributes));
+        }
         if let Some((_, members)) = MEMBERS.iter().find(|(name, _)| *name == class) {
             file.push_str(members);
         }
@@ -451,6 +458,40 @@ fn classes() -> String {
     names.sort_unstable();
     let names: String = names.iter().map(|name| format!("    \"{name}\",\n")).collect();
     format!("{file}__all__ = [\n{names}]\n{CLASSES_TAIL}")
+}
+
+fn field_comment(field: &FieldSpec) -> String {
+    let mut text = lines(field.doc).join(" ");
+    if let Shape::Word(words) = field.shape {
+        let _ = write!(text, " One of {}.", quoted(words));
+    }
+    wrap(&text, PYTHON_WIDTH - 7).iter().map(|line| format!("    #: {line}\n")).collect()
+}
+
+/// Renders the class that adds attributes to the tuple of `items`.
+fn subclass(class: &str, doc: &str, items: &[FieldSpec], attributes: &[FieldSpec]) -> String {
+    let typed = |field: &FieldSpec| format!("{}: {}", field.name, shape_type(field.shape, ""));
+    let with_default = |field: &FieldSpec| match field.shape {
+        Shape::Bool => format!("{} = False", typed(field)),
+        Shape::Integer => format!("{} = 0", typed(field)),
+        Shape::Optional(_) => format!("{} = None", typed(field)),
+        Shape::List(of) => format!("{}: Sequence[{}] = ()", field.name, shape_type(*of, "")),
+        other => panic!("no default for {other:?}"),
+    };
+    let note = format!("The tuple has the first {} fields. The others are only attributes.", items.len());
+    let mut file = format!("\n\nclass {class}(_{class}):\n    \"\"\"{doc}\n\n    {note}\n    \"\"\"\n\n");
+    for field in attributes {
+        let _ = writeln!(file, "{}    {}", field_comment(field), with_default(field));
+    }
+    let fields = items.iter().map(typed).chain(attributes.iter().map(with_default));
+    let parameters: Vec<_> = ["cls".to_owned()].into_iter().chain(fields).collect();
+    let head = listed("def __new__(", &parameters, &format!(") -> {class:?}:"), PYTHON_WIDTH);
+    let passed: String = items.iter().map(|field| format!("            {},\n", field.name)).collect();
+    let _ = writeln!(file, "\n{head}        result = super().__new__(\n            cls,\n{passed}        )");
+    for FieldSpec { name, .. } in attributes {
+        let _ = writeln!(file, "        result.{name} = {name}");
+    }
+    file + "        return result\n\n    def __repr__(self) -> str:\n        return _repr_with_attributes(self)\n"
 }
 
 /// Name of a struct's class.

@@ -900,7 +900,7 @@ pub mod extensions_client {
                 .insert(GrpcMethod::new("hstream.extension.Extensions", "AlterStream"));
             crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
-        /// Returns the size of a stream and its size limit.
+        /// Returns the size of a stream, its size limit and its holders.
         pub async fn get_stream_storage(
             &mut self,
             request: impl tonic::IntoRequest<crate::management::GetStreamStorageRequest>,
@@ -1004,6 +1004,33 @@ pub mod extensions_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("hstream.extension.Extensions", "CheckStreams"));
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Reports the readers that have lost records, and the holds that need attention. Since 0.8.
+        pub async fn check_retention(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::CheckRetentionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::RetentionReport>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/CheckRetention",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("hstream.extension.Extensions", "CheckRetention"),
+                );
             crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         /// Lists the producer names of a stream.
@@ -1236,7 +1263,7 @@ pub mod extensions_server {
             tonic::Response<crate::management::StreamRetention>,
             tonic::Status,
         >;
-        /// Returns the size of a stream and its size limit.
+        /// Returns the size of a stream, its size limit and its holders.
         async fn get_stream_storage(
             &self,
             request: tonic::Request<crate::management::GetStreamStorageRequest>,
@@ -1266,6 +1293,14 @@ pub mod extensions_server {
             request: tonic::Request<crate::management::CheckStreamsRequest>,
         ) -> std::result::Result<
             tonic::Response<crate::management::CheckStreamsResponse>,
+            tonic::Status,
+        >;
+        /// Reports the readers that have lost records, and the holds that need attention. Since 0.8.
+        async fn check_retention(
+            &self,
+            request: tonic::Request<crate::management::CheckRetentionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::RetentionReport>,
             tonic::Status,
         >;
         /// Lists the producer names of a stream.
@@ -2436,6 +2471,54 @@ pub mod extensions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CheckStreamsSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/CheckRetention" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckRetentionSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<
+                        crate::management::CheckRetentionRequest,
+                    > for CheckRetentionSvc<T> {
+                        type Response = crate::management::RetentionReport;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::CheckRetentionRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::check_retention(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckRetentionSvc(inner);
                         let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -47,7 +47,7 @@ pub struct GetStreamStorageRequest {
     #[prost(string, tag = "1")]
     pub stream_name: ::prost::alloc::string::String,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamStorage {
     /// The size of the readable records as they were appended, after compression, for one replica.
     #[prost(uint64, tag = "1")]
@@ -61,6 +61,76 @@ pub struct StreamStorage {
     /// The size limit. 0 is unlimited.
     #[prost(uint64, tag = "4")]
     pub retention_bytes: u64,
+    /// The readers that hold the stream's records until they have processed them. Since 0.8, like the fields below.
+    #[prost(message, repeated, tag = "5")]
+    pub holders: ::prost::alloc::vec::Vec<StreamHolder>,
+    /// The size of the records that at least one holder has not processed.
+    #[prost(uint64, tag = "6")]
+    pub held_bytes: u64,
+    /// The amount by which the held records exceed the size limit.
+    #[prost(uint64, tag = "7")]
+    pub held_bytes_above_limit: u64,
+    /// On NATS, held records from before the stream's first hold still expire, by this time in milliseconds since 1970.
+    #[prost(int64, optional, tag = "8")]
+    pub earlier_records_expire_ms: ::core::option::Option<i64>,
+    /// An explanation for the user, if the holds do not protect all records yet.
+    #[prost(string, optional, tag = "9")]
+    pub notice: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamHolder {
+    /// subscription, table, view, query or connector. Later releases may add others.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// Not set if the caller may not see the reader.
+    #[prost(string, optional, tag = "2")]
+    pub name: ::core::option::Option<::prost::alloc::string::String>,
+    /// The number of records that the reader has not durably processed.
+    #[prost(uint64, tag = "3")]
+    pub records: u64,
+    /// Their size.
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+    /// The append time of the oldest of them, in milliseconds since 1970.
+    #[prost(int64, optional, tag = "5")]
+    pub oldest_ms: ::core::option::Option<i64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckRetentionRequest {}
+/// Covers the readers and streams that the caller may see.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RetentionReport {
+    /// The readers that have lost records, in order of kind and name.
+    #[prost(message, repeated, tag = "1")]
+    pub losses: ::prost::alloc::vec::Vec<ReaderLoss>,
+    /// The streams whose holds exceed the size limit or do not protect all records, in order of their names.
+    #[prost(message, repeated, tag = "2")]
+    pub holds: ::prost::alloc::vec::Vec<HoldNotice>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReaderLoss {
+    /// As in `StreamHolder`.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The number of records that retention or a trim has removed before the reader read them, since its creation.
+    #[prost(uint64, tag = "3")]
+    pub removed_unread_records: u64,
+    /// Whether it may have lost more.
+    #[prost(bool, tag = "4")]
+    pub is_lower_bound: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HoldNotice {
+    #[prost(string, tag = "1")]
+    pub stream_name: ::prost::alloc::string::String,
+    /// As in `StreamStorage`.
+    #[prost(uint64, tag = "2")]
+    pub held_bytes_above_limit: u64,
+    /// The condition, as text for people.
+    #[prost(string, tag = "3")]
+    pub text: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaiseReplicasRequest {
@@ -268,6 +338,9 @@ pub struct SubscriptionPolicy {
     pub redelivery: ::core::option::Option<RedeliveryPolicy>,
     #[prost(message, optional, tag = "3")]
     pub queue: ::core::option::Option<QueueSettings>,
+    /// Whether the stream keeps its records until the subscription has acknowledged them. Since 0.8.
+    #[prost(bool, tag = "4")]
+    pub hold_records: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RedeliveryPolicy {
@@ -319,6 +392,9 @@ pub struct AlterSubscriptionRequest {
     /// 0 selects the default.
     #[prost(uint64, optional, tag = "8")]
     pub backoff_max_ms: ::core::option::Option<u64>,
+    /// True needs the right to manage the stream. A node without the capability `holds` ignores it.
+    #[prost(bool, optional, tag = "9")]
+    pub hold_records: ::core::option::Option<bool>,
 }
 /// The settings of a subscription after a change.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -387,6 +463,13 @@ pub struct SubscriptionStatus {
     /// Whether one of the numbers is an estimate.
     #[prost(bool, tag = "16")]
     pub is_estimate: bool,
+    /// The number of records that retention or a trim has removed before their delivery, since the subscription was
+    /// created. Since 0.8.
+    #[prost(uint64, tag = "17")]
+    pub removed_unread_records: u64,
+    /// Whether more records than that may have been removed.
+    #[prost(bool, tag = "18")]
+    pub is_removed_unread_lower_bound: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BlockingRecord {

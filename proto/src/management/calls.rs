@@ -142,33 +142,34 @@ calls! {
 }
 
 macro_rules! calls_without_command {
-    ($($rpc:ident($request:ty) -> $response:ty;)*) => {
+    ($($rpc:ident($request:ty) -> $response:ty, since $release:literal;)*) => {
         $(impl ManagementCall for $request {
             type Response = $response;
             const PATH: &'static str = concat!("/hstream.extension.Extensions/", stringify!($rpc));
 
             fn command(&self) -> Result<Command> {
-                Err(missing(stringify!($rpc)))
+                Err(missing(stringify!($rpc), $release))
             }
 
             fn read(_: &[Row]) -> Result<$response> {
-                Err(missing(stringify!($rpc)))
+                Err(missing(stringify!($rpc), $release))
             }
         })*
     };
 }
 
 calls_without_command! {
-    AlterSubscription(AlterSubscriptionRequest) -> SubscriptionSettings;
-    GetSubscriptionStatus(GetSubscriptionStatusRequest) -> SubscriptionStatus;
-    CreateLimitedStream(CreateLimitedStreamRequest) -> Stream;
-    ListProducerNames(ListProducerNamesRequest) -> ListProducerNamesResponse;
-    DeleteProducerName(DeleteProducerNameRequest) -> ();
+    AlterSubscription(AlterSubscriptionRequest) -> SubscriptionSettings, since "0.7";
+    GetSubscriptionStatus(GetSubscriptionStatusRequest) -> SubscriptionStatus, since "0.7";
+    CreateLimitedStream(CreateLimitedStreamRequest) -> Stream, since "0.7";
+    ListProducerNames(ListProducerNamesRequest) -> ListProducerNamesResponse, since "0.7";
+    DeleteProducerName(DeleteProducerNameRequest) -> (), since "0.7";
+    CheckRetention(CheckRetentionRequest) -> RetentionReport, since "0.8";
 }
 
-fn missing(rpc: &str) -> Status {
+fn missing(rpc: &str, release: &str) -> Status {
     Status::unimplemented(format!(
-        "the call {rpc} needs a server of release 0.7 or later, and any proxy must allow it"
+        "the call {rpc} needs a server of release {release} or later, and any proxy must allow it"
     ))
 }
 
@@ -223,6 +224,7 @@ fn policy(row: &Row) -> Result<SubscriptionPolicy> {
         subscription_id: row.get("Subscription ID")?,
         redelivery: Some(redelivery(row)?),
         queue: Some(queue(row)?),
+        hold_records: row.optional("Hold Records")?.unwrap_or(false),
     })
 }
 
@@ -258,6 +260,7 @@ fn storage(row: &Row) -> Result<StreamStorage> {
         records: row.get("Records")?,
         is_estimate: row.get("Estimate")?,
         retention_bytes: row.get("Retention Bytes")?,
+        ..StreamStorage::default()
     })
 }
 

@@ -56,6 +56,7 @@ pub struct ChosenSubscriptionSettings {
     pub backoff_max_ms: Option<u32>,
     pub strict_order: Option<bool>,
     pub shared: Option<bool>,
+    pub hold_records: Option<bool>,
 }
 
 impl ChosenSubscriptionSettings {
@@ -87,6 +88,7 @@ impl ChosenSubscriptionSettings {
             ),
             difference("backoff_base_ms", self.backoff_base_ms.map(u64::from), queue.backoff_base_ms),
             difference("backoff_max_ms", self.backoff_max_ms.map(u64::from), queue.backoff_max_ms),
+            difference("hold_records", self.hold_records, policy.hold_records),
         ];
         comparison("subscription", &existing.subscription_id, &fixed, &others)
     }

@@ -21,6 +21,7 @@ pub(super) fn with_capabilities<T>(mut response: Response<T>) -> Response<T> {
             metadata::CAPABILITY_SELECT,
             metadata::CAPABILITY_WORK_QUEUES,
             metadata::CAPABILITY_NAMED_PRODUCERS,
+            metadata::CAPABILITY_HOLDS,
         ];
         MetadataValue::try_from(names.join(",")).unwrap_or_else(|_| MetadataValue::from_static(""))
     });

@@ -2,7 +2,7 @@
 
 use super::append_batches::append_batches;
 use super::forwarding::OwnedCall;
-use super::management::{producer_names, streams, subscriptions};
+use super::management::{producer_names, storage, streams, subscriptions};
 use super::open_producer::open_producer;
 use super::peer::untyped_client;
 use super::push_query::push_query;
@@ -114,13 +114,15 @@ service! {
         alter_stream(management::AlterStreamRequest) -> management::StreamRetention
             = |node, request| response(streams::alter(node, request.into_inner()).await);
         get_stream_storage(management::GetStreamStorageRequest) -> management::StreamStorage
-            = |node, request| response(streams::storage(node, request.into_inner()).await);
+            = |node, request| response(storage::of_stream(node, request.into_inner()).await);
         raise_replicas(management::RaiseReplicasRequest) -> management::ChangedReplicas
             = |node, request| response(streams::raise_replicas(node, request.into_inner()).await);
         lower_replicas(management::LowerReplicasRequest) -> management::ChangedReplicas
             = |node, request| response(streams::lower_replicas(node, request.into_inner()).await);
         check_streams(management::CheckStreamsRequest) -> management::CheckStreamsResponse
             = |node, request| response(streams::check(node));
+        check_retention(management::CheckRetentionRequest) -> management::RetentionReport
+            = |node, request| response(storage::check_retention(node).await);
 
         list_producer_names(management::ListProducerNamesRequest) -> management::ListProducerNamesResponse
             = |node, request| response(producer_names::list(node, request.into_inner()).await);

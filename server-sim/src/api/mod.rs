@@ -32,6 +32,7 @@ pub(crate) mod query_progress;
 mod raw_service;
 pub(crate) mod released_figures;
 pub(crate) mod response;
+mod response_encoder;
 mod response_stream;
 mod select;
 mod service;
@@ -49,6 +50,7 @@ mod view_feeds;
 
 pub(crate) use forwarded::ForwardedCalls;
 pub(crate) use raw_service::{RawService, SERVICES, route};
+pub(crate) use response_encoder::with_encoded_body;
 pub(crate) use select::{Pages, ReadOrigin, Selection, Streams};
 pub use service::Api;
 pub(crate) use statement::{run as run_statement, runs_with_parameters};

@@ -242,6 +242,8 @@ pub(super) fn to_json(shown: &QueryDetails) -> Value {
         "rowsWritten": report.written,
         "rowsBehind": shown.behind.records,
         "rowsDropped": dropped.collect::<Vec<_>>(),
+        "removedUnreadRecords": report.removed_unread.records,
+        "holdRecords": shown.definition.holds_records,
         "trouble": report.trouble_or_wait(shown.definition.intent),
         "warnings": report.warning_messages(),
         "lagMs": u64::try_from(shown.behind.age(now_ms()).as_millis()).unwrap_or(u64::MAX),

@@ -6,10 +6,11 @@ use super::append;
 use super::audit::{self, Audited};
 use super::encoded_rows::{EXECUTE_IN_NAMESPACE, EXECUTE_QUERY, EXECUTE_VIEW_QUERY};
 use super::extensions::ExtensionApi;
+use super::response_encoder::with_encoded_body;
 use super::service::Api;
 use super::{statement, view};
 use crate::node::access::Access;
-use futures::future::{BoxFuture, FutureExt as _};
+use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
 use hstream_streams::status::status;
 use hstreamdb_proto::api::h_stream_api_server::{self, HStreamApiServer};
 use hstreamdb_proto::extension;
@@ -137,8 +138,10 @@ impl Service<http::Request<Body>> for RawService {
             }),
             EXECUTE_VIEW_QUERY | EXECUTE_IN_NAMESPACE => self
                 .unary(request, |node, request| async move { view::execute_encoded(&node, request).await }),
-            path if path.starts_with(EXTENSIONS_PREFIX) => self.extensions.call(request),
-            _ => self.upstream.call(request),
+            path if path.starts_with(EXTENSIONS_PREFIX) => {
+                self.extensions.call(request).map_ok(with_encoded_body).boxed()
+            }
+            _ => self.upstream.call(request).map_ok(with_encoded_body).boxed(),
         }
     }
 }

@@ -169,8 +169,6 @@ service! {
             = stream::list_with_prefix;
         list_shards(ListShardsRequest) -> wire::ListShardsResponse = stream::list_shards;
         get_tail_record_id(GetTailRecordIdRequest) -> wire::GetTailRecordIdResponse = stream::tail_record_id;
-        trim_stream(TrimStreamRequest) -> () = trim::stream;
-        trim_shard(TrimShardRequest) -> () = trim::shard;
         list_shard_readers(ListShardReadersRequest) -> wire::ListShardReadersResponse = shard_reader::list;
         delete_shard_reader(DeleteShardReaderRequest) -> () = shard_reader::delete [ShardReader(reader_id)];
         get_stats(GetStatsRequest) -> wire::GetStatsResponse = stats::get [named node];
@@ -217,6 +215,8 @@ service! {
         create_subscription(wire::Subscription) -> wire::Subscription = subscription::create_at, counts::check_subscription;
         get_subscription(wire::GetSubscriptionRequest) -> wire::GetSubscriptionResponse
             = subscription::get [Subscription(id)];
+        trim_stream(wire::TrimStreamRequest) -> () = trim::stream;
+        trim_shard(wire::TrimShardRequest) -> () = trim::shard;
         trim_shards(wire::TrimShardsRequest) -> wire::TrimShardsResponse = trim::shards;
         echo(wire::EchoRequest) -> wire::EchoResponse = cluster::echo;
         create_shard_reader(wire::CreateShardReaderRequest) -> wire::CreateShardReaderResponse

@@ -1,6 +1,7 @@
 //! The streaming read RPCs: by shard, by stream and by key.
 
 use super::capabilities::with_capabilities;
+use super::response_encoder::encoded;
 use super::response_stream::responses;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
@@ -14,6 +15,7 @@ use futures::FutureExt as _;
 use futures::stream::BoxStream;
 use hstreamdb_proto::extension::{MAX_READS, ReadShardsRequest};
 use hstreamdb_proto::{api as wire, metadata};
+use prost::Message;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc;
 use tonic::metadata::MetadataValue;
@@ -134,7 +136,7 @@ pub(super) async fn by_key(
 }
 
 /// Starts the read task. The caller's right to each shard was checked when the plan was built.
-fn start<R: Send + 'static>(
+fn start<R: Message + 'static>(
     node: &Access,
     plan: ReadPlan,
     short_ids: bool,
@@ -172,12 +174,15 @@ pub(super) fn asks<T>(request: &Request<T>, key: &str) -> bool {
 }
 
 /// Builds the response, and confirms gap reporting in its metadata if the client requested it.
-pub(super) fn begin<T>(tell_gaps: bool, messages: BoxStream<'static, Result<T, Status>>) -> Responses<T> {
+pub(super) fn begin<T: Message + 'static>(
+    tell_gaps: bool,
+    messages: BoxStream<'static, Result<T, Status>>,
+) -> Responses<T> {
     let mut response = Response::new(messages);
     if tell_gaps {
         response.metadata_mut().insert(metadata::READ_GAPS, MetadataValue::from_static("1"));
     }
-    with_capabilities(response)
+    encoded(with_capabilities(response))
 }
 
 /// Finds a stream. An unknown stream gives INTERNAL with plain text, as on upstream servers.

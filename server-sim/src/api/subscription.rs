@@ -60,7 +60,8 @@ async fn create_as(
         offset: request.offset,
         policy,
     };
-    let definition = subscriptions.create_as(caller, new, queue_settings(keys)?).await?;
+    let definition =
+        subscriptions.create_holding(caller, new, queue_settings(keys)?, holds_records(keys)?).await?;
     Ok(definition.to_wire(&definition.stream_name))
 }
 
@@ -85,8 +86,8 @@ pub(super) async fn create_at(
     create_as(node.caller(), subscriptions, &keys, request).await.map(Response::new).map(with_capabilities)
 }
 
-/// Checks the rights needed to create a subscription: read on its stream, and write on its dead-letter
-/// stream.
+/// Checks the rights needed to create a subscription: read on its stream, manage for a hold, and write on its
+/// dead-letter stream.
 fn subscriptions_of<'a>(
     node: &'a Access,
     keys: &MetadataMap,
@@ -94,6 +95,9 @@ fn subscriptions_of<'a>(
 ) -> Result<&'a Arc<Subscriptions>> {
     if let Some(dead_letters) = policy(keys)?.dead_letter_stream {
         node.stream(Right::Write, &dead_letters)?;
+    }
+    if holds_records(keys)? {
+        node.stream(Right::Manage, &request.stream_name)?;
     }
     Ok(&node.stream(Right::Read, &request.stream_name)?.subscriptions)
 }
@@ -106,6 +110,10 @@ fn malformed(key: &str, form: &str) -> ServerError {
 fn parsed<T: FromStr>(keys: &MetadataMap, key: &str, form: &str) -> Result<Option<T>> {
     let value = keys.get(key).map(|value| value.to_str().ok()?.parse().ok());
     value.map(|value| value.ok_or_else(|| malformed(key, form))).transpose()
+}
+
+fn holds_records(keys: &MetadataMap) -> Result<bool> {
+    Ok(parsed(keys, metadata::HOLD_RECORDS, "true or false")?.unwrap_or(false))
 }
 
 /// Reads the back-off and ordering settings from the request metadata.

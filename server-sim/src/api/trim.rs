@@ -6,63 +6,82 @@ use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
 use crate::node::resources::Resources;
 use crate::reader::Offset;
-use crate::store::{LogStore, Lsn, ShardId};
-use crate::stream::check_name;
-use futures::{StreamExt as _, TryStreamExt as _};
+use crate::store::{LogStore, Lsn, ShardId, concurrently};
+use crate::stream::{Stream, check_name};
 use hstreamdb_proto::{api as wire, metadata};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Request, Response};
 
-/// Maximum number of shards that one call trims concurrently.
-const MAX_CONCURRENT_TRIMS: usize = 8;
-
-pub(super) async fn stream(node: &Access, request: wire::TrimStreamRequest) -> Result<()> {
+pub(super) async fn stream(node: &Access, request: Request<wire::TrimStreamRequest>) -> Result<Response<()>> {
+    let (force, request) = (is_forced(&request)?, request.into_inner());
     check_name(Class::InvalidStreamName, &request.stream_name)?;
     let point = Offset::of_stream(request.trim_point)?.ok_or_else(no_point)?;
-    let stream = node.stream(Right::Manage, &request.stream_name)?.streams.find(&request.stream_name).await?;
+    let Resources { log, streams, .. } = node.stream(Right::Manage, &request.stream_name)?;
+    let stream = streams.find(&request.stream_name).await?;
     let stream = stream.ok_or_else(|| ServerError::new(Class::StreamNotFound, request.stream_name))?;
-    run_detached(node, move |node| async move {
-        let Resources { log, .. } = node.stream(Right::Manage, &stream.name)?;
-        let shards: Vec<ShardId> = stream.shards.iter().map(|shard| shard.id).collect();
-        if point == Offset::Latest {
-            log.catch_up(&shards).await?;
-        }
-        // Concurrent trims share disk syncs.
-        let trims = shards.into_iter().map(|shard| trim(&**log, shard, point));
-        futures::stream::iter(trims).buffer_unordered(MAX_CONCURRENT_TRIMS).try_collect().await
-    })
-    .await
+    let shards = stream.shards.iter().map(|shard| shard.id).collect();
+    trim(node, stream, resolve(&**log, shards, point).await?, force).await.map(Response::new)
 }
 
-pub(super) async fn shard(node: &Access, request: wire::TrimShardRequest) -> Result<()> {
-    let point = Offset::of_shard(request.trim_point)?.ok_or_else(no_point)?;
-    node.shard(Right::Manage, request.shard_id)?.log.tail(request.shard_id)?;
-    run_detached(node, move |node| async move {
-        let Resources { log, .. } = node.shard(Right::Manage, request.shard_id)?;
-        if point == Offset::Latest {
-            log.catch_up(&[request.shard_id]).await?;
-        }
-        trim(&**log, request.shard_id, point).await
+pub(super) async fn shard(node: &Access, request: Request<wire::TrimShardRequest>) -> Result<Response<()>> {
+    let (force, request) = (is_forced(&request)?, request.into_inner());
+    let (shard, point) = (request.shard_id, Offset::of_shard(request.trim_point)?.ok_or_else(no_point)?);
+    let Resources { log, streams, .. } = node.shard(Right::Manage, shard)?;
+    log.tail(shard)?;
+    let points = resolve(&**log, vec![shard], point).await?;
+    if streams.by_shard(shard).is_none() {
+        streams.catch_up().await?;
+    }
+    match (streams.by_shard(shard), points.first().copied()) {
+        (Some(stream), _) => trim(node, stream, points, force).await?,
+        // A shard whose catalog entry is lost has no holders.
+        (None, Some((_, up_to))) => node.shard(Right::Manage, shard)?.log.trim(shard, up_to).await?,
+        (None, None) => {}
+    }
+    Ok(Response::new(()))
+}
+
+fn is_forced<T>(request: &Request<T>) -> Result<bool> {
+    let Some(value) = request.metadata().get(metadata::TRIM_FORCE) else { return Ok(false) };
+    value.to_str().ok().and_then(|text| text.parse().ok()).ok_or_else(|| {
+        ServerError::new(Class::InvalidRequest, format!("{} must be true or false", metadata::TRIM_FORCE))
     })
-    .await
 }
 
 fn no_point() -> ServerError {
     ServerError::new(Class::InvalidTrimPoint, "the trim point is missing")
 }
 
-/// Trims a shard up to and including `point`.
-async fn trim(log: &dyn LogStore, shard: ShardId, point: Offset) -> Result<()> {
-    let up_to = match point {
-        Offset::Earliest => return Ok(()),
-        Offset::Latest => log.tail(shard)?,
-        Offset::Record(id) => id.batch_id,
+/// Returns the last LSN to remove from each shard, for a trim up to and including `point`.
+async fn resolve(log: &dyn LogStore, shards: Vec<ShardId>, point: Offset) -> Result<Vec<(ShardId, Lsn)>> {
+    match point {
+        Offset::Earliest => Ok(Vec::new()),
+        Offset::Latest => {
+            log.catch_up(&shards).await?;
+            shards.into_iter().map(|shard| Ok((shard, log.tail(shard)?))).collect()
+        }
+        Offset::Record(id) => Ok(shards.into_iter().map(|shard| (shard, id.batch_id)).collect()),
         // The first batch at or after the time is also trimmed. Upstream clients expect that of `TrimStream`
         // and `TrimShard`.
-        Offset::Time(ms) => log.find_kept(shard, ms).await?,
-    };
-    Ok(log.trim(shard, up_to).await?)
+        Offset::Time(ms) => find_kept(log, shards, ms).await,
+    }
+}
+
+async fn find_kept(log: &dyn LogStore, shards: Vec<ShardId>, ms: u64) -> Result<Vec<(ShardId, Lsn)>> {
+    concurrently::try_all(
+        shards.into_iter().map(|shard| async move { Ok((shard, log.find_kept(shard, ms).await?)) }),
+    )
+    .await
+}
+
+async fn trim(node: &Access, stream: Arc<Stream>, points: Vec<(ShardId, Lsn)>, force: bool) -> Result<()> {
+    run_detached(node, move |node| async move {
+        let Resources { streams, .. } = node.stream(Right::Manage, &stream.name)?;
+        streams.trim(&stream, &points, force, &|reader| node.sees_reader(reader)).await
+    })
+    .await
 }
 
 /// Trims before the given records, or before the time in the metadata. Both bounds are exclusive.
@@ -71,7 +90,7 @@ pub(super) async fn shards(
     request: Request<wire::TrimShardsRequest>,
 ) -> Result<Response<wire::TrimShardsResponse>> {
     let time = request.metadata().get(metadata::TRIM_BEFORE).map(time).transpose()?;
-    let request = request.into_inner();
+    let (force, request) = (is_forced(&request)?, request.into_inner());
     check_name(Class::InvalidStreamName, &request.stream_name)?;
     let ids = request
         .record_ids
@@ -79,8 +98,8 @@ pub(super) async fn shards(
         .map(|text| text.parse().map_err(|_| ServerError::new(Class::InvalidRecordId, text.as_str())));
     let ids: Vec<wire::RecordId> = ids.collect::<Result<_>>()?;
     let points = match time {
-        Some(ms) => before_time(node, request.stream_name, &ids, ms).await?,
-        None => before_records(node, &request.stream_name, ids).await?,
+        Some(ms) => before_time(node, request.stream_name, &ids, ms, force).await?,
+        None => before_records(node, &request.stream_name, ids, force).await?,
     };
     let trim_points = points.into_iter().map(|(shard, id)| (shard, id.to_string())).collect();
     Ok(Response::new(wire::TrimShardsResponse { trim_points }))
@@ -100,13 +119,15 @@ async fn before_time(
     name: String,
     named: &[wire::RecordId],
     ms: u64,
+    force: bool,
 ) -> Result<BTreeMap<ShardId, wire::RecordId>> {
     if let Some(id) = named.iter().find(|id| id.batch_id != 0) {
         let text =
             format!("{id} names a record; beside a time only shards are named, as {}-0-0", id.shard_id);
         return Err(ServerError::new(Class::InvalidRecordId, text));
     }
-    let stream = node.stream(Right::Manage, &name)?.streams.find(&name).await?;
+    let Resources { log, streams, .. } = node.stream(Right::Manage, &name)?;
+    let stream = streams.find(&name).await?;
     let stream = stream.ok_or_else(|| ServerError::new(Class::StreamNotFound, name))?;
     let shards: Vec<ShardId> = if named.is_empty() {
         stream.shards.iter().map(|shard| shard.id).collect()
@@ -117,18 +138,15 @@ async fn before_time(
         let text = format!("stream {} has no shard {missing}", stream.name);
         return Err(ServerError::new(Class::ShardNotFound, text));
     }
-    run_detached(node, move |node| async move {
-        let Resources { log, .. } = node.stream(Right::Manage, &stream.name)?;
-        // Another node may have stored records that are older than the time.
-        log.catch_up(&shards).await?;
-        let trims = shards.into_iter().map(|shard_id| async move {
-            let batch_id = log.find_kept(shard_id, ms).await?;
-            log.trim(shard_id, batch_id.saturating_sub(1)).await?;
-            Ok::<_, ServerError>((shard_id, wire::RecordId { shard_id, batch_id, batch_index: 0 }))
-        });
-        futures::stream::iter(trims).buffer_unordered(MAX_CONCURRENT_TRIMS).try_collect().await
-    })
-    .await
+    // Another node may have stored records that are older than the time.
+    log.catch_up(&shards).await?;
+    let kept = find_kept(&**log, shards, ms).await?;
+    let points = kept.iter().map(|&(shard, first)| (shard, first.saturating_sub(1))).collect();
+    trim(node, stream, points, force).await?;
+    Ok(kept
+        .into_iter()
+        .map(|(shard_id, batch_id)| (shard_id, wire::RecordId { shard_id, batch_id, batch_index: 0 }))
+        .collect())
 }
 
 /// Trims each shard before the batch of its earliest record in `ids`.
@@ -136,6 +154,7 @@ async fn before_records(
     node: &Access,
     name: &str,
     ids: Vec<wire::RecordId>,
+    force: bool,
 ) -> Result<BTreeMap<ShardId, wire::RecordId>> {
     let mut points: BTreeMap<ShardId, wire::RecordId> = BTreeMap::new();
     // Batch 0 stands for "earliest": nothing to trim.
@@ -163,12 +182,6 @@ async fn before_records(
         }
         trims.push((*shard, id.batch_id - 1));
     }
-    run_detached(node, move |node| async move {
-        let Resources { log, .. } = node.stream(Right::Manage, &stream.name)?;
-        let trims = trims.into_iter().map(|(shard, up_to)| log.trim(shard, up_to));
-        futures::stream::iter(trims).buffer_unordered(MAX_CONCURRENT_TRIMS).try_collect::<()>().await?;
-        Ok(())
-    })
-    .await?;
+    trim(node, stream, trims, force).await?;
     Ok(points)
 }

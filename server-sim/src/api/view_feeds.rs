@@ -2,6 +2,7 @@
 
 use super::query::{delete_leftover, queries};
 use super::query_progress::live_query;
+use super::statement::execute;
 use crate::auth::Principal;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
@@ -9,8 +10,10 @@ use crate::node::context::NodeContext;
 use crate::stream::check_name;
 use hstream_connectors::view_feed::ViewFeeds;
 use hstream_query::internal::{Conformer, Schema, SchemaColumn};
+use hstreamdb_proto::api::CommandQuery;
+use hstreamdb_proto::error_body::ErrorBody;
 use std::sync::Weak;
-use tonic::Code;
+use tonic::{Code, Request};
 
 /// The feeds of the cluster. The reference is weak, because the node owns its connectors.
 #[derive(Debug)]
@@ -37,6 +40,19 @@ impl ViewFeeds for ClusterFeeds {
             return Err(ServerError::new(Class::QueryExists, feed));
         }
         queries.create(caller, queries.new_feed(caller, feed, view).await?).await.map(drop)
+    }
+
+    async fn set_hold(&self, caller: &Principal, feed: &str, holds_records: bool) -> Result<()> {
+        let stmt_text = format!("ALTER QUERY `{feed}` SET (HOLD_RECORDS = {holds_records});");
+        match execute(&self.access(caller.clone())?, Request::new(CommandQuery { stmt_text })).await {
+            Err(status) if status.code() != Code::NotFound => {
+                let why = ErrorBody::parse(status.message()).map(|body| body.extra).unwrap_or_default();
+                let why = why.as_str().unwrap_or(status.message());
+                let text = format!("\"hold_records\" cannot be applied to query {feed}: {why}");
+                Err(ServerError::plain(status.code(), text))
+            }
+            _ => Ok(()),
+        }
     }
 
     async fn columns(&self, view: &str) -> Result<Vec<SchemaColumn>> {

@@ -81,6 +81,8 @@ section! {
         max_connections: u32,
         memory_limit: MemorySize,
         pause_queries: bool,
+        pause_connectors: bool,
+        count_delayed_records: bool,
         sql_dialect: u32,
         tokens: Vec<Token>,
         token_path: PathBuf,

@@ -136,6 +136,12 @@ pub struct Arguments {
     /// Pause the existing queries and views instead of starting them; RESUME QUERY continues each
     #[arg(long, env = "HSTREAM_PAUSE_QUERIES", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) pause_queries: Option<bool>,
+    /// Pause the existing connectors instead of starting them; RESUME CONNECTOR continues each
+    #[arg(long, env = "HSTREAM_PAUSE_CONNECTORS", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
+    pub(super) pause_connectors: Option<bool>,
+    /// Count delayed records towards a subscription's max_unacked_records, so that a window of 1 keeps the order
+    #[arg(long, env = "HSTREAM_COUNT_DELAYED_RECORDS", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
+    pub(super) count_delayed_records: Option<bool>,
     /// SQL dialect of statements without WITH (DIALECT = …): 2 is standard SQL, and 1 is the SQL of release
     /// bcdba41e [default: 2]
     #[arg(long, value_name = "1|2", env = "HSTREAM_SQL_DIALECT")]

@@ -61,6 +61,8 @@ pub(crate) struct ProcessSettings {
     /// In bytes.
     pub memory_limit: Option<usize>,
     pub pauses_queries: bool,
+    pub pauses_connectors: bool,
+    pub counts_delayed_records: bool,
 }
 
 /// Logging settings.
@@ -124,6 +126,11 @@ impl Arguments {
             log_format,
             memory_limit: self.memory_limit.or(file.hserver.memory_limit).map(|size| size.0),
             pauses_queries: self.pause_queries.or(file.hserver.pause_queries).unwrap_or_default(),
+            pauses_connectors: self.pause_connectors.or(file.hserver.pause_connectors).unwrap_or_default(),
+            counts_delayed_records: self
+                .count_delayed_records
+                .or(file.hserver.count_delayed_records)
+                .unwrap_or_default(),
         })
     }
 

@@ -412,6 +412,20 @@ fn listener_that_bypasses_client_certificates_causes_a_warning() {
 }
 
 #[test]
+fn paused_connectors_come_from_the_flag_or_the_file() {
+    let file = "hserver:\n  pause-connectors: true\n";
+    for (words, yaml, expected) in [
+        (&[][..], "", false),
+        (&["--pause-connectors"], "", true),
+        (&[], file, true),
+        (&["--pause-connectors=false"], file, false),
+    ] {
+        let settings = parse(words).unwrap().process(&File::parse(yaml).unwrap()).unwrap();
+        assert_eq!(settings.pauses_connectors, expected, "{words:?} {yaml}");
+    }
+}
+
+#[test]
 fn memory_limit_and_paused_queries_come_from_flags_or_the_file() {
     let process = |words: &[&str], yaml: &str| {
         let settings = parse(words)?.process(&File::parse(yaml)?)?;

@@ -17,7 +17,8 @@ use tower::service_fn;
 
 /// Buffer size in each direction.
 const BUFFER_BYTES: usize = 256 * 1024;
-/// The library's default HTTP/2 window of a call. No budget covers the responses in it.
+/// The library's default HTTP/2 window of a call. No budget covers the responses in it, so it is scaled twice, to 32 KiB
+/// under a limit of 256 MiB.
 const STREAM_WINDOW: usize = 2 << 20;
 
 /// A factory of gRPC clients for this node.
@@ -49,7 +50,12 @@ impl Loopback {
     /// Returns a client for a streaming call. It has its own connection, because the node closes connections
     /// whose responses are not read.
     pub(crate) fn stream(&self) -> HStreamApiClient<Channel> {
-        client(connect(self.connections.clone(), self.from))
+        client(self.own_channel())
+    }
+
+    /// Returns a new connection, like that of [`Loopback::stream`].
+    pub(crate) fn own_channel(&self) -> Channel {
+        connect(self.connections.clone(), self.from)
     }
 
     /// Builds a request with the caller's token.
@@ -79,6 +85,6 @@ fn connect(connections: mpsc::Sender<io::Result<Connection>>, from: SocketAddr) 
     });
     // The name is never looked up.
     Endpoint::from_static("http://this-node")
-        .initial_stream_window_size(u32::try_from(scaled(STREAM_WINDOW)).ok())
+        .initial_stream_window_size(u32::try_from(scaled(scaled(STREAM_WINDOW))).ok())
         .connect_with_connector_lazy(connector)
 }

@@ -11,6 +11,7 @@ use crate::io::ConnectorInfo;
 use crate::query::{self, Queries};
 use crate::stats::SubscriptionStats;
 use crate::store::ShardId;
+use crate::stream::holds::{ReaderId, ReaderKind};
 use crate::stream::{ReplicaWarning, Stream, replica_warnings};
 use crate::subscription::Definition;
 use std::ops::Deref;
@@ -263,6 +264,23 @@ impl Access {
     /// Returns whether the caller may see a stream.
     pub(crate) fn can_see(&self, stream: &str) -> bool {
         self.caller.rights().allow_one(Right::Describe, stream)
+    }
+
+    /// Returns whether the caller may know the name of a reader of a stream.
+    pub(crate) fn sees_reader(&self, reader: &ReaderId) -> bool {
+        let Resources { subscriptions, queries, connectors, .. } = self.node.as_server();
+        self.caller.rights().are_all()
+            || match reader.kind {
+                ReaderKind::Subscription => {
+                    subscriptions.get(&reader.name).is_ok_and(|found| self.can_see(&found.stream_name))
+                }
+                ReaderKind::Table | ReaderKind::View | ReaderKind::Query => {
+                    queries.of_reader(reader).is_some_and(|found| found.check_see(&self.caller).is_ok())
+                }
+                ReaderKind::Connector => {
+                    connectors.of_reader(reader).is_some_and(|found| found.check_rights(&self.caller).is_ok())
+                }
+            }
     }
 
     /// Lists the visible streams with this prefix, in name order.

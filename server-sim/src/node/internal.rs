@@ -5,7 +5,7 @@ use super::listeners::ACCEPT_QUEUE_LEN;
 use super::startup_gate::MAX_REQUEST_BYTES;
 use crate::api::forwarded_identity::VerifyForwarded;
 use crate::api::response::ResponseLayer;
-use crate::api::{Api, ForwardedCalls, RawService, SERVICES, route};
+use crate::api::{Api, ForwardedCalls, RawService, SERVICES, route, with_encoded_body};
 use crate::cluster::gossip::InternalService;
 use crate::cluster::{KEEPALIVE, KEEPALIVE_TIMEOUT};
 use crate::connection::{Acceptor, ListenSocket};
@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tower::Layer as _;
+use tower::util::MapResponse;
 
 /// Maximum connections: a few per node, plus foreign ones that are about to be rejected.
 const MAX_CONNECTIONS: u32 = 1024;
@@ -55,7 +56,8 @@ impl InternalServer {
         let routes =
             route(Routes::new(service.into_server()).add_service(statistics), &SERVICES, clients).prepare();
         // Relayed consumers are charged like direct ones.
-        let limited = CallLimits::new(&limits, MAX_REQUEST_BYTES).layer(routes);
+        let limited =
+            CallLimits::new(&limits, MAX_REQUEST_BYTES).layer(MapResponse::new(routes, with_encoded_body));
         let services = Services::new(ResponseLayer { shared_store: false }.layer(limited));
         // Keep-alive ends the consumers that a dead node relayed. Until then they hold their unacknowledged
         // records.

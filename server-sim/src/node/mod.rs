@@ -55,6 +55,7 @@ use crate::store::{StoreError, StoreId};
 use crate::stream::Streams;
 use crate::subscription::Subscriptions;
 use futures::future::BoxFuture;
+use hstream_connectors::internal::pause_before_start;
 use hstream_query::QuiesceGate;
 use hstream_streams::named_producer::NamedProducers;
 use std::net::SocketAddr;
@@ -220,6 +221,9 @@ impl Node {
     ) -> Result<(Arc<NodeContext>, Option<InternalServer>), StartError> {
         let unusable = |source| StartError::Catalogue { place: location_of(&config), source };
         let (progress, lease) = (&client_server.progress, config.cluster.lease);
+        let pauses = || pause_before_start(&*stores.meta, config.copy_name.as_deref());
+        let pauses = progress.read("checking which connectors may start", lease, pauses).await?;
+        pauses.map_err(StartError::Metadata)?;
         let identity = || StoreId::for_clients(&*stores.meta, config.copy_name.as_deref());
         let identity = progress.read("reading the cluster id", lease, identity).await?;
         let identity = identity.map_err(StartError::Metadata)?;
@@ -279,6 +283,14 @@ impl Node {
         });
         let queries =
             progress.work("reading the positions of its queries", queries).await.map_err(unusable)?;
+        let peers = Arc::downgrade(&queries);
+        streams.check_hold_support(move || Some(peers.upgrade()?.node_without_holds()?.0));
+        // After an upgrade, this precedes the embedded store's first expiry. A full store must not prevent the start.
+        if exclusive
+            && let Err(error) = progress.work("preparing the holds of streams", streams.prepare_holds()).await
+        {
+            tracing::debug!(%error, "the maintenance task will prepare the holds");
+        }
 
         let bootstrap = membership.bootstrap(&config, &stores.meta);
         let bootstrap =
@@ -328,7 +340,7 @@ impl Node {
         context.as_server().connectors.start();
         context.as_server().queries.start();
         context.as_server().subscriptions.end_with_streams();
-        context.as_server().subscriptions.watch_removals(context.stop.clone());
+        context.as_server().streams.watch_removals(context.stop.clone());
         context.as_server().streams.start_maintenance(context.stop.clone());
         Ok((context, internal))
     }

@@ -35,7 +35,8 @@ fn disk(log: &LogStats) -> Option<NodeProblem> {
         }
         DiskSpace::Full => "the disk is full, so appends fail and queries wait".to_owned(),
     };
-    let advice = "run `hstream stream trim` or `hstream stream delete`, or give the store more space";
+    let advice = "give the store more space, or run `hstream stream trim` or `hstream stream delete`; a trim with \
+                  --force also deletes held records, such as the unapplied rows of a table";
     Some(NodeProblem { resource: "disk", notice, advice })
 }
 

@@ -7,6 +7,7 @@ use super::manager::Queries;
 use crate::auth::{Principal, Right};
 use crate::error::{Result, ServerError};
 use hstream_query::engine::{Context, Dialect, Statement};
+use hstream_query::internal::{Release, quoted_name};
 use std::collections::BTreeSet;
 use tonic::Code;
 
@@ -24,10 +25,12 @@ impl Queries {
     /// Returns the warnings for a query that was just created or replaced.
     pub async fn advice(&self, query: &Definition) -> Vec<String> {
         let mut warnings = Vec::from_iter(query.notice.clone());
+        warnings.extend(self.prepare_holds(query).await.unwrap_or_default());
+        warnings.extend(self.unpartitioned_results(query));
         if query.dialect() == Dialect::FIRST {
             return warnings;
         }
-        if query.is_view && warnings.is_empty() {
+        if query.is_view && query.notice.is_none() {
             warnings.extend(self.skipped_records(&query.inputs()));
         }
         if let (Ok(engine), Ok((select, context))) = (self.context.engine(), self.stored(query)) {
@@ -72,11 +75,7 @@ impl Queries {
     /// Returns the warning for a query that fills a table, if it may withdraw results and cannot tell the table.
     fn kept_deletions(&self, query: &Definition) -> Option<String> {
         let name = &query.result.name;
-        let fills_table =
-            self.context.catalog.read().view(name).is_some_and(|table| table.own_stream().is_some());
-        if query.is_view || !fills_table {
-            return None;
-        }
+        self.context.filled_table(query)?;
         let (inputs, words) = (query.inputs(), self.context.engine().ok()?.words(&query.sql));
         let may_withdraw = inputs.iter().all(|input| input.as_view().is_some())
             || WITHDRAWING_WORDS.iter().any(|word| words.has(word));
@@ -110,16 +109,40 @@ impl Queries {
         })
     }
 
-    /// Returns the warning for a paused table whose stream removes old records.
-    pub fn pause_warning(&self, id: &str) -> Option<String> {
-        let (table, streams) =
-            (self.manager.definition(id).filter(|one| one.is_table)?, &self.context.streams);
-        let stream = streams.by_id(table.sources.first()?.stream)?;
-        (stream.backlog_secs > 0 || streams.retention_bytes(&stream) > 0).then(|| {
-            format!(
-                "table {} loses the changes that the retention of its stream removes before RESUME QUERY {id}",
-                table.result.name
-            )
+    /// Returns the warning for a query that fills a table with several shards, while a node would not partition its results.
+    fn unpartitioned_results(&self, query: &Definition) -> Option<String> {
+        let table = self.context.filled_table(query)?;
+        table.own_stream().filter(|own| own.start.len() > 1)?;
+        Some(format!(
+            "node {} runs an earlier release, which can reorder the changes of a row of {}; upgrade it, or select the primary key AS @key",
+            self.nodes_before(Release::new(0, 8)).first()?,
+            table.reader_id()
+        ))
+    }
+
+    /// Returns the warning for a paused or terminated query that suspends the retention of a stream, or for a table that does not.
+    pub fn stop_warning(&self, id: &str) -> Option<String> {
+        let (query, streams) = (self.manager.definition(id)?, &self.context.streams);
+        let has_retention = |stream| {
+            streams
+                .by_id(stream)
+                .is_some_and(|stream| stream.backlog_secs > 0 || streams.retention_bytes(&stream) > 0)
+        };
+        let (subject, held) = (query.reader_id(), self.context.held_streams(&query));
+        if self.node_without_holds().is_none() && held.iter().copied().any(has_retention) {
+            return Some(format!(
+                "{subject} holds its unread records beyond their retention, until it is resumed or dropped"
+            ));
+        }
+        let remedy = match held.is_empty() {
+            true => format!(
+                "ALTER TABLE {} SET (HOLD_RECORDS = TRUE) keeps them",
+                quoted_name(&query.result.name)
+            ),
+            false => "its hold begins once all nodes run release 0.8".to_owned(),
+        };
+        (query.is_table && has_retention(query.sources.first()?.stream)).then(|| {
+            format!("{subject} loses the changes that the retention of its stream removes before RESUME QUERY {id}; {remedy}")
         })
     }
 

@@ -1,6 +1,7 @@
 //! An in-memory mirror of all stored queries, regardless of their owner.
 
 use super::definition::{DEFINITIONS, Definition, is_push};
+use super::pending_holds::{PENDING_HOLDS, PendingHold};
 use super::release::StoredRelease;
 use super::report::Report;
 use crate::cluster::NodeId;
@@ -23,8 +24,8 @@ const NODES: &str = "query/node/";
 const USES: &str = "query/used/";
 /// Prefix of the markers of closed push queries. Any node writes a marker; the owner of the query then deletes the query.
 const CLOSED: &str = "query/closed/";
-/// The key prefixes that the catalog mirrors.
-pub(super) const PREFIXES: [&str; 5] = [DEFINITIONS, REPORTS, NODES, USES, CLOSED];
+/// The key prefixes that the catalog mirrors. A definition must appear before its pending hold disappears.
+pub(super) const PREFIXES: [&str; 6] = [DEFINITIONS, REPORTS, NODES, USES, CLOSED, PENDING_HOLDS];
 /// Interval at which a node records that a temporary or push query is in use, in milliseconds.
 const RENEW_USE_MS: u64 = 60_000;
 /// Such a query expires this long after its last recorded use, so that all of it is gone within five minutes.
@@ -65,6 +66,9 @@ pub(super) struct SqlCapability {
     /// Whether the node's release has shared subscriptions.
     #[serde(default)]
     pub shared_subscriptions: bool,
+    /// Whether the node's release respects the holds of readers.
+    #[serde(default)]
+    pub holds: bool,
 }
 
 fn first_version() -> u32 {
@@ -90,6 +94,7 @@ pub struct Catalog {
     nodes: BTreeMap<NodeId, SqlCapability>,
     uses: BTreeMap<String, u64>,
     closed: BTreeSet<String>,
+    pending_holds: BTreeMap<String, PendingHold>,
 }
 
 impl Mirror for Catalog {
@@ -111,6 +116,11 @@ impl Mirror for Catalog {
             match value {
                 Some(_) => self.closed.insert(id.to_owned()),
                 None => self.closed.remove(id),
+            };
+        } else if let Some(id) = key.strip_prefix(PENDING_HOLDS) {
+            match value.and_then(|found| serde_json::from_slice(&found.value).ok()) {
+                Some(hold) => self.pending_holds.insert(id.to_owned(), hold),
+                None => self.pending_holds.remove(id),
             };
         } else if let Some(node) = key.strip_prefix(NODES) {
             let Ok(node) = node.parse().map(NodeId) else { return Ok(()) };
@@ -188,11 +198,22 @@ impl Catalog {
         self.closed.contains(&definition.id) || self.unused_ms(definition) >= EXPIRES_AFTER_MS
     }
 
+    /// The holds of the queries that are being created or replaced, by query name.
+    pub(super) fn pending_holds(&self) -> &BTreeMap<String, PendingHold> {
+        &self.pending_holds
+    }
+
     /// Keys of uses and markers whose query is gone. A node may write them while the owner deletes the query.
+    /// Also those of expired pending holds.
     pub(super) fn orphaned_keys(&self) -> Vec<String> {
         let is_orphan = |id: &&String| !self.definitions.contains_key(*id);
         let uses = self.uses.keys().filter(is_orphan).map(|id| use_key(id));
-        uses.chain(self.closed.iter().filter(is_orphan).map(|id| closed_key(id))).collect()
+        let expired = self
+            .pending_holds
+            .iter()
+            .filter(|(_, hold)| hold.is_expired())
+            .map(|(id, _)| PendingHold::key(id));
+        uses.chain(expired).chain(self.closed.iter().filter(is_orphan).map(|id| closed_key(id))).collect()
     }
 
     /// Returns the capabilities that a node published in its latest session.

@@ -70,6 +70,12 @@ impl QueryContext {
         engine.plan(&definition.parse(&**engine)?.0, &definition.plan_context(&**engine)?)
     }
 
+    /// Returns the table whose own stream receives the results of a query.
+    pub(super) fn filled_table(&self, query: &Definition) -> Option<Arc<Definition>> {
+        let table = self.catalog.read().view(&query.result.name).cloned()?;
+        (!query.is_view && table.own_stream()?.stream == query.result.stream).then_some(table)
+    }
+
     /// Returns the shard of a query's journal.
     pub(super) fn journal_of(&self, definition: &Definition) -> Result<ShardId, Failure> {
         let journal = self.streams.by_id(definition.journal).filter(|stream| !stream.archived);

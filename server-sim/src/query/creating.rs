@@ -39,7 +39,7 @@ impl Queries {
         let created = {
             let _turn = query.turn.lock().await;
             let claim = self.manager.claim(&new.id).await?;
-            match self.manager.find(&new.id).await {
+            let created = match self.manager.find(&new.id).await {
                 Ok(existing) => {
                     let read = self.validate(caller, &new);
                     if !read.as_ref().is_ok_and(|read| read.replaces(&existing)) {
@@ -58,7 +58,9 @@ impl Queries {
                     made
                 }
                 Err(error) => Err(error),
-            }
+            };
+            self.end_pending_hold(&new.id).await;
+            created
         };
         if let Err(error) = created {
             self.manager.forget(&query);
@@ -104,6 +106,7 @@ impl Queries {
         definition.result.made = (read.into == QueryTarget::NewStream).then(|| made_as(&read.options));
         definition.is_view = read.into == QueryTarget::View;
         definition.check_create(caller)?;
+        definition.set_hold(caller, read.holds_records, None)?;
         definition.belongs_to(caller);
         match read.into {
             // One shard keeps the rows in order.
@@ -130,6 +133,7 @@ impl Queries {
             }
         }
         self.check_cycle(&definition)?;
+        self.begin_pending_hold(&definition).await?;
         let views = self.load_views(&mut resolved).await?;
         self.start_streams(&mut resolved, read.options.from_earliest, &[]).await?;
         resolved.store_in(&mut definition);

@@ -92,6 +92,9 @@ pub struct Definition {
     /// Whether that view is a table. Its statement is then a `CREATE TABLE`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_table: bool,
+    /// The option `HOLD_RECORDS`. The statement is stored without it, so that earlier releases can run the query.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub holds_records: bool,
     /// The dead-letter stream for records that fail, if configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_letters: Option<Target>,
@@ -196,6 +199,7 @@ impl Definition {
             result: Target { name: String::new(), stream: StreamId(0), made: None },
             is_view: false,
             is_table: false,
+            holds_records: false,
             dead_letters: None,
             journal: StreamId(0),
             protected_journal: None,

@@ -56,10 +56,11 @@ impl NewQuery {
     }
 }
 
-/// A statement without its option `DIALECT`, and the context that the option or the default gives it.
+/// A statement without its options `DIALECT` and `HOLD_RECORDS`, and the context that the former or the default gives it.
 pub(super) struct Choice<'a> {
     pub text: Cow<'a, str>,
     pub context: Context,
+    pub holds_records: Option<bool>,
     has_option: bool,
 }
 
@@ -152,7 +153,7 @@ impl Queries {
     pub(super) fn choose<'a>(&self, sql: SqlText<'a>, known: &KnownNames) -> Result<Choice<'a>> {
         let option = self.context.engine()?.take_dialect(sql.text).map_err(|error| invalid_sql(&error))?;
         let (latest, has_option) = (self.dialect(), option.is_some());
-        let (wanted, text) = match option {
+        let (wanted, text): (_, Cow<'a, str>) = match option {
             Some((dialect, _)) if dialect > latest => {
                 let text = format!("some nodes lack SQL dialect {}", dialect.0);
                 return Err(self.sql_error(&SqlError { class: SqlError::DIALECT, at: None, text }));
@@ -162,7 +163,9 @@ impl Queries {
         };
         let mut context = new_context(wanted.map_or(latest, |wanted| wanted.min(latest)), sql, known);
         context.chose_first_dialect = wanted == Some(Dialect::FIRST);
-        Ok(Choice { text, context, has_option })
+        let hold = self.context.engine()?.take_hold_records(&text).map_err(|error| invalid_sql(&error))?;
+        let (holds_records, text) = hold.map_or((None, text), |(holds, rest)| (Some(holds), rest.into()));
+        Ok(Choice { text, context, holds_records, has_option })
     }
 
     pub(super) fn parse_chosen<'a>(
@@ -212,11 +215,22 @@ impl Queries {
     }
 
     /// Refuses to forward a statement to a node that would give it another meaning, because its release cannot choose a dialect
-    /// or knows no declared columns.
+    /// or knows no declared columns or holds.
     ///
     /// # Errors
     /// [`Class::InvalidQuerySql`].
     pub fn check_forwarding(&self, caller: &Principal, to: NodeId, sql: SqlText<'_>) -> Result<()> {
+        let sets_hold = |(command, choice): (Command, Choice<'_>)| {
+            choice.holds_records.is_some() || matches!(command, Command::SetHold { .. })
+        };
+        if self.nodes_lacking(|known| known.holds).contains(&to)
+            && self.parse_chosen(caller, sql).is_ok_and(sets_hold)
+        {
+            let text = format!(
+                "node {to} must run this statement, and its release lacks HOLD_RECORDS; upgrade that node"
+            );
+            return Err(ServerError::new(Class::InvalidQuerySql, text));
+        }
         if !self.nodes_before(CHOICE_RELEASE).contains(&to) {
             return Ok(());
         }
@@ -299,6 +313,7 @@ fn computes_rows(command: &Command) -> bool {
         Command::Describe(..)
         | Command::ShowFunctions
         | Command::Catalog(_)
+        | Command::SetHold { .. }
         | Command::AlterStream { .. }
         | Command::CreateLimitedStream { .. } => false,
         _ => true,

@@ -6,9 +6,10 @@ use super::report::Report;
 use super::run_loop::RunLoop;
 use crate::cluster::ownership::Claim;
 use crate::error::{Class, Result, ServerError};
+use crate::store::ShardId;
 use crate::task::{Progress, Runner, Status, TaskHandle};
 use hstream_query::internal::InputHold;
-use hstream_query::{QueryStats, SnapshotRead};
+use hstream_query::{Positions, QueryStats, SnapshotRead};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,6 +77,15 @@ impl QueryHandle {
         runner.is_current().then(|| Report::now(runner.progress().status(), &stats))
     }
 
+    /// Returns the positions in a journal, while the query runs with it on this node.
+    pub fn journalled(&self, journal: ShardId) -> Option<Positions> {
+        self.active_runs()?.stats.journalled(journal)
+    }
+
+    fn active_runs(&self) -> Option<Running> {
+        self.runs().filter(|runs| runs.runner.is_active() && runs.runner.is_current())
+    }
+
     /// Starts the run loop after the delay `pause`. No run may be active, and the caller must hold `turn`.
     pub fn start(&self, claim: Claim, earlier: Status, pause: Duration) {
         let (progress, stats) = (Arc::new(Progress::after(earlier)), QueryStats::default());
@@ -102,9 +112,7 @@ impl QueryHandle {
 
     /// Returns the queue for reads of the query's view, while the query runs on this node.
     pub fn view_reads(&self) -> Option<mpsc::Sender<SnapshotRead>> {
-        self.runs()
-            .filter(|runs| runs.runner.is_active() && runs.runner.is_current())
-            .map(|runs| runs.view_reads)
+        self.active_runs().map(|runs| runs.view_reads)
     }
 
     /// Changes the definition as the query's owner. The change is durable on return. The caller must hold

@@ -6,6 +6,7 @@ use super::definition::{Definition, NEWEST_FORMAT, Source, is_push};
 use super::handle::{QueryHandle, not_found};
 use super::inputs::{Input, flatten};
 use super::paused_start::PausedStart;
+use super::positions::StoredPositions;
 use super::release::StoredRelease;
 use super::report::Report;
 use super::run_loop::flush_results;
@@ -39,6 +40,7 @@ pub struct Queries {
     pub(super) manager: Manager<QueryHandle>,
     pub(super) stopped_views: Arc<StoppedViews>,
     pub(super) paused_start: PausedStart,
+    pub(super) positions: StoredPositions,
     /// The number of answered view reads, by query name.
     pub(super) view_reads: Mutex<HashMap<String, u64>>,
 }
@@ -140,12 +142,22 @@ impl Queries {
         let manager = Manager::new(context.clone(), context.ownership.clone(), context.catalog.clone());
         let (stopped_views, view_reads) = (Arc::default(), Mutex::default());
         let paused_start = PausedStart::of(&manager.definitions());
-        let queries = Arc::new(Queries { context, manager, stopped_views, paused_start, view_reads });
+        let queries = Arc::new(Queries {
+            context,
+            manager,
+            stopped_views,
+            paused_start,
+            positions: StoredPositions::default(),
+            view_reads,
+        });
+        let interrupted = Vec::from_iter(queries.context.catalog.read().pending_holds().keys().cloned());
+        join_all(interrupted.iter().map(|id| queries.end_pending_hold(id))).await;
         // Publish before other nodes learn that this node is serving.
         if let Err(error) = queries.publish_capabilities().await {
             tracing::warn!(%error, "the other nodes do not know yet whether this one runs queries");
         }
         let keeper: Weak<Queries> = Arc::downgrade(&queries);
+        queries.context.streams.add_readers(keeper.clone());
         queries.context.ownership.keep(Kind::Query, keeper);
         Ok(queries)
     }
@@ -164,6 +176,7 @@ impl Queries {
             sql: engine.is_some(),
             push: true,
             shared_subscriptions: true,
+            holds: true,
             dialect: self.context.dialect().0,
             format: NEWEST_FORMAT,
             release: StoredRelease::of(engine.as_ref().map_or(Release::CURRENT, |engine| engine.release())),
@@ -192,7 +205,9 @@ impl Queries {
     /// # Errors
     /// [`Class::QueryNotFound`]; store errors.
     pub async fn get(&self, id: &str) -> Result<QueryDetails> {
-        Ok(self.show(self.manager.find(id).await?).await)
+        let mut shown = self.show(self.manager.find(id).await?).await;
+        shown.report.count_removed(self.context.streams.removed_unread(&shown.definition.reader_id()).await);
+        Ok(shown)
     }
 
     /// The definition of a query that clients may name, so not of a push query.
@@ -204,8 +219,10 @@ impl Queries {
     }
 
     async fn show(&self, definition: Arc<Definition>) -> QueryDetails {
-        let mut report = self.report_of(&definition.id);
-        report.warnings.extend(self.context.outdated_copies(&definition).filter(|_| definition.is_view));
+        let mut report = self.report_with_losses(&definition);
+        if definition.is_view {
+            report.warnings.extend(self.context.about_copies(&definition));
+        }
         let journals = &self.context.journals;
         let measures = read_up_to(&definition, &report).map(|(shard, after)| journals.measure(shard, after));
         let measured = total_lag(join_all(measures).await);
@@ -224,6 +241,13 @@ impl Queries {
     pub fn report_of(&self, id: &str) -> Report {
         let stored = || self.context.catalog.read().report(id).map(|report| (**report).clone());
         self.manager.known(id).and_then(|query| query.report()).or_else(stored).unwrap_or_default()
+    }
+
+    /// Like [`Queries::report_of`], with the number of records that were removed unread.
+    pub(super) fn report_with_losses(&self, query: &Definition) -> Report {
+        let mut report = self.report_of(&query.id);
+        report.count_removed(self.context.streams.known_removed_unread(&query.reader_id()));
+        report
     }
 
     /// Writes the results still in a deleted query's journal, then removes its data. The definition is

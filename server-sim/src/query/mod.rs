@@ -20,7 +20,9 @@
 //! | `creating`, `replacing`, `changing` | create, replace, pause, resume, terminate and delete |
 //! | `continuation`, `advice` | the state of a replaced query; the warnings of `CREATE` |
 //! | `tables`, `table_readers` | create, alter and drop tables; protects the copies with earlier columns |
-//! | `holds` | stops several views at the same records, for one `SELECT` |
+//! | `held_streams`, `hold_option`, `pending_holds` | the streams that a query holds; `HOLD_RECORDS`; the hold during `CREATE` |
+//! | `readers`, `positions` | the queries as readers of streams, and their durable positions |
+//! | `held_views` | stops several views at the same records, for one `SELECT` |
 //! | `views`, `stopped_views` | reads of views; the cached state of views that do not run |
 //! | `scan`, `scan_memory` | `SELECT` over stored records; the memory budget for it |
 //! | `supervision`, `paused_start` | starts the queries that this node owns, or pauses them |
@@ -44,14 +46,19 @@ mod definition;
 mod dependents;
 mod dialects;
 mod handle;
-mod holds;
+mod held_streams;
+mod held_views;
+mod hold_option;
 mod inputs;
 mod manager;
 mod nodes;
 mod paused_start;
+mod pending_holds;
 mod plans;
+mod positions;
 mod push;
 mod quiesce;
+mod readers;
 mod release;
 mod replacing;
 mod report;
@@ -82,7 +89,7 @@ pub(crate) use context::QueryContext;
 pub(crate) use definition::Definition;
 pub(crate) use dependents::Dependency;
 pub(crate) use dialects::SqlText;
-pub(crate) use holds::{HeldViews, Tails};
+pub(crate) use held_views::{HeldViews, Tails};
 pub(crate) use manager::{Queries, QueryDetails};
 pub(crate) use paused_start::pause_at_start;
 pub(crate) use push::{PushId, PushResults};

@@ -47,10 +47,24 @@ impl Queries {
     /// Like [`Queries::earlier_node`], but includes nodes that have published no capabilities: they are starting, or
     /// run a release without SQL.
     pub(crate) fn possibly_earlier_node(&self) -> Option<NodeId> {
+        self.earlier_node().or_else(|| self.silent_node())
+    }
+
+    /// Returns another present node that is starting, or runs a release before 0.8.
+    pub(crate) fn node_without_holds(&self) -> Option<NodeId> {
+        let me = self.context.ownership.me();
+        self.nodes_lacking(|known| known.holds)
+            .into_iter()
+            .find(|node| *node != me)
+            .or_else(|| self.silent_node())
+    }
+
+    /// Returns another present node that has published no capabilities.
+    fn silent_node(&self) -> Option<NodeId> {
         let me = self.context.ownership.me();
         let silent =
             self.node_dialects().into_iter().find(|(node, dialect)| *node != me && dialect.is_none());
-        self.earlier_node().or(silent.map(|(node, _)| node))
+        silent.map(|(node, _)| node)
     }
 
     /// Returns the dialect of each present node that has published one. A node with an exclusive store has no peers.

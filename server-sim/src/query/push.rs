@@ -212,7 +212,7 @@ impl PushResults {
 
     /// Returns the warnings about dropped rows and missing fields.
     pub fn warnings(&self) -> Vec<QueryWarning> {
-        about_query(&self.queries.report_of(&self.definition.id))
+        about_query(&self.queries.report_with_losses(&self.definition))
     }
 
     /// Waits until the warnings differ from `known`, and returns them.

@@ -49,11 +49,13 @@ impl Queries {
         let plan_notice = self.choose_plan(&mut after, resolved.schemas(&statement.namespace))?;
         after.dead_letters = self.dead_letters(caller, &statement).await?;
         after.check_create(caller)?;
+        after.set_hold(caller, statement.holds_records, Some(&before))?;
         after.belongs_to(caller);
         after.terminated = false;
         let continuation = self.continuation(&before, &mut after, &statement).await?;
         self.renew_targets(&mut after).await?;
         self.check_cycle(&after)?;
+        self.begin_pending_hold(&after).await?;
         let (mut kept, mut views) = (before.inputs(), BTreeMap::new());
         let notice = match continuation {
             Continuation::Resume { notice } => {

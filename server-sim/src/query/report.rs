@@ -1,6 +1,7 @@
 //! The status report of a query, which its owner stores for other nodes to read.
 
 use crate::store::{Lsn, ShardId, StoreError, now_ms};
+use crate::stream::holds::RemovedUnread;
 use crate::task::{Activity, DesiredState, Intent, Status};
 use bytes::Bytes;
 use hstream_query as engine;
@@ -36,6 +37,9 @@ pub struct Report {
     /// Results written when the query first had no work left, which include those for the rows of the views that it reads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub initial_results: Option<u64>,
+    /// The records that were removed before the query read them, after [`Report::count_removed`].
+    #[serde(skip)]
+    pub removed_unread: RemovedUnread,
 }
 
 /// A warning that is not about particular rows.
@@ -113,6 +117,23 @@ impl Report {
             warnings: warnings(stats),
             holdup: stats.holdup().map(|holdup| Holdup { cause: holdup.cause, until_ms: holdup.until_ms }),
             initial_results: stats.initial_results(),
+            removed_unread: RemovedUnread::default(),
+        }
+    }
+
+    /// Enters the number of removed records. A run counts only its gaps, which are a lower bound.
+    pub(super) fn count_removed(&mut self, counted: RemovedUnread) {
+        let gaps = self.dropped.get(GONE).map_or(0, |gone| gone.rows);
+        let removed = if gaps > counted.records {
+            RemovedUnread { records: gaps, is_lower_bound: true }
+        } else {
+            counted
+        };
+        self.removed_unread = removed;
+        if removed.records > 0 {
+            let gone = self.dropped.entry(GONE.to_owned()).or_default();
+            (gone.rows, gone.why) =
+                (removed.records, format!("{removed} that retention or a trim removed unread"));
         }
     }
 

@@ -8,7 +8,9 @@ use crate::cluster::ownership::Claim;
 use crate::store::{StoreError, now_ms};
 use crate::task::{Activity, Progress, StopSignal, backoff_delay};
 use hstream_query::engine::SqlError;
-use hstream_query::internal::{InputHold, flush_journal, is_shortage, serve_with_hold};
+use hstream_query::internal::{
+    InputHold, Partitioner, RunHooks, SourceLog, flush_journal, is_shortage, serve_with_hold,
+};
 use hstream_query::{DeadLetters, Failure, QueryStats, RunStart, Shards, SnapshotRead};
 use std::sync::Arc;
 use std::time::Duration;
@@ -155,6 +157,15 @@ impl RunLoop {
         self.context.engine().map_err(RunError::transient)?;
         let operator = self.context.plan(definition)?;
         let start = prepare(&self.context, &self.claim, definition, self.stats.clone()).await?;
+        let (streams, log) = (self.context.streams.clone(), start.log.clone());
+        let reader = self.context.reader(definition, &self.context.holding_views());
+        let source_log: SourceLog =
+            Box::new(move |from| Box::pin(async move { streams.count_reads(&reader, &from, log).await }));
+        let partitioner = match start.results.len() {
+            ..=1 => None,
+            _ => partitioner(&self.context, definition).await?,
+        };
+        let hooks = RunHooks { source_log: Some(source_log), partitioner };
         // After a failure, the query shows that failure until the new run is healthy.
         if self.progress.status().activity != Activity::Failed {
             self.set_running();
@@ -162,7 +173,8 @@ impl RunLoop {
         let stop = Box::pin(self.stop_signal.stop.cancelled());
         let deleted_source = Box::pin(self.context.clone().source_deletion(definition.sources.clone()));
         let served =
-            serve_with_hold(start, operator, view_reads, stop, deleted_source, self.hold.clone()).await;
+            serve_with_hold(start, operator, view_reads, stop, deleted_source, self.hold.clone(), hooks)
+                .await;
         served.map_err(|failure| self.describe_failure(definition, failure))
     }
 
@@ -245,6 +257,14 @@ fn no_dead_letters(definition: &Definition) -> RunError {
 fn target(context: &QueryContext, target: &Target) -> Option<Shards> {
     let stream = context.streams.by_id(target.stream).filter(|stream| !stream.archived)?;
     Some(stream.shards.iter().map(|shard| (shard.end, shard.id)).collect())
+}
+
+/// Returns the partitioner of the table that a query fills, if it fills one.
+async fn partitioner(context: &QueryContext, query: &Definition) -> Result<Option<Partitioner>, RunError> {
+    context.catalog.catch_up().await?;
+    let Some(table) = context.filled_table(query) else { return Ok(None) };
+    let engine = &**context.engine().map_err(RunError::transient)?;
+    Ok(engine.partitioner(&table.parse(engine)?.0))
 }
 
 /// Builds the inputs of a new run.

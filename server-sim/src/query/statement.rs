@@ -36,6 +36,8 @@ pub(super) struct NewStatement {
     pub result: String,
     pub into: QueryTarget,
     pub options: Options,
+    /// The option `HOLD_RECORDS`, which the text lacks.
+    pub holds_records: Option<bool>,
     /// The prefix that the names have here, and lack in the text.
     pub namespace: String,
     or_replace: bool,
@@ -112,7 +114,17 @@ impl NewStatement {
             name.insert_str(0, namespace);
         }
         let (sql, context, namespace) = (sql.to_owned(), context.clone(), namespace.to_owned());
-        Some(NewStatement { sql, context, query, result, into, options, namespace, or_replace })
+        Some(NewStatement {
+            sql,
+            context,
+            query,
+            result,
+            into,
+            options,
+            holds_records: None,
+            namespace,
+            or_replace,
+        })
     }
 
     /// The statement of a push query. Its result stream gets a hidden name later.
@@ -125,9 +137,15 @@ impl NewStatement {
             result,
             into,
             options,
+            holds_records: None,
             namespace: String::new(),
             or_replace: false,
         }
+    }
+
+    /// Sets the option `HOLD_RECORDS`.
+    pub fn holding(self, holds_records: Option<bool>) -> NewStatement {
+        NewStatement { holds_records, ..self }
     }
 
     /// Returns whether this statement replaces that of `existing`.

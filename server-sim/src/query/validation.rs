@@ -34,8 +34,10 @@ impl Queries {
     }
 
     fn parse_new(&self, caller: &Principal, sql: SqlText<'_>) -> Result<NewStatement> {
-        let (command, Choice { text, context, .. }) = self.parse_chosen(caller, sql)?;
-        NewStatement::of(command, &text, &context, sql.namespace).ok_or_else(no_query)
+        let (command, Choice { text, context, holds_records, .. }) = self.parse_chosen(caller, sql)?;
+        NewStatement::of(command, &text, &context, sql.namespace)
+            .map(|new| new.holding(holds_records))
+            .ok_or_else(no_query)
     }
 
     /// From [`Dialect::STANDARD`] on, a push query is stored as it is, because `CREATE STREAM` refuses `LIMIT`.

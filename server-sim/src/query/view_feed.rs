@@ -84,8 +84,18 @@ impl Queries {
         if query.intent.wanted != DesiredState::Running {
             return Some(format!("query {feed} is stopped, so no changes arrive; run RESUME QUERY {feed}"));
         }
-        (self.report_of(feed).task.activity == Activity::Failed)
-            .then(|| format!("query {feed} has failed, so no changes arrive; SHOW QUERIES has the reason"))
+        if self.report_of(feed).task.activity == Activity::Failed {
+            return Some(format!(
+                "query {feed} has failed, so no changes arrive; SHOW QUERIES has the reason"
+            ));
+        }
+        let removed = self.context.streams.known_removed_unread(&query.reader_id());
+        (removed.records > 0).then(|| {
+            format!(
+                "retention or a trim has removed {removed} that query {feed} had not read, so the export may differ \
+                 from the view; reset the sink"
+            )
+        })
     }
 
     /// Deletes the stream of a feed. Returns `false` and does nothing if no query of this name is a feed of the view.

@@ -1,7 +1,7 @@
 //! Reads of views. A view is the current state of a grouping query.
 
 use super::definition::{Definition, Source};
-use super::holds::Tails;
+use super::held_views::Tails;
 use super::manager::Queries;
 use super::report::{Dropped, dropped_rows};
 use crate::cluster::ownership::Kind;

@@ -7,6 +7,7 @@ use super::inputs::{Input, flatten};
 use super::manager::Queries;
 use super::report::{self, GONE, Report, Warning};
 use super::views::ViewRows;
+use crate::stream::holds::RemovedUnread;
 use hstream_query::QueryStats;
 use hstream_query::engine::RowSet;
 use hstreamdb_proto::api::TaskStatusPb;
@@ -18,6 +19,13 @@ const MAX_QUOTED_CHARS: usize = 300;
 
 /// Builds the warning for the rows that `subject`, such as `view v`, has dropped for one reason.
 pub(crate) fn dropped_rows(subject: &str, reason: &str, rows: u64, last_error: &str) -> QueryWarning {
+    if reason == GONE {
+        return QueryWarning {
+            reason: reason.to_owned(),
+            rows,
+            message: format!("{subject} lost {last_error} ({GONE})"),
+        };
+    }
     about_rows(&format!("{subject} dropped, or has NULL for,"), reason, rows, last_error)
 }
 
@@ -48,7 +56,9 @@ pub(super) fn about_query(report: &Report) -> Vec<QueryWarning> {
 /// Builds the warnings of a query that serves one request.
 pub(crate) fn about_transient(stats: &QueryStats) -> Vec<QueryWarning> {
     let (dropped, warnings) = (report::dropped_rows(&stats.now()), report::warnings(stats));
-    about_query(&Report { dropped, warnings, ..Report::default() })
+    let mut report = Report { dropped, warnings, ..Report::default() };
+    report.count_removed(RemovedUnread::default());
+    about_query(&report)
 }
 
 /// Builds the warning for the records that a scan could not read. Their number is 0 if it is unknown.
@@ -73,18 +83,9 @@ fn quoted(error: &str) -> String {
     }
 }
 
-/// Names a query as its users know it, such as `table t`.
-fn subject(query: &Definition) -> String {
-    match (query.is_table, query.is_view) {
-        (true, _) => format!("table {}", query.result.name),
-        (false, true) => format!("view {}", query.result.name),
-        (false, false) => format!("query {}", query.id),
-    }
-}
-
 /// Builds the warnings about the state of a view and the rows that it has dropped.
-pub(crate) fn about_view(view: &Definition, read: &ViewRows) -> Vec<QueryWarning> {
-    let subject = subject(view);
+fn about_view(view: &Definition, read: &ViewRows, removed: RemovedUnread) -> Vec<QueryWarning> {
+    let subject = view.reader_id().to_string();
     let stopped = read.state.map(|state| {
         let reason = match state {
             TaskStatusPb::TaskPaused => "paused",
@@ -100,7 +101,9 @@ pub(crate) fn about_view(view: &Definition, read: &ViewRows) -> Vec<QueryWarning
         let message = format!("{subject} is {reason}{cause}, so its rows may be out of date; {remedy}");
         QueryWarning { reason: reason.to_owned(), rows: 0, message }
     });
-    let dropped = read.dropped.iter().map(|(reason, lost)| {
+    let mut report = Report { dropped: read.dropped.clone(), ..Report::default() };
+    report.count_removed(removed);
+    let dropped = report.dropped.iter().map(|(reason, lost)| {
         let mut warning = dropped_rows(&subject, reason, lost.rows, &lost.why);
         if reason == GONE && view.inputs().iter().all(Input::is_of_tables) {
             warning.message.push_str("; CREATE OR REPLACE with the same SELECT rebuilds it from its tables");
@@ -126,7 +129,7 @@ struct Outdated<'a> {
 impl Outdated<'_> {
     /// Returns whether a query must be replaced.
     fn visit(&mut self, query: &Definition) -> bool {
-        let own = subject(query);
+        let own = query.reader_id().to_string();
         if let Some(known) = self.visited.get(&own) {
             return *known;
         }
@@ -142,7 +145,7 @@ impl Outdated<'_> {
                 is_outdated = true;
             } else if self.context.change_of(copy).is_some() {
                 is_outdated = true;
-                self.changed.insert(subject(&current));
+                self.changed.insert(current.reader_id().to_string());
             }
         }
         if is_outdated {
@@ -154,6 +157,23 @@ impl Outdated<'_> {
 }
 
 impl QueryContext {
+    /// Returns the warnings about the tables and views of which a query has copies.
+    pub(super) fn about_copies(&self, query: &Definition) -> Vec<Warning> {
+        let names = BTreeSet::from_iter(query.all_copies().map(|copy| copy.name.as_str()));
+        let incomplete = names.into_iter().filter_map(|name| {
+            let source = self.catalog.read().view(name)?.reader_id();
+            let removed = self.streams.known_removed_unread(&source);
+            (removed.records > 0).then(|| Warning {
+                reason: "incomplete".to_owned(),
+                message: format!(
+                    "{} reads {source}, which lost {removed} to retention or a trim",
+                    query.reader_id()
+                ),
+            })
+        });
+        self.outdated_copies(query).into_iter().chain(incomplete).collect()
+    }
+
     /// Returns the warning for a query with a copy of an earlier definition of a table or a view, also behind other views.
     pub(super) fn outdated_copies(&self, query: &Definition) -> Option<Warning> {
         query.copies().next()?;
@@ -171,7 +191,7 @@ impl QueryContext {
             message: format!(
                 "{} has a copy of an earlier definition of {}, so it can differ from its SELECT; replace {} \
                  (repeat the statement with CREATE OR REPLACE, or create it again)",
-                subject(query),
+                query.reader_id(),
                 Vec::from_iter(found.changed).join(" and "),
                 found.order.join(", then "),
             ),
@@ -183,10 +203,12 @@ impl Queries {
     /// Builds the warnings for a read of a view that this node serves.
     pub(crate) fn view_warnings(&self, view: &Definition, read: &ViewRows) -> Vec<QueryWarning> {
         let own = self.report_of(&view.id).warnings.into_iter();
-        let own = own.map(|one| about_statement(&one.reason, format!("{}: {}", subject(view), one.message)));
-        let outdated =
-            self.context.outdated_copies(view).map(|one| about_statement(&one.reason, one.message));
-        about_view(view, read).into_iter().chain(outdated).chain(own).collect()
+        let own =
+            own.map(|one| about_statement(&one.reason, format!("{}: {}", view.reader_id(), one.message)));
+        let copies =
+            self.context.about_copies(view).into_iter().map(|one| about_statement(&one.reason, one.message));
+        let removed = self.context.streams.known_removed_unread(&view.reader_id());
+        about_view(view, read, removed).into_iter().chain(copies).chain(own).collect()
     }
 
     /// Returns the reason why a query is stalled or has failed, without a call to the store.

@@ -73,7 +73,10 @@ async fn admin_commands_work_through_every_node() {
         assert_eq!(policy["content"]["rows"], json!([["a", "true", "0", ""]]));
         command(wire, "server sub queue a --backoff-base-ms 5").await;
         let policies = command(wire, "server sub policies a --exact").await;
-        assert_eq!(policies["content"]["rows"], json!([["a", "true", "0", "", "5", "0", "false", "false"]]));
+        assert_eq!(
+            policies["content"]["rows"],
+            json!([["a", "true", "0", "", "5", "0", "false", "false", "false"]])
+        );
         assert_eq!(command(wire, "server sub delete a").await["content"], "OK");
         assert_eq!(command(wire, "server sub deleteall").await["content"], "OK");
         poll("all are deleted", async || {

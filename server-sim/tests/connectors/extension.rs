@@ -334,6 +334,32 @@ async fn a_restored_source_neither_reads_nor_drops_the_slot_until_it_is_resumed(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_named_copy_neither_reads_nor_drops_the_slots_of_its_original() {
+    let mut node = start(Store::default()).await;
+    let mut sources = Vec::new();
+    for name in ["running", "paused"] {
+        let database = create(&node, name, json!({}), json!({})).await;
+        database.until_confirmed(0).await;
+        sources.push((name, database));
+    }
+    node.pause("paused").await;
+    node.add_flag("--copy-name=staging");
+    node.kill_and_start().await;
+    for (name, database) in sources {
+        let statuses = node.notes.starts(name, "status").len();
+        node.library().await.test_connector(name).await.unwrap();
+        assert_eq!(node.notes.starts(name, "status").len(), statuses);
+        let refused = node.library().await.delete_connector(name).await.unwrap_err();
+        assert!(refused.message().contains("--copy-name"), "{refused}");
+        let line = node.get(name).await.docker_status;
+        assert!(line.contains("--copy-name") && !line.contains("resume or delete"), "{line}");
+        node.alter(name, &json!({"config": {}, "cleanup": false})).await.unwrap();
+        node.delete(name).await;
+        assert!(database.has_slot() && node.notes.starts(name, "read").len() == 1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_retained_log_is_still_measured_after_the_token_is_removed() {
     let folder = tempfile::tempdir().unwrap();
     let (path, new) = (folder.path().join("tokens"), folder.path().join("new"));

@@ -105,6 +105,11 @@ impl IoNode {
         self.start_again().await;
     }
 
+    /// Adds a flag for later starts.
+    pub fn add_flag(&mut self, flag: &str) {
+        self.options.flags.push(flag.to_owned());
+    }
+
     /// Removes a flag for later starts.
     pub fn remove_flag(&mut self, flag: &str) {
         self.options.flags.retain(|given| given != flag);

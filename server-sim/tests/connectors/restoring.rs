@@ -54,6 +54,37 @@ async fn sinks_export_the_records_that_follow_each_restore_of_one_backup() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_copy_and_the_flag_pause_connectors_until_they_are_resumed() {
+    let mut node = IoNode::start().await;
+    node.sql("CREATE STREAM items;").await;
+    node.sink("out", "items", json!({}), json!({"state_every": "100ms"})).await;
+    node.create("hook", "SOURCE", "webhook", &json!({"signature": "none"})).await.expect("it is created");
+    let starts = [
+        ("--copy-name=staging", Some("--copy-name")),
+        ("--copy-name=staging", None),
+        ("--copy-name=tests", Some("--copy-name")),
+        ("--pause-connectors", Some("--pause-connectors")),
+    ];
+    for (id, (flag, reason)) in (1..).zip(starts) {
+        node.add_flag(flag);
+        node.kill_and_start().await;
+        append_items(&node, "items", id..=id).await;
+        node.remove_flag(flag);
+        if let Some(reason) = reason {
+            node.kill_and_start().await;
+            let sink = node.get("out").await;
+            assert!(sink.status == "STOPPED" && sink.docker_status.contains(reason), "{sink:?}");
+            assert!(node.delivered("out").iter().all(|record| record.members["id"] != id.to_string()));
+            node.resume("out").await;
+        }
+        node.until_delivered("out", id as usize).await;
+        assert_eq!(node.get("hook").await.status == "STOPPED", flag == "--pause-connectors");
+    }
+    node.pause("out").await;
+    assert!(!node.get("out").await.docker_status.contains("has paused it"));
+}
+
 mod system {
     use super::*;
 

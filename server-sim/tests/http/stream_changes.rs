@@ -66,6 +66,57 @@ async fn size_limit_trims_the_stream_and_changes_require_rights() {
 }
 
 #[tokio::test]
+async fn holds_require_manage_and_losses_are_reported_to_tokens_that_see_the_reader() {
+    let dir = tempfile::tempdir().unwrap();
+    let tokens = Tokens::new(["admin", "worker read:s", "stranger read:other"].map(str::to_owned));
+    let node = start_node(NodeConfig { tokens, ..with_http(dir.path()) }).await.unwrap();
+    let address = node.http_address().unwrap();
+    let call = async |token, method, path, body| call_as(address, token, method, path, body).await;
+    let get = async |token, path| call(token, Method::GET, path, Value::Null).await.1;
+    let has_sample = async |sample: &str| get("admin", "/metrics").await.as_str().unwrap().contains(sample);
+    let subscription = |id, holds| json!({"subscription_id": id, "stream_name": "s", "hold_records": holds});
+    let query = json!({"sql": "CREATE STREAM q AS SELECT * FROM s WITH (HOLD_RECORDS = TRUE);"});
+    for (token, method, path, body, status) in [
+        ("admin", Method::POST, "/v1/streams", json!({"stream_name": "s", "backlog_duration": 3600}), 200),
+        ("worker", Method::POST, "/v1/subscriptions", subscription("a", true), 403),
+        ("worker", Method::POST, "/v1/subscriptions", subscription("a", false), 200),
+        ("worker", Method::PATCH, "/v1/subscriptions/a", json!({"hold_records": true}), 403),
+        ("admin", Method::POST, "/v1/streams/s/records", json!([{"data": {"n": 1}}]), 200),
+    ] {
+        let answer = call(token, method, path, body).await;
+        assert_eq!(answer.0, status, "{token} {path}: {answer:?}");
+    }
+    let expiry = r#"hstream_reader_unread_expiry_seconds{kind="subscription",reader="a",stream="s"} 3"#;
+    poll("the expiry is announced", async || has_sample(expiry).await).await;
+
+    let altered = call("admin", Method::PATCH, "/v1/subscriptions/a", json!({"hold_records": true})).await;
+    assert_eq!(altered.1["hold_records"], true, "{altered:?}");
+    assert_eq!(call("admin", Method::POST, "/v1/queries", query).await.0, 200);
+    assert_eq!(call("admin", Method::POST, "/v1/queries/q/pause", Value::Null).await.0, 200);
+    call("admin", Method::POST, "/v1/streams/s/records", json!([{"data": {"n": 2}}, {"data": {"n": 3}}]))
+        .await;
+    let storage = get("worker", "/v1/streams/s/storage").await;
+    let holders = storage["holders"].as_array().unwrap().iter();
+    let holders: Value =
+        holders.map(|holder| json!([holder["kind"], holder["name"], holder["records"]])).collect();
+    assert_eq!(holders, json!([["subscription", "a", 3], ["query", null, 2]]));
+    assert!(has_sample(&format!("hstream_stream_held_bytes{{stream=\"s\"}} {}\n", storage["bytes"])).await);
+
+    for (force, status) in [(false, 409), (true, 200)] {
+        let trim = json!({"before": "latest", "force": force});
+        assert_eq!(call("admin", Method::POST, "/v1/streams/s/trim", trim).await.0, status);
+    }
+    let loss = |kind, name, records| json!({"kind": kind, "name": name, "removed_unread_records": records, "is_lower_bound": false});
+    let all = json!([loss("query", "q", 2), loss("subscription", "a", 3)]);
+    poll("the losses are counted", async || get("admin", "/v1/retention").await["losses"] == all).await;
+    assert_eq!(get("worker", "/v1/retention").await["losses"], json!([all[1]]));
+    assert_eq!(get("stranger", "/v1/retention").await["losses"], json!([]));
+    assert_eq!(get("admin", "/v1/queries/q").await["removed_unread_records"], 2);
+    assert!(has_sample("hstream_query_removed_unread_records_total{query=\"q\"} 2\n").await);
+    node.shutdown(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
 async fn creations_accept_existing_resources_and_producer_names_are_managed() {
     let dir = tempfile::tempdir().unwrap();
     let tokens = Tokens::new(["admin", "worker read:s write:s"].map(str::to_owned));

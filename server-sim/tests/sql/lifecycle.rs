@@ -43,7 +43,12 @@ pub(crate) async fn until_aborted(client: &Client, id: &str) -> String {
 
 /// Removes all records of a stream.
 pub(crate) async fn trim(server: &Server, stream: &str) {
-    let mut wire = HStreamApiClient::connect(server.url().replace("hstream://", "http://")).await.unwrap();
+    trim_at(&server.url(), stream, false).await;
+}
+
+/// With `force`, it also removes held records.
+pub(crate) async fn trim_at(url: &str, stream: &str, force: bool) {
+    let mut wire = HStreamApiClient::connect(url.replace("hstream://", "http://")).await.unwrap();
     let latest = stream_offset::Offset::SpecialOffset(SpecialOffset::Latest as i32);
     let trim = TrimStreamRequest {
         stream_name: stream.into(),
@@ -51,6 +56,9 @@ pub(crate) async fn trim(server: &Server, stream: &str) {
     };
     let mut trim = tonic::Request::new(trim);
     trim.metadata_mut().insert("authorization", format!("Basic {ADMIN}").parse().unwrap());
+    if force {
+        trim.metadata_mut().insert(hstreamdb_proto::metadata::TRIM_FORCE, "true".parse().unwrap());
+    }
     wire.trim_stream(trim).await.unwrap();
 }
 

@@ -7,6 +7,7 @@ mod dead_letter_streams;
 mod declarations;
 mod dialects;
 mod field_warnings;
+mod holds;
 mod join_recovery;
 mod large_views;
 mod lifecycle;

@@ -122,6 +122,12 @@ fn cases() -> Vec<Case> {
             &["read:src#", "read:other#", "manage:out#"],
         ),
         case(&[SRC, WRONG, VIEW_WITH_DEAD_LETTERS], "SELECT * FROM out#;", &["read:src#"]),
+        case(
+            &[SRC, OUT],
+            "INSERT INTO out# SELECT * FROM src# WITH (HOLD_RECORDS = TRUE);",
+            &["read:src#", "manage:src#", "write:out#"],
+        ),
+        case(&[SRC, VIEW], "ALTER VIEW out# SET (HOLD_RECORDS = TRUE);", &["manage:src#", "manage:out#"]),
         case(&[SRC, VIEW], PAUSE, &["manage:out#"]),
         case(&[SRC, VIEW, PAUSE], "RESUME QUERY out#;", &["manage:out#"]),
         case(&[SRC, VIEW], TERMINATE, &["manage:out#"]),

@@ -1,6 +1,6 @@
 //! Tests of tables against real servers: statements, concurrent updates, kills, removed records and reads by key.
 
-use crate::lifecycle::{read, refusal, run, shown};
+use crate::lifecycle::{read, refusal, run, shown, trim_at};
 use crate::schemas::warnings;
 use crate::{TIMEOUT, results, start};
 use hstream_testkit::{Port, eventually, sample};
@@ -206,14 +206,14 @@ async fn a_query_fills_a_table_and_a_join_reads_it_by_key() {
 }
 
 /// Returns the warnings that come with the rows of a view.
-async fn read_warnings(client: &Client, view: &str) -> Vec<String> {
+pub(crate) async fn read_warnings(client: &Client, view: &str) -> Vec<String> {
     let mut rows = client.select(&format!("SELECT * FROM {view}"), &Parameters::default()).await.unwrap();
     while rows.next().await.unwrap().is_some() {}
     rows.warnings().iter().map(|warning| warning.message.clone()).collect()
 }
 
 #[track_caller]
-fn assert_warns(warnings: &[String], text: &str) {
+pub(crate) fn assert_warns(warnings: &[String], text: &str) {
     assert!(matches!(warnings, [only] if only.contains(text)), "expected {text}: {warnings:?}");
 }
 
@@ -280,9 +280,9 @@ async fn the_same_select_rebuilds_a_view_only_if_it_has_lost_changes() {
         run(&client, &["PAUSE QUERY v", "UPDATE t SET n = n + 1 WHERE id = 1"]).await;
         // The table has journalled the change once it is paused.
         read(&client, "t").await.unwrap();
-        assert_warns(&warnings(&client, "PAUSE QUERY t").await, "table t loses the changes");
+        assert_warns(&warnings(&client, "PAUSE QUERY t").await, "table t holds its unread records");
         assert_warns(&read_warnings(&client, "t").await, "table t is paused");
-        client.trim_stream("t", Offset::Latest).await.unwrap();
+        trim_at(&server.url(), "t", true).await;
         run(&client, &["RESUME QUERY t"]).await;
         if is_resumed {
             run(&client, &["RESUME QUERY v"]).await;
@@ -342,4 +342,28 @@ async fn a_table_has_and_shows_the_retention_of_its_stream() {
     let alter = "ALTER STREAM t SET (DURATION = INTERVAL 3 DAY, RETENTION_BYTES = 5000);";
     run(&client, &[alter]).await;
     assert_eq!(client.execute_query("SHOW CREATE TABLE t").await.unwrap()[1]["create_statement"], alter);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_query_writes_all_changes_of_a_row_to_one_shard() {
+    let folder = TempDir::new().unwrap();
+    let server = start(folder.path(), 0);
+    let client = Client::connect(&server.url()).await.unwrap();
+    run(
+        &client,
+        &[
+            "CREATE TABLE t (id INT PRIMARY KEY, g TEXT)",
+            "CREATE TABLE o (id INT PRIMARY KEY, g TEXT, n BIGINT) WITH (SHARDS = 4, CHANGE_COLUMN = 'op')",
+            "INSERT INTO o SELECT id, g, COUNT(*) AS n FROM t GROUP BY id, g WITH (CHANGE_COLUMN = op)",
+        ],
+    )
+    .await;
+    for (group, changes) in [("a", 100), ("b", 300)] {
+        let rows = Vec::from_iter((0..100).map(|id| format!("({id}, '{group}')"))).join(", ");
+        run(&client, &[&format!("INSERT INTO t VALUES {rows}")]).await;
+        let are_written = async || (results(&client, "o").await.len() == changes).then_some(());
+        eventually("the changes are written", TIMEOUT, are_written).await;
+        let counts = select(&client, "SELECT g, COUNT(*) AS n FROM o GROUP BY g", "[]").await;
+        assert_eq!(counts, json!([{"g": group, "n": 100}]));
+    }
 }

@@ -1,6 +1,6 @@
 //! Tests of the management RPCs with nodes of a release that has only the admin commands.
 
-use crate::release::{Feature, old_server_with};
+use crate::release::{Feature, old_server_that};
 use crate::seats;
 use crate::support::fetch::subscription;
 use crate::support::worker::create_with;
@@ -19,7 +19,8 @@ use tonic::Code;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn node_and_client_fall_back_to_admin_commands_for_an_earlier_owner() {
-    let old = old_server_with(&[Feature::WorkQueues]).await;
+    // Releases with tables have the management RPCs.
+    let old = old_server_that(&[Feature::WorkQueues], &[Feature::Tables]).await;
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());

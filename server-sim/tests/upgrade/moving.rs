@@ -1,15 +1,14 @@
 //! Tests a move to NATS that begins with a data directory of an earlier release.
 
-use crate::release::old_server;
+use crate::release::{Feature, old_server};
 use crate::support::{append, connect, create, payloads, read_all};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
 use std::process::Command;
 
-/// The earlier release would serve the imported records with other ids.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
-async fn an_old_data_directory_moves_to_nats_where_the_earlier_release_does_not_start() {
+async fn an_old_data_directory_moves_to_nats() {
     let old = old_server();
     let (nats, folder) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let (data, backup) = (folder.path().join("data"), folder.path().join("backup"));
@@ -28,8 +27,11 @@ async fn an_old_data_directory_moves_to_nats_where_the_earlier_release_does_not_
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
     options.store = Store::At(url);
-    let Err(refused) = ServerProcess::start(&options) else { panic!("the earlier release has started") };
-    assert!(refused.to_string().contains("log/lanes"), "{refused}");
+    // A release before 0.7 would serve the imported records with other ids.
+    if !Feature::Tables.is_in(&options.binary).await {
+        let Err(refused) = ServerProcess::start(&options) else { panic!("the earlier release has started") };
+        assert!(refused.to_string().contains("log/lanes"), "{refused}");
+    }
 
     options.binary = server_binary();
     let server = ServerProcess::start(&options).unwrap();

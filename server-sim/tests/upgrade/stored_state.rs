@@ -154,7 +154,7 @@ impl Workload {
     }
 }
 
-async fn client_of(port: u16) -> Client {
+pub(crate) async fn client_of(port: u16) -> Client {
     Client::connect(&format!("hstream://127.0.0.1:{port}")).await.unwrap()
 }
 
@@ -173,7 +173,7 @@ fn sorted(mut rows: Vec<Value>) -> Vec<Value> {
     rows
 }
 
-async fn view(client: &Client, name: &str) -> Vec<Value> {
+pub(crate) async fn view(client: &Client, name: &str) -> Vec<Value> {
     let read = async || client.execute_view_query(&format!("SELECT * FROM {name};")).await.ok();
     let rows = eventually("the view is served", DEADLINE, read).await;
     sorted(rows.into_iter().map(|row| plain_row(row).into()).collect())
@@ -194,7 +194,7 @@ async fn expect_results(client: &Client, stream: &str, expected: Vec<Value>) {
     assert_eq!(sorted(rows), sorted(expected), "{stream}");
 }
 
-fn start(binary: &Path, data_dir: &Path, store: Store) -> ServerProcess {
+pub(crate) fn start(binary: &Path, data_dir: &Path, store: Store) -> ServerProcess {
     ServerProcess::start(&ServerOptions { binary: binary.into(), store, ..ServerOptions::new(data_dir) })
         .unwrap()
 }

@@ -1,6 +1,6 @@
 //! Tests of work queues with nodes of a release that lacks them, or that stores them differently.
 
-use crate::release::{Feature, old_server_that, old_server_with};
+use crate::release::{Feature, old_server_that};
 use crate::seats;
 use crate::support::fetch::subscription;
 use crate::support::worker::{Worker, create_with, table};
@@ -102,7 +102,8 @@ async fn a_node_of_the_earlier_release_relays_nacks_and_prevents_strict_order() 
 #[ignore = "run by dev/upgrade.sh"]
 async fn delays_and_acknowledgements_outlast_an_upgrade_and_the_first_page_outlasts_a_downgrade() {
     const NACK_FOR_AN_HOUR: Directive = Directive::Nack(Some(3_600_000));
-    let old = old_server_with(&[Feature::WorkQueues]).await;
+    // Releases with tables read all pages.
+    let old = old_server_that(&[Feature::WorkQueues], &[Feature::Tables]).await;
     let dir = tempfile::tempdir().unwrap();
     let mut options = ServerOptions::new(dir.path());
     options.store = Store::Embedded;

@@ -83,10 +83,8 @@ def plain(value):
         return plain({FIELDS.get(name, name): field for name, field in value.as_dict().items()})
     if isinstance(value, hstreamdb.Stream):
         return plain(value.as_dict())
-    if isinstance(value, hstreamdb.resources.SubscriptionPolicy):
-        return plain({**value._asdict(), "shared": value.shared})
     if hasattr(value, "_asdict"):
-        return plain(value._asdict())
+        return plain({**value._asdict(), **getattr(value, "__dict__", {})})
     if isinstance(value, dict):
         return {str(name): plain(member) for name, member in value.items()}
     return [plain(member) for member in value] if isinstance(value, list) else value

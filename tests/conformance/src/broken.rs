@@ -102,6 +102,7 @@ pub const BROKEN: &[(Fault, &str)] = &[
     (Fault::DropPolicies, "with a strict order a failed record is not overtaken by its key"),
     (Fault::IgnoreCommands, "a subscription that was moved back delivers again what was acknowledged"),
     (Fault::IgnoreCommands, "a changed retention deletes records by size and by age"),
+    (Fault::IgnoreTrims, "held records outlast a size limit, and only a forced trim deletes them"),
     (Fault::DropAcks, "the lag follows appends and acks, and a seek moves the subscription"),
     (Fault::DropPolicies, "a subscription reports its policy, and a redrive returns its dead letters once"),
     (

@@ -68,6 +68,8 @@ pub(super) struct Handler {
     pub span: RangeInclusive<u32>,
     /// Whether its next call waits for the end of a pause.
     pub is_paused: bool,
+    /// Whether it is cancelled when its extensions end.
+    pub is_cancelled_when_overdue: bool,
 }
 
 #[derive(Debug)]
@@ -90,7 +92,7 @@ pub(super) struct Started {
 }
 
 impl Started {
-    /// Returns whether the ack timeout of pulled records has ended, so that the server may deliver them again.
+    /// Returns whether the ack timeout of the records has ended, so that the server may deliver them again.
     pub fn has_expired(&self, ack_timeout: Duration, now: Instant) -> bool {
         !self.is_offered && now >= self.since + self.max_extension && now >= self.extended_at + ack_timeout
     }

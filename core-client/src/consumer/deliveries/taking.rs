@@ -72,6 +72,7 @@ pub(in crate::consumer) struct HandlerDemand {
     pub order: Order,
     pub concurrency: usize,
     pub max_extension: Duration,
+    pub cancels_overdue: bool,
 }
 
 /// A last attempt for which other records wait.
@@ -232,8 +233,10 @@ impl Deliveries {
         let is_fenced = self.is_fenced();
         let Some(job) = self.started.get_mut(key) else { return Begin::Never };
         // Without extensions, another consumer gets the records after the ack timeout.
-        let has_expired =
-            job.max_extension.is_zero() && self.ack_timeout.is_some_and(|timeout| now >= job.since + timeout);
+        let has_expired = self.ack_timeout.is_some_and(|timeout| match job.max_extension.is_zero() {
+            true => now >= job.since + timeout,
+            false => job.has_expired(timeout, now),
+        });
         if (is_fenced && has_expired) || job.handler.as_ref().is_some_and(|handler| handler.signal.is_lost())
         {
             return Begin::Never;
@@ -406,11 +409,12 @@ impl Deliveries {
             extended_at: now,
             max_extension: handler.map_or(self.settings.auto_extend, |(demand, _)| demand.max_extension),
             call: self.calls,
-            handler: handler.map(|(_, signal)| Handler {
+            handler: handler.map(|(demand, signal)| Handler {
                 signal: Arc::clone(signal),
                 lane,
                 span,
                 is_paused: false,
+                is_cancelled_when_overdue: demand.cancels_overdue,
             }),
         }
     }

@@ -119,7 +119,8 @@ impl Session {
     /// Starts handlers until no record is eligible, or `max` have started.
     fn start(&mut self, order: Order, max: usize) -> Vec<Running> {
         let max_extension = Duration::from_secs(100);
-        let demand = HandlerDemand { is_single: true, order, concurrency: 8, max_extension };
+        let demand =
+            HandlerDemand { is_single: true, order, concurrency: 8, max_extension, cancels_overdue: true };
         let mut running = Vec::new();
         while running.len() < max {
             let signal = CallSignal::new(&CancelToken::new());

@@ -96,7 +96,8 @@ impl Deliveries {
                         handler.signal.lose();
                         self.wakes.all_takers = true;
                     }
-                    handler => handler.iter().for_each(|handler| handler.signal.time_out()),
+                    Some(handler) if handler.is_cancelled_when_overdue => handler.signal.time_out(),
+                    _ => {}
                 }
             } else if can_extend && now >= job.extended_at + interval {
                 job.extended_at = now;

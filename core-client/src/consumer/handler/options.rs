@@ -81,6 +81,7 @@ pub struct RunOptions {
     pub(super) on_failure: Option<OnFailure>,
     pub(super) report_failures: Option<ReportFailure>,
     pub(super) max_ack_extension: Duration,
+    pub(super) cancel_overdue: bool,
     pub(super) expect: Option<PayloadKind>,
     pub(super) stop_timeout: Duration,
     pub(crate) spawner: Option<Spawner>,
@@ -101,6 +102,7 @@ impl Default for RunOptions {
             on_failure: None,
             report_failures: None,
             max_ack_extension: Duration::from_secs(3600),
+            cancel_overdue: true,
             expect: None,
             stop_timeout: Duration::from_secs(30),
             spawner: None,
@@ -140,6 +142,7 @@ impl RunOptions {
                 }
             }
             "max_ack_extension_ms" => self.max_ack_extension = setting.millis()?,
+            "cancel_overdue" => self.cancel_overdue = setting.bool()?,
             "stop_timeout_ms" => self.stop_timeout = setting.millis()?,
             _ => return Err(setting.refuse("this version does not use the option")),
         }
@@ -244,6 +247,13 @@ impl RunOptions {
         self
     }
 
+    /// Sets whether a handler is cancelled at [`max_ack_extension`](Self::max_ack_extension). Otherwise it keeps running,
+    /// and the server redelivers its records after the ack timeout. Default: true.
+    pub fn cancel_overdue(mut self, cancel: bool) -> Self {
+        self.cancel_overdue = cancel;
+        self
+    }
+
     /// Restricts `run_records_with` to one payload kind; a record of another kind is a failure. By default
     /// the handler receives every kind.
     pub fn expect(mut self, kind: PayloadKind) -> Self {
@@ -288,6 +298,7 @@ impl RunOptions {
             order,
             concurrency: self.concurrency,
             max_extension: self.max_ack_extension,
+            cancels_overdue: self.cancel_overdue,
         }
     }
 
@@ -313,6 +324,7 @@ impl fmt::Debug for RunOptions {
             .field("on_failure", &self.on_failure.is_some())
             .field("report_failures", &self.report_failures.is_some())
             .field("max_ack_extension", &self.max_ack_extension)
+            .field("cancel_overdue", &self.cancel_overdue)
             .field("expect", &self.expect)
             .field("stop_timeout", &self.stop_timeout)
             .finish_non_exhaustive()

@@ -403,6 +403,15 @@ impl Intake {
         }
     }
 
+    /// Seals the open batches that wait for `batch_max_age`.
+    pub fn end_linger(&mut self) {
+        if self.settings.batch_max_age.is_some_and(|age| !age.is_zero()) {
+            for queue in &mut self.queues {
+                queue.seal();
+            }
+        }
+    }
+
     /// Seals all open batches. The result waits for all records accepted so far.
     pub fn flush(&mut self) -> FlushWait {
         let mut wait = FlushWait::default();

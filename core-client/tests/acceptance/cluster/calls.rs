@@ -59,6 +59,10 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "trim_stream" => |client| client.trim_stream("s", Offset::Latest);
         "trim_shard" => |client| client.trim_shard("s", 1, Offset::Latest);
         "trim_shards" => |client| client.trim_shards("s", &[RecordId::default()]);
+        "trim_stream_with" => |client| client.trim_stream_with("s", Offset::Latest, Default::default());
+        "trim_shard_with" => |client| client.trim_shard_with("s", 1, Offset::Latest, Default::default());
+        "trim_shards_with" => |client| client.trim_shards_with("s", &[RecordId::default()], Default::default());
+        "check_retention" => |client| client.check_retention();
         "list_shard_readers" => |client| client.list_shard_readers();
         "delete_shard_reader" => |client| client.delete_shard_reader("r");
         "read_shard_reader" => |client| client.read_shard_reader("r", 1, Duration::from_millis(50));

@@ -97,7 +97,7 @@ impl Connectors {
             merge(&mut definition.config.own, new);
             let stored = async {
                 checked?;
-                self.context.create_feed(caller, &definition).await?;
+                self.context.prepare_input(caller, &definition).await?;
                 if let Err(error) = self.context.write(&claim, &definition).await {
                     self.context.abandon_feed(&claim, &definition).await;
                     return Err(error.into());
@@ -291,6 +291,9 @@ impl Connectors {
                 kept.await?;
             }
             return Err(error);
+        }
+        if before.holds_records() || wanted.holds_records() {
+            self.context.update_holds(caller, &wanted).await?;
         }
         let definition = connector
             .change(&claim, |definition| {

@@ -154,6 +154,9 @@ impl Connector {
     /// As [`Connector::change`].
     pub async fn want(&self, claim: &Claim, wanted: DesiredState) -> Result<Arc<Definition>> {
         let change = |definition: &mut Definition| {
+            if [definition.intent.wanted, wanted].contains(&DesiredState::Running) {
+                definition.paused_by = None;
+            }
             definition.intent.want(wanted);
             Ok(())
         };

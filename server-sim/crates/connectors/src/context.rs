@@ -11,10 +11,11 @@ use super::specs::Specs;
 use super::task_log::TaskLog;
 use super::view_feed::ViewFeeds;
 use super::webhook::traffic::Traffic;
-use hstream_cluster::ownership::{Claim, Ownership};
+use hstream_cluster::ownership::{Claim, Kind, Ownership};
 use hstream_store::{LogStore, MetaMirror, MetaStore, StoreError};
 use hstream_streams::auth::Tokens;
 use hstream_streams::stream::Streams;
+use hstream_streams::stream::holds::Reader;
 use hstream_task::{CheckpointStore, Status};
 use parking_lot::Mutex;
 use std::io;
@@ -117,6 +118,21 @@ impl ConnectorContext {
         self.ownership.write(claim, &*self.meta, values).await?;
         self.catalog.fetch(&key).await?;
         Ok(())
+    }
+
+    /// Describes a sink as a reader.
+    pub fn reader(&self, sink: &Definition) -> Reader {
+        let settings = sink.settings().unwrap_or_default();
+        let streams: Vec<_> =
+            settings.streams.iter().filter_map(|name| Some(self.streams.by_name(name)?.id)).collect();
+        Reader {
+            id: sink.reader_id(),
+            held: if settings.hold_records { streams.clone() } else { Vec::new() },
+            streams,
+            // A reset only returns to the earliest record, which no earlier sample is compared with.
+            generation: 0,
+            is_here: self.ownership.is_here(Kind::Connector, &sink.name),
+        }
     }
 
     /// Writes a status under `claim`.

@@ -8,6 +8,7 @@ use super::view_feed::feed_name;
 use bytes::Bytes;
 use hstream_records::internal::SchemaColumn;
 use hstream_store::StoreError;
+use hstream_streams::stream::holds::{ReaderId, ReaderKind};
 use hstream_task::{Intent, TaskDefinition, decode_definition, new_task, producer};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -20,7 +21,17 @@ pub const TASKS: &str = "io/task/";
 /// Format version of definitions. A release ignores connectors with a higher version.
 const FORMAT: u32 = 1;
 
-/// A connector as it is stored. Only its owner writes it.
+/// The cause of a pause that no user has requested.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum PauseReason {
+    /// The first start with `--copy-name`.
+    Copy,
+    /// `--pause-connectors`.
+    Flag,
+}
+
+/// A connector as it is stored. Only its owner writes it, except that a starting node may pause it.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Definition {
     format: u32,
@@ -58,6 +69,9 @@ pub struct Definition {
     /// The token whose rights the connector runs with. `None` if that token had all rights.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) maker: Option<String>,
+    /// Set from a pause at a node's start until the connector is resumed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) paused_by: Option<PauseReason>,
     /// Fields of later releases, preserved when this release rewrites the definition.
     #[serde(flatten)]
     others: Members,
@@ -104,6 +118,7 @@ impl Definition {
             view_key: None,
             view_columns: Vec::new(),
             maker: None,
+            paused_by: None,
             others: Members::new(),
         }
     }
@@ -162,6 +177,17 @@ impl Definition {
     /// Returns whether the user has given a setting.
     pub(super) fn has_setting(&self, name: &str) -> bool {
         self.config.ours.get(name).is_some_and(|value| !value.is_null())
+    }
+
+    /// Returns the identity of a sink among the readers of its streams.
+    #[doc(hidden)]
+    pub fn reader_id(&self) -> ReaderId {
+        ReaderId { kind: ReaderKind::Connector, name: self.name.clone(), instance: self.created_ms }
+    }
+
+    /// Returns whether this sink has the setting `hold_records`.
+    pub(super) fn holds_records(&self) -> bool {
+        self.settings().is_ok_and(|settings| settings.hold_records)
     }
 
     /// Returns the view that this sink exports.

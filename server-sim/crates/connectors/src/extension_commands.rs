@@ -37,12 +37,16 @@ struct Inputs {
 }
 
 impl ConnectorContext {
-    /// Runs `status` with the source's saved state.
+    /// Runs `status` with the source's saved state. A paused copy reports nothing, because the command may change the
+    /// original's publication.
     pub async fn run_status(
         &self,
         program: &Arc<Program>,
         definition: &Definition,
     ) -> Result<SourceStatus, Failure> {
+        if definition.is_paused_copy() {
+            return Ok(SourceStatus::default());
+        }
         let Inputs { mut program, config, state, scratch_dir } = self.inputs(program, definition).await?;
         program.answer_within = program.answer_within.min(STATUS_TIMEOUT);
         let ScratchDir { launcher, folder, log, .. } = &scratch_dir;

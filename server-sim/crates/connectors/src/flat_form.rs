@@ -8,6 +8,8 @@ use super::settings::{self, Config};
 use super::upstream_options;
 use serde_json::Value;
 
+const HOLD_RECORDS: &str = "hold_records";
+
 impl Config {
     /// Parses and splits a configuration for a program.
     ///
@@ -20,6 +22,14 @@ impl Config {
     /// Like [`Config::read_for`], without the program.
     pub(super) fn read_as(kind: ConnectorKind, is_included: bool, text: &str) -> Result<Config, String> {
         let mut config = Config::read(kind, text)?;
+        // SQL spells this option as it does for queries. A program that ignored it would lose records silently.
+        if kind == ConnectorKind::Sink {
+            let members = if config.is_plain { &mut config.own } else { &mut config.ours };
+            let spelling = members.keys().find(|key| key.eq_ignore_ascii_case(HOLD_RECORDS)).cloned();
+            if let Some(value) = spelling.and_then(|key| members.remove(&key)) {
+                config.ours.insert(HOLD_RECORDS.to_owned(), typed(HOLD_RECORDS, value));
+            }
+        }
         if !is_included {
             return Ok(config);
         }
@@ -42,7 +52,7 @@ fn typed(key: &str, value: Value) -> Value {
     let is_structure = text.starts_with(['[', '{']);
     let converted = match key {
         "shards" | "replication" => text.parse::<u64>().ok().map(Value::from),
-        "cleanup" => text.to_ascii_lowercase().parse::<bool>().ok().map(Value::from),
+        "cleanup" | HOLD_RECORDS => text.to_ascii_lowercase().parse::<bool>().ok().map(Value::from),
         "streams" | "primary_key" if !is_structure => {
             Some(text.split(',').map(str::trim).filter(|name| !name.is_empty()).collect())
         }
@@ -83,6 +93,10 @@ mod tests {
     fn a_registered_program_gets_the_whole_flat_object() {
         let config = json!({"stream": "s", "shards": "3", "task.reader.fromOffset": "LATEST"});
         assert_eq!(split(Source, false, &config), (config, json!({})));
+        assert_eq!(
+            split(Sink, false, &json!({"HOLD_RECORDS": "TRUE"})),
+            (json!({}), json!({"hold_records": true}))
+        );
     }
 
     #[test]

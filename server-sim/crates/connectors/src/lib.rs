@@ -30,11 +30,13 @@
 //! | `run` | the inputs and the outcome of a run |
 //! | `source` | runs a source |
 //! | `sink` | runs a sink |
+//! | `sink_readers` | the holds of sinks, and the records that they lose |
 //! | `webhook` | the source that stores HTTP requests |
 //! | `source_schemas` | finds the schema that a source declares for a stream |
 //! | `extension_commands` | runs `status` and `cleanup`, and names the connector to its program |
 //! | `retention`, `source_cleanup` | the log that a database retains for a source; its removal with the source |
 //! | `restored` | after a restore, stops a source that shares a slot with its original, and resets the sinks of views |
+//! | `paused_start` | pauses connectors for `--copy-name` and `--pause-connectors` |
 //! | `fencing` | fences the appends of earlier runs |
 //! | `error_stream` | reports rejected records |
 //! | `airbyte` | the Airbyte protocol: messages, catalogs, states, short commands |
@@ -61,6 +63,7 @@ mod flat_form;
 mod included;
 mod inspection;
 mod manager;
+mod paused_start;
 mod placement;
 #[doc(hidden)]
 pub mod process;
@@ -82,6 +85,7 @@ pub mod secrets;
 pub mod settings;
 #[doc(hidden)]
 pub mod sink;
+mod sink_readers;
 #[doc(hidden)]
 pub mod source;
 mod source_cleanup;
@@ -109,6 +113,12 @@ pub use manager::{ConnectorCounters, ConnectorInfo, Connectors};
 pub use registry::{ConnectorKind, Program, Registry};
 pub use sink::SinkLag;
 pub use status::ConnectorStatus;
+
+/// Items that only the server uses.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::paused_start::{pause_all_at_start, pause_before_start};
+}
 
 #[doc(hidden)]
 #[allow(deprecated)]

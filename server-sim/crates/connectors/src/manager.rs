@@ -18,6 +18,7 @@ use hstream_cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
 use hstream_store::{MetaMirror, concurrently, now_ms};
 use hstream_streams::error::{Class, Result, ServerError};
 use hstream_streams::stats::Counter;
+use hstream_streams::stream::holds::ReaderId;
 use hstream_task::{Activity, DesiredState, ManagedTask, Manager, Status, TaskHandle as _, checkpoint};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -124,6 +125,8 @@ impl Connectors {
         start.records.outgrow(&delivered).await?;
         let left = Mutex::new(cleanup::left(start.tasks.clone()).await);
         let context = Arc::new(ConnectorContext::new(start, catalog));
+        let readers: Weak<ConnectorContext> = Arc::downgrade(&context);
+        context.streams.add_readers(readers);
         // Publish the programs before other nodes learn that this node is ready.
         if let Err(error) = placement::publish_capabilities(&context).await {
             tracing::warn!(%error, "cannot publish the connector programs of this node yet");
@@ -156,6 +159,12 @@ impl Connectors {
             ConnectorKind::Sink => sink::lags(&self.context.start, connector).await,
             ConnectorKind::Source => Vec::new(),
         }
+    }
+
+    /// Returns the sink that is this reader of a stream.
+    #[doc(hidden)]
+    pub fn of_reader(&self, reader: &ReaderId) -> Option<Arc<Definition>> {
+        self.context.of_reader(reader)
     }
 
     /// Returns one connector. Works on any node.
@@ -194,6 +203,8 @@ impl Connectors {
         if status.activity == Activity::Completed && definition.intent.wanted == DesiredState::Paused {
             warnings.push("it is paused".to_owned());
         }
+        warnings.extend(definition.pause_note().map(str::to_owned));
+        warnings.extend(self.context.reader_notes(&definition).await);
         warnings.extend(self.context.feed_warning(&definition).await);
         for warning in warnings.into_iter().chain(definition.unapplied_options()) {
             // The status line shows only the last note.
@@ -325,7 +336,12 @@ impl Connectors {
         let claim = self.manager.claim(name).await?;
         let shown = self.get(name).await?;
         if shown.definition.has_cleanup() {
-            restored::accept(&self.context.saved(&claim, &shown.definition)).await?;
+            let saved = self.context.saved(&claim, &shown.definition);
+            match shown.definition.is_paused_copy() {
+                // Its status has given the same choices as the report of a restore.
+                true => restored::accept_all(&*self.context.meta, &saved).await?,
+                false => restored::accept(&saved).await?,
+            }
         }
         self.restart_if_idle(&connector, claim, &shown).await.map(drop)
     }

@@ -75,6 +75,12 @@ pub(super) async fn accept(saved: &CheckpointStore) -> Result<(), StoreError> {
     }
 }
 
+/// Lets the source run after all restores so far.
+pub(super) async fn accept_all(meta: &dyn MetaStore, saved: &CheckpointStore) -> Result<(), StoreError> {
+    let last = last_restore(meta).await?;
+    Mark { accepted: last.clone(), reported: last }.save(saved).await
+}
+
 /// Handles a restore since the last run of a view's sink: requests a reset if `resets` is set, and otherwise a warning.
 pub(super) async fn check_view_sink(
     meta: &dyn MetaStore,

@@ -80,7 +80,8 @@ impl Connectors {
     #[doc(hidden)]
     pub fn pause_warning(&self, name: &str) -> Option<&'static str> {
         let definition = self.manager.definition(name)?;
-        let retains = definition.has_cleanup() && definition.extension.confirmations;
+        let retains =
+            definition.has_cleanup() && definition.extension.confirmations && !definition.is_paused_copy();
         (retains && definition.intent.wanted == DesiredState::Paused).then_some(PAUSE_WARNING)
     }
 

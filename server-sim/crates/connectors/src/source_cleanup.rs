@@ -51,6 +51,9 @@ impl Connectors {
             let text = format!("connector {name} is paused and was not deleted: {why}");
             ServerError::plain(Code::FailedPrecondition, text)
         };
+        if let Some(note) = definition.pause_note().filter(|_| definition.is_paused_copy()) {
+            return Err(stays(note.to_owned()));
+        }
         let saved = self.context.saved(claim, &definition);
         restored::check(&*self.context.meta, &saved).await.map_err(|failure| stays(failure.why))?;
         let cleaned = match self.context.registry.program(definition.kind, &definition.target) {

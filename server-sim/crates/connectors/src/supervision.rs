@@ -43,6 +43,20 @@ impl Connectors {
             || registry.program(definition.kind, &definition.target).is_ok()
     }
 
+    /// Stops the runs of connectors that another node has paused at its start.
+    async fn stop_paused(&self) {
+        for connector in self.manager.all().into_iter().filter(|connector| connector.is_active()) {
+            let is_paused = || connector.definition().is_some_and(|one| one.pause_note().is_some());
+            // A request that holds the lock may be resuming it.
+            if is_paused()
+                && let Ok(_guard) = connector.turn.try_lock()
+                && is_paused()
+            {
+                connector.wind_down(Duration::ZERO).await;
+            }
+        }
+    }
+
     /// Removes the local files of a connector that another node has deleted.
     async fn remove_local_files(&self, name: &str, task: &str) {
         if !tokio::fs::try_exists(self.context.tasks.join(task)).await.unwrap_or(false) {
@@ -100,6 +114,7 @@ impl Tasks for Connectors {
     }
 
     async fn tidy(&self) {
+        self.stop_paused().await;
         let tasks: BTreeMap<String, String> = {
             let catalog = self.context.catalog.read();
             catalog.definitions().map(|one| (one.task.clone(), one.name.clone())).collect()

@@ -8,7 +8,7 @@ use hstream_cluster::NodeId;
 use hstream_cluster::ownership::{Kind, Ownership, Session};
 use hstream_store::disk::{Disk, FaultDisk};
 use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
-use hstream_store::{Expect, FIRST_LSN, MetaStore, NewBatch, ShardSpec};
+use hstream_store::{Expect, FIRST_LSN, MetaStore, NewBatch, ShardSpec, StoreId};
 use hstream_streams::auth::{Principal, Tokens};
 use hstream_streams::error::{Class, ServerError};
 use hstream_streams::stream::{NewStream, Streams};
@@ -73,6 +73,15 @@ impl Harness {
         fs::write(&path, SOURCE.replace("CHECK", check).replace("READ", read)).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).unwrap();
         Program::new(ConnectorKind::Source, target, path)
+    }
+
+    /// Returns the source "capture", which takes confirmations.
+    fn endless(&self, read: &str) -> Program {
+        let capture = self.program("capture", ACCEPT, read);
+        let script = fs::read_to_string(&capture.path).unwrap();
+        let declared = script.replace(r#""spec":{"#, r#""spec":{"hstream":{"confirmations":true},"#);
+        fs::write(&capture.path, declared).unwrap();
+        capture
     }
 
     async fn start(&self, registry: Registry) -> Arc<Connectors> {
@@ -144,14 +153,34 @@ async fn connectors_beyond_max_running_are_queued() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_start_of_a_copy_is_repeatable_and_stops_runs_on_other_nodes() {
+    let harness = Harness::new().await;
+    let connectors = harness.start(Registry::default().with(harness.endless("exec sleep 1000"))).await;
+    create(&connectors, "shop", "capture").await.unwrap();
+    until(&connectors, "shop", is(Activity::Running)).await;
+    let meta = harness.meta();
+    let start = async |name| {
+        internal::pause_before_start(&*meta, Some(name)).await.unwrap();
+        let stored = meta.get(&Definition::key("shop")).await.unwrap().unwrap();
+        let intent = Definition::decode("shop", &stored.value).unwrap().intent;
+        (intent.wanted, intent.revision)
+    };
+    // An earlier release has stored only the name.
+    StoreId::for_clients(&*meta, Some("known")).await.unwrap();
+    assert_eq!(start("known").await, (DesiredState::Running, 1));
+    let nodes = futures::future::join_all([start("new"), start("new"), start("new")]).await;
+    assert_eq!(nodes, [(DesiredState::Paused, 2); 3]);
+    let has_stopped = async || connectors.counted().iter().all(|one| !one.is_alive).then_some(());
+    eventually("the end of the run", HANG_TIMEOUT, has_stopped).await;
+    connectors.close(HANG_TIMEOUT).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_endless_source_has_its_own_slot_and_keeps_it_after_a_failure() {
     let harness = Harness::new().await;
     let marker = harness.folder.path().join("fail");
     let read = format!("until rm '{}' 2>/dev/null; do sleep 0.05; done; exit 1", marker.display());
-    let capture = harness.program("capture", ACCEPT, &read);
-    let script = fs::read_to_string(&capture.path).unwrap();
-    let declared = script.replace(r#""spec":{"#, r#""spec":{"hstream":{"confirmations":true},"#);
-    fs::write(&capture.path, declared).unwrap();
+    let capture = harness.endless(&read);
     let mut registry =
         Registry::default().with(capture).with(harness.program("plain", ACCEPT, "exec sleep 1000"));
     registry.max_running = 1;

@@ -38,6 +38,15 @@ pub trait ViewFeeds: Debug + Send + Sync {
     /// The store fails, or the query's node cannot be reached. The call can be repeated.
     async fn remove(&self, feed: &str, view: &str) -> Result<()>;
 
+    /// Internal. Sets whether the query of a feed holds the streams that it reads. Does nothing if it does not exist.
+    ///
+    /// # Errors
+    /// `caller` may not hold these streams, or the query's node cannot be reached.
+    #[doc(hidden)]
+    async fn set_hold(&self, _caller: &Principal, _feed: &str, _holds_records: bool) -> Result<()> {
+        Ok(())
+    }
+
     /// Internal. Returns the columns of a view. Only those of a table, or of a view over declared sources, have types.
     ///
     /// # Errors

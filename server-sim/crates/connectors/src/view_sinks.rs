@@ -58,9 +58,9 @@ impl ConnectorContext {
         definition.check_view_key()
     }
 
-    /// Creates the feed of a new sink, if it has a view.
-    pub async fn create_feed(&self, caller: &Principal, definition: &Definition) -> Result<()> {
-        let Some(view) = definition.view() else { return Ok(()) };
+    /// Prepares the streams that a new sink reads: creates its feed if it has a view, and begins its holds.
+    pub async fn prepare_input(&self, caller: &Principal, definition: &Definition) -> Result<()> {
+        let Some(view) = definition.view() else { return self.update_holds(caller, definition).await };
         let feed = feed_name(&definition.name);
         self.feeds()?.create(caller, &feed, view).await.map_err(|error| match error.class() {
             Some(Class::QueryExists | Class::StreamExists) => refused(format!(
@@ -68,7 +68,26 @@ impl ConnectorContext {
                  connector another name"
             )),
             _ => error,
-        })
+        })?;
+        if definition.holds_records()
+            && let Err(error) = self.update_holds(caller, definition).await
+        {
+            self.remove_feed(definition).await?;
+            return Err(error);
+        }
+        Ok(())
+    }
+
+    /// Applies `hold_records` to the streams of a sink, and to the query of its feed if it has one.
+    pub async fn update_holds(&self, caller: &Principal, definition: &Definition) -> Result<()> {
+        for stream in self.reader(definition).held {
+            // The status repeats the warning for as long as it applies.
+            self.streams.prepare_hold(stream).await?;
+        }
+        if definition.view().is_some() {
+            self.feeds()?.set_hold(caller, &feed_name(&definition.name), definition.holds_records()).await?;
+        }
+        Ok(())
     }
 
     /// Returns the token with whose rights a connector runs.
@@ -99,7 +118,7 @@ impl ConnectorContext {
             return Err(Failure::lasting(text));
         }
         self.remove_feed(definition).await.map_err(failure)?;
-        self.create_feed(&self.maker_of(definition), definition).await.map_err(failure)
+        self.prepare_input(&self.maker_of(definition), definition).await.map_err(failure)
     }
 
     /// See [`ViewFeeds::initial_rows`].

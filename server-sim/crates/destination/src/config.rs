@@ -49,7 +49,10 @@ impl Config {
     fn included(place: Target, settings: &Settings) -> Result<Config> {
         let (table, extra_fields) =
             (settings.text("table")?, settings.choice("extra_fields", &EXTRA_FIELDS)?);
-        Ok(Config { place, options: Options { table, is_included: true, extra_fields } })
+        Ok(Config {
+            place,
+            options: Options { table, is_included: true, extra_fields, ..Options::default() },
+        })
     }
 
     /// Returns the options, unless `table` would apply to several streams.
@@ -80,7 +83,9 @@ impl Destination for Config {
             }
             _ => return Err(Failure::config("\"type\" must be postgresql, sqlite or jsonl")),
         };
-        Ok(Config { place, options: Options { table: settings.text("table")?, ..Options::default() } })
+        let (table, follows_catalog_only) =
+            (settings.text("table")?, settings.boolean("infer_changes")? == Some(false));
+        Ok(Config { place, options: Options { table, follows_catalog_only, ..Options::default() } })
     }
 
     fn check(&self, catalog: Option<&Catalog>) -> Result<()> {

@@ -6,6 +6,7 @@
 use crate::{
     catalog::{CHANGE, Mode, ORDER, RECORD_ID, Stream},
     json,
+    policy::Policy,
     schema::ColumnKind,
 };
 use serde_json::Value;
@@ -21,13 +22,16 @@ pub enum Unwrapping {
     None,
     /// `value` must repeat every field of `key`, which rules out records that use these names by coincidence.
     IfKeyIsRepeated,
+    /// The same, and the record must be a whole row: it has a `value`, and neither `unchanged` nor a kind of change.
+    WholeRows,
     All,
 }
 
 impl Unwrapping {
     /// Records stay wrapped if the table has the columns `key` and `value`, or if either is part of the primary key or
-    /// the cursor. Unless `is_strict`, a column of the wrapped row may have such a name.
-    pub fn of<'a>(stream: &Stream, existing: impl Iterator<Item = &'a str>, is_strict: bool) -> Unwrapping {
+    /// the cursor. Unless the table is standalone, a column of the wrapped row may have such a name.
+    pub fn of<'a>(stream: &Stream, existing: impl Iterator<Item = &'a str>, policy: Policy) -> Unwrapping {
+        let is_strict = policy.is_standalone;
         let is_inside =
             |name: &str| stream.value_fields.iter().any(|(field, _)| field.eq_ignore_ascii_case(name));
         let is_wrapper = |name: &str| {
@@ -39,6 +43,8 @@ impl Unwrapping {
         };
         if needed || existing.filter(|name| is_wrapper(name)).count() >= 2 {
             Unwrapping::None
+        } else if policy.follows_catalog_only {
+            Unwrapping::WholeRows
         } else if is_strict {
             Unwrapping::IfKeyIsRepeated
         } else {
@@ -98,6 +104,7 @@ pub struct Wrapper<'a> {
     value: Option<&'a str>,
     unchanged: Option<&'a str>,
     has_other_fields: bool,
+    has_change: bool,
 }
 
 /// The parts of a wrapped record, as JSON text.
@@ -116,6 +123,7 @@ impl<'a> Wrapper<'a> {
             KEY => self.key = Some(text),
             VALUE => self.value = Some(text),
             UNCHANGED => self.unchanged = Some(text),
+            CHANGE => self.has_change = true,
             _ => self.has_other_fields |= !is_beside_wrapper(name),
         }
         is_wrapper(name)
@@ -139,6 +147,9 @@ impl<'a> Wrapper<'a> {
         let is_wrapped = match unwrapping {
             Unwrapping::None => false,
             Unwrapping::IfKeyIsRepeated => has_form && is_repeated(key, row.unwrap_or(key)),
+            Unwrapping::WholeRows => {
+                self.unchanged.is_none() && !self.has_change && row.is_some_and(|row| is_repeated(key, row))
+            }
             Unwrapping::All => has_form,
         };
         is_wrapped.then_some(Wrapped { key, row, unchanged })

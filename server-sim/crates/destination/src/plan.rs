@@ -110,7 +110,7 @@ impl Plan {
         existing: impl Iterator<Item = &'a str>,
         constraints: Constraints,
     ) -> (Plan, Vec<Field>) {
-        let unwrapping = Unwrapping::of(stream, existing, policy.is_standalone);
+        let unwrapping = Unwrapping::of(stream, existing, policy);
         let Declared { now, later, is_wrapped } = Declared::of(stream, unwrapping);
         let (key, cursor) = match &stream.mode {
             Mode::Latest { key, cursor } => (key.clone(), cursor.clone()),
@@ -325,7 +325,9 @@ impl Plan {
         let id = self.columns.of_field(RECORD_ID);
         let has_id = |columns: &Vec<usize>| id.is_some_and(|id| columns.contains(&id));
         Ok(match mapped(&self.constraints.primary) {
-            Some(columns) if !columns.is_empty() && !has_id(&columns) => {
+            Some(columns)
+                if !columns.is_empty() && !has_id(&columns) && !self.policy.follows_catalog_only =>
+            {
                 Identity::Key { columns, cursor: None }
             }
             _ => {
@@ -347,6 +349,8 @@ impl Plan {
         })?;
         let (change, key) =
             (self.columns.current().change, self.columns.current().key.and_then(|key| key.text(record)));
+        let is_data = self.policy.follows_catalog_only && change != Change::Marked(CHANGE);
+        let change = if is_data { Change::Upsert } else { change };
         if change == Change::Truncate && !self.is_change_log() {
             self.requested_key = None;
             return Ok(Step::Truncate);
@@ -424,6 +428,9 @@ impl Plan {
 
     /// Whether the declared fields announce deletions.
     pub fn expects_deletions(&self, stream: &Stream) -> bool {
+        if self.policy.follows_catalog_only {
+            return self.identity.is_key() && self.has_changes;
+        }
         let is_marked = self.has_changes || stream.fields.iter().any(|(name, _)| name == DELETED_AT);
         self.is_wrapped || (self.identity.is_key() && is_marked)
     }

@@ -26,6 +26,8 @@ pub struct Options {
     /// Whether the program runs with `--type`.
     pub is_included: bool,
     pub extra_fields: Option<ExtraFields>,
+    /// Whether the setting `infer_changes` is false.
+    pub follows_catalog_only: bool,
 }
 
 /// The creator of a table.
@@ -66,6 +68,8 @@ pub struct Policy {
     /// Whether the program may add an index or a replica identity.
     pub may_alter: bool,
     pub extra_fields: ExtraFields,
+    /// Whether rows are replaced and deleted only by the catalog's key, and deleted only for `_hstream_change`.
+    pub follows_catalog_only: bool,
 }
 
 impl Policy {
@@ -79,7 +83,8 @@ impl Policy {
             None if may_alter => ExtraFields::Add,
             None => ExtraFields::Fail,
         };
-        Policy { is_included: options.is_included, is_standalone, may_alter, extra_fields }
+        let Options { is_included, follows_catalog_only, .. } = *options;
+        Policy { is_included, is_standalone, may_alter, extra_fields, follows_catalog_only }
     }
 }
 
@@ -90,7 +95,8 @@ mod tests {
     #[test]
     fn only_a_setting_lets_the_included_sink_extend_a_table_of_the_user() {
         let rules = |is_included, extra_fields, origin, is_owner| {
-            let policy = Policy::new(&Options { table: None, is_included, extra_fields }, origin, is_owner);
+            let policy =
+                Policy::new(&Options { is_included, extra_fields, ..Options::default() }, origin, is_owner);
             (policy.may_alter, policy.extra_fields)
         };
         assert_eq!(rules(true, None, Origin::User, true), (false, ExtraFields::Fail));

@@ -71,6 +71,10 @@ fn property(name: &str) -> Value {
             "examples",
             json!(["orders.db"]),
         ),
+        "infer_changes" => {
+            json!({"title": "Infer changes", "type": "boolean", "default": true,
+            "description": "Databases: upsert by the table's primary key, and apply deletions and truncations. If false, only append_dedup replaces or deletes rows."})
+        }
         _ => with(
             text(
                 "Extra fields",
@@ -118,7 +122,8 @@ pub fn sqlite() -> Value {
 /// Returns the answer without `--type`. One flat object describes all three targets.
 pub fn combined() -> Value {
     let required = |kind: &str, keys: &[&str]| json!({"if": {"properties": {"type": {"const": kind}}, "required": ["type"]}, "then": {"required": keys}});
-    let mut spec = spec("PostgreSQL, SQLite or files of JSON lines", &[&["type"], POSTGRES, &["path"]]);
+    let mut spec =
+        spec("PostgreSQL, SQLite or files of JSON lines", &[&["type"], POSTGRES, &["path", "infer_changes"]]);
     spec["connectionSpecification"]["allOf"] =
         json!([required("postgresql", &["host", "user", "database"]), required("sqlite", &["path"])]);
     spec["hstream"] = json!({"check_catalog": true});

@@ -98,7 +98,8 @@ mod system {
             );
         }
 
-        // Rights: PostgreSQL 15 lets only the owner create tables in `public`.
+        // This is the default since PostgreSQL 15.
+        postgres.query("REVOKE CREATE ON SCHEMA public FROM PUBLIC");
         let guest = with(&config, "user", json!("guest"));
         let refused = guest.check().unwrap();
         assert!(

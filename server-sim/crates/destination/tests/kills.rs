@@ -132,9 +132,7 @@ mod system {
             format!("SELECT count(*), count(DISTINCT n), sum(n), count(*) FILTER (WHERE {exact}) FROM users");
         assert_eq!(postgres.query(&sql), [expected()]);
         // A duplicate record leaves no trace, not even a dead row.
-        let updated = postgres.query(
-            "SELECT pg_stat_force_next_flush(), n_tup_upd FROM pg_stat_user_tables WHERE relname = 'users'",
-        );
-        assert_eq!(updated[0][1], "0");
+        let updated = postgres.query("SELECT n_tup_upd FROM pg_stat_user_tables WHERE relname = 'users'");
+        assert_eq!(updated, [["0"]]);
     }
 }

@@ -3,7 +3,7 @@
 use crate::engine::conformer::Conformer;
 use crate::engine::release::Release;
 use crate::engine::replacement::Replacement;
-use crate::engine::table::{TableInfo, ViewFetch};
+use crate::engine::table::{Partitioner, TableInfo, ViewFetch};
 use crate::engine::words::Words;
 use crate::engine::{
     Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, Source, SqlError,
@@ -90,6 +90,8 @@ impl Engine for WithDefaultDialect {
         fn view_fetches(select: &Query, context: &Context) -> Vec<ViewFetch>;
         fn copied_columns(query: &Query, context: &Context) -> Vec<(String, Option<Vec<String>>)>;
         fn take_dialect(text: &str) -> Result<Option<(Dialect, String)>, SqlError>;
+        fn take_hold_records(text: &str) -> Result<Option<(bool, String)>, SqlError>;
+        fn partitioner(table: &Query) -> Option<Partitioner>;
         fn is_same_read(select: &Query, contexts: [&Context; 2]) -> bool;
     }
 }

@@ -3,6 +3,7 @@
 use crate::engine::Operator;
 use crate::hold::{Deferred, InputHold};
 use crate::time_order::{Fill, TimeMerge};
+use hstream_records::internal::read_bytes;
 use hstream_records::tailer::{BULK_READ_LIMITS, TailEvent, Tailer};
 use hstream_store::{LogStore, Lsn, Result, ShardId};
 use std::sync::Arc;
@@ -37,11 +38,13 @@ impl Held<TimeMerge> {
 }
 
 impl Feed {
-    /// Opens the feed. Each shard comes with its first LSN and the index of its stream.
+    /// Opens the feed. Each shard comes with its first LSN and the index of its stream. A merge buffers about
+    /// `max_buffered_bytes`.
     pub fn open(
         log: Arc<dyn LogStore>,
         starts: impl ExactSizeIterator<Item = (ShardId, Lsn, usize)>,
         operator: &dyn Operator,
+        max_buffered_bytes: usize,
     ) -> Result<Feed> {
         if starts.len() == 0 || !operator.needs_time_order() {
             let starts = starts.map(|(shard, batch, _)| (shard, Some((batch, 0))));
@@ -49,7 +52,7 @@ impl Feed {
         }
         let leading = operator.leading_sources();
         let starts = starts.map(|(shard, batch, source)| (shard, batch, leading.contains(&source)));
-        TimeMerge::open(log, starts.collect()).map(Held::new).map(Feed::TimeOrder)
+        TimeMerge::open(log, starts.collect(), max_buffered_bytes).map(Held::new).map(Feed::TimeOrder)
     }
 
     /// Makes a new feed subject to a hold.
@@ -87,11 +90,40 @@ impl Feed {
         }
     }
 
-    /// Waits until an event is available. Cancel-safe.
-    pub async fn ready(&mut self) -> Result<()> {
+    /// Returns whether an event is buffered, or a read may find one.
+    pub fn has_unread(&mut self) -> bool {
         match self {
-            Feed::RoundRobin(Held { reader, deferred }) => deferred.allowed_or(reader.ready()).await,
-            Feed::TimeOrder(Held { reader, deferred }) => deferred.allowed_or(reader.ready()).await,
+            Feed::RoundRobin(Held { reader, deferred }) => reader.has_unread() || deferred.has_allowed(),
+            Feed::TimeOrder(Held { reader, deferred }) => reader.has_unread() || deferred.has_allowed(),
+        }
+    }
+
+    /// Returns the size of the batches that were read ahead.
+    pub fn buffered_bytes(&self) -> usize {
+        match self {
+            Feed::RoundRobin(tailer) => tailer.reader.buffered_bytes(),
+            Feed::TimeOrder(merge) => merge.reader.buffered_bytes(),
+        }
+    }
+
+    /// Returns the bytes that one fetch may read beyond the batches that it takes.
+    pub fn read_ahead_bytes(&self) -> usize {
+        read_bytes() + if let Feed::TimeOrder(merge) = self { merge.reader.spare_bytes() } else { 0 }
+    }
+
+    /// Frees the batches that were read ahead.
+    pub fn unread(&mut self) {
+        match self {
+            Feed::RoundRobin(tailer) => tailer.reader.unread(),
+            Feed::TimeOrder(merge) => merge.reader.unread(),
+        }
+    }
+
+    /// Waits until [`Feed::has_unread`] is true, without reading. Cancel-safe.
+    pub async fn readable(&mut self) -> Result<()> {
+        match self {
+            Feed::RoundRobin(Held { reader, deferred }) => deferred.allowed_or(reader.readable()).await,
+            Feed::TimeOrder(Held { reader, deferred }) => deferred.allowed_or(reader.readable()).await,
         }
     }
 }

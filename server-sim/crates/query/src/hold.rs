@@ -118,5 +118,5 @@ impl Deferred {
 }
 
 fn size_of_event(event: &TailEvent) -> usize {
-    size_of::<TailEvent>() + if let TailEvent::Batch { batch, .. } = event { batch.bytes.len() } else { 0 }
+    size_of::<TailEvent>() + event.stored_bytes()
 }

@@ -3,11 +3,13 @@
 use crate::engine::{Operator, RowError, ShardProgress, Step};
 use crate::failure::Failure;
 use crate::feed::Feed;
+use crate::memory::STEP_POOL;
 use crate::state_table::Positions;
 use crate::step_size::StepSize;
 use crate::time_order::Fill;
 use crate::watermark::{IDLE_LAG_MS, Watermark};
 use hstream_records::decoder::Unpacked;
+use hstream_records::internal::{MemoryPool, ReadMemory};
 use hstream_records::tailer::TailEvent;
 use hstream_store::memory::scaled;
 use hstream_store::{Gap, GapKind, LogStore, Lsn, ShardId, StoreError, StoredBatch, now_ms};
@@ -22,6 +24,12 @@ use tokio::time::Instant;
 const MAX_FETCH_ROWS: u32 = 64 << 10;
 const MAX_FETCH_BYTES: usize = 4 << 20;
 const MAX_LARGE_FETCH_BYTES: usize = 16 << 20;
+/// A fetch is charged this multiple of its size, to cover the results.
+const STEP_COPIES: usize = 2;
+/// The buffer of one merge takes at most the pool divided by this.
+const MERGE_DIVISOR: usize = 4;
+/// The capacity that an empty queue keeps, in batches.
+const IDLE_QUEUE_CAPACITY: usize = 256;
 
 /// Minimum interval before a step that only the wall clock causes. A view read does not wait for it.
 const MIN_CLOCK_INTERVAL: Duration = Duration::from_millis(200);
@@ -84,6 +92,7 @@ pub(crate) struct Input {
     /// In time order, the append time of each shard's first batch after the queue, if it is known.
     next_times: Vec<(ShardId, u64)>,
     last_step: Instant,
+    memory: ReadMemory,
 }
 
 impl Input {
@@ -102,7 +111,13 @@ impl Input {
             is_time_ordered: false,
             next_times: Vec::new(),
             last_step: Instant::now(),
+            memory: ReadMemory::new(&STEP_POOL),
         }
+    }
+
+    /// Uses another pool than that of journalled queries. Call it before [`Input::feed`].
+    pub fn charge_to(&mut self, pool: &Arc<MemoryPool>) {
+        self.memory = ReadMemory::new(pool);
     }
 
     pub fn positions(&self) -> &BTreeMap<ShardId, Position> {
@@ -129,7 +144,8 @@ impl Input {
         self.max_fetch_bytes =
             scaled(if operator.prefers_large_steps() { MAX_LARGE_FETCH_BYTES } else { MAX_FETCH_BYTES });
         let starts = self.positions.iter().map(|(shard, next)| (*shard, next.batch, next.source));
-        Feed::open(self.log.clone(), starts, operator).map_err(unreadable)
+        Feed::open(self.log.clone(), starts, operator, self.memory.pool().total() / MERGE_DIVISOR)
+            .map_err(unreadable)
     }
 
     pub fn push(&mut self, shard: ShardId, batch: StoredBatch) {
@@ -137,34 +153,80 @@ impl Input {
     }
 
     /// Queues the available batches up to the next gap, unless earlier input is left. Returns whether more input is waiting.
+    ///
+    /// It never waits for memory. Without a turn it queues nothing, and [`Input::ready`] resolves when the turn has come.
     pub async fn fetch(&mut self, feed: &mut Feed) -> Result<bool, Failure> {
         if !self.is_empty() {
             return Ok(true);
         }
-        let has_more = self.fill_queue(feed).await?;
+        if !feed.has_unread() {
+            self.memory.end_turn();
+            return Ok(false);
+        }
+        let was_queued = self.lacks_memory();
+        if !self.memory.try_turn(STEP_COPIES * self.max_fetch_bytes + feed.read_ahead_bytes()) {
+            feed.unread();
+            // The results of the last step are sent after the first attempt.
+            if was_queued {
+                self.release(feed, 0);
+            }
+            return Ok(false);
+        }
+        let (has_more, bytes) = self.fill_queue(feed).await?;
+        self.memory.keep(STEP_COPIES * bytes + feed.buffered_bytes());
+        self.memory.end_turn();
         if let Feed::TimeOrder(merge) = feed {
             self.next_times = merge.next_times().collect();
         }
         Ok(has_more)
     }
 
-    async fn fill_queue(&mut self, feed: &mut Feed) -> Result<bool, Failure> {
-        let (mut rows, mut bytes) = (0_u32, 0);
+    /// Returns whether the input waits for its turn to read.
+    pub fn lacks_memory(&self) -> bool {
+        self.memory.is_queued()
+    }
+
+    /// Releases the memory of the last fetch if it is processed, except for results that are not sent yet.
+    pub fn release(&mut self, feed: &Feed, unsent_bytes: usize) {
+        if self.queue.is_empty() {
+            self.memory.keep(feed.buffered_bytes() + unsent_bytes);
+        }
+    }
+
+    /// Waits until a fetch may find input. Call it after the results are sent. Cancel-safe.
+    pub async fn ready(&mut self, feed: &mut Feed) -> Result<(), Failure> {
+        self.release(feed, 0);
+        if self.lacks_memory() {
+            self.memory.granted().await;
+            return Ok(());
+        }
+        feed.readable().await.map_err(unreadable)
+    }
+
+    /// Returns whether more input is waiting, and the memory of the queued batches.
+    async fn fill_queue(&mut self, feed: &mut Feed) -> Result<(bool, usize), Failure> {
+        let (mut rows, mut bytes, mut memory) = (0_u32, 0, 0);
+        // The rest of a read would be freed before the next turn.
+        let takes_rest = matches!(feed, Feed::RoundRobin(_)) && self.memory.pool().is_contended();
         while rows < 2 * MAX_FETCH_ROWS && bytes < 2 * self.max_fetch_bytes {
             let fill = match rows >= MAX_FETCH_ROWS || bytes >= self.max_fetch_bytes {
+                true if takes_rest && feed.has_found() => Fill::Partial,
                 true => Fill::Full,
                 false if self.queue.is_empty() => Fill::Empty,
                 false => Fill::Partial,
             };
-            match feed.try_next(fill).await.map_err(unreadable)? {
-                None => return Ok(fill == Fill::Full),
-                Some(TailEvent::Batch { shard, batch, .. }) => {
-                    let size =
-                        if self.step_size.is_some() { StepSize::weight(&batch) } else { batch.bytes.len() };
-                    (rows, bytes) = (rows.saturating_add(batch.records), bytes + size);
+            let Some(event) = feed.try_next(fill).await.map_err(unreadable)? else {
+                return Ok((fill == Fill::Full, memory));
+            };
+            let size = if self.step_size.is_some() { event.unpacked_bytes() } else { event.stored_bytes() };
+            match event {
+                TailEvent::Batch { shard, batch, .. } => {
+                    rows = rows.saturating_add(batch.records);
+                    bytes += StepSize::weight(batch.bytes.len(), size);
+                    memory += size;
                     self.push(shard, batch);
                 }
-                Some(TailEvent::Missing { shard, gap }) => {
+                TailEvent::Missing { shard, gap } => {
                     if gap.kind == GapKind::DataLoss {
                         tracing::error!(shard, from = gap.from, to = gap.to, "query skips lost records");
                     }
@@ -173,7 +235,7 @@ impl Input {
                 }
             }
         }
-        Ok(true)
+        Ok((true, memory))
     }
 
     pub fn has_batches(&self) -> bool {
@@ -202,6 +264,7 @@ impl Input {
             self.take_slices(operator.max_step_rows().min(max_rows))
         };
         if self.queue.is_empty() {
+            self.queue.shrink_to(IDLE_QUEUE_CAPACITY);
             // Otherwise a shard whose next batch is much later would hold back the watermark until the merge reaches that batch.
             self.next_times.drain(..).for_each(|(shard, time_ms)| self.watermark.note(shard, time_ms));
         }

@@ -77,6 +77,9 @@ pub(crate) struct ResultBatch {
     /// The batch in its stored form.
     #[prost(bytes = "bytes", tag = "5")]
     pub batch: Bytes,
+    /// Whether it must be stored after all earlier results of every shard, and before all later ones.
+    #[prost(bool, tag = "6")]
+    pub is_barrier: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -116,6 +119,11 @@ pub(crate) struct Replay {
 impl Replay {
     pub fn is_complete(&self) -> bool {
         self.next > self.up_to
+    }
+
+    /// Omits the entries that begin before an LSN. Call it before the first read.
+    pub fn skip_to(&mut self, lsn: Lsn) {
+        self.next = self.next.max(lsn);
     }
 
     /// The first LSN that has not been read.

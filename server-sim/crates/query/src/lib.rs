@@ -19,6 +19,7 @@
 //! | `view_state`, `seed` | Copy the state of a view into a query that reads the view |
 //! | `watermark` | The append-time watermark |
 //! | `journal`, `journal_copy` | The write-ahead journal, and moving it to another shard |
+//! | `journal_positions` | Reads a query's durable positions on any node |
 //! | `state_table` | The key-value state that the journal describes |
 //! | `recovery`, `restore` | Rebuild operator state from the journal |
 //! | `results` | Writes results exactly once |
@@ -42,6 +43,7 @@ mod input;
 pub mod internal;
 mod journal;
 mod journal_copy;
+mod journal_positions;
 mod memory;
 mod quiesce;
 mod recovery;

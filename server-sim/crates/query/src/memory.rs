@@ -4,9 +4,11 @@
 //! and how much to keep free for tables that double.
 
 use crate::engine::SqlError;
+use hstream_records::internal::MemoryPool;
 use hstream_store::memory::{self, MemoryLimit};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -30,6 +32,13 @@ static HELD_BYTES: AtomicUsize = AtomicUsize::new(0);
 static STATEMENT_BYTES: AtomicUsize = AtomicUsize::new(0);
 static RELEASED_BYTES: AtomicU64 = AtomicU64::new(0);
 static REFUSALS: AtomicU64 = AtomicU64::new(0);
+
+/// The memory for the input and the results of steps, and for replaying journals.
+pub(crate) static STEP_POOL: LazyLock<Arc<MemoryPool>> =
+    LazyLock::new(|| MemoryPool::new(memory::limit().bytes / 8));
+/// The same for queries without a journal. They keep memory until their clients read, which must not delay views.
+pub(crate) static TRANSIENT_POOL: LazyLock<Arc<MemoryPool>> =
+    LazyLock::new(|| MemoryPool::new(memory::limit().bytes / 16));
 
 /// The kinds of state, in the order in which they are refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,6 +4,7 @@
 //! restart. Result shards need no fencing, because an earlier run can only send results that are in the journal.
 
 use crate::engine::Output;
+use crate::engine::table::Partitioner;
 use crate::failure::Failure;
 use crate::journal::{Change, Entry, ResultBatch};
 use crate::state_table::KeyKind;
@@ -19,11 +20,14 @@ use hstreamdb_proto::partition::key_hash;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Encoding overhead of a batch, including the marker.
 const BATCH_OVERHEAD_BYTES: usize = 64;
 /// Limits of one read in the search for results that are already stored.
 const READ_LIMITS: ReadLimits = ReadLimits { max_batches: 256, max_bytes: 4 << 20 };
+/// Delay before and after a barrier. Readers order the batches of different shards by their append time in milliseconds.
+const BARRIER_DELAY: Duration = Duration::from_millis(2);
 
 /// The journalled producer state for one shard.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -57,6 +61,8 @@ struct Open {
     batch: ResultBatch,
     /// Whether it may have been sent.
     tried: bool,
+    /// It is sent after all batches of earlier phases. A barrier has a phase of its own.
+    phase: u64,
 }
 
 #[derive(Debug)]
@@ -81,7 +87,21 @@ pub type Shards = Vec<(u128, ShardId)>;
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Kind {
     Results,
+    /// One result that keeps its order relative to those of all shards.
+    Barrier,
     DeadLetters,
+}
+
+/// Partitions the changes of a table, and splits them at those that change all rows.
+pub(crate) fn partitioned(mut outputs: Vec<Output>, partitioner: &Partitioner) -> Vec<(Kind, Vec<Output>)> {
+    let mut parts = Vec::new();
+    for barrier in partitioner(&mut outputs).into_iter().rev() {
+        parts.push((Kind::Results, outputs.split_off((barrier + 1).min(outputs.len()))));
+        parts.push((Kind::Barrier, Vec::from_iter(outputs.pop())));
+    }
+    parts.push((Kind::Results, outputs));
+    parts.reverse();
+    parts
 }
 
 /// Routes a query's results to shards and tracks unacknowledged batches.
@@ -95,6 +115,9 @@ pub(crate) struct Results {
     /// Maximum size of a stored batch in bytes.
     max_bytes: usize,
     lanes: BTreeMap<ShardId, ResultWriter>,
+    /// The phase of the next queued batch, and that of the last sent one.
+    phase: u64,
+    sent_phase: u64,
     stats: QueryStats,
 }
 
@@ -106,7 +129,17 @@ impl Results {
         max_bytes: usize,
         stats: QueryStats,
     ) -> Results {
-        Results { log, query, shards, dead_letters, max_bytes, lanes: BTreeMap::new(), stats }
+        Results {
+            log,
+            query,
+            shards,
+            dead_letters,
+            max_bytes,
+            lanes: BTreeMap::new(),
+            phase: 0,
+            sent_phase: 0,
+            stats,
+        }
     }
 
     /// Builds stamped batches and the matching journal changes. Also returns the results that are too large for a batch.
@@ -116,7 +149,7 @@ impl Results {
         outputs: Vec<Output>,
     ) -> (Vec<ResultBatch>, Vec<Change>, Vec<Output>) {
         let shards = match kind {
-            Kind::Results => &self.shards,
+            Kind::Results | Kind::Barrier => &self.shards,
             Kind::DeadLetters => &self.dead_letters,
         };
         let (mut ready, mut too_large) = (Vec::new(), Vec::new());
@@ -156,7 +189,14 @@ impl Results {
             lane.sent.next += 1;
             let NewBatch { bytes, records, .. } = batch.finish();
             let batch = marked(bytes, self.query, epoch, sequence);
-            batches.push(ResultBatch { shard, epoch, sequence, records, batch });
+            batches.push(ResultBatch {
+                shard,
+                epoch,
+                sequence,
+                records,
+                batch,
+                is_barrier: matches!(kind, Kind::Barrier),
+            });
         }
         let shards: BTreeSet<ShardId> = batches.iter().map(|batch| batch.shard).collect();
         let changes = shards.into_iter().filter_map(|shard| self.change(shard)).collect();
@@ -172,7 +212,9 @@ impl Results {
     pub fn add(&mut self, entry: Lsn, batches: Vec<ResultBatch>) {
         for batch in batches {
             let lane = self.lanes.entry(batch.shard).or_default();
-            lane.open.push_back(Open { entry, batch, tried: false });
+            let phase = self.phase + u64::from(batch.is_barrier);
+            self.phase = phase + u64::from(batch.is_barrier);
+            lane.open.push_back(Open { entry, batch, tried: false, phase });
         }
     }
 
@@ -223,10 +265,24 @@ impl Results {
     /// # Errors
     /// [`Failure::NoResultStream`], or a store error.
     pub async fn send(&mut self) -> Result<Vec<ShardId>, Failure> {
+        while let Some(phase) = self.lanes.values().filter_map(|lane| Some(lane.open.front()?.phase)).min() {
+            if phase != self.sent_phase {
+                tokio::time::sleep(BARRIER_DELAY).await;
+                self.sent_phase = phase;
+            }
+            let forgotten = self.send_phase(phase).await?;
+            if !forgotten.is_empty() {
+                return Ok(forgotten);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    async fn send_phase(&mut self, phase: u64) -> Result<Vec<ShardId>, Failure> {
         let (log, query, stats) = (&*self.log, self.query, &self.stats);
         let lanes = self.lanes.iter_mut().filter(|(_, lane)| !lane.open.is_empty());
         let sent = join_all(lanes.map(|(shard, lane)| async move {
-            lane.send(log, *shard, query, stats).await.map(|known| (!known).then_some(*shard))
+            lane.send(log, *shard, query, phase, stats).await.map(|known| (!known).then_some(*shard))
         }));
         sent.await.into_iter().filter_map(Result::transpose).collect()
     }
@@ -261,12 +317,13 @@ impl Results {
 }
 
 impl ResultWriter {
-    /// Sends the pending batches. Returns `false` if the store has lost the query's producer state.
+    /// Sends the pending batches of a phase. Returns `false` if the store has lost the query's producer state.
     async fn send(
         &mut self,
         log: &dyn LogStore,
         shard: ShardId,
         query: u128,
+        phase: u64,
         stats: &QueryStats,
     ) -> Result<bool, Failure> {
         let mut tries = Retry::new(stats);
@@ -275,7 +332,7 @@ impl ResultWriter {
             if self.open.front().is_some_and(|open| open.tried && open.batch.sequence == 0) {
                 self.find_stored(log, shard).await?;
             }
-            let Some(open) = self.open.front_mut() else { break };
+            let Some(open) = self.open.front_mut().filter(|open| open.phase == phase) else { break };
             let ResultBatch { epoch, sequence, records, batch, .. } = &open.batch;
             let stamp = ProducerStamp { id: query, epoch: *epoch, sequence: *sequence };
             let new = NewBatch { bytes: batch.clone(), records: *records, producer: Some(stamp) };

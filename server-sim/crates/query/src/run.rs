@@ -2,20 +2,22 @@
 
 use crate::compute::{Computed, ErrorPolicy, compute, run_blocking, step_cancelled};
 use crate::counters;
+use crate::engine::table::Partitioner;
 use crate::engine::{Operator, Output, RowError, Step};
 use crate::failure::Failure;
 use crate::feed::Feed;
 use crate::input::Input;
 use crate::journal::{Change, Entry, Journal};
+use crate::journal_positions::advance;
 use crate::memory::{StateMemory, step_limit};
 use crate::quiesce::QuiesceGate;
 use crate::recovery::{Recovered, recover};
-use crate::results::{Kind, Results, Shards};
-use crate::state_table::{KeyKind, OFFSET_GUARD, StateTable, stored_number};
+use crate::results::{Kind, Results, Shards, partitioned};
+use crate::state_table::{KeyKind, OFFSET_GUARD, Positions, StateTable, stored_number};
 use crate::status::QueryStats;
 use crate::watched_fields;
 use bytes::Bytes;
-use futures::future::join;
+use futures::future::{BoxFuture, join};
 use hstream_store::memory::scaled;
 use hstream_store::{FIRST_LSN, LogStore, Lsn, ShardId, StoredBatch};
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,6 +76,24 @@ pub struct DeadLetters {
     pub shards: Shards,
 }
 
+/// Returns the log through which a run reads its sources from these positions on.
+pub type SourceLog = Box<dyn FnOnce(Positions) -> BoxFuture<'static, Arc<dyn LogStore>> + Send>;
+
+/// The server's additions to a run.
+#[derive(Default)]
+pub struct RunHooks {
+    /// Replaces [`RunStart::log`] for the sources.
+    pub source_log: Option<SourceLog>,
+    /// Set if the results are changes of a table with several shards.
+    pub partitioner: Option<Partitioner>,
+}
+
+impl std::fmt::Debug for RunHooks {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RunHooks").finish_non_exhaustive()
+    }
+}
+
 /// Changes by key. `None` deletes the entry.
 type Pending = BTreeMap<Bytes, Option<Bytes>>;
 
@@ -81,6 +101,7 @@ type Pending = BTreeMap<Bytes, Option<Bytes>>;
 pub struct Run {
     journal: Journal,
     results: Results,
+    partitioner: Option<Partitioner>,
     table: StateTable,
     /// `None` while a step is being computed.
     operator: Option<Box<dyn Operator>>,
@@ -112,6 +133,14 @@ impl Run {
     /// # Errors
     /// See [`Failure`].
     pub async fn begin(start: RunStart, operator: Box<dyn Operator>) -> Result<Run, Failure> {
+        Run::begin_with(start, operator, RunHooks::default()).await
+    }
+
+    pub(crate) async fn begin_with(
+        start: RunStart,
+        operator: Box<dyn Operator>,
+        hooks: RunHooks,
+    ) -> Result<Run, Failure> {
         let (mut journal, mut results, opening) = open(&start).await?;
         let RunStart { log, sources, dead_letters, figures: stats, standstill: quiesce, .. } = start;
         let dead_letter_query = dead_letters.map(|dead_letters| dead_letters.query);
@@ -120,6 +149,13 @@ impl Run {
         restore_results(&mut results, &table)?;
         let since = (!obsolete.is_empty()).then(Instant::now);
         let pending = (obsolete.into_iter().map(|key| (key, None)).collect(), since);
+        let mut positions = sources.iter().map(|(shard, (batch, _))| (*shard, (*batch, 0))).collect();
+        advance(&mut positions, &table.positions());
+        stats.set_journalled(start.journal, Positions::clone(&positions));
+        let log = match hooks.source_log {
+            Some(open) => open(positions).await,
+            None => log,
+        };
         let mut input = Input::new(log, sources, table.number(&KeyKind::Clock.key(&[])).unwrap_or(0));
         input.seek(&table.positions());
         let errors = Arc::new(ErrorPolicy { dead_letter_query, reported: table.reported() });
@@ -134,6 +170,7 @@ impl Run {
         let mut run = Run {
             journal,
             results,
+            partitioner: hooks.partitioner,
             table,
             operator: Some(operator),
             memory: memory.into_running(),
@@ -260,11 +297,15 @@ impl Run {
             computed;
         self.operator = Some(operator);
         let (mut bytes, mut written) = (0, 0);
-        for (kind, outputs) in [(Kind::Results, results), (Kind::DeadLetters, dead_letters)] {
+        let results = match self.partitioner.clone().filter(|_| !results.is_empty()) {
+            Some(partitioner) => run_blocking(move || Ok(partitioned(results, &partitioner))).await?,
+            None => vec![(Kind::Results, results)],
+        };
+        for (kind, outputs) in results.into_iter().chain([(Kind::DeadLetters, dead_letters)]) {
             let (batches, sent, too_large) = self.results.prepare(kind, outputs);
             dropped.extend(too_large.iter().map(too_large_result));
-            if matches!(kind, Kind::Results) {
-                written = batches.iter().map(|batch| u64::from(batch.records)).sum();
+            if !matches!(kind, Kind::DeadLetters) {
+                written += batches.iter().map(|batch| u64::from(batch.records)).sum::<u64>();
             }
             bytes += batches.iter().map(|batch| batch.batch.len()).sum::<usize>();
             entry.results.extend(batches);
@@ -385,6 +426,8 @@ impl Run {
                 self.table.set(key.clone(), value.clone());
             }
         }
+        self.stats
+            .advance_journalled(entry.changes.iter().filter_map(|change| self.table.position(&change.key)));
     }
 
     async fn renumber(&mut self, forgotten: Vec<ShardId>) -> Result<(), Failure> {

@@ -3,8 +3,8 @@
 use crate::engine::Operator;
 use crate::failure::Failure;
 use crate::hold::InputHold;
-use crate::input::unreadable;
-use crate::run::{Run, RunStart};
+use crate::memory::STEP_POOL;
+use crate::run::{Run, RunHooks, RunStart};
 use crate::view_reads::{Read, SnapshotRead, ViewRead, ViewReads};
 use futures::future::BoxFuture;
 use hstream_store::ShardId;
@@ -12,6 +12,9 @@ use std::future::{pending, ready};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
+
+/// The memory that is reserved for replaying a journal. The restored state is checked separately.
+const REPLAY_BYTES: usize = 4 << 20;
 
 /// Runs a query and serves its view reads, until `stop` resolves or the query has [finished](Operator::is_finished).
 ///
@@ -25,8 +28,16 @@ pub async fn serve(
     view_reads: &mut mpsc::Receiver<ViewRead>,
     stop: BoxFuture<'_, ()>,
 ) -> Result<(), Failure> {
-    main_loop(start, operator, ViewReads::new(view_reads), stop, Box::pin(pending()), InputHold::default())
-        .await
+    main_loop(
+        start,
+        operator,
+        ViewReads::new(view_reads),
+        stop,
+        Box::pin(pending()),
+        InputHold::default(),
+        RunHooks::default(),
+    )
+    .await
 }
 
 /// Like [`serve`], for snapshot reads and for sources that can be deleted.
@@ -42,10 +53,19 @@ pub async fn serve_snapshots(
     stop: BoxFuture<'_, ()>,
     deleted_source: BoxFuture<'_, Vec<ShardId>>,
 ) -> Result<(), Failure> {
-    serve_with_hold(start, operator, view_reads, stop, deleted_source, InputHold::default()).await
+    serve_with_hold(
+        start,
+        operator,
+        view_reads,
+        stop,
+        deleted_source,
+        InputHold::default(),
+        RunHooks::default(),
+    )
+    .await
 }
 
-/// Like [`serve_snapshots`], for a query whose input can be held.
+/// Like [`serve_snapshots`], for a query whose input can be held, and with hooks.
 ///
 /// # Errors
 /// As [`serve_snapshots`].
@@ -56,8 +76,9 @@ pub async fn serve_with_hold(
     stop: BoxFuture<'_, ()>,
     deleted_source: BoxFuture<'_, Vec<ShardId>>,
     hold: InputHold,
+    hooks: RunHooks,
 ) -> Result<(), Failure> {
-    main_loop(start, operator, ViewReads::new(view_reads), stop, deleted_source, hold).await
+    main_loop(start, operator, ViewReads::new(view_reads), stop, deleted_source, hold, hooks).await
 }
 
 async fn main_loop<R: Read>(
@@ -67,13 +88,17 @@ async fn main_loop<R: Read>(
     mut stop: BoxFuture<'_, ()>,
     mut deleted_source: BoxFuture<'_, Vec<ShardId>>,
     hold: InputHold,
+    hooks: RunHooks,
 ) -> Result<(), Failure> {
     let (quiesce, stats) = (start.standstill.clone(), start.figures.clone());
     // With a stale tail, a shard with a backlog would count as idle.
     start.log.catch_up(&Vec::from_iter(start.sources.keys().copied())).await?;
     let read_before = stats.status().read;
+    // A run never waits for memory while it has a permit, because those with memory may wait for a backup.
+    let replay = STEP_POOL.clone().reserve(REPLAY_BYTES).await;
     let mut permit = quiesce.step().await;
-    let mut run = Run::begin(start, operator).await?;
+    let mut run = Run::begin_with(start, operator, hooks).await?;
+    drop(replay);
     let mut feed = run.feed()?;
     feed.obey(hold);
     // The run is healthy once it has passed the row at which the previous run stopped, or has no work left.
@@ -102,6 +127,7 @@ async fn main_loop<R: Read>(
         let pause = if has_rows && !is_busy { run.pace() } else { Duration::ZERO };
         if !pause.is_zero() {
             run.send().await?;
+            run.input().release(&feed, 0);
             drop(permit);
             let is_stopped = tokio::select! {
                 biased;
@@ -113,9 +139,11 @@ async fn main_loop<R: Read>(
                 return run.end().await;
             }
         }
-        let has_input = !run.input().is_empty() || feed.has_found();
+        let lacks_memory = run.input().lacks_memory();
+        let has_input = !run.input().is_empty() || (feed.has_found() && !lacks_memory);
         let rest = if has_input { None } else { run.rest().await? };
-        if unproven_until.take_if(|read| !is_busy || stats.status().read > *read).is_some() {
+        if unproven_until.take_if(|read| !(is_busy || lacks_memory) || stats.status().read > *read).is_some()
+        {
             stats.set_healthy();
         }
         if let Some(failure) =
@@ -133,7 +161,7 @@ async fn main_loop<R: Read>(
                 false
             }
             () = ready(()), if is_busy => false,
-            ready = feed.ready() => ready.map_err(unreadable).map(|()| false)?,
+            ready = run.input().ready(&mut feed) => ready.map(|()| false)?,
             () = view_reads.arrival() => false,
             () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => false,
         };

@@ -120,12 +120,14 @@ impl StateTable {
 
     /// The next record to process in each shard that has a journalled position.
     pub fn positions(&self) -> Positions {
-        let position = |(key, _): (&Bytes, _)| {
-            let shard = KeyKind::Position.shard_of(key)?;
-            let offset = self.number(&KeyKind::Offset.shard(shard)).map_or(0, |offset| offset as u32);
-            Some((shard, (self.number(key)?, offset)))
-        };
-        self.about(KeyKind::Position).filter_map(position).collect()
+        self.about(KeyKind::Position).filter_map(|(key, _)| self.position(key)).collect()
+    }
+
+    /// The shard and its position, for a key of the kind [`KeyKind::Position`].
+    pub fn position(&self, key: &[u8]) -> Option<(ShardId, (Lsn, u32))> {
+        let shard = KeyKind::Position.shard_of(key)?;
+        let offset = self.number(&KeyKind::Offset.shard(shard)).map_or(0, |offset| offset as u32);
+        Some((shard, (self.number(key)?, offset)))
     }
 
     /// The entries of the kind [`KeyKind::Reported`].

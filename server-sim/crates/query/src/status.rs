@@ -1,6 +1,7 @@
 //! Progress and statistics of a query.
 
 use crate::engine::watcher::{Holdup, Warning};
+use crate::state_table::Positions;
 use crate::watermark::IDLE_LAG_MS;
 use hstream_store::{Backoff, Lsn, ShardId};
 use parking_lot::{Mutex, MutexGuard};
@@ -50,6 +51,8 @@ struct LiveStatus {
     status: Mutex<Status>,
     warnings: Mutex<Vec<Warning>>,
     holdup: Mutex<Option<Holdup>>,
+    /// The shard of the journal, and the positions that it has.
+    journalled: Mutex<Option<(ShardId, Positions)>>,
     is_finished: AtomicBool,
     initial_results: OnceLock<u64>,
     /// Changes once per run, when the run is healthy.
@@ -95,6 +98,22 @@ impl QueryStats {
     pub fn holdup(&self) -> Option<Holdup> {
         let holdup = self.0.holdup.lock().clone()?;
         Some(Holdup { until_ms: holdup.until_ms.map(|until| until.saturating_add(IDLE_LAG_MS)), ..holdup })
+    }
+
+    /// Internal. Returns the durable positions, once a run has replayed this journal.
+    #[doc(hidden)]
+    pub fn journalled(&self, journal: ShardId) -> Option<Positions> {
+        self.0.journalled.lock().clone().filter(|known| known.0 == journal).map(|known| known.1)
+    }
+
+    pub(crate) fn set_journalled(&self, journal: ShardId, positions: Positions) {
+        *self.0.journalled.lock() = Some((journal, positions));
+    }
+
+    pub(crate) fn advance_journalled(&self, moved: impl Iterator<Item = (ShardId, (Lsn, u32))>) {
+        if let Some((_, positions)) = &mut *self.0.journalled.lock() {
+            positions.extend(moved);
+        }
     }
 
     pub(crate) fn set_warnings(&self, warnings: Vec<Warning>) {

@@ -4,10 +4,7 @@
 
 use crate::engine::Step;
 use bytes::Bytes;
-use hstream_records::decoder::envelope;
-use hstream_store::StoredBatch;
 use hstream_store::memory::scaled;
-use hstreamdb_proto::compression::stated_len;
 
 /// The size of a step's results and state changes, before it is scaled to the memory limit.
 const OUTPUT_BYTES: usize = 32 << 20;
@@ -33,13 +30,8 @@ impl StepSize {
     }
 
     /// Returns the size with which a batch counts towards the limit of a fetch.
-    pub fn weight(batch: &StoredBatch) -> usize {
-        let unpacked =
-            envelope(batch).ok().and_then(|packed| stated_len(packed.compression_type(), &packed.payload));
-        batch
-            .bytes
-            .len()
-            .max(unpacked.unwrap_or(0).min(hstream_records::MAX_CONTENT_BYTES) / UNPACKED_DIVISOR)
+    pub fn weight(stored_bytes: usize, unpacked_bytes: usize) -> usize {
+        stored_bytes.max(unpacked_bytes / UNPACKED_DIVISOR)
     }
 
     pub fn max_rows(&self) -> usize {

@@ -2,9 +2,12 @@
 //!
 //! A shard without unread batches delays no other. This node's tail of such a shard may be stale, though. The merge therefore
 //! releases a batch only after it has [caught up](LogStore::catch_up) with the store at least once since that batch was stored.
+//!
+//! The order needs only the time of each shard's next batch. If memory is short, the merge frees batches and reads them again.
 
 use futures::future::select_all;
 use hstream_records::cursor::{Cursor, Step};
+use hstream_records::internal::read_bytes;
 use hstream_records::tailer::{BULK_READ_LIMITS, TailEvent};
 use hstream_store::memory::scaled;
 use hstream_store::{Gap, LogStore, Lsn, ReadLimits, Result, Retry, ShardId, StoreError, StoredBatch};
@@ -32,7 +35,7 @@ pub(crate) struct TimeMerge {
     log: Arc<dyn LogStore>,
     limits: ReadLimits,
     shards: Vec<MergedShard>,
-    /// The append time of the first buffered batch, and the index, of each shard that has one.
+    /// The append time of the next batch, and the index, of each shard for which it is known.
     heads: BinaryHeap<Reverse<(u64, usize)>>,
     /// The indices of the other shards, if they may have unread batches.
     unread: Vec<usize>,
@@ -41,6 +44,9 @@ pub(crate) struct TimeMerge {
     gap: Option<(ShardId, Gap)>,
     /// The append time of the last released batch.
     last_ms: u64,
+    buffered_bytes: usize,
+    /// Beyond this, only the shard that is next keeps the batches that it reads.
+    max_buffered_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -52,8 +58,12 @@ struct MergedShard {
 }
 
 impl TimeMerge {
-    /// Opens the merge. Each shard comes with its first LSN, and with whether it leads.
-    pub fn open(log: Arc<dyn LogStore>, mut starts: Vec<(ShardId, Lsn, bool)>) -> Result<TimeMerge> {
+    /// Opens the merge. Each shard comes with its first LSN, and with whether it leads. It buffers about `max_buffered_bytes`.
+    pub fn open(
+        log: Arc<dyn LogStore>,
+        mut starts: Vec<(ShardId, Lsn, bool)>,
+        max_buffered_bytes: usize,
+    ) -> Result<TimeMerge> {
         starts.sort_by_key(|(shard, _, leads)| (!leads, *shard));
         let open = |(shard, next, _): &(ShardId, Lsn, bool)| {
             let cursor = Cursor::open(&*log, *shard, *next, None)?;
@@ -71,6 +81,8 @@ impl TimeMerge {
             shards,
             gap: None,
             last_ms: 0,
+            buffered_bytes: 0,
+            max_buffered_bytes,
         })
     }
 
@@ -79,23 +91,28 @@ impl TimeMerge {
         if fill == Fill::Empty {
             self.unread.append(&mut self.idle);
         }
+        let mut needed = None;
         loop {
-            self.read_ahead().await?;
+            self.read_ahead(needed).await?;
             if let Some((shard, gap)) = self.gap.take() {
                 return Ok(Some(TailEvent::Missing { shard, gap }));
             }
             let Some(&Reverse((time_ms, index))) = self.heads.peek() else { return Ok(None) };
             let Some(shard) = self.shards.get(index) else { return Ok(None) };
-            let is_confirmed =
-                self.idle.is_empty() || shard.batches.front().is_some_and(|next| next.lsn <= shard.confirmed);
+            let is_confirmed = self.idle.is_empty() || shard.next_lsn() <= shard.confirmed;
             // A step that has rows does not wait for the store again, except to complete its last millisecond.
             if time_ms != self.last_ms && (fill == Fill::Full || (fill == Fill::Partial && !is_confirmed)) {
                 return Ok(None);
             }
-            if is_confirmed {
+            if shard.batches.is_empty() {
+                self.heads.pop();
+                self.unread.push(index);
+                needed = Some(index);
+            } else if is_confirmed {
                 return Ok(self.release());
+            } else {
+                self.catch_up().await?;
             }
-            self.catch_up().await?;
         }
     }
 
@@ -105,9 +122,13 @@ impl TimeMerge {
         let batch = shard.batches.pop_front()?;
         match shard.batches.front() {
             Some(next) => self.heads.push(Reverse((next.time_ms, index))),
-            None => self.unread.push(index),
+            None => {
+                shard.batches = VecDeque::new();
+                self.unread.push(index);
+            }
         }
         self.last_ms = time_ms;
+        self.buffered_bytes -= batch.bytes.len();
         Some(TailEvent::Batch { shard: shard.cursor.shard, batch, skip: 0 })
     }
 
@@ -131,8 +152,9 @@ impl TimeMerge {
         Ok(())
     }
 
-    /// Reads until each shard has a buffered batch or is at its tail. Stops early at a gap. Cancel-safe.
-    async fn read_ahead(&mut self) -> Result<()> {
+    /// Reads until each shard has a known next batch or is at its tail. Stops early at a gap. The `needed` shard keeps its
+    /// batches in any case. Cancel-safe.
+    async fn read_ahead(&mut self, needed: Option<usize>) -> Result<()> {
         while self.gap.is_none()
             && let Some(&index) = self.unread.last()
         {
@@ -152,34 +174,68 @@ impl TimeMerge {
                 self.heads.push(Reverse((first.time_ms, index)));
                 self.unread.pop();
             }
-        }
-        Ok(())
-    }
-
-    /// Returns the append time of the next batch of each shard that has a buffered one.
-    pub fn next_times(&self) -> impl Iterator<Item = (ShardId, u64)> {
-        self.shards.iter().filter_map(|shard| Some((shard.cursor.shard, shard.batches.front()?.time_ms)))
-    }
-
-    /// Returns whether an event is already buffered.
-    pub fn has_found(&self) -> bool {
-        self.gap.is_some() || !self.heads.is_empty()
-    }
-
-    /// Waits until an event is available. Cancel-safe.
-    pub async fn ready(&mut self) -> Result<()> {
-        while !self.has_found() {
-            self.unread.append(&mut self.idle);
-            self.read_ahead().await?;
-            if !self.has_found() {
-                select_all(self.shards.iter_mut().map(|shard| Box::pin(shard.cursor.wait()))).await.0?;
+            let bytes: usize = shard.batches.iter().map(|batch| batch.bytes.len()).sum();
+            if needed == Some(index) || self.buffered_bytes + bytes <= self.max_buffered_bytes {
+                self.buffered_bytes += bytes;
+            } else {
+                shard.unread();
             }
         }
         Ok(())
     }
+
+    /// Returns the append time of the next batch of each shard for which it is known.
+    pub fn next_times(&self) -> impl Iterator<Item = (ShardId, u64)> {
+        self.heads
+            .iter()
+            .filter_map(|Reverse((time_ms, index))| Some((self.shards.get(*index)?.cursor.shard, *time_ms)))
+    }
+
+    /// Returns whether an event is already known.
+    pub fn has_found(&self) -> bool {
+        self.gap.is_some() || !self.heads.is_empty()
+    }
+
+    /// Returns whether an event is known, or a read may find one.
+    pub fn has_unread(&mut self) -> bool {
+        self.has_found() || self.shards.iter_mut().any(|shard| shard.cursor.has_unread())
+    }
+
+    /// Waits until that is so, without reading. Cancel-safe.
+    pub async fn readable(&mut self) -> Result<()> {
+        while !self.has_unread() {
+            select_all(self.shards.iter_mut().map(|shard| Box::pin(shard.cursor.wait()))).await.0?;
+        }
+        Ok(())
+    }
+
+    pub fn buffered_bytes(&self) -> usize {
+        self.buffered_bytes
+    }
+
+    /// Returns the bytes by which the buffer may grow.
+    pub fn spare_bytes(&self) -> usize {
+        (self.shards.len() * read_bytes()).min(self.max_buffered_bytes).saturating_sub(self.buffered_bytes)
+    }
+
+    /// Frees the buffered batches. They are read again later.
+    pub fn unread(&mut self) {
+        self.shards.iter_mut().for_each(MergedShard::unread);
+        self.buffered_bytes = 0;
+    }
 }
 
 impl MergedShard {
+    fn next_lsn(&self) -> Lsn {
+        self.batches.front().map_or(self.cursor.next(), |next| next.lsn)
+    }
+
+    fn unread(&mut self) {
+        if let Some(next) = std::mem::take(&mut self.batches).front() {
+            self.cursor.back_to(next.lsn);
+        }
+    }
+
     async fn read(&mut self, log: &dyn LogStore, limits: ReadLimits) -> Result<Step> {
         if self.cursor.is_at_tail() {
             return Ok(Step::AtTail);

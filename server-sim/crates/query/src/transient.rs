@@ -5,8 +5,8 @@ use crate::counters;
 use crate::engine::{Operator, Output};
 use crate::failure::Failure;
 use crate::feed::Feed;
-use crate::input::{Input, unreadable};
-use crate::memory::{Holder, StateMemory};
+use crate::input::Input;
+use crate::memory::{Holder, StateMemory, TRANSIENT_POOL};
 use crate::recovery::Restorer;
 use crate::seed::Seed;
 use crate::status::QueryStats;
@@ -77,6 +77,7 @@ impl TransientQuery {
         operator: Box<dyn Operator>,
         memory: StateMemory,
     ) -> Result<TransientQuery, Failure> {
+        input.charge_to(&TRANSIENT_POOL);
         Ok(TransientQuery {
             feed: input.feed(&*operator)?,
             input,
@@ -146,7 +147,7 @@ impl TransientQuery {
                     continue;
                 }
                 () = ready(()), if is_busy => {}
-                ready = self.feed.ready() => ready.map_err(unreadable)?,
+                ready = self.input.ready(&mut self.feed) => ready?,
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
             }
             if self.next_step > Instant::now() {
@@ -158,6 +159,9 @@ impl TransientQuery {
 
     async fn step(&mut self) -> Result<Vec<Output>, Failure> {
         let has_more = self.input.fetch(&mut self.feed).await?;
+        if !self.is_busy() {
+            return Ok(Vec::new());
+        }
         let operator = self.operator.take().ok_or_else(step_cancelled)?;
         let input = self.input.take(&*operator);
         let Computed { mut operator, read, mut step, .. } = compute(operator, input, Arc::default()).await?;
@@ -174,6 +178,10 @@ impl TransientQuery {
         counters::add(&mut self.stats.status(), read, step.results.len() as u64, step.dropped);
         // During a backlog, a delay would not make the next step larger.
         self.next_step = if has_more || self.is_busy() { Instant::now() } else { Instant::now() + pace };
+        self.input.release(
+            &self.feed,
+            step.results.iter().map(|result| size_of_val(result) + result.record.len()).sum(),
+        );
         Ok(step.results)
     }
 }

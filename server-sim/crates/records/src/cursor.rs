@@ -16,6 +16,8 @@ pub struct Cursor {
     tail: TailWatch,
     /// The gap that the last step skipped before its batches.
     gap: Option<Gap>,
+    /// The tail at the last step, if that found nothing.
+    exhausted_at: Option<Lsn>,
 }
 
 /// The result of [`Cursor::step`].
@@ -35,7 +37,7 @@ impl Cursor {
     /// # Errors
     /// Returns any store error.
     pub fn open(log: &dyn LogStore, shard: ShardId, next: Lsn, end: Option<Lsn>) -> Result<Self> {
-        Ok(Cursor { shard, next, end, tail: log.watch_tail(shard)?, gap: None })
+        Ok(Cursor { shard, next, end, tail: log.watch_tail(shard)?, gap: None, exhausted_at: None })
     }
 
     /// Returns the first LSN that has not been read.
@@ -64,6 +66,13 @@ impl Cursor {
         self.tail.latest() < self.next
     }
 
+    /// Returns whether a step may find something. Otherwise [`Cursor::wait`] resolves when that changes.
+    #[doc(hidden)]
+    pub fn has_unread(&mut self) -> bool {
+        let tail = self.tail.latest();
+        tail >= self.next && self.exhausted_at != Some(tail)
+    }
+
     /// Returns the gap that the last step skipped, encoded as the record ids that report it to a client.
     pub fn gap_ids(&self) -> Option<[RecordId; 2]> {
         self.gap.map(|gap| gap_ids(self.shard, gap))
@@ -78,6 +87,7 @@ impl Cursor {
     /// Rewinds the cursor to a batch that was read but not used.
     pub fn back_to(&mut self, lsn: Lsn) {
         self.next = self.next.min(lsn);
+        self.exhausted_at = None;
     }
 
     /// Reads the next batches, without waiting for new ones.
@@ -102,6 +112,7 @@ impl Cursor {
             );
         }
         let moved = chunk.next > self.next;
+        self.exhausted_at = (!moved).then_some(tail);
         self.next = self.next.max(chunk.next);
         let mut batches = chunk.batches;
         if let Some(end) = self.end {

@@ -11,6 +11,7 @@
 //! | `schema`, `column_change` | the declared columns of a stream, a table or a view; their changes |
 //! | `dead_letter` | adds the attributes of dead-letter records |
 //! | `cursor`, `tailer` | read one shard, or all shards of a stream |
+//! | `memory_pool`, `read_memory` | memory that readers share, and one reader's part of it |
 //! | `received` | converts a stored batch to the form that clients receive |
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -24,6 +25,8 @@ mod deprecated;
 mod durable_watermark;
 pub mod encoder;
 pub mod labels;
+mod memory_pool;
+mod read_memory;
 pub mod received;
 mod schema;
 pub mod shard_batcher;
@@ -35,6 +38,8 @@ pub use deprecated::*;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::column_change::{ColumnChange, ColumnEdit, changed_schema};
+    pub use crate::memory_pool::{MemoryPool, Reservation};
+    pub use crate::read_memory::{ReadMemory, expect_batches_of, read_bytes};
     pub use crate::schema::{Schema, SchemaColumn, SchemaKind, quoted_name};
 }
 

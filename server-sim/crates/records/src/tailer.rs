@@ -1,11 +1,14 @@
 //! Tails all shards of a stream in round-robin order.
 
+use super::MAX_CONTENT_BYTES;
 use super::cursor::{Cursor, Step};
+use super::decoder::envelope;
 use futures::future::select_all;
 use hstream_store::Retry;
 use hstream_store::{
     FIRST_LSN, Gap, GapKind, LogStore, Lsn, ReadLimits, Result, ShardId, StoreError, StoredBatch,
 };
+use hstreamdb_proto::compression::stated_len;
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
@@ -34,6 +37,23 @@ pub enum TailEvent {
         /// The LSN range and cause of the gap.
         gap: Gap,
     },
+}
+
+impl TailEvent {
+    /// Returns the size of the stored batch, or 0 for a gap.
+    #[doc(hidden)]
+    pub fn stored_bytes(&self) -> usize {
+        if let TailEvent::Batch { batch, .. } = self { batch.bytes.len() } else { 0 }
+    }
+
+    /// Returns the size of the batch after decompression if it states one, and at least its stored size.
+    #[doc(hidden)]
+    pub fn unpacked_bytes(&self) -> usize {
+        let TailEvent::Batch { batch, .. } = self else { return 0 };
+        let stated =
+            envelope(batch).ok().and_then(|packed| stated_len(packed.compression_type(), &packed.payload));
+        stated.unwrap_or(0).min(MAX_CONTENT_BYTES).max(batch.bytes.len())
+    }
 }
 
 /// Reads several shards in turn, each from its own position.
@@ -104,15 +124,59 @@ impl Tailer {
     /// # Errors
     /// Returns any store error, including [`StoreError::ShardNotFound`] if the stream is deleted.
     pub async fn ready(&mut self) -> Result<()> {
-        loop {
+        self.look().await?;
+        while self.found.is_empty() {
+            self.readable().await?;
             self.look().await?;
-            if !self.found.is_empty() {
-                return Ok(());
-            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether an event is buffered, or a read may find one.
+    #[doc(hidden)]
+    pub fn has_unread(&mut self) -> bool {
+        self.has_found() || self.shards.iter_mut().any(|shard| shard.has_unread(&*self.log))
+    }
+
+    /// Waits until [`Tailer::has_unread`] is true, without reading. This method is cancel safe.
+    ///
+    /// # Errors
+    /// [`StoreError::ShardNotFound`] if the stream is deleted.
+    #[doc(hidden)]
+    pub async fn readable(&mut self) -> Result<()> {
+        while !self.has_unread() {
             if self.shards.is_empty() {
                 return std::future::pending().await;
             }
             select_all(self.shards.iter_mut().map(|shard| Box::pin(shard.cursor.wait()))).await.0?;
+        }
+        Ok(())
+    }
+
+    /// Returns the size of the buffered batches.
+    #[doc(hidden)]
+    pub fn buffered_bytes(&self) -> usize {
+        self.found.iter().map(TailEvent::stored_bytes).sum()
+    }
+
+    /// Frees the buffered batches. They are read again later.
+    #[doc(hidden)]
+    pub fn unread(&mut self) {
+        // They come from one read, whose gap precedes them.
+        for event in std::mem::take(&mut self.found) {
+            match event {
+                TailEvent::Batch { shard, batch, skip } => return self.rewind(shard, batch.lsn, skip),
+                gap @ TailEvent::Missing { .. } => self.found.push_back(gap),
+            }
+        }
+    }
+
+    /// Returns to a record of the shard's last batch. No batch may be buffered.
+    #[doc(hidden)]
+    pub fn rewind(&mut self, shard: ShardId, lsn: Lsn, skip: u32) {
+        if let Some(shard) = self.shards.iter_mut().find(|one| one.cursor.shard == shard) {
+            shard.cursor.back_to(lsn);
+            shard.begun = (lsn, skip);
         }
     }
 
@@ -136,6 +200,13 @@ impl Tailer {
 }
 
 impl ShardTailer {
+    fn has_unread(&mut self, log: &dyn LogStore) -> bool {
+        let shard = self.cursor.shard;
+        let is_empty =
+            || matches!((log.trim_point(shard), log.tail(shard)), (Ok(first), Ok(last)) if first > last);
+        self.cursor.has_unread() && !(self.fresh && is_empty())
+    }
+
     async fn read(
         &mut self,
         log: &dyn LogStore,
@@ -168,5 +239,42 @@ impl ShardTailer {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hstream_store::disk::FaultDisk;
+    use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
+    use hstream_store::{NewBatch, ShardSpec};
+
+    async fn next(tailer: &mut Tailer) -> (Lsn, u32) {
+        match tailer.try_next().await.unwrap() {
+            Some(TailEvent::Batch { batch, skip, .. }) => (batch.lsn - FIRST_LSN, skip),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[tokio::test]
+    async fn freed_batches_are_read_again_from_the_same_record() {
+        let options = EmbeddedOptions { reserve_bytes: 0, ..EmbeddedOptions::default() };
+        let store = EmbeddedStore::open(Arc::new(FaultDisk::new()), options).await.unwrap();
+        let log = store.log();
+        log.create_shards(&[ShardSpec { shard: 1, retention_secs: 0, replicas: 1 }]).await.unwrap();
+        for _ in 0..3 {
+            log.append(1, NewBatch { bytes: "batch".into(), records: 9, producer: None }).await.unwrap();
+        }
+        let mut tailer =
+            Tailer::open(log, [(1, Some((FIRST_LSN, 2)))].into_iter(), BULK_READ_LIMITS).unwrap();
+        tailer.ready().await.unwrap();
+        tailer.unread();
+        assert_eq!([next(&mut tailer).await, next(&mut tailer).await], [(0, 2), (1, 0)]);
+        tailer.unread();
+        tailer.rewind(1, FIRST_LSN + 1, 7);
+        tailer.readable().await.unwrap();
+        assert_eq!(tailer.buffered_bytes(), 0);
+        assert_eq!([next(&mut tailer).await, next(&mut tailer).await], [(1, 7), (2, 0)]);
+        assert!(!tailer.has_unread());
     }
 }

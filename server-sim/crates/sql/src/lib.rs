@@ -38,7 +38,7 @@ use hstream_query::engine::{
     Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError,
 };
 use hstream_query::internal::{
-    Conformer, Release, Replacement, Schema, SchemaKind, TableInfo, ViewFetch, Words,
+    Conformer, Partitioner, Release, Replacement, Schema, SchemaKind, TableInfo, ViewFetch, Words,
 };
 use logical::query::VIEW_NEEDS_GROUPS;
 use logical::select::Select;
@@ -154,6 +154,10 @@ impl Engine for Sql {
         Some(TableInfo { schema: Schema::clone(&table.schema), follows: table.follows })
     }
 
+    fn partitioner(&self, table: &Query) -> Option<Partitioner> {
+        binding::table::plan(&table.text).ok().map(operators::materialize::partitioner)
+    }
+
     fn view_fetches(&self, select: &Query, context: &Context) -> Vec<ViewFetch> {
         execution::view_fetch::fetches(select, context).unwrap_or_default()
     }
@@ -203,6 +207,10 @@ impl Engine for Sql {
 
     fn take_dialect(&self, text: &str) -> Result<Option<(Dialect, String)>, SqlError> {
         syntax::take_dialect(text)
+    }
+
+    fn take_hold_records(&self, text: &str) -> Result<Option<(bool, String)>, SqlError> {
+        syntax::take_hold_records(text)
     }
 
     fn is_same_read(&self, select: &Query, contexts: [&Context; 2]) -> bool {

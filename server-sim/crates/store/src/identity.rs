@@ -65,6 +65,16 @@ impl StoreId {
         }
     }
 
+    /// Returns whether [`StoreId::for_clients`] has yet to give the store an identity under this name.
+    ///
+    /// # Errors
+    /// As [`StoreId::of`].
+    #[doc(hidden)]
+    pub async fn is_new_copy(meta: &dyn MetaStore, name: &str) -> Result<bool> {
+        let Some(found) = meta.get(COPY_KEY).await? else { return Ok(true) };
+        Ok(parse_copy(&found.value)?.1 != name)
+    }
+
     fn parse(value: &[u8]) -> Result<StoreId> {
         let text = std::str::from_utf8(value).ok().filter(|text| text.len() == 32);
         let id = text.and_then(|text| u128::from_str_radix(text, 16).ok());

@@ -187,6 +187,12 @@ impl<L: Layer> LogStore for Layered<L> {
         Ok(self.public_position(shard, found))
     }
 
+    async fn find_expired(&self, shard: ShardId, secs: u32) -> Result<Option<Lsn>> {
+        let log = self.0.log().clone();
+        let found = self.call(async move { log.find_expired(shard, secs).await }).await?;
+        Ok(found.map(|up_to| self.0.lsn_map(shard).public(up_to)))
+    }
+
     fn lag(&self, shard: ShardId, after: Lsn) -> Result<Lag> {
         self.0.log().lag(shard, self.0.lsn_map(shard).stored_up_to(after))
     }
@@ -196,7 +202,7 @@ impl<L: Layer> LogStore for Layered<L> {
     }
 
     async fn record_offset(&self, shard: ShardId, after: Lsn) -> Result<Option<i64>> {
-        self.0.log().record_offset(shard, after).await
+        self.0.log().record_offset(shard, self.0.lsn_map(shard).stored_up_to(after)).await
     }
 
     fn figures(&self) -> LogStats {

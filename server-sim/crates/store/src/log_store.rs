@@ -4,6 +4,7 @@ use crate::batch::{Appended, NewBatch, ReadChunk, ReadLimits};
 use crate::error::{Result, StoreError};
 use crate::lag::{Lag, Measured};
 use crate::named_producer::NamedPosition;
+use crate::now::now_ms;
 use crate::peers::StorePeer;
 use crate::replicas::MissingReplicas;
 use crate::shard::{Lsn, ShardId, ShardSpec};
@@ -174,6 +175,15 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// after that time.
     async fn find_kept(&self, shard: ShardId, time_ms: u64) -> Result<Lsn> {
         self.find_time(shard, time_ms).await
+    }
+
+    /// Returns the last LSN that a retention of `secs` would remove now, if there is one. 0 is unlimited.
+    ///
+    /// An engine guards against wrong clocks as it does for the shard's own retention.
+    #[doc(hidden)]
+    async fn find_expired(&self, shard: ShardId, secs: u32) -> Result<Option<Lsn>> {
+        let kept = self.find_kept(shard, now_ms().saturating_sub(u64::from(secs) * 1000)).await?;
+        Ok((secs > 0 && kept > self.trim_point(shard)?).then(|| kept - 1))
     }
 
     /// Returns the lag of a reader that has read up to and including `after`.

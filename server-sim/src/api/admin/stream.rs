@@ -1,6 +1,9 @@
 //! The `stream` admin commands.
 
-use super::super::{management::streams, stream as calls};
+use super::super::{
+    management::{storage, streams},
+    stream as calls,
+};
 use super::output::CommandOutput;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
@@ -112,7 +115,7 @@ impl Stream {
             }
             Stream::Storage { name } => {
                 let request = management::GetStreamStorageRequest { stream_name: name.clone() };
-                let found = streams::storage(node, request).await?;
+                let found = storage::of_stream(node, request).await?;
                 let [bytes, records, limit] =
                     [found.bytes, found.records, found.retention_bytes].map(|count| count.to_string());
                 let headers = ["Stream Name", "Bytes", "Records", "Estimate", "Retention Bytes"];

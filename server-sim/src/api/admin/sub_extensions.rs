@@ -199,11 +199,12 @@ fn settings_table(
 }
 
 fn policies_table(policies: Vec<wire::SubscriptionPolicy>) -> CommandOutput {
-    let row = |wire::SubscriptionPolicy { subscription_id, redelivery, queue }| {
+    let row = |wire::SubscriptionPolicy { subscription_id, redelivery, queue, hold_records }| {
         let redelivery = redelivery_cells(redelivery.unwrap_or_default());
-        (subscription_id, redelivery.into_iter().chain(queue_cells(queue.unwrap_or_default())))
+        let queue = queue_cells(queue.unwrap_or_default());
+        (subscription_id, redelivery.into_iter().chain(queue).chain([hold_records.to_string()]))
     };
-    settings_table(REDELIVERY.into_iter().chain(QUEUE), policies.into_iter().map(row))
+    settings_table(REDELIVERY.into_iter().chain(QUEUE).chain(["Hold Records"]), policies.into_iter().map(row))
 }
 
 fn redelivery_cells(policy: wire::RedeliveryPolicy) -> [String; 3] {

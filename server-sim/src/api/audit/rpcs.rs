@@ -68,7 +68,7 @@ unlogged! {
     wire::ListConnectorsRequest, wire::GetConnectorRequest, wire::GetConnectorSpecRequest, wire::GetConnectorLogsRequest,
     extension::InspectConnectorRequest, management::GetSubscriptionLagRequest, management::GetSubscriptionStatusRequest, management::GetSubscriptionPolicyRequest,
     management::ListSubscriptionPoliciesRequest, management::GetStreamStorageRequest, management::CheckStreamsRequest,
-    management::ListProducerNamesRequest,
+    management::ListProducerNamesRequest, management::CheckRetentionRequest,
 }
 
 // This server has no schemas.
@@ -85,9 +85,10 @@ logged! {
         .with("backlog_duration", call.backlog_duration_secs)
         .with_some("retention_bytes", Some(call.retention_bytes).filter(|bytes| *bytes > 0));
     wire::DeleteStreamRequest => |call, _, _| Change::new("delete_stream", &call.stream_name).with("force", call.force);
-    wire::TrimStreamRequest => |call, _, _| Change::new("trim_stream", &call.stream_name)
-        .with_some("through", position(Offset::of_stream(call.trim_point)));
-    wire::TrimShardRequest => |call, _, node| trim_shard(call, node);
+    wire::TrimStreamRequest => |call, keys, _| Change::new("trim_stream", &call.stream_name)
+        .with_some("through", position(Offset::of_stream(call.trim_point)))
+        .with_some("force", text(keys, metadata::TRIM_FORCE));
+    wire::TrimShardRequest => |call, keys, node| trim_shard(call, keys, node);
     wire::TrimShardsRequest => |call, keys, _| trim_shards(call, keys);
     management::AlterStreamRequest => |call, _, _| Change::new("alter_stream", &call.stream_name)
         .with_some("backlog_duration", call.backlog_duration_secs)
@@ -120,7 +121,8 @@ logged! {
         .with_some("max_deliveries", call.max_deliveries)
         .with_some("dead_letter_stream", call.dead_letter_stream.as_ref())
         .with_some("backoff_base_ms", call.backoff_base_ms)
-        .with_some("backoff_max_ms", call.backoff_max_ms);
+        .with_some("backoff_max_ms", call.backoff_max_ms)
+        .with_some("hold_records", call.hold_records);
 
     wire::CreateQueryRequest => |call, _, _| Change::new("create_query", &call.query_name).with_unchecked_sql(&call.sql);
     wire::CreateQueryWithNamespaceRequest => |call, _, _| Change::new("create_query", &call.query_name)
@@ -167,11 +169,12 @@ fn text<'a>(keys: &'a MetadataMap, key: &str) -> Option<&'a str> {
 }
 
 /// Names the stream of the shard, because the handler ignores the name in the request.
-fn trim_shard(call: &wire::TrimShardRequest, node: &Access) -> Change {
+fn trim_shard(call: &wire::TrimShardRequest, keys: &MetadataMap, node: &Access) -> Change {
     let stream = node.as_server().streams.by_shard(call.shard_id);
     Change::new("trim_stream", stream.as_ref().map_or("", |stream| &stream.name))
         .with("shard", call.shard_id)
         .with_some("through", position(Offset::of_shard(call.trim_point)))
+        .with_some("force", text(keys, metadata::TRIM_FORCE))
 }
 
 fn trim_shards(call: &wire::TrimShardsRequest, keys: &MetadataMap) -> Change {
@@ -181,6 +184,7 @@ fn trim_shards(call: &wire::TrimShardsRequest, keys: &MetadataMap) -> Change {
         .with_some("before_ms", text(keys, metadata::TRIM_BEFORE))
         .with_some("before_records", (!ids.is_empty()).then(|| listed.join(",")))
         .with_some("more_records", Some(ids.len() - listed.len()).filter(|more| *more > 0))
+        .with_some("force", text(keys, metadata::TRIM_FORCE))
 }
 
 fn create_subscription(call: &wire::Subscription, keys: &MetadataMap) -> Change {
@@ -198,4 +202,5 @@ fn create_subscription(call: &wire::Subscription, keys: &MetadataMap) -> Change 
         .with_some("backoff_max_ms", text(keys, metadata::BACKOFF_MAX_MS))
         .with_some("strict_order", text(keys, metadata::STRICT_ORDER))
         .with_some("shared", text(keys, metadata::SHARED))
+        .with_some("hold_records", text(keys, metadata::HOLD_RECORDS))
 }

@@ -9,6 +9,7 @@ mod relay;
 pub(super) use call::Responses;
 
 use super::placement;
+use super::response_encoder::encoded;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind;
 use crate::error::ServerError;
@@ -30,7 +31,7 @@ pub(super) async fn fetch(
 ) -> Result<Response<Responses>, Status> {
     let mut call = Call::begin(request).await?;
     if !node.config.tokens.have_file() {
-        return route(node, call).await;
+        return route(node, call).await.map(encoded);
     }
     let id = call.first.subscription_id.clone();
     // The first message may arrive long after the token was accepted.
@@ -39,7 +40,7 @@ pub(super) async fn fetch(
     let stream = stream.map_err(status)?.stream_name.clone();
     let revoked = node.revoked(move |node| node.stream(Right::Read, &stream).map(drop)).boxed().shared();
     call.rest = call.rest.take_until(revoked.clone()).boxed();
-    Ok(route(node, call).await?.map(|responses| until_revoked(responses, revoked)))
+    Ok(encoded(route(node, call).await?.map(|responses| until_revoked(responses, revoked))))
 }
 
 /// Yields the responses until the right is revoked, then the error.
@@ -74,7 +75,7 @@ pub(super) async fn fetch_forwarded(
     let id = &call.first.subscription_id;
     let Resources { subscriptions, .. } = node.subscription(Right::Read, id).map_err(status)?;
     match subscriptions.serve(id, Claiming::Anyhow).await {
-        Ok(serving) => call.answer(node, serving).await,
+        Ok(serving) => call.answer(node, serving).await.map(encoded),
         Err(NotServed::Elsewhere(owner)) => {
             let text = format!("the subscription is moving, to node {owner} as node {} sees it", node.me());
             Err(unavailable(text))

@@ -1,4 +1,4 @@
-//! The retention, size and replicas of existing streams.
+//! The retention and replicas of existing streams.
 
 use crate::api::detached::run_detached;
 use crate::api::stream::check_size_limit;
@@ -6,7 +6,7 @@ use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node::access::Access;
 use crate::node::resources::Resources;
-use crate::stream::{RetentionChange, StreamStorage, check_name};
+use crate::stream::{RetentionChange, check_name};
 use hstreamdb_proto::management as wire;
 
 /// Maximum retention in seconds, as for a new stream.
@@ -53,17 +53,6 @@ pub(in crate::api) async fn alter(
         })
     })
     .await
-}
-
-pub(in crate::api) async fn storage(
-    node: &Access,
-    request: wire::GetStreamStorageRequest,
-) -> Result<wire::StreamStorage> {
-    let name = &request.stream_name;
-    check_name(Class::InvalidStreamName, name)?;
-    let StreamStorage { bytes, records, is_estimate, retention_bytes, .. } =
-        node.stream(Right::Describe, name)?.streams.current_storage(name).await?;
-    Ok(wire::StreamStorage { bytes, records, is_estimate, retention_bytes })
 }
 
 /// Needs the right to manage all streams, because other streams can get replicas too.

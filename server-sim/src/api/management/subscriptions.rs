@@ -119,7 +119,7 @@ pub(in crate::api) async fn policy(
 ) -> Result<wire::SubscriptionPolicy> {
     let subscriptions = checked(node, Right::Describe, &request.subscription_id)?;
     let definition = subscriptions.get(&request.subscription_id)?;
-    Ok(settings(&definition, subscriptions.queue_settings(&definition).await?))
+    Ok(settings(subscriptions, &definition, subscriptions.queue_settings(&definition).await?))
 }
 
 pub(in crate::api) async fn policies(
@@ -130,7 +130,8 @@ pub(in crate::api) async fn policies(
     // List the definitions first, because a creation writes the settings before the definition.
     let visible = node.visible_subscriptions(&request.prefix);
     let queues = subscriptions.all_queue_settings().await?;
-    let policies = visible.iter().map(|definition| settings(definition, queues.of(definition))).collect();
+    let policies =
+        visible.iter().map(|definition| settings(subscriptions, definition, queues.of(definition))).collect();
     Ok(wire::ListSubscriptionPoliciesResponse { policies })
 }
 
@@ -155,15 +156,43 @@ pub(in crate::api) async fn alter(
         backoff_base_ms: request.backoff_base_ms,
         backoff_max_ms: request.backoff_max_ms,
     };
-    if change == SettingsChange::default() {
-        return Err(ServerError::new(Class::InvalidRequest, "no setting to change is given"));
+    if request.hold_records == Some(true) {
+        node.subscription(Right::Manage, id)?;
     }
-    let (definition, queue) = subscriptions.alter_as(node.caller(), id, change).await?;
+    let (definition, queue) = if change != SettingsChange::default() {
+        let altered = subscriptions.alter_as(node.caller(), id, change).await;
+        altered.map_err(
+            |error| if request.hold_records.is_some() { stop_forwarding(node, error) } else { error },
+        )?
+    } else if request.hold_records.is_some() {
+        let definition = subscriptions.get(id)?;
+        let queue = subscriptions.queue_settings(&definition).await?;
+        (Arc::unwrap_or_clone(definition), queue)
+    } else {
+        return Err(ServerError::new(Class::InvalidRequest, "no setting to change is given"));
+    };
+    if let Some(holds) = request.hold_records {
+        subscriptions.set_hold(id, holds).await?;
+    }
     Ok(wire::SubscriptionSettings {
         ack_timeout_secs: u32::try_from(definition.ack_timeout_secs).unwrap_or(0),
         max_unacked_records: u32::try_from(definition.max_unacked).unwrap_or(0),
-        policy: Some(settings(&definition, queue)),
+        policy: Some(settings(subscriptions, &definition, queue)),
     })
+}
+
+/// Replaces `WrongServer` if the owner might ignore `hold_records` in the forwarded call.
+fn stop_forwarding(node: &Access, error: ServerError) -> ServerError {
+    match node.as_server().queries.node_without_holds() {
+        Some(earlier) if error.class() == Some(Class::WrongServer) => {
+            let text = format!(
+                "node {earlier} is starting or runs an earlier release, which would ignore hold_records; nothing was \
+                 changed: change hold_records in a call of its own"
+            );
+            ServerError::new(Class::Unimplemented, text)
+        }
+        _ => error,
+    }
 }
 
 /// Applies a change. Without one, returns the current settings on any node, to a caller with the right `to_show`.
@@ -180,11 +209,16 @@ pub(in crate::api) async fn alter_or_show(
     policy(node, wire::GetSubscriptionPolicyRequest { subscription_id: request.subscription_id }).await
 }
 
-fn settings(definition: &Definition, settings: QueueSettings) -> wire::SubscriptionPolicy {
+fn settings(
+    subscriptions: &Subscriptions,
+    definition: &Definition,
+    settings: QueueSettings,
+) -> wire::SubscriptionPolicy {
     wire::SubscriptionPolicy {
         subscription_id: definition.id.clone(),
         redelivery: Some(redelivery(&definition.policy)),
         queue: Some(queue(settings)),
+        hold_records: subscriptions.holds_records(definition),
     }
 }
 

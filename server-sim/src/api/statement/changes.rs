@@ -13,6 +13,7 @@ pub(super) fn change(command: &Command, sql: &str) -> Option<Change> {
             Some(Change::new("create_stream", name).with("sql", sql))
         }
         Command::AlterTable { name, .. } => Some(Change::new("alter_table", name).with("sql", sql)),
+        Command::SetHold { name, .. } => Some(Change::new("alter_query", name).with("sql", sql)),
         Command::Catalog(command) => of_catalog(command).map(|change| change.with("sql", sql)),
         Command::InsertRows { .. } | Command::Describe(..) | Command::ShowFunctions => None,
         _ => Some(Change::new("sql", "")),

@@ -8,6 +8,7 @@ mod changes;
 mod columns;
 mod create_stream;
 mod fields;
+mod hold;
 mod insert;
 mod proposal;
 mod show_create;
@@ -244,6 +245,9 @@ async fn elsewhere(node: &Access, command: &Command, text: SqlText<'_>) -> Resul
         Command::AlterTable { name, .. } => {
             &Statement::Drop { kind: Kind::View, name: name.clone(), if_exists: false }
         }
+        Command::SetHold { kind, name, .. } => {
+            &Statement::Drop { kind: *kind, name: name.clone(), if_exists: false }
+        }
         _ => return Ok(None),
     };
     let (kind, id) = match statement {
@@ -327,6 +331,10 @@ pub(crate) async fn run(
             let row = json!({"altered_table": name});
             let altered = super::table::alter(node, TableChange { name, statement, previous, dropped }).await;
             altered.map(|warnings| with_warnings(row, warnings))
+        }
+        Command::SetHold { kind, name, holds_records } => {
+            let altered = hold::set_hold(node, kind, name, holds_records).await;
+            altered.map(|(id, warnings)| with_warnings(json!({"altered_query": id}), warnings))
         }
         Command::ShowFunctions => catalog::functions(node).map(|row| vec![row]),
         Command::AlterStream { name, duration_secs, retention_bytes } => {
@@ -420,7 +428,7 @@ async fn run_statement(
         }
         Statement::Terminate(id) => {
             query::terminate(node, wire::TerminateQueryRequest { query_id: id.clone() }).await?;
-            Ok(vec![json!({"terminated": [id]})])
+            Ok(with_warnings(json!({"terminated": [id]}), Vec::from_iter(queries(node)?.stop_warning(&id))))
         }
         Statement::Pause(Kind::Connector, name) => {
             connector::pause(node, wire::PauseConnectorRequest { name: name.clone() }).await?;
@@ -432,7 +440,7 @@ async fn run_statement(
         }
         Statement::Pause(_, id) => {
             query::pause(node, wire::PauseQueryRequest { id: id.clone() }).await?;
-            Ok(Vec::from_iter(queries(node)?.pause_warning(&id).map(|text| json!({"warning": text}))))
+            Ok(Vec::from_iter(queries(node)?.stop_warning(&id).map(|text| json!({"warning": text}))))
         }
         Statement::Resume(_, id) => done(query::resume(node, wire::ResumeQueryRequest { id }).await),
         Statement::Explain(query) => {

@@ -92,7 +92,8 @@ fn of_query(node: &Access, query: &Definition) -> Result<Vec<Value>> {
         .trim_start();
     let is_default = context.dialect == queries.default_dialect().unwrap_or_else(|| queries.dialect());
     let dialect = if is_default { String::new() } else { format!(" WITH (DIALECT = {})", context.dialect.0) };
-    let mut rows = vec![statement(format!("{sql}{dialect};"))];
+    let hold = if query.holds_records { " WITH (HOLD_RECORDS = TRUE)" } else { "" };
+    let mut rows = vec![statement(format!("{sql}{hold}{dialect};"))];
     rows.extend(changed_retention(node, query).map(statement));
     if !context.parameters.is_empty() {
         rows.push(

@@ -3,6 +3,7 @@
 use super::cluster::ClusterStats;
 use super::error::with_store_timeout;
 use super::listing::{Listing, Page};
+use super::lost_records::LostRecords;
 use super::view::View;
 use crate::api::node_stats;
 use crate::http::problem::Problem;
@@ -105,6 +106,7 @@ pub(super) struct Detail {
     created_ms: u64,
     since_ms: u64,
     program: String,
+    lost: LostRecords,
     /// Notices for the user.
     notes: Vec<String>,
     /// The configuration, without secrets.
@@ -123,6 +125,7 @@ pub(super) async fn show(
         created_ms: shown.definition.created_ms,
         since_ms: shown.status.since_ms,
         program: shown.program.clone(),
+        lost: node.as_server().streams.known_removed_unread(&shown.definition.reader_id()).into(),
         notes: shown.status.notes.clone(),
         config: shown.definition.shown(),
     }))

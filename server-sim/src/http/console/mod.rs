@@ -12,6 +12,7 @@
 //! | `listing` | filtering, sorting and pagination |
 //! | `log_tail` | the tail of a connector's log |
 //! | `overview`, `streams`, `subscriptions`, `connectors`, `queries`, `records`, `store` | the endpoints of each view |
+//! | `holders`, `lost_records` | the holders of a stream; the records that a reader has lost |
 //! | `search` | finds records by time and key |
 //! | `previews` | counts the effect of a seek or a trim |
 //!
@@ -24,8 +25,10 @@ mod cluster;
 mod connectors;
 mod error;
 mod history;
+mod holders;
 mod listing;
 mod log_tail;
+mod lost_records;
 mod overview;
 mod page;
 mod previews;

@@ -3,6 +3,7 @@
 use super::cluster::ClusterStats;
 use super::error::with_store_timeout;
 use super::listing::{Listing, Page};
+use super::lost_records::LostRecords;
 use super::view::View;
 use crate::api::query_progress::{live_queries, live_query};
 use crate::auth::Right;
@@ -113,6 +114,7 @@ pub(super) struct Detail {
     read: u64,
     written: u64,
     held_bytes: u64,
+    lost: LostRecords,
     reasons: Vec<Reason>,
     /// Warnings about the statement, such as a field that no record has had.
     warnings: Vec<String>,
@@ -153,6 +155,7 @@ pub(super) async fn show(
         read: report.read,
         written: report.written,
         held_bytes: report.held_bytes,
+        lost: report.removed_unread.into(),
         reasons: reasons.collect(),
         warnings: report.warning_messages(),
         can_read: match definition.is_view {

@@ -1,9 +1,11 @@
 //! Console endpoints for streams: the list, and one stream with its shards.
 
+use super::holders::{StreamHolds, holds_of};
 use super::listing::{Listing, Page, cut};
 use super::view::{View, find_stream};
 use crate::auth::Right;
 use crate::http::problem::Problem;
+use crate::http::rest::calls::Calls;
 use crate::node::access::Access;
 use crate::node::dead_letter_users::DeadLetterUsers;
 use crate::store::{LogStore, Measured, ShardId};
@@ -178,6 +180,7 @@ pub(super) struct Detail {
     /// The queries that read the stream. `None` stands for a push query, or one that the caller may not see.
     queries: Vec<Option<String>>,
     dead_letter_users: DeadLetterUsers,
+    holds: Option<StreamHolds>,
     shards: Page<ShardRow>,
 }
 
@@ -206,6 +209,7 @@ pub(super) struct ShardParams {
 
 pub(super) async fn show(
     View { node, seen, .. }: View,
+    calls: Calls,
     Path(name): Path<String>,
     Query(asked): Query<ShardParams>,
 ) -> Result<Json<Detail>, Problem> {
@@ -214,7 +218,8 @@ pub(super) async fn show(
     let readers = node.visible_subscriptions("").into_iter();
     let readers = readers.filter(|subscription| subscription.stream == stream.id);
     let part = |point: u128| point as f64 / u128::MAX as f64;
-    let sizes = Sizes::measure(&node.as_server().log, std::slice::from_ref(&stream)).await;
+    let sizes = Sizes::measure(&node.as_server().log, std::slice::from_ref(&stream));
+    let (sizes, holds) = tokio::join!(sizes, holds_of(&calls, &name));
     let (held, all) = (|shard: &Shard| sizes.of_shard(shard), sizes.of_stream(&stream));
     let shards = cut(stream.shards.iter().collect(), asked.page).map(|shard: &Shard| ShardRow {
         id: shard.id.to_string(),
@@ -242,6 +247,7 @@ pub(super) async fn show(
         subscriptions: readers.map(|subscription| subscription.id.clone()).collect(),
         queries: reading_queries(&node, stream.id),
         dead_letter_users: DeadLetterUsers::of(&node, &stream.name, stream.id),
+        holds,
         shards,
     }))
 }

@@ -3,6 +3,7 @@
 use super::cluster::fetch_report;
 use super::error::with_store_timeout;
 use super::listing::{Listing, Page, cut};
+use super::lost_records::LostRecords;
 use super::subscription_status::{SubscriptionStatus, status_of};
 use super::view::{View, Viewer};
 use crate::auth::Right;
@@ -125,6 +126,8 @@ pub(super) struct Detail {
     can_redrive: bool,
     strict_order: bool,
     shared: bool,
+    hold_records: bool,
+    lost: LostRecords,
     status: Option<SubscriptionStatus>,
     attached: Vec<Consumer>,
     shards: Page<ShardRow>,
@@ -224,6 +227,8 @@ pub(super) async fn show(
         can_redrive,
         strict_order: queue.strict_order,
         shared: queue.shared,
+        hold_records: node.as_server().subscriptions.holds_records(&definition),
+        lost: node.as_server().streams.known_removed_unread(&definition.reader_id()).into(),
         status,
         attached: consumers.collect(),
         shards: cut(shards, asked.page).map(|shard| ShardRow {

@@ -12,7 +12,8 @@
 //! | `log` | the log and the disk |
 //! | `streams` | resource counts, subscription lag, connectors |
 //! | `subscription_states` | the states of the records of subscriptions, and dead letters |
-//! | `storage` | size and replicas of streams |
+//! | `storage` | size, holds and replicas of streams |
+//! | `losses` | records that readers have lost, or are about to lose |
 //! | `queries` | state, lag and dropped records of queries |
 //!
 //! All values are read at scrape time. A scrape reads the offsets of each sink, and on NATS it looks up the
@@ -23,6 +24,7 @@ mod cluster;
 mod exporter;
 mod format;
 mod log;
+mod losses;
 mod node;
 mod page;
 #[cfg(target_os = "linux")]
@@ -103,6 +105,7 @@ impl Collector for Snapshot {
         log::write(self, &mut page)?;
         streams::write(self, &mut page)?;
         storage::write(&self.node, &self.sizes, &mut page)?;
+        losses::write(self, &mut page)?;
         queries::write(self, &mut page)?;
         exporter::write(self, &mut page)
     }

@@ -9,6 +9,8 @@ use crate::node::call_counts::CallCounts;
 use crate::node::context::NodeContext;
 use crate::query;
 use crate::store::now_ms;
+use crate::stream::Stream;
+use crate::stream::holds::ReaderId;
 use crate::subscription::{MeasuredLag, SubscriptionLag};
 use crate::tls::CertificateExpiry;
 use futures::future::join_all;
@@ -34,6 +36,8 @@ pub(super) struct Snapshot {
     pub(super) retained: Vec<(String, u64)>,
     pub(super) queries: Vec<query::QueryDetails>,
     pub(super) sizes: Sizes,
+    /// The time until the oldest unread record of a reader expires.
+    pub(super) expiries: Vec<(ReaderId, Arc<Stream>, Duration)>,
     pub(super) now_ms: u64,
 }
 
@@ -47,8 +51,9 @@ impl Snapshot {
         let connectors = connectors(&node);
         let queries = timeout(STORE_TIMEOUT, node.as_server().queries.list());
         let lags = node.as_server().subscriptions.measured_lags();
-        let (lags, (connectors, sink_lags, retained), queries, sizes) =
-            tokio::join!(lags, connectors, queries, Sizes::measure(&node));
+        let expiries = timeout(STORE_TIMEOUT, node.as_server().streams.unread_expiries());
+        let (lags, (connectors, sink_lags, retained), queries, sizes, expiries) =
+            tokio::join!(lags, connectors, queries, Sizes::measure(&node), expiries);
         let queries = queries.unwrap_or_default();
         Snapshot {
             node,
@@ -62,6 +67,7 @@ impl Snapshot {
             retained,
             queries,
             sizes,
+            expiries: expiries.unwrap_or_default(),
             now_ms: now_ms(),
         }
     }

@@ -48,7 +48,6 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         subscriptions,
     )?;
     lags(snapshot, page)?;
-    removed_unread(node, page)?;
     super::subscription_states::write(node, page)?;
     connectors(node, &snapshot.connectors, page)?;
     page.gauges(
@@ -119,18 +118,6 @@ fn lags(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         behind
             .iter()
             .map(|(one, stream)| (labels(one.value.id.as_str(), stream.as_str()), one.value.consumers)),
-    )
-}
-
-fn removed_unread(node: &NodeContext, page: &mut Page<'_>) -> fmt::Result {
-    let subscriptions = &node.as_server().subscriptions;
-    let counted = subscriptions.removed_unread().into_iter();
-    let counted: Vec<_> =
-        counted.map(|(of, records)| (subscriptions.stream_name(&of), of, records)).collect();
-    page.counters(
-        "hstream_subscription_removed_unread_records_total",
-        "Records that retention or a trim removed before a subscription could deliver them. Counted by the node that serves it.",
-        counted.iter().map(|(stream, of, records)| ([("subscription", of.id.as_str()), ("stream", stream.as_str())], *records)),
     )
 }
 

@@ -5,6 +5,7 @@ use super::input::{JsonBody, PathParams, QueryParams, bad_request};
 use super::streams::{Done, done, format_time};
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
+use crate::stream::holds::{ReaderKind, RemovedUnread};
 use axum::Json;
 use hstreamdb_proto::api::{
     AlterConnectorConfigRequest, Connector, CreateConnectorRequest, DeleteConnectorRequest,
@@ -19,6 +20,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
+use std::collections::HashMap;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -95,6 +97,10 @@ struct ConnectorInfo {
     status: String,
     /// One-line progress summary.
     state: String,
+    /// Records that retention or a trim has removed before the sink read them.
+    removed_unread_records: u64,
+    /// Whether more records than that may have been removed.
+    is_removed_unread_lower_bound: bool,
     /// Id of the node that runs the connector; empty if there is none.
     node: String,
     /// The connector program.
@@ -103,8 +109,17 @@ struct ConnectorInfo {
     config: Value,
 }
 
-impl From<Connector> for ConnectorInfo {
-    fn from(connector: Connector) -> Self {
+/// Returns the records that each sink has lost, which the upstream message has no field for.
+fn losses(calls: &Calls) -> Result<HashMap<String, RemovedUnread>, Problem> {
+    let node = calls.access()?;
+    let streams = &node.as_server().streams;
+    let sinks = streams.readers().into_iter().filter(|reader| reader.id.kind == ReaderKind::Connector);
+    Ok(sinks.map(|sink| (sink.id.name.clone(), streams.known_removed_unread(&sink.id))).collect())
+}
+
+impl ConnectorInfo {
+    fn new(connector: Connector, losses: &HashMap<String, RemovedUnread>) -> Self {
+        let removed = losses.get(&connector.name).copied().unwrap_or_default();
         ConnectorInfo {
             name: connector.name,
             r#type: connector.r#type,
@@ -112,6 +127,8 @@ impl From<Connector> for ConnectorInfo {
             creation_time: format_time(connector.creation_time),
             status: connector.status,
             state: connector.docker_status,
+            removed_unread_records: removed.records,
+            is_removed_unread_lower_bound: removed.is_lower_bound,
             node: connector.node,
             image: connector.image,
             config: serde_json::from_str(&connector.config).unwrap_or(Value::String(connector.config)),
@@ -125,7 +142,8 @@ async fn list_connectors(calls: Calls) -> Result<Json<Vec<ConnectorInfo>>, Probl
     let message = ListConnectorsRequest {};
     let listed =
         calls.here(message, |mut client, request| async move { client.list_connectors(request).await });
-    Ok(Json(listed.await?.connectors.into_iter().map(ConnectorInfo::from).collect()))
+    let (listed, losses) = (listed.await?.connectors, losses(&calls)?);
+    Ok(Json(listed.into_iter().map(|connector| ConnectorInfo::new(connector, &losses)).collect()))
 }
 
 pub(super) fn object(field: &str, value: &RawValue) -> Result<String, Problem> {
@@ -151,7 +169,7 @@ async fn create_connector(
     };
     let call = |mut client: Client, request| async move { client.create_connector(request).await };
     let created = calls.connector(message, call).await?;
-    Ok(Json(created.into()))
+    Ok(Json(ConnectorInfo::new(created, &HashMap::new())))
 }
 
 /// Describes a connector.
@@ -163,7 +181,7 @@ async fn get_connector(
 ) -> Result<Json<ConnectorInfo>, Problem> {
     let message = GetConnectorRequest { name };
     let found = calls.here(message, |mut client, request| async move { client.get_connector(request).await });
-    Ok(Json(found.await?.into()))
+    Ok(Json(ConnectorInfo::new(found.await?, &losses(&calls)?)))
 }
 
 /// Stops and deletes a connector. The records that it wrote remain.

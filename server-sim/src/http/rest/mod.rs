@@ -44,6 +44,7 @@ mod read;
 mod record;
 mod row;
 mod sql;
+mod storage;
 mod stream_changes;
 mod streaming_body;
 mod streams;
@@ -75,6 +76,7 @@ pub(super) fn routes() -> Router<HttpContext> {
     let (calls, document) = openapi::described(
         streams::routes()
             .merge(stream_changes::routes())
+            .merge(storage::routes())
             .merge(producer_names::routes())
             .merge(append::routes())
             .merge(read::routes())

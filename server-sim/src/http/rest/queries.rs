@@ -75,6 +75,12 @@ struct QueryInfo {
     lag_is_estimate: bool,
     /// Rows that the query dropped, or for which it wrote null in place of a failed expression.
     rows_dropped: Vec<Dropped>,
+    /// Whether the query has the option `HOLD_RECORDS`. A table holds its own stream without it.
+    hold_records: bool,
+    /// Records that retention or a trim has removed before the query read them.
+    removed_unread_records: u64,
+    /// Whether more records than that may have been removed.
+    is_removed_unread_lower_bound: bool,
     /// Id of the node that runs the query.
     node: Option<u32>,
 }
@@ -118,6 +124,9 @@ impl From<QueryDetails> for QueryInfo {
             rows_behind: behind.records,
             lag_is_estimate: is_estimate,
             rows_dropped: dropped.collect(),
+            hold_records: definition.holds_records,
+            removed_unread_records: report.removed_unread.records,
+            is_removed_unread_lower_bound: report.removed_unread.is_lower_bound,
             node: node.map(|node| node.0),
         }
     }

@@ -1,4 +1,4 @@
-//! REST endpoints that change existing streams and report their size.
+//! REST endpoints that change existing streams.
 
 use super::calls::Calls;
 use super::input::{JsonBody, PathParams, whole};
@@ -14,7 +14,6 @@ use utoipa_axum::routes;
 pub(super) fn routes() -> OpenApiRouter<HttpContext> {
     OpenApiRouter::new()
         .routes(routes!(alter_stream))
-        .routes(routes!(stream_storage))
         .routes(routes!(raise_stream_replicas))
         .routes(routes!(raise_all_replicas))
         .routes(routes!(lower_stream_replicas))
@@ -79,32 +78,6 @@ async fn alter_stream(
         new_records_only: altered.new_records_only,
         notice: altered.notice,
     }))
-}
-
-/// The size of a stream.
-#[derive(Debug, Serialize, ToSchema)]
-struct StreamStorage {
-    stream_name: String,
-    /// Size of the readable records as they were appended, for one replica.
-    bytes: u64,
-    /// Number of readable records.
-    records: u64,
-    /// Whether `bytes` and `records` are estimates.
-    is_estimate: bool,
-    /// Size limit in bytes; 0 is unlimited.
-    retention_bytes: u64,
-}
-
-/// Returns the size of a stream and its size limit.
-#[utoipa::path(get, path = "/v1/streams/{stream}/storage", tag = "Streams", params(("stream" = String, Path)),
-    responses((status = OK, body = StreamStorage)))]
-async fn stream_storage(
-    calls: Calls,
-    PathParams(stream_name): PathParams<String>,
-) -> Result<Json<StreamStorage>, Problem> {
-    let wire::StreamStorage { bytes, records, is_estimate, retention_bytes } =
-        calls.manage(wire::GetStreamStorageRequest { stream_name: stream_name.clone() }).await?;
-    Ok(Json(StreamStorage { stream_name, bytes, records, is_estimate, retention_bytes }))
 }
 
 /// The replica count to raise streams to.

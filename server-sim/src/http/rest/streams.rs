@@ -16,11 +16,12 @@ use hstreamdb_proto::api::{
 use hstreamdb_proto::management::{
     ChosenStreamSettings, CreateLimitedStreamRequest, GetStreamStorageRequest,
 };
-use hstreamdb_proto::metadata::TRIM_BEFORE;
+use hstreamdb_proto::metadata::{TRIM_BEFORE, TRIM_FORCE};
 use hstreamdb_proto::partition::key_hash;
 use prost_types::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use tonic::metadata::MetadataValue;
 use tonic::{Request, Response};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -329,20 +330,25 @@ struct Trim {
     /// this list.
     #[serde(default)]
     records: Vec<String>,
+    /// Delete held records too. Their holders lose them.
+    #[serde(default)]
+    force: bool,
 }
 
 /// Deletes old records.
+///
+/// Without `force`, nothing is deleted if a reader holds one of them.
 #[utoipa::path(post, path = "/v1/streams/{stream}/trim", tag = "Streams", params(("stream" = String, Path)),
     request_body = Trim, responses((status = OK, body = Done)))]
 async fn trim_stream(
     calls: Calls,
     PathParams(stream): PathParams<String>,
-    JsonBody(Trim { before, shard, records }): JsonBody<Trim>,
+    JsonBody(Trim { before, shard, records, force }): JsonBody<Trim>,
 ) -> Result<Json<Done>, Problem> {
     let shards = calls.shards(&stream).await?;
     let before = match before {
         None if shard.is_none() && !records.is_empty() => {
-            return trim_shards(&calls, stream, records, None).await;
+            return trim_shards(&calls, stream, records, None, force).await;
         }
         Some(before) if records.is_empty() => Position::parse("before", &before)?,
         _ => return Err(bad_request("give either `before`, with or without `shard`, or `records`")),
@@ -351,10 +357,10 @@ async fn trim_stream(
     match (before, shard) {
         (Position::Time(ms), shard) => {
             let named = shard.map(|shard| format!("{shard}-0-0")).into_iter().collect();
-            trim_shards(&calls, stream, named, Some(ms)).await
+            trim_shards(&calls, stream, named, Some(ms), force).await
         }
         (Position::Record(id), Some(shard)) if id.shard_id == shard => {
-            trim_shards(&calls, stream, vec![id.to_string()], None).await
+            trim_shards(&calls, stream, vec![id.to_string()], None, force).await
         }
         (Position::Record(id), Some(shard)) => {
             Err(bad_request(&format!("before: record {id} is not of shard {shard}")))
@@ -366,18 +372,29 @@ async fn trim_stream(
             let message =
                 TrimShardRequest { stream_name: stream, shard_id, trim_point: Some(end.of_shard()) };
             calls
-                .here(message, |mut client, request| async move { client.trim_shard(request).await })
+                .here(message, |mut client, request| async move {
+                    client.trim_shard(with_force(request, force)).await
+                })
                 .await?;
             Ok(done())
         }
         (end, None) => {
             let message = TrimStreamRequest { stream_name: stream, trim_point: end.of_stream() };
             calls
-                .here(message, |mut client, request| async move { client.trim_stream(request).await })
+                .here(message, |mut client, request| async move {
+                    client.trim_stream(with_force(request, force)).await
+                })
                 .await?;
             Ok(done())
         }
     }
+}
+
+fn with_force<M>(mut request: Request<M>, force: bool) -> Request<M> {
+    if force {
+        request.metadata_mut().insert(TRIM_FORCE, MetadataValue::from_static("true"));
+    }
+    request
 }
 
 /// Trims before the given records or, with `before_ms`, before that time in the shards that they name.
@@ -386,13 +403,14 @@ async fn trim_shards(
     stream_name: String,
     record_ids: Vec<String>,
     before_ms: Option<i64>,
+    force: bool,
 ) -> Result<Json<Done>, Problem> {
     let message = TrimShardsRequest { stream_name, record_ids };
     let call = |mut client: Client, mut request: Request<TrimShardsRequest>| async move {
         if let Some(ms) = before_ms {
             request.metadata_mut().insert(TRIM_BEFORE, ms.into());
         }
-        client.trim_shards(request).await
+        client.trim_shards(with_force(request, force)).await
     };
     calls.here(message, call).await?;
     Ok(done())

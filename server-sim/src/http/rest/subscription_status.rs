@@ -52,6 +52,10 @@ struct SubscriptionStatus {
     dead_letter_problem: Option<String>,
     /// Whether one of the numbers is an estimate.
     is_estimate: bool,
+    /// Records that retention or a trim has removed before their delivery, since the subscription was created.
+    removed_unread_records: u64,
+    /// Whether more records than that may have been removed.
+    is_removed_unread_lower_bound: bool,
 }
 
 /// Under strict order, the record that holds back the most others. Otherwise the oldest record read for delivery.
@@ -107,5 +111,7 @@ async fn subscription_status(
         dead_letters: status.dead_letters,
         dead_letter_problem: status.dead_letter_problem,
         is_estimate: status.is_estimate,
+        removed_unread_records: status.removed_unread_records,
+        is_removed_unread_lower_bound: status.is_removed_unread_lower_bound,
     }))
 }

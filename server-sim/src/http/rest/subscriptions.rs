@@ -18,7 +18,8 @@ use hstreamdb_proto::api::{
     ListSubscriptionsRequest, ListSubscriptionsWithPrefixRequest, SpecialOffset, Subscription,
 };
 use hstreamdb_proto::management::{
-    AlterSubscriptionRequest, ChosenSubscriptionSettings, GetSubscriptionPolicyRequest,
+    AlterSubscriptionRequest, ChosenSubscriptionSettings, GetStreamStorageRequest,
+    GetSubscriptionPolicyRequest,
 };
 use hstreamdb_proto::metadata;
 use serde::{Deserialize, Serialize};
@@ -87,6 +88,9 @@ struct NewSubscription {
     strict_order: Option<bool>,
     /// Whether all consumers share every shard.
     shared: Option<bool>,
+    /// Whether the stream keeps its records until the subscription has acknowledged them. A hold needs the right to manage
+    /// the stream.
+    hold_records: Option<bool>,
     /// Succeed if the subscription exists, and leave it unchanged. Another stream, `strict_order` or `shared` is an error,
     /// and other given settings that differ are reported in `warning`.
     #[serde(default)]
@@ -114,10 +118,14 @@ struct SubscriptionInfo {
     backoff_max_ms: u64,
     strict_order: bool,
     shared: bool,
+    hold_records: bool,
+    /// After a change: why a new hold does not protect all records yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
 }
 
 impl SubscriptionInfo {
-    fn new(subscription: Subscription, policy: &Policy, queue: QueueSettings) -> Self {
+    fn new(subscription: Subscription, policy: &Policy, queue: QueueSettings, hold_records: bool) -> Self {
         let offset = match subscription.offset() {
             SpecialOffset::Earliest => Begin::Earliest,
             SpecialOffset::Latest => Begin::Latest,
@@ -136,6 +144,8 @@ impl SubscriptionInfo {
             backoff_max_ms: queue.backoff_max_ms,
             strict_order: queue.strict_order,
             shared: queue.shared,
+            hold_records,
+            warning: None,
         }
     }
 }
@@ -160,7 +170,12 @@ async fn list_subscriptions(calls: Calls) -> Result<Json<Vec<SubscriptionInfo>>,
     let queues = subscriptions.all_queue_settings().await.map_err(problem)?;
     let describe = |subscription: Subscription| {
         let definition = subscriptions.get(&subscription.subscription_id).ok()?;
-        Some(SubscriptionInfo::new(subscription, &definition.policy, queues.of(&definition)))
+        Some(SubscriptionInfo::new(
+            subscription,
+            &definition.policy,
+            queues.of(&definition),
+            subscriptions.holds_records(&definition),
+        ))
     };
     Ok(Json(listed.into_iter().filter_map(describe).collect()))
 }
@@ -186,6 +201,7 @@ async fn create_subscription(
         backoff_max_ms: new.backoff_max_ms,
         strict_order: new.strict_order,
         shared: new.shared,
+        hold_records: new.hold_records,
     };
     let message = Subscription {
         subscription_id: new.subscription_id.clone(),
@@ -199,6 +215,7 @@ async fn create_subscription(
         (metadata::REDELIVER_ON_DISCONNECT, new.redeliver_on_disconnect),
         (metadata::STRICT_ORDER, new.strict_order),
         (metadata::SHARED, new.shared),
+        (metadata::HOLD_RECORDS, new.hold_records),
     ];
     let numbers = [
         (metadata::MAX_DELIVERIES, new.max_deliveries),
@@ -223,6 +240,9 @@ async fn create_subscription(
             client.create_subscription(request).await
         })
         .await;
+    if created.is_ok() && new.hold_records == Some(true) {
+        return Ok(done_with(hold_notice(&calls, &new.stream_name).await));
+    }
     let compare = async {
         let existing = find(&calls, &new.subscription_id).await?;
         let policy = calls
@@ -231,6 +251,11 @@ async fn create_subscription(
         Ok(chosen.compare(&new.stream_name, &existing, &policy))
     };
     accept_existing(created.map(drop), new.if_not_exists, compare).await.map(done_with)
+}
+
+/// Says why a new hold does not protect all records yet. The hold is stored, so nothing fails.
+async fn hold_notice(calls: &Calls, stream: &str) -> Option<String> {
+    calls.manage(GetStreamStorageRequest { stream_name: stream.to_owned() }).await.ok()?.notice
 }
 
 async fn find(calls: &Calls, id: &str) -> Result<Subscription, Problem> {
@@ -250,12 +275,16 @@ async fn get_subscription(
     calls: Calls,
     PathParams(id): PathParams<String>,
 ) -> Result<Json<SubscriptionInfo>, Problem> {
-    let found = find(&calls, &id).await?;
+    describe_subscription(&calls, &id).await.map(Json)
+}
+
+async fn describe_subscription(calls: &Calls, id: &str) -> Result<SubscriptionInfo, Problem> {
+    let found = find(calls, id).await?;
     let node = calls.access()?;
-    let subscriptions = &node.subscription(Right::Describe, &id).map_err(problem)?.subscriptions;
-    let definition = subscriptions.get(&id).map_err(problem)?;
+    let subscriptions = &node.subscription(Right::Describe, id).map_err(problem)?.subscriptions;
+    let definition = subscriptions.get(id).map_err(problem)?;
     let queue = subscriptions.queue_settings(&definition).await.map_err(problem)?;
-    Ok(Json(SubscriptionInfo::new(found, &definition.policy, queue)))
+    Ok(SubscriptionInfo::new(found, &definition.policy, queue, subscriptions.holds_records(&definition)))
 }
 
 /// New settings of a subscription. An omitted setting is unchanged.
@@ -287,6 +316,9 @@ struct SubscriptionChange {
     #[serde(default, deserialize_with = "given")]
     #[schema(maximum = 86400000, value_type = u32, required = false)]
     backoff_max_ms: Option<u32>,
+    /// Whether the stream keeps its records until the subscription has acknowledged them. A hold needs the right to manage
+    /// the stream.
+    hold_records: Option<bool>,
 }
 
 /// Changes the settings of a subscription, also while consumers run.
@@ -309,11 +341,16 @@ async fn alter_subscription(
         dead_letter_stream: change.dead_letter_stream,
         backoff_base_ms: change.backoff_base_ms.map(u64::from),
         backoff_max_ms: change.backoff_max_ms.map(u64::from),
+        hold_records: change.hold_records,
     };
     calls.manage(request).await?;
     // The owner may be another node.
     calls.access()?.as_server().subscriptions.catch_up().await.map_err(problem)?;
-    get_subscription(calls, PathParams(id)).await
+    let mut altered = describe_subscription(&calls, &id).await?;
+    if change.hold_records == Some(true) {
+        altered.warning = hold_notice(&calls, &altered.stream_name).await;
+    }
+    Ok(Json(altered))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]

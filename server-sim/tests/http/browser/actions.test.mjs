@@ -113,6 +113,27 @@ test('a stream is created, appended to, changed, trimmed and deleted', async () 
   assert.equal(await call('GET', 'streams/trial'), 404)
 })
 
+test('a trim of held records needs consent, and the holder shows its loss', async () => {
+  await call('POST', 'streams', { stream_name: 'held', retention_bytes: 1 })
+  await call('POST', 'subscriptions', { subscription_id: 'keeper', stream_name: 'held', hold_records: true })
+  await call('POST', 'streams/held/records', [{ data: 'a' }, { data: 'b' }])
+  await page.goto(url('#/streams/held'))
+  await page.getByText('Held records exceed the size limit').waitFor()
+
+  await click('Trim')
+  await page.getByRole('dialog').getByRole('combobox').selectOption('All records')
+  await page.getByText('Permanently deletes 2 records').waitFor()
+  await confirm('Trim')
+  await page.getByRole('dialog').getByRole('alert').getByText('subscription keeper').waitFor()
+  await page.getByLabel('Delete held records too').check()
+  await confirm('Trim')
+  await page.getByRole('table', { name: 'Holders' }).getByRole('link', { name: 'keeper' }).click()
+  await page.getByText('has removed 2 unread records').waitFor()
+
+  await call('DELETE', 'subscriptions/keeper')
+  await call('DELETE', 'streams/held')
+})
+
 test('records are found by key, time, condition and id', async () => {
   await page.goto(url('#/streams/orders'))
   await page.getByRole('link', { name: 'Find records' }).click()

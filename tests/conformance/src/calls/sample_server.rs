@@ -123,6 +123,7 @@ impl Shared {
             metadata::CAPABILITY_SUBSCRIPTION_POLICY,
             metadata::CAPABILITY_WORK_QUEUES,
             metadata::CAPABILITY_SESSION_LEASES,
+            metadata::CAPABILITY_HOLDS,
         ];
         let capabilities = capabilities.join(",").parse();
         response

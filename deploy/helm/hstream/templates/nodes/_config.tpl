@@ -25,6 +25,9 @@
 {{- if .Values.pauseQueries -}}
 {{- $_ := set $server "pause-queries" true -}}
 {{- end -}}
+{{- if .Values.pauseConnectors -}}
+{{- $_ := set $server "pause-connectors" true -}}
+{{- end -}}
 {{- if .Values.tokens.secret -}}
 {{- $_ := set $server "token-path" "/etc/hstream/tokens" -}}
 {{- end -}}

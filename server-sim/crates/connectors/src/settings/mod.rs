@@ -58,6 +58,9 @@ pub struct Settings {
     pub state_every: WorkLimit,
     /// Sinks: the limit after which the program is restarted.
     pub rotate_after: WorkLimit,
+    /// Sinks: whether the streams keep their records until the destination has confirmed them. Default: false.
+    #[doc(hidden)]
+    pub hold_records: bool,
 }
 
 /// The cursor field, whose value increases with every new or changed record of a stream.
@@ -125,6 +128,7 @@ impl Default for Settings {
             primary_key: Vec::new(),
             state_every: WorkLimit::default(),
             rotate_after: WorkLimit::default(),
+            hold_records: false,
         }
     }
 }
@@ -144,7 +148,7 @@ const SOURCE_KEYS: [&str; 12] = [
     "stream",
     "cleanup",
 ];
-const SINK_KEYS: [&str; 10] = [
+const SINK_KEYS: [&str; 11] = [
     "config",
     "stream",
     "from",
@@ -155,6 +159,7 @@ const SINK_KEYS: [&str; 10] = [
     "error_stream",
     "streams",
     "view",
+    "hold_records",
 ];
 
 /// Returns the keys of a configuration in the form with `config`.
@@ -350,6 +355,7 @@ impl Settings {
                 .unwrap_or_default(),
             state_every: read.get("state_every", WORK_LIMIT_SYNTAX, work_limit)?.unwrap_or_default(),
             rotate_after: read.get("rotate_after", WORK_LIMIT_SYNTAX, work_limit)?.unwrap_or_default(),
+            hold_records: read.get("hold_records", "true or false", Value::as_bool)?.unwrap_or_default(),
         };
         settings.check(kind)?;
         Ok(settings)

@@ -6,6 +6,7 @@ use super::change_records::WrappedColumns;
 use super::columns::Columns;
 use super::feed::FeedEnd;
 use super::payload::Scratch;
+use super::reader::SinkReader;
 use super::schema::Schema;
 use super::schema_throttle::{FIRST_SAMPLE_RECORDS, SchemaThrottle};
 use super::session::session;
@@ -15,8 +16,9 @@ use crate::run::{Failure, Run};
 use crate::source_schemas::hint_subject;
 use crate::task_log::Level;
 use hstream_records::followers::{BULK_READ_LIMITS, SAMPLE_READ_LIMITS, TailEvent, Tailer};
-use hstream_store::ReadLimits;
+use hstream_store::{LogStore, ReadLimits};
 use hstream_task::Activity;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -26,11 +28,11 @@ const SAMPLE_LINGER: Duration = Duration::from_secs(1);
 const MAX_SAMPLE_TIME: Duration = Duration::from_secs(10);
 
 impl StreamContext {
-    /// Delivers the stream until the run is stopped.
+    /// Delivers the stream until the run is stopped. Only the records for the destination are read through `log`.
     ///
     /// # Errors
     /// Delivery cannot continue. The offsets confirmed so far are kept.
-    pub async fn deliver(&self) -> Result<(), Failure> {
+    pub async fn deliver(&self, log: &Arc<dyn LogStore>) -> Result<(), Failure> {
         let mut schema = Schema::new(&self.run.settings.schema, self.primary_key(), self.columns().await?);
         if self.run.settings.view.is_some() {
             schema.expect_changes(self.sources().map_or(&[], |sources| &sources.definition.view_columns));
@@ -44,7 +46,7 @@ impl StreamContext {
         loop {
             self.suggest_key().await;
             let replacement = if is_replaced { None } else { self.replacement().await? };
-            let mut shards = self.shards(BULK_READ_LIMITS)?;
+            let mut shards = self.shards(log, BULK_READ_LIMITS)?;
             // A process takes 100 MB, so start it only when there are records to send, or a table to watch.
             if replacement.is_none() && !self.mirrors_view() {
                 self.waits(Some(Wait::NoRecords(None)));
@@ -143,11 +145,11 @@ impl StreamContext {
     }
 
     /// Opens the shards after the confirmed offsets.
-    fn shards(&self, limits: ReadLimits) -> Result<Tailer, Failure> {
+    fn shards(&self, log: &Arc<dyn LogStore>, limits: ReadLimits) -> Result<SinkReader, Failure> {
         let offsets = self.confirmed.pending_states().offsets().clone();
         let shards =
             self.stream.shards.iter().map(|shard| (shard.id, offsets.get(&shard.id).map(|at| at.next())));
-        Tailer::open(self.run.records.clone(), shards, limits).map_err(|error| self.unreadable(error))
+        Tailer::open(log.clone(), shards, limits).map(SinkReader::new).map_err(|error| self.unreadable(error))
     }
 
     fn wrapped_columns_key(&self) -> String {
@@ -196,7 +198,7 @@ impl StreamContext {
     /// Infers the schema from the first `records` records of a feed, which it has written or is about to write.
     async fn learn_all(&self, schema: &mut Schema, mut records: u64) -> Result<(), Failure> {
         let (mut shards, reading, mut scratch) =
-            (self.shards(BULK_READ_LIMITS)?, self.reading(), Scratch::default());
+            (self.shards(&self.run.records, BULK_READ_LIMITS)?, self.reading(), Scratch::default());
         while records > 0 && !self.stop.is_cancelled() {
             match shards.try_next().await.map_err(|error| self.unreadable(error))? {
                 None => tokio::select! {
@@ -224,7 +226,7 @@ impl StreamContext {
         if schema.learned().is_some() {
             schema.prefer(&self.source_properties().await?);
         }
-        let mut shards = self.shards(SAMPLE_READ_LIMITS)?;
+        let mut shards = self.shards(&self.run.records, SAMPLE_READ_LIMITS)?;
         let began = Instant::now();
         let (mut records, reading, mut scratch) = (0, self.reading(), Scratch::default());
         while records < sample && began.elapsed() < MAX_SAMPLE_TIME && !self.stop.is_cancelled() {

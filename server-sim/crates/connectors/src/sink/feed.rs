@@ -7,6 +7,7 @@ use super::key_types::KeyTypes;
 use super::limits::Limits;
 use super::lines::Lines;
 use super::pending_states::{Amount, Offsets, ShardOffset, ShardProgress, StreamProgress, add};
+use super::reader::SinkReader;
 use super::rejected::MAX_WAITING;
 use super::replacement::Replacement;
 use super::schema::Schema;
@@ -17,9 +18,11 @@ use crate::airbyte::{Rejected, Status};
 use crate::process::Input;
 use crate::run::Failure;
 use crate::task_log::Level;
-use hstream_records::followers::{TailEvent, Tailer};
+use hstream_records::followers::TailEvent;
+use hstream_store::memory::scaled;
 use hstream_store::{ShardId, StoredBatch, now_ms};
 use hstreamdb_proto::api::RecordId;
+use std::pin::pin;
 use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, sleep_until};
 
@@ -61,7 +64,7 @@ pub(super) struct Feed<'a> {
     schema: &'a Schema,
     stall_timer: &'a StallTimer,
     limits: Limits,
-    shards: Tailer,
+    shards: SinkReader,
     lines: Lines,
     batch: Option<BatchCursor>,
     buffer: Vec<u8>,
@@ -103,7 +106,7 @@ impl<'a> Feed<'a> {
     pub fn new(
         stream_context: &'a StreamContext,
         schema: &'a Schema,
-        shards: Tailer,
+        shards: SinkReader,
         replacement: Option<Replacement>,
         stall_timer: &'a StallTimer,
     ) -> Feed<'a> {
@@ -141,6 +144,7 @@ impl<'a> Feed<'a> {
     /// The stream cannot be read. The input is still closed.
     pub async fn run(mut self, input: &mut Input) -> Result<FeedEnd, Failure> {
         let fed = self.records(input).await;
+        self.shards.release(self.batch.take());
         if fed == Ok(FeedEnd::Refused) {
             return fed;
         }
@@ -382,18 +386,29 @@ impl<'a> Feed<'a> {
     async fn write(&mut self, input: &mut Input) -> bool {
         let began = Instant::now();
         self.stall_timer.begins();
-        let written = self.is_owner() && input.write(&self.buffer).await.is_ok();
+        let written = self.is_owner() && {
+            let mut write = pin!(input.write(&self.buffer));
+            tokio::select! {
+                biased;
+                written = &mut write => written.is_ok(),
+                () = self.shards.reclaimed() => {
+                    self.shards.release(self.batch.take());
+                    write.await.is_ok()
+                }
+            }
+        };
         self.stall_timer.ends();
+        let max_bytes = scaled(MAX_WRITE_BYTES);
         self.in_a_row = self.in_a_row.saturating_add(self.buffer.len());
         self.buffer.clear();
         // Free the memory of an unusually long line.
-        self.buffer.shrink_to(2 * MAX_WRITE_BYTES);
+        self.buffer.shrink_to(2 * max_bytes);
         let took = began.elapsed();
         if took > SLOW_WRITE {
             self.at_once = (self.at_once / 2).max(MIN_WRITE_BYTES);
-        } else if took < SLOW_WRITE / 10 && self.in_a_row > PIPE_BYTES && self.at_once < MAX_WRITE_BYTES {
-            self.at_once = (self.at_once * 2).min(MAX_WRITE_BYTES);
-            if self.at_once == MAX_WRITE_BYTES {
+        } else if took < SLOW_WRITE / 10 && self.in_a_row > PIPE_BYTES && self.at_once < max_bytes {
+            self.at_once = (self.at_once * 2).min(max_bytes);
+            if self.at_once == max_bytes {
                 input.enlarge();
             }
         }

@@ -97,6 +97,16 @@ pub(super) async fn begin(
     Ok(next)
 }
 
+/// Returns the streams that the next run of the sink with the key prefix `task` resets.
+///
+/// # Errors
+/// An error of the store.
+pub(super) async fn due_resets(meta: &dyn MetaStore, task: &str) -> Result<Vec<String>, StoreError> {
+    let mut stored = checkpoint::list(meta, task, PREFIX).await?;
+    stored.retain(|(_, text)| serde_json::from_slice::<Generation>(text).is_ok_and(|one| one.is_reset_due));
+    Ok(stored.iter().filter_map(|(key, _)| key.strip_prefix(PREFIX).map(str::to_owned)).collect())
+}
+
 /// Warns if the sink of a view, whose key prefix is `task`, has missed changes or was restored. Returns `None` if the store fails.
 pub(crate) async fn gap_warning(meta: &dyn MetaStore, task: &str, view: &str) -> Option<String> {
     let (_, stored) = checkpoint::list(meta, task, PREFIX).await.ok()?.pop()?;

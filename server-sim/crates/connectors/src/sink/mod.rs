@@ -13,7 +13,7 @@
 //! | `rejected` | reports records that the destination rejects |
 //! | `feed`, `state_acks` | write the input; read the output |
 //! | `pending_states` | tracks unconfirmed states |
-//! | `offsets`, `delivered` | store confirmed offsets; read them at node start |
+//! | `offsets`, `delivered`, `positions` | store confirmed offsets; read them at node start; read them for holds |
 //! | `lag` | measures the records after the stored offsets |
 //! | `batch_cursor` | iterates over the records of a batch |
 //! | `payload`, `lines` | read stored records; encode the input messages |
@@ -45,6 +45,8 @@ mod offsets;
 mod ordered;
 mod payload;
 mod pending_states;
+mod positions;
+mod reader;
 mod rejected;
 mod replacement;
 mod schema;
@@ -65,10 +67,13 @@ pub(crate) use key_types::key_warning;
 pub use lag::SinkLag;
 pub(crate) use lag::lags;
 pub use offsets::begin;
+pub(crate) use positions::stored_positions;
+pub(crate) use schema::{DELETED_AT, ORDER};
 pub use stream_selection::{MAX_STREAMS, objection};
 
 use super::run::{End, Failure, Run};
 use super::source_schemas::SourceSchemas;
+use futures::future::join_all;
 use std::sync::Arc;
 use stream_context::{SinkContext, StreamContext};
 use tokio::task::JoinSet;
@@ -98,16 +103,26 @@ pub(crate) async fn run_with_sources(run: Run, sources: Option<SourceSchemas>) -
     begin(&run.saved, &*run.records, &run.streams, &run.settings).await?;
     let stop = run.stop.child_token();
     let shared = SinkContext::new(&run, fencing, sources);
-    let mut streams = JoinSet::new();
+    let mut opening = Vec::new();
     for (position, name) in names.iter().enumerate() {
         let folder = run.folder.part(&format!("stream-{position}")).await;
         let folder = folder.map_err(|error| {
             Failure::passing(format!("cannot create the directory of the connector: {error}"))
         })?;
-        let (run, name, stop, shared) = (run.clone(), name.clone(), stop.clone(), shared.clone());
-        streams.spawn(
-            async move { StreamContext::open(run, &name, stop, folder, shared).await?.deliver().await },
+        opening.push(StreamContext::open(run.clone(), name, stop.clone(), folder, shared.clone()));
+    }
+    let opened = join_all(opening).await.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let mut log = run.records.clone();
+    if let Some(sources) = opened.first().and_then(StreamContext::sources) {
+        let from = positions::positions_after(
+            opened.iter().map(|one| one.confirmed.pending_states().offsets().clone()),
         );
+        log = run.streams.count_reads(&sources.context.reader(&sources.definition), &from, log).await;
+    }
+    let mut streams = JoinSet::new();
+    for stream in opened {
+        let log = log.clone();
+        streams.spawn(async move { stream.deliver(&log).await });
     }
     let mut end = Ok(End::Stopped);
     while let Some(ended) = streams.join_next().await {

@@ -20,7 +20,7 @@ use std::ops::Range;
 /// The field that holds the record id in every record. It replaces a field of the same name.
 pub(super) const RECORD_ID: &str = "_hstream_record_id";
 /// The cursor field for deduplication: a string that is greater for a later record.
-pub(super) const ORDER: &str = "_hstream_order";
+pub(crate) const ORDER: &str = "_hstream_order";
 /// The field that holds a payload that is not a JSON object.
 pub(super) const PAYLOAD: &str = "_payload";
 /// The field that is `base64` if the payload is not text.
@@ -28,7 +28,7 @@ pub(super) const ENCODING: &str = "_payload_encoding";
 /// The field that holds the record in single-column mode.
 pub(super) const DATA: &str = "data";
 /// The field by which Airbyte destinations recognise a deleted row: the time of the deletion.
-pub(super) const DELETED_AT: &str = "_ab_cdc_deleted_at";
+pub(crate) const DELETED_AT: &str = "_ab_cdc_deleted_at";
 
 /// The schema of one stream.
 #[derive(Debug, Clone, PartialEq)]

@@ -5,6 +5,7 @@
 
 use super::catalog::configured;
 use super::feed::{Feed, FeedEnd};
+use super::reader::SinkReader;
 use super::replacement::Replacement;
 use super::schema::Schema;
 use super::stall_timer::StallTimer;
@@ -17,7 +18,6 @@ use crate::airbyte::{ConfiguredCatalog, ConfiguredStream};
 use crate::process::{Exit, Process};
 use crate::run::Failure;
 use crate::task_log::Level;
-use hstream_records::followers::Tailer;
 use std::ffi::OsString;
 use std::pin::pin;
 use std::time::Duration;
@@ -41,7 +41,7 @@ const SIGTERM_GRACE: Duration = Duration::from_secs(10);
 pub(super) async fn session(
     stream_context: &StreamContext,
     schema: &Schema,
-    shards: Tailer,
+    shards: SinkReader,
     replacement: Option<Replacement>,
 ) -> Result<FeedEnd, Failure> {
     let mut process = launch(stream_context, schema, replacement).await?;
@@ -105,7 +105,7 @@ async fn launch(
 async fn exchange_messages(
     stream_context: &StreamContext,
     schema: &Schema,
-    shards: Tailer,
+    shards: SinkReader,
     replacement: Option<Replacement>,
     process: &mut Process,
 ) -> Result<(Option<Result<FeedEnd, Failure>>, Option<Failure>), Failure> {

@@ -28,6 +28,8 @@ pub(super) struct Config {
     /// The headers that become attributes.
     pub headers: Vec<HeaderName>,
     pub key: Key,
+    /// Whether the sender may send changes, such as deletions. Otherwise every body is data.
+    pub changes: bool,
     /// The name of the target stream.
     pub stream: String,
     pub settings: Settings,
@@ -87,7 +89,7 @@ impl Config {
         };
         let verifier = scheme.map(|scheme| verifier(scheme, fields)).transpose()?;
         let stream = settings.stream.clone().unwrap_or_else(|| format!("{}{STREAM}", settings.prefix));
-        Ok(Config { verifier, headers, key, stream, settings })
+        Ok(Config { verifier, headers, key, changes: fields.flag("changes")?, stream, settings })
     }
 }
 
@@ -185,6 +187,13 @@ impl<'a> Fields<'a> {
             .transpose()
     }
 
+    /// Reads a boolean, which SQL and forms may give as text. The default is false.
+    fn flag(&mut self, name: &'static str) -> Result<bool, String> {
+        let Some(value) = self.get(name) else { return Ok(false) };
+        let flag = value.as_bool().or_else(|| value.as_str()?.to_ascii_lowercase().parse().ok());
+        flag.ok_or_else(|| format!("{name:?} must be true or false"))
+    }
+
     fn header(&mut self, name: &'static str) -> Result<Option<HeaderName>, String> {
         let parse = |text: &str| text.trim().parse().map_err(|_| format!("{name:?} must be a header name"));
         self.text(name)?.map(parse).transpose()
@@ -252,6 +261,7 @@ mod tests {
             (json!({"signature": "standard", "secret": "hunter2"}), "whsec_"),
             (json!({"signature": "standard", "secret": "whsec_"}), "whsec_"),
             (json!({"signature": "hmac-sha256", "secret": "hunter2"}), "\"signature_header\" is missing"),
+            (json!({"signature": "none", "changes": "hunter2"}), "true or false"),
             (json!({"signature": "none", "headers": "a b"}), "header names"),
             (json!({"signature": "none", "headers": "Authorization"}), "credential"),
             (

@@ -9,6 +9,7 @@
 //! | `config` | validates the configuration |
 //! | `signature` | verifies the signatures of senders |
 //! | `payload` | converts a request body to a record |
+//! | `escaping` | keeps a body from being applied as a change |
 //! | `receiving` | authenticates and stores a request |
 //! | `traffic` | counts the requests that this node has received |
 //! | `target` | opens the stream |
@@ -16,6 +17,7 @@
 
 mod config;
 mod description;
+mod escaping;
 mod payload;
 mod receiving;
 mod reporting;

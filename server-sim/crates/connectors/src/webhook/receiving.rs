@@ -2,6 +2,7 @@
 
 use super::config::{Config, Key};
 use super::description::is_webhook;
+use super::escaping::escape;
 use super::payload::Payload;
 use super::signature::{Scheme, imitate};
 use super::target::counter;
@@ -119,20 +120,27 @@ impl Connectors {
         if is_slack && let Some(challenge) = slack_challenge(&payload) {
             return Ok(Receipt::Challenge(challenge));
         }
-        let (key, batch) = encode(config, request.headers, &payload);
+        let stream = open_stream(&context.streams, &config.settings, &config.stream).await;
+        let stream = stream.map_err(|failure| Refusal::Unavailable(failure.why))?;
+        let escaped = match config.changes {
+            true => None,
+            false => escape(payload.bytes(), context.streams.schema(&stream).as_deref()),
+        };
+        let (key, batch) = encode(config, request.headers, &payload, escaped.as_deref());
         let (size, limit) = (batch.bytes.len(), context.max_record_size);
         if size > limit {
             return Err(Refusal::TooLarge(format!(
                 "the record has {size} bytes, and --max-record-size is {limit}"
             )));
         }
-        let stream = open_stream(&context.streams, &config.settings, &config.stream).await;
-        let stream = stream.map_err(|failure| Refusal::Unavailable(failure.why))?;
         let shard = stream.shard_of_key(&key).map(|shard| shard.id);
         let shard_id = shard.ok_or_else(|| Refusal::Unavailable("the stream has no shard".to_owned()))?;
         let appended = context.records.append(shard_id, batch).await;
         let appended =
             appended.map_err(|error| Refusal::Unavailable(format!("the append failed: {error}")))?;
+        if escaped.is_some() {
+            counter(context, definition).escaped(&definition.name);
+        }
         let id = RecordId { shard_id, batch_id: appended.lsn, batch_index: 0 };
         Ok(if is_slack { Receipt::StoredQuietly } else { Receipt::Stored(id) })
     }
@@ -152,8 +160,13 @@ fn authenticate(config: &Config, request: Request<'_>) -> Result<(), String> {
     }
 }
 
-/// Returns the partition key and the batch of one record.
-fn encode(config: &Config, headers: &HeaderMap, payload: &Payload<'_>) -> (String, NewBatch) {
+/// Returns the partition key and the batch of one record. `escaped` replaces the text of the payload.
+fn encode(
+    config: &Config,
+    headers: &HeaderMap,
+    payload: &Payload<'_>,
+    escaped: Option<&[u8]>,
+) -> (String, NewBatch) {
     let mut key = String::new();
     match (&config.key, payload) {
         (Key::Header(name), _) => key = header(headers, name).unwrap_or_default(),
@@ -171,7 +184,7 @@ fn encode(config: &Config, headers: &HeaderMap, payload: &Payload<'_>) -> (Strin
         header: &header,
         attributes: [("", None); 2],
         key: &key,
-        payload: payload.bytes(),
+        payload: escaped.unwrap_or(payload.bytes()),
     });
     (key, batch.finish())
 }

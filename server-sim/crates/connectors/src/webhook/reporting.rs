@@ -2,7 +2,7 @@
 
 use super::config::Config;
 use super::target::counter;
-use super::traffic::Counts;
+use super::traffic::{ALLOW_CHANGES, Counts};
 use crate::context::ConnectorContext;
 use crate::definition::Definition;
 use crate::run::{End, Failure, Run};
@@ -11,6 +11,7 @@ use crate::task_log::Level;
 use hstream_store::LogThrottle;
 
 const REFUSED: &str = "refused requests: ";
+const ESCAPED: &str = "bodies in the form of a change that were stored as data: ";
 
 /// Reports the requests that this node receives, until the run is stopped.
 ///
@@ -31,16 +32,22 @@ pub(crate) async fn run(
     // A webhook has no position to lose, so the status must not warn of starting over.
     run.progress.state_saved(&stream);
     let (counter, warnings, mut all_refused) = (counter(context, definition), LogThrottle::default(), 0);
+    let mut all_escaped = 0;
     loop {
         let is_stopped = tokio::select! {
             () = counter.changed.notified() => false,
             () = run.stop.cancelled() => true,
             () = run.claim.lost().cancelled() => return Err(Failure::lost()),
         };
-        let Counts { records, bytes, refused, last_refusal } = counter.take();
+        let Counts { records, bytes, refused, escaped, last_refusal } = counter.take();
         if records > 0 {
             run.progress.stored(&stream, records, bytes);
             run.progress.heard();
+        }
+        if escaped > 0 {
+            all_escaped += escaped;
+            let note = format!("{ESCAPED}{}; {ALLOW_CHANGES}", grouped(all_escaped));
+            run.progress.note_instead(|note| note.starts_with(ESCAPED), note);
         }
         if let Some((at, why)) = last_refusal {
             all_refused += refused;

@@ -6,6 +6,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
+/// The advice for bodies that were escaped.
+pub(super) const ALLOW_CHANGES: &str = "if the sender may delete rows, set \"changes\" to true";
+
 /// The traffic of all webhooks, by task id.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic(Mutex<HashMap<String, Arc<Counter>>>);
@@ -17,6 +20,7 @@ pub(super) struct Counter {
     /// Notified after every request.
     pub changed: Notify,
     warnings: LogThrottle,
+    escape_warnings: LogThrottle,
 }
 
 /// The requests since the counts were last taken.
@@ -25,6 +29,8 @@ pub(super) struct Counts {
     pub records: u64,
     pub bytes: u64,
     pub refused: u64,
+    /// The stored bodies that had the form of a change.
+    pub escaped: u64,
     /// The time of the last refusal in milliseconds since the Unix epoch, and its reason.
     pub last_refusal: Option<(u64, String)>,
 }
@@ -48,6 +54,17 @@ impl Counter {
         counts.records += 1;
         counts.bytes += bytes as u64;
         self.changed.notify_one();
+    }
+
+    /// Counts a body that had the form of a change, and logs it unless another one was logged recently.
+    pub fn escaped(&self, connector: &str) {
+        if let Some(times) = self.escape_warnings.due() {
+            tracing::warn!(
+                connector,
+                "a body in the form of a change was stored as data{times}; {ALLOW_CHANGES}"
+            );
+        }
+        self.counts.lock().escaped += 1;
     }
 
     /// Counts a refused request, and logs it unless another one was logged recently.

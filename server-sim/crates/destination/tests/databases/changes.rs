@@ -19,6 +19,7 @@ fn cases(database: &Database) {
     a_new_table_has_the_columns_and_the_key_of_wrapped_records(database);
     unchanged_columns_keep_their_values(database);
     a_standalone_table_keeps_appending(database);
+    without_inferred_changes_only_the_catalog_replaces_and_deletes(database);
     conflicts_between_changes_are_resolved(database);
     random_changes_converge_after_redelivery(database);
     truncation_is_visible_only_with_the_new_rows(database);
@@ -35,6 +36,32 @@ fn deletion(id: u64) -> Value {
 
 fn truncation() -> Value {
     json!({"_hstream_change": "truncate"})
+}
+
+fn without_inferred_changes_only_the_catalog_replaces_and_deletes(database: &Database) {
+    let program = |table| {
+        let mut setup = database.standalone(table);
+        setup.config["infer_changes"] = json!(false);
+        setup
+    };
+    let catalog = wrapped("id:integer", "id:integer name");
+    program("as_log").write_all(&catalog, &lines(&catalog, &[row(1, "a"), deletion(1), truncation()]));
+    assert_eq!(database.rows(r#"SELECT count(*), count(name), count("key") FROM as_log"#), ["3 1 1"]);
+
+    let records = [
+        json!({"id": 1, "_ab_cdc_deleted_at": "2026-01-05"}),
+        json!({"id": 2}),
+        json!({"id": 2, "_hstream_change": "delete"}),
+        json!({"id": 3, "_hstream_change": "truncate"}),
+    ];
+    deliver(&program("as_marked"), &keyed("id:integer _ab_cdc_deleted_at _hstream_change", "id"), &records);
+    assert_eq!(database.rows("SELECT id FROM as_marked ORDER BY id"), ["1", "3"]);
+
+    database.run("CREATE TABLE as_first (id int PRIMARY KEY, name text)");
+    let (catalog, mut setup) = (plain("id:integer name"), program("as_first"));
+    setup.environment = vec![("HSTREAM_REJECTED_RECORDS".to_owned(), "report".to_owned())];
+    deliver(&setup, &catalog, &[json!({"id": 1, "name": "first"}), json!({"id": 1, "name": "second"})]);
+    assert_eq!(database.rows("SELECT name FROM as_first"), ["first"]);
 }
 
 fn the_key_and_the_defaults_of_the_table_apply(database: &Database, is_included: bool) {

@@ -337,6 +337,11 @@ impl LogStore for JetStreamLog {
         Ok(map.public_from(self.engine.find_time(&shard, time_ms).await?))
     }
 
+    async fn find_expired(&self, shard: ShardId, secs: u32) -> Result<Option<Lsn>> {
+        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        Ok(self.engine.find_expired(&shard, secs).await?.map(|up_to| map.public_up_to(up_to)))
+    }
+
     fn lag(&self, shard: ShardId, after: Lsn) -> Result<Lag> {
         let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
         self.engine.lag(&shard, map.stored_up_to(after))

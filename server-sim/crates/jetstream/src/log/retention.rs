@@ -2,6 +2,7 @@
 
 use super::api::{JetStreamApi, PublishError};
 use super::engine::Engine;
+use super::expiry::Retention;
 use super::frame_header::FrameHeader;
 use super::lane::Lane;
 use super::lsn;
@@ -186,17 +187,37 @@ impl Engine {
         // Another node may have extended the retention.
         self.directory.fresh().await?;
         let Some(cutoff_ms) = shard.retention().cutoff_ms(now_ms) else { return Ok(()) };
-        let kept = self.find_time(shard, cutoff_ms + 1).await?;
-        match self.frame_at(shard, lsn::seq(kept)).await? {
-            Some(kept)
-                if kept.frame.prev > shard.known()?.trimmed
-                    && kept.frame.prev_ms <= cutoff_ms
-                    && !kept.frame.first =>
-            {
-                self.trim(shard, kept.frame.prev).await
-            }
-            _ => Ok(()),
+        match self.last_before_kept(shard, cutoff_ms).await? {
+            Some(up_to) => self.trim(shard, up_to).await,
+            None => Ok(()),
         }
+    }
+
+    /// Returns the last LSN that a retention of `secs` would remove, by the slower of this node's and the servers' clocks.
+    pub async fn find_expired(self: &Arc<Self>, shard: &Arc<Shard>, secs: u32) -> Result<Option<Lsn>> {
+        let (retention, ours) = (Retention { secs, change: None }, (self.settings.clock)());
+        let all = self.measure(shard, 0).await?;
+        let is_recent = |oldest_ms| !all.is_estimate && Some(oldest_ms) > retention.cutoff_ms(ours);
+        if all.lag.oldest_ms.is_none_or(is_recent) {
+            return Ok(None);
+        }
+        let Some(cutoff_ms) = retention.cutoff_ms(ours.min(shard.lane.time_ms().await?)) else {
+            return Ok(None);
+        };
+        let known = shard.known()?;
+        if known.time_ms <= cutoff_ms {
+            return Ok((known.tail > known.trimmed).then_some(known.tail));
+        }
+        self.last_before_kept(shard, cutoff_ms).await
+    }
+
+    /// Returns the last untrimmed LSN that was appended by `cutoff_ms`, if a later frame follows it.
+    async fn last_before_kept(&self, shard: &Shard, cutoff_ms: u64) -> Result<Option<Lsn>> {
+        let kept = self.find_time(shard, cutoff_ms + 1).await?;
+        let Some(kept) = self.frame_at(shard, lsn::seq(kept)).await? else { return Ok(None) };
+        let frame = &kept.frame;
+        Ok((frame.prev > shard.known()?.trimmed && frame.prev_ms <= cutoff_ms && !frame.first)
+            .then_some(frame.prev))
     }
 
     /// Replaces the data of fully expired shards with marks.

@@ -28,7 +28,7 @@ use hstream_records::internal::Schema;
 use release::Release;
 use replacement::Replacement;
 use std::fmt;
-use table::{TableInfo, ViewFetch};
+use table::{Partitioner, TableInfo, ViewFetch};
 use words::Words;
 
 /// A query language implementation.
@@ -230,6 +230,12 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
         None
     }
 
+    /// Internal. Returns the partitioner for the changes of the table that a query maintains, if it maintains one.
+    #[doc(hidden)]
+    fn partitioner(&self, _table: &Query) -> Option<Partitioner> {
+        None
+    }
+
     /// Internal. Returns the part of each source that [`Engine::plan_finite`] needs if the source is a view. A source without an
     /// entry is needed whole.
     #[doc(hidden)]
@@ -261,6 +267,15 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// The choice is invalid.
     #[doc(hidden)]
     fn take_dialect(&self, _text: &str) -> Result<Option<(Dialect, String)>, SqlError> {
+        Ok(None)
+    }
+
+    /// Internal. If a statement that stores a query has the option `HOLD_RECORDS`, returns its value and the text without it.
+    ///
+    /// # Errors
+    /// The value is invalid.
+    #[doc(hidden)]
+    fn take_hold_records(&self, _text: &str) -> Result<Option<(bool, String)>, SqlError> {
         Ok(None)
     }
 

@@ -163,6 +163,16 @@ pub enum Command {
     /// Internal. A further statement that changes or reads only the catalog.
     #[doc(hidden)]
     Catalog(CatalogCommand),
+    /// Internal. `ALTER VIEW name SET (HOLD_RECORDS = …)`, or the same for a query. A table is a view.
+    #[doc(hidden)]
+    SetHold {
+        /// The kind of resource.
+        kind: Kind,
+        /// Name of the resource.
+        name: String,
+        /// The new value of the option.
+        holds_records: bool,
+    },
 }
 
 /// A statement that changes or reads only the catalog.

@@ -1,6 +1,11 @@
 //! Facts about tables and view reads that the server takes from the engine.
 
+use super::step::Output;
 use hstream_records::internal::Schema;
+use std::sync::Arc;
+
+/// Gives change records the partition keys of their rows in a table. Returns the indexes of those that change all rows, in order.
+pub type Partitioner = Arc<dyn Fn(&mut [Output]) -> Vec<usize> + Send + Sync>;
 
 /// The definition of a table.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! Tests that a query writes each result exactly once under crashes, fencing and store faults.
 
 mod engine_methods;
+mod journalled;
 mod large_parts;
 mod sources;
 mod steps;

@@ -435,3 +435,43 @@ async fn a_new_generation_keeps_unsent_results_and_writes_no_dead_letter_twice()
     let dropped = stats.now().dropped;
     assert_eq!((dropped["wrong"].rows, dropped["own"].rows, dropped["derived"].last), (1, 4, None));
 }
+
+#[tokio::test]
+async fn inputs_take_turns_in_a_pool_that_is_smaller_than_a_batch() {
+    let harness = Harness::new(ProducerLimits::default()).await;
+    let (mut random, mut expected) = (StdRng::seed_from_u64(1), Vec::new());
+    // The rows need several fetches, and the second shard is idle at the end.
+    for number in 0..40 {
+        let source = if number < 30 { random.random_range(0..2) } else { 0 };
+        harness.clock.fetch_add(1, Ordering::Relaxed);
+        let batch = NewBatch { records: 20_000, ..batch_of(&["row".to_owned()]) };
+        expected.push((SOURCES[source], harness.log.append(SOURCES[source], batch).await.unwrap().lsn));
+    }
+    let (pool, holders) = (hstream_records::internal::MemoryPool::new(8), std::cell::Cell::new(0));
+    let read = async |operator: &dyn Operator| {
+        let sources = harness.start_join(1, &harness.log).sources;
+        let (mut input, mut seen) = (crate::input::Input::new(harness.log.clone(), sources, 0), Vec::new());
+        input.charge_to(&pool);
+        let mut feed = input.feed(operator).unwrap();
+        while seen.len() < expected.len() {
+            input.ready(&mut feed).await.unwrap();
+            input.fetch(&mut feed).await.unwrap();
+            assert!(!input.lacks_memory() || feed.buffered_bytes() == 0);
+            if input.has_batches() {
+                assert_eq!(holders.replace(1), 0);
+                tokio::task::yield_now().await;
+                let slices = input.take(&Ordered::new(usize::MAX)).slices;
+                seen.extend(slices.iter().map(|slice| (slice.fetched.shard, slice.fetched.batch.lsn)));
+                holders.set(0);
+            }
+        }
+        seen
+    };
+    let (join, plain) = (Ordered::new(usize::MAX), Numbers::default());
+    let all = futures::future::join3(read(&join), read(&plain), read(&join));
+    let (first, mut unordered, second) = tokio::time::timeout(HANG_TIMEOUT, all).await.unwrap();
+    assert_eq!((&first, &second, pool.free()), (&expected, &expected, 8));
+    unordered.sort_by_key(|(shard, _)| *shard);
+    expected.sort_unstable();
+    assert_eq!(unordered, expected);
+}

@@ -30,6 +30,8 @@ const FIRST_BINARY: &str = "ARRAY_CONTAIN ARRAY_CONTAINS ARRAY_EXCEPT ARRAY_INTE
 
 /// Functions that do not evaluate every argument, or that catch its failure.
 const CONDITIONAL: [&str; 6] = ["COALESCE", "IFNULL", "NVL", "IF", "IIF", "TRY"];
+/// Functions whose result is one of their arguments.
+const CHOICES: [&str; 9] = ["COALESCE", "IFNULL", "NVL", "IF", "IIF", "IFF", "NULLIF", "GREATEST", "LEAST"];
 /// Functions whose first argument is a unit of time, which may be a bare word.
 const WITH_UNIT: [&str; 7] =
     ["TIMESTAMPADD", "TIMESTAMPDIFF", "DATEADD", "DATEDIFF", "DATE_DIFF", "DATE_PART", "DATE_TRUNC"];
@@ -114,6 +116,10 @@ impl Binder<'_> {
                 self.bind_all(exprs.iter().copied().skip(usize::from(bare_unit(&name, &exprs).is_some())))?
             }
         };
+        if CHOICES.contains(&name.as_str()) {
+            let conditions = usize::from(matches!(name.as_str(), "IF" | "IIF" | "IFF"));
+            self.read_json_literals(exprs.iter().copied().zip(&mut arguments).skip(conditions).collect());
+        }
         arguments.splice(..0, bare_unit(&name, &exprs).map(Bound::text));
         // PostgreSQL's SHA256 returns bytes, so `ENCODE(SHA256(x), 'hex')` must encode the hash, not its digits.
         if name == "ENCODE"

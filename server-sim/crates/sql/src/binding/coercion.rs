@@ -135,7 +135,7 @@ impl Binder<'_> {
 
     /// Converts values of which any can be the result, as in `CASE` or `UNION`, to their common type.
     pub(super) fn unified(&self, at: usize, values: Vec<Bound>) -> Result<Vec<Bound>, SqlError> {
-        let values: Vec<Bound> = values.into_iter().map(typed).collect();
+        let mut values: Vec<Bound> = values.into_iter().map(typed).collect();
         let mut known = values.iter().filter(|value| !is_untyped(value)).map(|value| value.types);
         let has_text = || values.iter().any(|value| value.types == Types::of(Type::Text));
         let Some(mut to) = known.next().or_else(|| has_text().then(|| Scalar::Text.types())) else {
@@ -151,6 +151,9 @@ impl Binder<'_> {
                     return Err(self.bind_error(at, &message));
                 }
             };
+        }
+        if ColumnType::of_types(to).is_none() {
+            self.read_documents(&mut values);
         }
         values.into_iter().map(|value| self.widened(at, self.coerced(at, value, to)?, to)).collect()
     }

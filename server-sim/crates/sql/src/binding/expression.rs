@@ -318,7 +318,11 @@ impl Binder<'_> {
         match expr {
             Expr::Case { operand, conditions, else_result, .. } => {
                 let mut arguments = self.branches(operand.as_deref(), conditions)?;
-                arguments.extend(self.bind_conditional(else_result.as_deref())?);
+                let mut otherwise = self.bind_conditional(else_result.as_deref())?;
+                let exprs = conditions.iter().map(|branch| &branch.result).chain(else_result.as_deref());
+                let results = arguments.iter_mut().skip(1 + usize::from(operand.is_some())).step_by(2);
+                self.read_json_literals(exprs.zip(results.chain(&mut otherwise)).collect());
+                arguments.extend(otherwise);
                 arguments.extend(else_result.is_none().then(|| Bound::constant(Value::Null)));
                 self.call(
                     self.at,

@@ -18,6 +18,7 @@ mod insert;
 mod insert_select;
 mod items;
 mod joins;
+mod json_operands;
 mod lists;
 mod literal;
 mod names;

@@ -4,6 +4,7 @@ use super::bound::Bound;
 use super::coercion::{common, common_types, is_untyped, number_type, scalar_of, typed};
 use super::scope::Binder;
 use crate::expressions::adapted::corrected_parts;
+use crate::expressions::functions::CONCAT_OPERATOR;
 use crate::expressions::{Arithmetic, Expression, Operation, Width};
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Types, Value};
@@ -16,6 +17,11 @@ impl Binder<'_> {
     pub(super) fn call(&self, at: usize, operation: Operation, arguments: Vec<Bound>) -> Outcome {
         if !self.is_standard() {
             return self.plain_call(at, operation, arguments);
+        }
+        if operation.function() == Some(&CONCAT_OPERATOR)
+            && let Some((operation, types)) = self.json_concatenation(&arguments)
+        {
+            return Ok(Bound { types, ..self.plain_call(at, operation, arguments)? });
         }
         if !self.has_declared(&arguments) {
             self.note_surprise(&operation, &arguments);

@@ -4,6 +4,7 @@ use super::scope::Binder;
 use super::window::Windowed;
 use crate::logical::operator_plans::TimeOptions;
 use crate::logical::select::Grouping;
+use crate::syntax::HOLD_RECORDS;
 use crate::syntax::ast::Setting;
 use crate::syntax::suggest::{listed, nearest};
 use crate::values::Value;
@@ -63,8 +64,14 @@ impl Binder<'_> {
                                ALTER STREAM";
                 return Err(self.error(setting.at, message));
             }
+            if name == HOLD_RECORDS {
+                let message =
+                    "HOLD_RECORDS is for a table, or for the whole of a query that fills a stream or a view";
+                return Err(self.error(setting.at, message));
+            }
             if !known.contains(&name.as_str()) {
-                let (expected, near) = (listed(known), nearest(&name, known.iter().copied()));
+                let (expected, near) =
+                    (listed(known), nearest(&name, known.iter().copied().chain([HOLD_RECORDS])));
                 return Err(
                     self.error(setting.at, &format!("there is no option {name}: expected {expected}{near}"))
                 );

@@ -5,6 +5,7 @@
 
 use super::bound::Bound;
 use super::coercion::{scalar_of, structured};
+use super::json_operands::{json_literal, without_parentheses};
 use super::scope::Binder;
 use crate::expressions::Operation;
 use crate::expressions::functions::{self, DIGITS_AS_DECIMAL, PARAMETER_FOR};
@@ -14,7 +15,7 @@ use crate::values::{Type, Types, Value};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use hstream_query::engine::SqlError;
 use hstreamdb_proto::label::MAX_PLAIN_INTEGER;
-use sqlparser::ast::{self, BinaryOperator, Expr};
+use sqlparser::ast::{self, Expr};
 
 type Outcome = Result<Bound, SqlError>;
 
@@ -30,10 +31,7 @@ pub(super) struct Operand<'e> {
 impl Operand<'_> {
     /// Reads a string literal as JSON, if it is valid JSON.
     fn read_as_json(&mut self) {
-        if let Expr::Value(literal) = without_parentheses(self.expr)
-            && let ast::Value::SingleQuotedString(text) = &literal.value
-            && let Some(value) = Value::of_any_json(text).filter(|value| !value.is_null())
-        {
+        if let Some(value) = json_literal(self.expr).filter(|value| !value.is_null()) {
             self.bound = Bound::constant(value).with_type(Scalar::Json);
         }
     }
@@ -117,7 +115,7 @@ impl Binder<'_> {
         mut operands: Vec<Operand<'_>>,
         is_list: bool,
     ) -> Result<Vec<Bound>, SqlError> {
-        if !is_list && operands.iter().any(|operand| self.is_declared_json(operand)) {
+        if !is_list && operands.iter().any(|operand| self.is_declared_json(operand.expr, &operand.bound)) {
             operands.iter_mut().for_each(Operand::read_as_json);
         }
         let is_given = |operand: &Operand<'_>| operand.has_wall_clock || placeholder(operand.expr).is_some();
@@ -167,16 +165,6 @@ impl Binder<'_> {
         Ok(arguments)
     }
 
-    /// Whether an operand has PostgreSQL's type `JSONB`. A field after a dot is a SQL value instead.
-    fn is_declared_json(&self, Operand { expr, bound, .. }: &Operand<'_>) -> bool {
-        let is_part = matches!(
-            without_parentheses(expr),
-            Expr::BinaryOp { op: BinaryOperator::Arrow | BinaryOperator::HashArrow, .. }
-        );
-        (is_part || bound.types.declared() == Some(Scalar::Json.into()))
-            && self.is_declared(&bound.expression)
-    }
-
     /// Binds an expression such as `$1 + INTERVAL 1 HOUR` again, with the wall-clock times of its parameters.
     fn with_wall_clock(&mut self, expr: &Expr) -> Result<Option<Bound>, SqlError> {
         // The comparisons within it are not bound a third time, so nesting does not multiply the work.
@@ -187,10 +175,6 @@ impl Binder<'_> {
         self.parameters.gives_wall_clock = false;
         self.copy(self.at, &bound?).map(Some)
     }
-}
-
-fn without_parentheses(expr: &Expr) -> &Expr {
-    if let Expr::Nested(inner) = expr { without_parentheses(inner) } else { expr }
 }
 
 fn placeholder(expr: &Expr) -> Option<&str> {

@@ -3,7 +3,7 @@
 use super::bound::Bound;
 use super::coercion::{array_of, common_types, is_untyped, scalar_of};
 use super::scope::Binder;
-use crate::expressions::functions::{ARRAY, AT_TIME_ZONE, Function};
+use crate::expressions::functions::{ARRAY, AT_TIME_ZONE, DECLARED_PARTS, Function};
 use crate::expressions::{Arithmetic, Expression, Operation};
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Types, Value};
@@ -39,6 +39,9 @@ impl Binder<'_> {
             }
             _ => {}
         }
+        let is_of_document = of.first().is_some_and(|first| self.may_be_document(first));
+        let function =
+            DECLARED_PARTS.iter().find(|part| is_of_document && *part == function).unwrap_or(function);
         let arguments = self.declared_arguments(at, function.name, of)?;
         let types = result(function, &arguments);
         let call = self.plain_call(at, Operation::Function(function), arguments)?;

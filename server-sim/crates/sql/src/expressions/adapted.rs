@@ -1,6 +1,8 @@
 //! Recognises the calls that the binder inserts to adapt an operand or to correct a constant.
 
-use super::functions::{CORRECTED, DIGITS_AS_DECIMAL, LONG_TEXT_AS_TIME, PARAMETER_FOR, TEXT_AS_TIME};
+use super::functions::{
+    CORRECTED, DIGITS_AS_DECIMAL, LITERAL_AS_JSON, LONG_TEXT_AS_TIME, PARAMETER_FOR, TEXT_AS_TIME,
+};
 use super::tree::Expression;
 use crate::values::Value;
 
@@ -9,6 +11,7 @@ pub(crate) fn as_written(operand: &Expression) -> &Expression {
     let Expression::Call { operation, arguments, .. } = operand else { return operand };
     match (operation.function(), &arguments[..]) {
         (Some(function), [_, parameter, ..]) if *function == PARAMETER_FOR => parameter,
+        (Some(function), [literal, _]) if *function == LITERAL_AS_JSON => literal,
         (Some(function), [value])
             if [&DIGITS_AS_DECIMAL, &TEXT_AS_TIME, &LONG_TEXT_AS_TIME].contains(&function) =>
         {

@@ -1,4 +1,4 @@
-//! Parses `ALTER STREAM`.
+//! Parses `ALTER STREAM`, and recognises `ALTER … SET` of other resources.
 
 use super::columns::ColumnName;
 use super::cursor::Cursor;
@@ -9,6 +9,16 @@ use hstream_query::internal::{ColumnChange, ColumnEdit};
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
+    /// Whether `ALTER … SET (` of a table, a view or a query is next.
+    pub(super) fn is_set_hold(&self) -> bool {
+        let kind = 1 + usize::from(is_word(self.peek(1), "MATERIALIZED"));
+        self.is_standard()
+            && is_word(self.peek(0), "ALTER")
+            && is_any_word(self.peek(kind), &["TABLE", "VIEW", "QUERY"])
+            && is_word(self.peek(kind + 2), "SET")
+            && *self.peek(kind + 3) == Token::LParen
+    }
+
     /// Parses what follows `ALTER STREAM`.
     pub(super) fn alter_stream(&mut self) -> Result<Statement, SqlError> {
         let name = self.resource("a stream")?;

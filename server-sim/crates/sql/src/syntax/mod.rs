@@ -10,7 +10,6 @@ mod client_tests;
 pub(crate) mod columns;
 mod cursor;
 mod dialect;
-mod dialect_option;
 mod from;
 mod grouping_sets;
 mod insert;
@@ -18,6 +17,7 @@ mod keywords;
 mod lexer;
 mod query;
 mod select;
+mod server_options;
 mod sets;
 mod source;
 mod statement;
@@ -28,8 +28,8 @@ pub(crate) mod table;
 mod unsupported;
 mod view_columns;
 
-pub(crate) use dialect_option::take_dialect;
 pub(crate) use keywords::interval_unit;
+pub(crate) use server_options::{HOLD_RECORDS, take_dialect, take_hold_records};
 pub(crate) use source::{Source, position};
 pub(crate) use unsupported::SUBQUERIES;
 

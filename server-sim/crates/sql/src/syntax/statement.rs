@@ -2,6 +2,7 @@
 
 use super::cursor::Cursor;
 use super::keywords::is_word;
+use super::server_options::{BOOLEANS, HOLD_RECORDS};
 use super::statement_ast::{Create, Statement};
 use super::unsupported::{OBJECTS, STATEMENTS};
 use hstream_query::engine::{self, Command, Kind, SqlError};
@@ -50,6 +51,9 @@ impl Cursor<'_> {
         if self.take_words(&["ALTER", "STREAM"]) {
             return self.alter_stream();
         }
+        if self.is_set_hold() {
+            return self.set_hold();
+        }
         self.refuse(&STATEMENTS)?;
         if self.is_query() {
             return self.select().map(Statement::Select);
@@ -89,6 +93,16 @@ impl Cursor<'_> {
         }
         self.expect("RESUME")?;
         plain(engine::Statement::Resume(self.one_of(&PAUSABLE_KINDS)?, self.resource("a name")?))
+    }
+
+    /// Parses `ALTER kind name SET (HOLD_RECORDS = value)`.
+    fn set_hold(&mut self) -> Result<Statement, SqlError> {
+        self.expect("ALTER")?;
+        let (kind, name) = (self.kind()?, self.resource("a name")?);
+        ["SET", "(", HOLD_RECORDS, "="].into_iter().try_for_each(|token| self.expect(token))?;
+        let holds_records = self.one_of(&BOOLEANS)?;
+        self.expect(")")?;
+        Ok(Statement::Plain(Command::SetHold { kind, name, holds_records }))
     }
 
     /// Consumes another name for a view. A table of ksqlDB is the state of a query, too.

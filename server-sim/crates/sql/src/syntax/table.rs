@@ -90,7 +90,7 @@ impl Cursor<'_> {
         let is_explained = self.take_words(&["EXPLAIN"]);
         let statement = if self.is_create_table() {
             Some(TableStatement::Create { table: self.create_table()?, is_explained })
-        } else if is_explained {
+        } else if is_explained || self.is_set_hold() {
             None
         } else if self.take_words(&["ALTER", "TABLE"]) {
             Some(TableStatement::Alter(self.target()?, self.list(Self::alteration)?))
@@ -168,7 +168,7 @@ impl Cursor<'_> {
 
     fn alteration(&mut self) -> Result<Alteration, SqlError> {
         if is_any_word(self.peek(0), &["ALTER", "RENAME", "SET"]) {
-            return Err(self.refused("ALTER TABLE can only add and drop columns"));
+            return Err(self.refused("ALTER TABLE can only add and drop columns, and SET (HOLD_RECORDS = …)"));
         }
         let is_added = self.one_of(&[("ADD", true), ("DROP", false)])?;
         if is_any_word(self.peek(0), &["CONSTRAINT", "PRIMARY", "FOREIGN", "UNIQUE"]) {

@@ -13,7 +13,10 @@ pub(super) const STATEMENTS: [(&str, &str); 12] = [
         "TRUNCATE",
         "TRUNCATE is not supported: drop a table and create it again; for a stream, use `hstream stream trim`",
     ),
-    ("ALTER", "ALTER is not supported, except for ALTER STREAM: CREATE OR REPLACE changes a query"),
+    (
+        "ALTER",
+        "ALTER is not supported, except for ALTER STREAM, ALTER TABLE and SET (HOLD_RECORDS = …): CREATE OR REPLACE changes a query",
+    ),
     ("BEGIN", TRANSACTIONS),
     ("COMMIT", TRANSACTIONS),
     ("ROLLBACK", TRANSACTIONS),

@@ -459,6 +459,22 @@ pub(crate) fn write<R>(out: &mut Vec<u8>, key: &str, write: impl FnOnce(&mut Vec
     struct_codec::nested(out, 2, write)
 }
 
+/// Writes a copy of a record with another key.
+pub(crate) fn write_with_key(out: &mut Vec<u8>, record: &[u8], key: &str) {
+    let (mut header, payload) = take_apart(record).unwrap_or_default();
+    struct_codec::nested(out, 1, |out| {
+        let mut rest = header;
+        while let Some((number, _)) = struct_codec::field(&mut rest) {
+            if number != 3 {
+                out.extend_from_slice(&header[..header.len() - rest.len()]);
+            }
+            header = rest;
+        }
+        struct_codec::text(out, 3, key);
+    });
+    struct_codec::nested(out, 2, |out| out.extend_from_slice(payload));
+}
+
 /// Builds a record with the JSON flag from fields.
 ///
 /// # Errors

@@ -273,6 +273,10 @@ impl LogStore for SegmentLog {
         self.shard(shard)?.find_kept(time_ms, (self.shared.options.clock)())
     }
 
+    async fn find_expired(&self, shard: ShardId, secs: u32) -> Result<Option<Lsn>> {
+        Ok(self.shard(shard)?.older_than(secs, self.shared.retention_time_ms()))
+    }
+
     fn lag(&self, shard: ShardId, after: Lsn) -> Result<Lag> {
         Ok(self.shard(shard)?.behind(after, (self.shared.options.clock)())?.lag)
     }

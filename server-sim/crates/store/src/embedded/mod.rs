@@ -180,6 +180,7 @@ async fn open_log(
     let interval = options.retention_interval.max(Duration::from_millis(1));
     let shared = Arc::new(Shared {
         room: Arc::new(Semaphore::new(options.queue_bytes)),
+        retention_clock: Mutex::new(RetentionClock::new((options.clock)())),
         options,
         disk,
         shards: RwLock::new(recovered.shards),
@@ -208,15 +209,13 @@ async fn open_log(
 
 /// Spawns the task that enforces retention until the log is dropped or closed.
 fn spawn_retention(log: &Arc<SegmentLog>, interval: Duration) {
-    let wall_clock = Arc::clone(&log.shared.options.clock);
     let changed = Arc::clone(&log.shared.retention_changed);
     let log = Arc::downgrade(log);
-    let mut clock = RetentionClock::new(wall_clock());
     background::spawn(async move {
         loop {
             let _ = tokio::time::timeout(interval, changed.notified()).await;
             let Some(log) = log.upgrade() else { return };
-            match log.enforce_retention(clock.time_ms(wall_clock())).await {
+            match log.enforce_retention(log.shared.retention_time_ms()).await {
                 Ok(()) => {}
                 Err(StoreError::Closed | StoreError::Poisoned(_)) => return,
                 Err(error) => {

@@ -423,16 +423,21 @@ impl Shard {
     }
 
     /// Returns the last LSN that has exceeded the shard's retention, or `None` if there is nothing to remove.
+    pub fn expired(&self, now_ms: u64) -> Option<Lsn> {
+        self.older_than(self.spec().retention_secs, now_ms)
+    }
+
+    /// Like [`Shard::expired`], for another retention.
     ///
     /// A batch with a future time expires with the next batch that has a valid time. It also expires once
     /// this process has held it for the retention period, measured by the monotonic clock.
-    pub fn expired(&self, now_ms: u64) -> Option<Lsn> {
+    pub fn older_than(&self, secs: u32, now_ms: u64) -> Option<Lsn> {
         let state = &mut *self.state();
-        let kept = Duration::from_secs(state.retention_secs.into());
+        let kept = Duration::from_secs(secs.into());
         if kept.is_zero() || state.deleted {
             return None;
         }
-        let oldest_ms = now_ms.saturating_sub(u64::from(state.retention_secs) * 1000);
+        let oldest_ms = now_ms.saturating_sub(u64::from(secs) * 1000);
         let first = state.index.get(state.times.find(&state.index, oldest_ms, now_ms, now_ms));
         let mut expired = first.map_or(state.tail, |first| first.lsn - 1);
         let (there, since) = state.there_since;

@@ -3,6 +3,7 @@
 use super::entry::Entry;
 use super::options::EmbeddedOptions;
 use super::queue::{Queue, fail};
+use super::retention_clock::RetentionClock;
 use super::segments::Segments;
 use super::shard::Shard;
 use super::snapshot;
@@ -40,6 +41,7 @@ pub struct Shared {
     pub housekeeping: Notify,
     /// Wakes the task that enforces retention.
     pub retention_changed: Arc<Notify>,
+    pub retention_clock: Mutex<RetentionClock>,
     /// Size of the active segment's initial snapshots. Cached because building a snapshot is expensive.
     pub start_len: AtomicU64,
     /// How long the writer's syncs take, in seconds.
@@ -47,6 +49,11 @@ pub struct Shared {
 }
 
 impl Shared {
+    /// Returns the time by which batches expire, in Unix milliseconds.
+    pub fn retention_time_ms(&self) -> u64 {
+        self.retention_clock.lock().time_ms((self.options.clock)())
+    }
+
     pub fn shards(&self) -> RwLockReadGuard<'_, HashMap<ShardId, Arc<Shard>>> {
         self.shards.read()
     }

@@ -181,6 +181,10 @@ impl LogStore for LinkedLog {
         self.gate.through("looking for a time", self.log.find_kept(shard, time_ms)).await
     }
 
+    async fn find_expired(&self, shard: ShardId, secs: u32) -> Result<Option<Lsn>> {
+        self.gate.through("looking for expired batches", self.log.find_expired(shard, secs)).await
+    }
+
     fn lag(&self, shard: ShardId, after: Lsn) -> Result<Lag> {
         self.gate.through_now("reading the lag", || self.log.lag(shard, after))
     }

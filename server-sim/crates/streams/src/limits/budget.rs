@@ -1,16 +1,19 @@
 //! A memory budget shared by the calls of a node.
 
+use super::unsent::Unsent;
 use super::{LogThrottle, Usage};
+use hstream_records::internal::{MemoryPool, Reservation};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Interval at which a waiter checks for stalled connections.
+/// Minimum interval at which a waiter checks for stalled connections.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Once half of a budget is in use, a call's share is the budget divided by this.
+const SHARES: usize = 256;
 
 /// A byte budget that is granted in request order.
 ///
@@ -19,8 +22,7 @@ const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// progress.
 #[derive(Debug)]
 pub struct Budget {
-    room: Arc<Semaphore>,
-    total: usize,
+    pool: Arc<MemoryPool>,
     stall: Duration,
     unread: Mutex<UnreadResponses>,
     closed: LogThrottle,
@@ -36,8 +38,10 @@ struct UnreadResponses {
 /// A reservation from a [`Budget`], released on drop.
 #[derive(Debug)]
 pub struct Charge {
-    permit: Option<OwnedSemaphorePermit>,
+    reservation: Reservation,
     budget: Arc<Budget>,
+    /// The call whose unsent bytes include this charge.
+    call: Option<Arc<Unsent>>,
 }
 
 /// A charge for data that the transport buffers until the peer reads it.
@@ -50,43 +54,67 @@ pub(super) struct InTransport {
 impl Budget {
     /// Creates a budget of `total` bytes.
     pub fn new(total: usize, stall: Duration) -> Arc<Self> {
-        let total = total.min(u32::MAX as usize);
         Arc::new(Budget {
-            room: Arc::new(Semaphore::new(total)),
-            total,
+            pool: MemoryPool::new(total),
             stall,
             unread: Mutex::default(),
             closed: LogThrottle::default(),
         })
     }
 
-    fn permits(&self, bytes: usize) -> u32 {
-        // A request larger than the budget takes all of it.
-        u32::try_from(bytes.min(self.total)).unwrap_or(u32::MAX)
+    pub(crate) fn pool(&self) -> &Arc<MemoryPool> {
+        &self.pool
+    }
+
+    fn charge(self: &Arc<Self>, reservation: Reservation) -> Charge {
+        Charge { reservation, budget: self.clone(), call: None }
+    }
+
+    /// Charges a call for a message that is already in memory. It never waits, so the read must have had a reservation.
+    pub(crate) fn charge_call(self: &Arc<Self>, call: &Arc<Unsent>, bytes: usize) -> Charge {
+        let mut charge =
+            Charge { reservation: self.pool.empty(), budget: self.clone(), call: Some(call.clone()) };
+        charge.resize(bytes);
+        charge
+    }
+
+    /// Returns the byte limit of a call's next read, or `None` if its client must first receive earlier messages.
+    ///
+    /// The second half of the budget is given out in small shares, so that clients that have stopped reading hold little of it.
+    pub(crate) fn allowance(&self, call: &Unsent) -> Option<usize> {
+        if self.pool.free() >= self.pool.total() / 2 {
+            return Some(usize::MAX);
+        }
+        Some(self.pool.total().div_ceil(SHARES)).filter(|share| call.is_below(*share))
     }
 
     /// Returns the current usage, labelled with `limit`.
     pub fn usage(&self, limit: &'static str) -> Usage {
-        let used = self.total.saturating_sub(self.room.available_permits());
-        Usage { limit, used: used as u64, most: self.total as u64, refused: None }
+        let total = self.pool.total();
+        Usage {
+            limit,
+            used: total.saturating_sub(self.pool.free()) as u64,
+            most: total as u64,
+            refused: None,
+        }
     }
 
-    /// Reserves `bytes`, waiting until they are available.
+    /// Reserves `bytes`, waiting until they are available. A request larger than the budget takes all of it.
     pub async fn reserve(self: &Arc<Self>, bytes: usize) -> Charge {
-        let acquired = self.room.clone().acquire_many_owned(self.permits(bytes));
+        let acquired = self.pool.clone().reserve(bytes);
         tokio::pin!(acquired);
+        let mut delay = STALL_CHECK_INTERVAL;
         loop {
             tokio::select! {
-                // The semaphore is never closed.
-                permit = &mut acquired => return Charge { permit: permit.ok(), budget: self.clone() },
-                () = tokio::time::sleep(STALL_CHECK_INTERVAL) => self.close_stalled(),
+                reservation = &mut acquired => return self.charge(reservation),
+                () = tokio::time::sleep(delay) => delay = self.close_stalled(),
             }
         }
     }
 
     /// Returns whether `bytes` are available now. If not, closes stalled connections.
     pub fn has_room(&self, bytes: usize) -> bool {
-        let room = self.room.available_permits() >= bytes.min(self.total);
+        let room = self.pool.free() >= bytes.min(self.pool.total());
         if !room {
             self.close_stalled();
         }
@@ -95,21 +123,20 @@ impl Budget {
 
     /// Reserves `bytes` if they are available and no other caller is waiting.
     pub fn try_reserve(self: &Arc<Self>, bytes: usize) -> Option<Charge> {
-        match self.room.clone().try_acquire_many_owned(self.permits(bytes)) {
-            Ok(permit) => Some(Charge { permit: Some(permit), budget: self.clone() }),
-            Err(_) => {
-                self.close_stalled();
-                None
-            }
+        let reservation = self.pool.try_reserve(bytes);
+        if reservation.is_none() {
+            self.close_stalled();
         }
+        Some(self.charge(reservation?))
     }
 
-    /// Closes the connections that have left a response unread for too long.
-    fn close_stalled(&self) {
+    /// Closes the connections that have left a response unread for too long. Returns the delay before the next check.
+    pub(crate) fn close_stalled(&self) -> Duration {
         let now = Instant::now();
         let unread = self.unread.lock();
         let old = unread.entries.values().take_while(|(since, _)| now >= *since + self.stall);
         let stalled: Vec<CancellationToken> = old.map(|(_, connection)| connection.clone()).collect();
+        let longest = unread.entries.values().next().map_or(Duration::ZERO, |(since, _)| now - *since);
         drop(unread);
         let mut closed = 0_u32;
         for connection in stalled.into_iter().filter(|connection| !connection.is_cancelled()) {
@@ -122,27 +149,34 @@ impl Budget {
                 "closed {closed} connections that left responses unread for {stall:?} while memory was short"
             );
         }
+        self.stall.saturating_sub(longest).max(STALL_CHECK_INTERVAL)
     }
 }
 
 impl Charge {
     /// Releases everything above `bytes`.
     pub fn shrink(&mut self, bytes: usize) {
-        if let Some(permit) = &mut self.permit {
-            let surplus = permit.num_permits().saturating_sub(bytes);
-            drop(permit.split(surplus));
-        }
+        self.resize(bytes.min(self.bytes()));
+    }
+
+    fn resize(&mut self, bytes: usize) {
+        let before = self.bytes();
+        self.reservation.resize(bytes);
+        self.call.iter().for_each(|call| call.change(before, bytes));
     }
 
     /// Splits off a charge of up to `bytes`.
     pub fn split(&mut self, bytes: usize) -> Charge {
-        let permit = self.permit.as_mut().and_then(|permit| permit.split(bytes.min(permit.num_permits())));
-        Charge { permit, budget: self.budget.clone() }
+        Charge {
+            reservation: self.reservation.split(bytes),
+            budget: self.budget.clone(),
+            call: self.call.clone(),
+        }
     }
 
     /// Returns the size of the charge in bytes.
     pub fn bytes(&self) -> usize {
-        self.permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
+        self.reservation.bytes()
     }
 
     pub(super) fn in_transport(self, connection: CancellationToken) -> InTransport {
@@ -152,6 +186,12 @@ impl Charge {
         unread.entries.insert(number, (Instant::now(), connection));
         drop(unread);
         InTransport { number, charge: self }
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.resize(0);
     }
 }
 

@@ -36,7 +36,7 @@ const STREAMING_CALLS: [&str; 5] =
 const REQUEST_HOLDING_CALL: &str = "AppendBatches";
 
 /// Methods whose response size grows with the number of resources or rows.
-const LIST_CALLS: [&str; 24] = [
+const LIST_CALLS: [&str; 25] = [
     "ListStreams",
     "ListStreamsWithPrefix",
     "ListShards",
@@ -51,6 +51,7 @@ const LIST_CALLS: [&str; 24] = [
     "RaiseReplicas",
     "LowerReplicas",
     "CheckStreams",
+    "CheckRetention",
     "GetStats",
     "PerStreamTimeSeriesStats",
     "PerStreamTimeSeriesStatsAll",

@@ -4,11 +4,15 @@ mod budget;
 mod calls;
 mod request;
 mod response;
+mod unsent;
 mod usage;
 
 pub use budget::{Budget, Charge};
 pub use calls::{CallLimits, Limited};
+#[cfg(test)]
+pub(crate) use response::handed_over;
 pub use response::{MAX_UNCHARGED_RESPONSE_BYTES, charge_response, hand_over};
+pub(crate) use unsent::Unsent;
 pub use usage::{PermitPool, Usage};
 
 pub use hstream_store::LogThrottle;

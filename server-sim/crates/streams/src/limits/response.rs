@@ -51,7 +51,7 @@ pub(super) fn take_response_charge<T>(response: &mut http::Response<T>) -> Optio
     charge.lock().take()
 }
 
-fn handed_over() -> Vec<Charge> {
+pub(crate) fn handed_over() -> Vec<Charge> {
     HANDED_OVER.with(RefCell::take)
 }
 

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use hstream_records::cursor::{Cursor, Step};
 use hstream_records::decoder::{content, envelope};
 use hstream_records::{MAX_ID_BYTES, MAX_MESSAGE_BYTES};
+use hstream_store::memory::scaled;
 use hstream_store::{LogStore, ReadLimits, ShardId, StoredBatch};
 use hstreamdb_proto::api::{HStreamRecord, ReadStreamByKeyRequest, ReadStreamByKeyResponse, RecordId};
 use hstreamdb_proto::batch::split_readable;
@@ -128,7 +129,8 @@ async fn serve(
 /// Reads more batches, unless some are still waiting to be unpacked.
 async fn search(log: &dyn LogStore, cursor: &mut Cursor, ahead: &mut VecDeque<StoredBatch>) -> Result<Step> {
     if ahead.is_empty() {
-        return Ok(cursor.step(log, READ_LIMITS).await?);
+        let limits = ReadLimits { max_bytes: scaled(READ_LIMITS.max_bytes), ..READ_LIMITS };
+        return Ok(cursor.step(log, limits).await?);
     }
     // Unpacking is CPU-intensive, so yield between batches.
     tokio::task::yield_now().await;

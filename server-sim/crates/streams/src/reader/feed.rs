@@ -2,9 +2,10 @@
 
 use super::range::ShardRange;
 use crate::error::{Result, ServerError};
-use crate::limits::{Budget, Charge};
+use crate::limits::{Budget, Charge, Unsent};
 use futures::future::select_all;
 use hstream_records::cursor::{Cursor, Step};
+use hstream_records::internal::read_bytes;
 use hstream_records::received::{received, received_bytes};
 use hstream_records::{MAX_ID_BYTES, MAX_MESSAGE_BYTES};
 use hstream_store::{LogStore, ReadLimits, ShardId, StoredBatch};
@@ -15,7 +16,7 @@ use tokio::sync::mpsc;
 /// Maximum number of batches in one response.
 pub const MAX_BATCHES_PER_MESSAGE: usize = 10;
 
-/// Byte limit of one read, which only the first batch can exceed. Reserved before each read.
+/// Byte limit of one read, which only the first batch can exceed.
 const MAX_READ_BYTES: usize = 1024 * 1024;
 
 /// The channel for a call's responses: messages, followed by `None` on success or by an error.
@@ -71,13 +72,18 @@ async fn feed<R: Send>(
     for (shard, range) in plan.shards {
         cursors.push(Cursor::open(log, shard, range.start, range.end)?);
     }
+    let unsent = Arc::new(Unsent::default());
     while !cursors.is_empty() && left > 0 {
         let mut idle = true;
         let mut position = 0;
         while position < cursors.len() {
             let max_batches = usize::try_from(left).unwrap_or(usize::MAX).min(MAX_BATCHES_PER_MESSAGE);
-            let limits = ReadLimits { max_batches, max_bytes: MAX_READ_BYTES };
-            let mut charge = memory.reserve(MAX_READ_BYTES).await;
+            let Some(allowance) = memory.allowance(&unsent) else {
+                unsent.drained().await;
+                continue;
+            };
+            let limits = ReadLimits { max_batches, max_bytes: allowance.min(MAX_READ_BYTES) };
+            let turn = memory.reserve(read_bytes()).await;
             log.prefetch(&mut cursors.iter().skip(position).map(Cursor::position), limits);
             let Some(cursor) = cursors.get_mut(position) else { break };
             match cursor.step(log, limits).await? {
@@ -88,15 +94,23 @@ async fn feed<R: Send>(
                 Step::AtTail => {}
                 Step::Batches(batches) => {
                     idle = false;
+                    let charge = memory.charge_call(&unsent, batches.iter().map(received_bytes).sum());
+                    drop(turn);
                     if plan.tell_gaps
                         && let Some(ids) = cursor.gap_ids()
-                        && !tell(responses, charge.split(ids.len() * MAX_ID_BYTES), &respond, ids).await
+                        && !tell(
+                            responses,
+                            memory.charge_call(&unsent, ids.len() * MAX_ID_BYTES),
+                            &respond,
+                            ids,
+                        )
+                        .await
                     {
                         return Ok(());
                     }
                     left = left.saturating_sub(batches.len() as u64);
                     let shard = cursor.shard;
-                    if !send(responses, memory, charge, &respond, shard, batches).await {
+                    if !send(responses, charge, &respond, shard, batches).await {
                         return Ok(());
                     }
                     if left == 0 {
@@ -128,19 +142,17 @@ async fn tell<R: Send>(
 /// Sends batches in as many responses as their size requires. Returns false if the receiver is gone.
 async fn send<R: Send>(
     responses: &Responses<R>,
-    memory: &Arc<Budget>,
-    charge: Charge,
+    mut charge: Charge,
     respond: &(impl Fn(Vec<ReceivedRecord>) -> R + Sync),
     shard: ShardId,
     batches: Vec<StoredBatch>,
 ) -> bool {
     let mut message = Vec::new();
     let mut size = 0;
-    let mut charge = Some(charge);
     for batch in batches {
         let bytes = received_bytes(&batch);
         if !message.is_empty() && size + bytes > MAX_MESSAGE_BYTES {
-            let charge = fit(memory, charge.take(), size).await;
+            let charge = charge.split(size);
             if responses.send(Ok(Some((respond(std::mem::take(&mut message)), charge)))).await.is_err() {
                 return false;
             }
@@ -152,21 +164,5 @@ async fn send<R: Send>(
     if message.is_empty() {
         return true;
     }
-    let charge = fit(memory, charge, size).await;
     responses.send(Ok(Some((respond(message), charge)))).await.is_ok()
-}
-
-/// Resizes a provisional charge to `bytes`.
-async fn fit(memory: &Arc<Budget>, charge: Option<Charge>, bytes: usize) -> Charge {
-    match charge {
-        Some(mut charge) if charge.bytes() >= bytes => {
-            charge.shrink(bytes);
-            charge
-        }
-        // Release the old charge first. Holding it while waiting could deadlock.
-        charge => {
-            drop(charge);
-            memory.reserve(bytes).await
-        }
-    }
 }

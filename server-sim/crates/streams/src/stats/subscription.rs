@@ -80,8 +80,9 @@ impl SubscriptionStats {
         self.removed_unread_records.fetch_add(records, Relaxed);
     }
 
-    pub(crate) fn removed_unread(&self) -> u64 {
-        self.removed_unread_records.load(Relaxed)
+    /// Returns the number of such records since the last call.
+    pub(crate) fn take_removed_unread(&self) -> u64 {
+        self.removed_unread_records.swap(0, Relaxed)
     }
 
     /// Counts records that were appended to the dead-letter stream.

@@ -49,7 +49,7 @@ pub(super) struct Entry {
     pub(super) stream: Stream,
     #[serde(default, skip_serializing_if = "Stage::stays")]
     pub(super) stage: Stage,
-    /// `None` until the stream gets a size limit or its retention is changed. Earlier releases ignore it.
+    /// `None` until the stream gets a size limit or a hold, or its retention is changed. Earlier releases ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) altered: Option<Altered>,
     /// The declared columns. Release 0.6 ignores them, and omits them when it rewrites the entry.
@@ -64,6 +64,18 @@ pub(super) struct Altered {
     pub(super) revision: u64,
     /// The size limit; 0 is unlimited.
     pub(super) retention_bytes: u64,
+    /// Set by the first hold. Release 0.7 ignores it, and omits it when it rewrites the entry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) held: Option<Held>,
+}
+
+/// The state of a stream whose expired records the nodes remove, and not the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Held {
+    /// The time of the first hold, in Unix milliseconds.
+    pub(super) since_ms: u64,
+    /// The retention that the store still applies to the records from before that time.
+    pub(super) earlier_secs: Option<u32>,
 }
 
 /// The value stored under `archive/`.
@@ -162,6 +174,11 @@ impl Index {
     /// Returns the archive entry of a stream.
     pub(super) fn archived_entry(&self, id: StreamId) -> Option<&Archived> {
         self.archived.get(&id)
+    }
+
+    /// Returns all streams, including hidden and archived ones.
+    pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Stream>> {
+        self.by_id.values()
     }
 
     /// Returns all shards with their streams.

@@ -1,6 +1,8 @@
 //! Streams, their shards, and the catalog that creates, changes and deletes them.
 
 mod catalog;
+#[doc(hidden)]
+pub mod holds;
 mod ids;
 mod index;
 mod missing_replicas;

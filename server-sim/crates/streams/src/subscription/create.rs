@@ -79,11 +79,26 @@ impl Subscriptions {
         new: NewSubscription,
         settings: QueueSettings,
     ) -> Result<Arc<Definition>> {
+        self.create_holding(caller, new, settings, false).await
+    }
+
+    /// Like [`Subscriptions::create_as`]. With `hold_records`, the stream keeps its records until they are acknowledged.
+    ///
+    /// # Errors
+    /// Those of [`Subscriptions::create_queue`].
+    #[doc(hidden)]
+    pub async fn create_holding(
+        self: &Arc<Self>,
+        caller: &Principal,
+        new: NewSubscription,
+        settings: QueueSettings,
+        hold_records: bool,
+    ) -> Result<Arc<Definition>> {
         settings.check()?;
         let (this, caller) = (self.clone(), caller.clone());
         in_task(async move {
             for _ in 0..MAX_ATTEMPTS {
-                if let Some(created) = this.try_create(&caller, &new, settings).await? {
+                if let Some(created) = this.try_create(&caller, &new, settings, hold_records).await? {
                     return Ok(created);
                 }
             }
@@ -99,6 +114,7 @@ impl Subscriptions {
         caller: &Principal,
         new: &NewSubscription,
         settings: QueueSettings,
+        hold_records: bool,
     ) -> Result<Option<Arc<Definition>>> {
         let Some(stream) = self.streams.find(&new.stream_name).await? else {
             return Err(no_stream(new));
@@ -107,6 +123,9 @@ impl Subscriptions {
             .map_err(|_| ServerError::new(Class::InvalidSubscriptionOffset, Value::Null))?;
         self.make_room(&new.id).await?;
         let policy = Policy::default().changed(new.policy.clone(), stream.id, &self.streams)?;
+        if hold_records {
+            self.streams.prepare_hold(stream.id).await?;
+        }
         let start = match self.first_of(&stream, offset).await {
             Ok(start) => start,
             // A deletion removes the shards first, so the stream may be in the middle of one.
@@ -128,7 +147,7 @@ impl Subscriptions {
             policy,
         };
         // Write the settings first, so that no consumer sees the subscription without them.
-        let mut values = Vec::new();
+        let mut values = Vec::from_iter(hold_records.then(|| settings_keys::hold(&definition)));
         if settings != QueueSettings::default() {
             values.push((QueueSettings::key(&definition), settings.encode()?));
         }
@@ -141,6 +160,10 @@ impl Subscriptions {
             tokio::time::sleep(Duration::from_millis(1)).await;
             return Ok(None);
         };
+        if hold_records {
+            // This node must not report the new subscription without its hold.
+            self.entries.catch_up().await?;
+        }
         let key = Definition::key(&definition.id);
         let written = self.entries.put(&key, definition.encode()?, Expect::Absent).await;
         let stays = match written {

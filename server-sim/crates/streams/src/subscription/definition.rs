@@ -4,6 +4,7 @@ use super::part::AckedAhead;
 use super::policy::Policy;
 use crate::error::{Result, ServerError};
 use crate::stream::StreamId;
+use crate::stream::holds::{ReaderId, ReaderKind};
 use bytes::Bytes;
 use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::api::Subscription;
@@ -68,6 +69,12 @@ impl Definition {
     /// Returns whether both are the same subscription, ignoring seeks and policy changes.
     pub(super) fn is_same(&self, other: &Definition) -> bool {
         (self.stream, self.created_ms) == (other.stream, other.created_ms)
+    }
+
+    /// Identifies the subscription among the readers of streams.
+    #[doc(hidden)]
+    pub fn reader_id(&self) -> ReaderId {
+        ReaderId { kind: ReaderKind::Subscription, name: self.id.clone(), instance: self.created_ms }
     }
 
     /// Parses the incarnation and shard from the key of a checkpoint, of acknowledgements or of a snapshot.

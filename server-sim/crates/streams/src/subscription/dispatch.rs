@@ -15,6 +15,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use hstream_records::decoder::Unpacked;
 use hstream_store::{GapKind, Lsn, ReadChunk, ReadLimits, ShardId, StoreError, StoredBatch, TailWatch};
 use hstreamdb_proto::api::CompressionType;
+use std::future::poll_fn;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,7 +103,11 @@ impl LiveSubscription {
                 Job::Read { shard, from, limits } => {
                     self.log.prefetch(&mut self.state().reads_from(shard), limits);
                     let chunk = self.log.read(shard, from, limits).await;
+                    let has_gap = chunk.as_ref().is_ok_and(|chunk| chunk.gap.is_some());
                     let read = chunk.map(|chunk| self.state().arrived(shard, chunk, Instant::now()));
+                    if has_gap {
+                        self.report_removal(0);
+                    }
                     // Skipped gaps move the checkpoint without any acknowledgement.
                     self.dirty.notify_one();
                     Some((shard, read))
@@ -132,10 +137,11 @@ impl LiveSubscription {
                 }
                 Job::Wait(until) => {
                     waiting = WaitingBatches::default();
+                    drop(last_admitted);
                     // Without consumers, neither appends nor trims need to wake the dispatcher.
-                    let (listened_to, is_settled) = {
+                    let (listened_to, is_settled, memory_event) = {
                         let state = self.state();
-                        (state.has_consumers(), state.is_settled())
+                        (state.has_consumers(), state.is_settled(), state.memory_event())
                     };
                     let until =
                         until.into_iter().chain((listened_to && !is_settled).then_some(trims_due)).min();
@@ -146,6 +152,8 @@ impl LiveSubscription {
                             tails.extend(note(shard, tail, open));
                         }
                         Some(()) = timer => {}
+                        () = poll_fn(|context| self.state().poll_turn(context)) => {}
+                        () = memory_event => {}
                     }
                     None
                 }
@@ -385,7 +393,7 @@ impl LiveSubscription {
     /// Counts records that the subscription has given up, if retention or a trim has removed their batch.
     fn count_if_removed(&self, shard: ShardId, lsn: Lsn, records: u64) {
         if self.log.trim_point(shard).is_ok_and(|first| first > lsn) {
-            self.stats.count_removed_unread(records);
+            self.report_removal(records);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::definition::{DEFINITIONS, Definition};
 use super::live::LiveSubscription;
-use super::removals::Removals;
+use super::settings_keys::{self, HOLDS};
 use crate::error::{Class, Result, ServerError};
 use crate::stats::SubscriptionStats;
 use crate::stream::StreamId;
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use hstream_cluster::ownership::{Claim, Ownership};
 use hstream_store::{MetaStore, MirrorState, StoreError, Versioned};
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
@@ -21,10 +21,17 @@ pub(super) struct Entries {
     by_id: BTreeMap<String, Arc<Entry>>,
     /// Number of subscriptions per stream.
     readers: HashMap<StreamId, usize>,
+    /// The keys under [`HOLDS`].
+    holds: HashSet<String>,
     changed: Arc<Notify>,
 }
 
 impl Entries {
+    /// Creates an empty mirror, which signals `changed` when a definition is written.
+    pub(super) fn new(changed: Arc<Notify>) -> Entries {
+        Entries { changed, ..Entries::default() }
+    }
+
     pub(super) fn get(&self, id: &str) -> Option<&Arc<Entry>> {
         self.by_id.get(id)
     }
@@ -40,9 +47,8 @@ impl Entries {
         from.take_while(move |(id, _)| id.starts_with(prefix)).map(|(_, entry)| entry)
     }
 
-    /// Returns the signal that a definition was written, or that this node may own other subscriptions.
-    pub(super) fn changed(&self) -> Arc<Notify> {
-        self.changed.clone()
+    pub(super) fn holds_records(&self, definition: &Definition) -> bool {
+        !self.holds.is_empty() && self.holds.contains(&settings_keys::key(HOLDS, definition))
     }
 
     pub(super) fn is_read(&self, stream: StreamId) -> bool {
@@ -74,6 +80,12 @@ impl MirrorState for Entries {
     type Error = ServerError;
 
     fn apply(&mut self, key: &str, value: Option<&Versioned>) -> Result<()> {
+        if key.starts_with(HOLDS) {
+            match value {
+                Some(_) => self.holds.insert(key.to_owned()),
+                None => self.holds.remove(key),
+            };
+        }
         let Some(id) = key.strip_prefix(DEFINITIONS) else { return Ok(()) };
         let Some(found) = value else {
             self.remove(id);
@@ -106,7 +118,6 @@ pub(super) struct Entry {
     served: AtomicBool,
     /// Owned by the entry, so a re-created subscription starts at 0.
     pub(super) stats: Arc<SubscriptionStats>,
-    pub(super) removals: Mutex<Removals>,
 }
 
 /// The state of a subscription on this node.
@@ -127,7 +138,6 @@ impl Entry {
             phase: Mutex::new(Phase::Idle),
             served: AtomicBool::new(false),
             stats: Arc::default(),
-            removals: Mutex::default(),
         })
     }
 

@@ -29,6 +29,7 @@ use hstreamdb_proto::id_runs;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -293,11 +294,17 @@ impl LiveSubscription {
             let Ok(first) = self.log.trim_point(shard) else { continue };
             let removed = self.state().trim(shard, first);
             if let Some(unread) = removed {
-                self.stats.count_removed_unread(unread);
+                self.report_removal(unread);
                 self.wake.notify_one();
                 self.dirty.notify_one();
             }
         }
+    }
+
+    /// Reports that removed records were skipped. `records` counts only those that the subscription had read.
+    pub(super) fn report_removal(&self, records: u64) {
+        self.stats.count_removed_unread(records);
+        self.streams.sample_soon(&self.definition.reader_id());
     }
 
     /// Returns the progress of every shard.
@@ -359,11 +366,15 @@ impl LiveSubscription {
     }
 }
 
+/// Whether delayed records use up the windows of this process's subscriptions.
+pub(super) static COUNTS_DELAYED: AtomicBool = AtomicBool::new(false);
+
 fn rules_of(definition: &Definition) -> Rules {
     Rules {
         subscription: definition.id.clone(),
         ack_timeout: definition.ack_timeout(),
         max_unacked: definition.max_unacked(),
+        counts_delayed: COUNTS_DELAYED.load(Ordering::Relaxed),
         redeliver_on_disconnect: definition.policy.redeliver_on_disconnect,
         max_deliveries: definition.policy.max_deliveries,
     }

@@ -12,7 +12,7 @@
 //! | `saving` | the task that stores its checkpoints, snapshots and leases |
 //! | `lag`, `seek` | measuring and changing the position |
 //! | `status` | the reasons why a subscription is stuck |
-//! | `removals`, `removal_watch` | counting the records that are removed unread |
+//! | `holding` | its hold on the stream, and its positions for counting removed records |
 //! | `policy` | redelivery and dead-letter settings |
 //! | `queue_settings` | back-off and ordering settings |
 //! | `settings_keys` | the keys of settings that are stored beside a definition |
@@ -52,6 +52,7 @@ mod early_acks;
 mod entries;
 mod fair_share;
 mod fetch;
+mod holding;
 mod key_order;
 mod lag;
 mod leases;
@@ -65,8 +66,6 @@ mod reconfigure;
 mod record_state;
 mod redrive;
 mod registry;
-mod removal_watch;
-mod removals;
 mod remove;
 mod saving;
 mod seek;

@@ -9,7 +9,8 @@
 
 use super::delivery::{payload_bytes, records};
 use crate::error::ServerError;
-use crate::limits::{Budget, Charge, hand_over};
+use crate::limits::{Budget, Charge, Unsent, hand_over};
+use bytes::Bytes;
 use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::api::{BatchedRecord, ReceivedRecord, RecordId, StreamingFetchResponse};
 use hstreamdb_proto::directives::Directive;
@@ -31,14 +32,12 @@ const MAX_MERGEABLE_BYTES: usize = 8 << 10;
 const MIN_MESSAGE_SIZE: usize = 1 << 10;
 /// The queue is full at this many bytes. The last message can exceed the limit.
 const MAX_BYTES: usize = 2 << 20;
-/// Free delivery memory that the node must have before the dispatcher reads for a consumer.
-const MIN_FREE_MEMORY: usize = 1 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     inner: Mutex<Inner>,
-    /// The budget that messages are charged to until they leave the node.
-    memory: Option<Arc<Budget>>,
+    /// The budget that messages are charged to until they leave the node, and their counter.
+    memory: Option<(Arc<Budget>, Arc<Unsent>)>,
     /// Whether the consumer uses credit-based flow control.
     credited: bool,
 }
@@ -60,6 +59,8 @@ struct Inner {
     message_size: Option<usize>,
     /// Whether pieces of the first message in the queue were taken.
     is_splitting: bool,
+    /// The bytes of those pieces that the rest of the message keeps allocated.
+    pinned_bytes: usize,
     bytes: usize,
     /// Messages taken so far, which is the number of the first one in the queue.
     taken: u64,
@@ -68,8 +69,6 @@ struct Inner {
     closed: bool,
     /// The dispatcher is waiting for queue capacity.
     wanted: bool,
-    /// The memory budget was exhausted, so the dispatcher must poll again.
-    short: bool,
     end: Option<Result<(), ServerError>>,
     waker: Option<Waker>,
 }
@@ -131,9 +130,22 @@ impl Inner {
     fn take_next(&mut self) -> Option<StreamingFetchResponse> {
         let has_credit = |credit: &LeaseCredit| credit.taken_bytes < credit.allowed_bytes;
         if self.is_splitting && !self.lease_credit.as_ref().is_some_and(has_credit) {
+            self.unpin_pieces();
             return None;
         }
         self.take_piece().or_else(|| self.take_whole())
+    }
+
+    /// Copies the rest of the first message if that frees more than it costs. Its sent pieces are no longer charged.
+    fn unpin_pieces(&mut self) {
+        let record = self
+            .queue
+            .front_mut()
+            .and_then(|(message, ..)| message.received_records.as_mut()?.record.as_mut());
+        if let Some(record) = record.filter(|record| record.payload.len() < self.pinned_bytes) {
+            record.payload = Bytes::copy_from_slice(&record.payload);
+            self.pinned_bytes = 0;
+        }
     }
 
     fn take_whole(&mut self) -> Option<StreamingFetchResponse> {
@@ -142,6 +154,7 @@ impl Inner {
         self.bytes -= bytes;
         self.taken += 1;
         self.is_splitting = false;
+        self.pinned_bytes = 0;
         self.lease_credit.iter_mut().for_each(|credit| credit.taken_bytes += cost(&message));
         Some(message)
     }
@@ -157,6 +170,7 @@ impl Inner {
         *bytes -= freed;
         self.bytes -= freed;
         self.is_splitting = true;
+        self.pinned_bytes += size;
         self.lease_credit.iter_mut().for_each(|credit| credit.taken_bytes += size as u64);
         let record_ids = vec![LeaseDirective::Piece(rest as u64).entry()];
         Some(StreamingFetchResponse {
@@ -167,7 +181,7 @@ impl Inner {
 
 impl Outbox {
     /// Creates an outbox. `credit` is the consumer's initial credit in batches, if it uses flow control.
-    pub(super) fn new(memory: Option<Arc<Budget>>, credit: Option<u64>) -> Self {
+    pub(super) fn new(memory: Option<(Arc<Budget>, Arc<Unsent>)>, credit: Option<u64>) -> Self {
         let inner = Inner { allowed: credit.unwrap_or(0), ..Inner::default() };
         Outbox { inner: Mutex::new(inner), memory, credited: credit.is_some() }
     }
@@ -204,14 +218,14 @@ impl Outbox {
         let mut inner = self.inner.lock();
         let full = inner.queue.len() >= inner.max_messages() || inner.bytes >= MAX_BYTES;
         inner.wanted = full || inner.wanted && !inner.half_empty();
-        // The first message may exceed this amount, which only delays the next one.
-        inner.short = self.memory.as_ref().is_some_and(|memory| !memory.has_room(MIN_FREE_MEMORY));
+        let allowance =
+            self.memory.as_ref().map_or(Some(usize::MAX), |(budget, call)| budget.allowance(call))?;
         let allowed = self.allowed(&inner);
         let records = inner.record_credit();
-        let room = !inner.closed && !inner.wanted && !inner.short && allowed > 0 && records > 0;
+        let room = !inner.closed && !inner.wanted && allowed > 0 && records > 0;
         room.then(|| Room {
             messages: allowed.min(inner.max_messages() - inner.queue.len()),
-            bytes: MAX_BYTES - inner.bytes,
+            bytes: allowance.min(MAX_BYTES - inner.bytes),
             records,
         })
     }
@@ -238,11 +252,6 @@ impl Outbox {
         was_out && self.allowed(&inner) > 0
     }
 
-    /// Returns whether the last [`Outbox::room`] found the memory budget exhausted.
-    pub(super) fn short_of_memory(&self) -> bool {
-        self.inner.lock().short
-    }
-
     /// Adds a message of about `bytes` bytes and returns its number; the caller has checked [`Outbox::room`].
     pub(super) fn push(&self, message: StreamingFetchResponse, bytes: usize) -> Option<u64> {
         let mut inner = self.inner.lock();
@@ -250,7 +259,7 @@ impl Outbox {
             return None;
         }
         let number = inner.taken + inner.queue.len() as u64;
-        let charge = self.memory.as_ref().and_then(|memory| memory.try_reserve(bytes));
+        let charge = self.memory.as_ref().map(|(budget, call)| budget.charge_call(call, bytes));
         if let Some(credit) = &mut inner.lease_credit {
             credit.bytes += cost(&message);
             credit.records += records(&message) as u64;
@@ -337,6 +346,7 @@ impl Outbox {
         match &inner.end {
             Some(end) => Poll::Ready(Err(End(end.clone()))),
             None => {
+                inner.queue.shrink_to(MAX_MESSAGES);
                 inner.waker = Some(context.waker().clone());
                 Poll::Pending
             }

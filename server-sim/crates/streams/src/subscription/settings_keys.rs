@@ -16,7 +16,9 @@ pub(super) const QUEUE_SETTINGS: &str = "queue/";
 pub(super) const DEAD_LETTER_MAKERS: &str = "dead-letter-maker/";
 /// Prefix of the consumers' leases.
 pub(super) const LEASES: &str = "consumer-leases/";
-const PREFIXES: [&str; 3] = [QUEUE_SETTINGS, DEAD_LETTER_MAKERS, LEASES];
+/// Prefix of the keys that exist while a subscription holds its records.
+pub(super) const HOLDS: &str = "subscription-hold/";
+const PREFIXES: [&str; 4] = [QUEUE_SETTINGS, DEAD_LETTER_MAKERS, LEASES, HOLDS];
 /// Age at which settings without a definition are removed. A creation writes the settings first.
 const ORPHAN_AGE_MS: u64 = 3_600_000;
 
@@ -24,8 +26,13 @@ pub(super) fn key(prefix: &str, definition: &Definition) -> String {
     format!("{prefix}{}/{}/{}", definition.created_ms, definition.stream, definition.id)
 }
 
+/// Returns the entry that makes a subscription hold its records.
+pub(super) fn hold(definition: &Definition) -> (String, Bytes) {
+    (key(HOLDS, definition), Bytes::from_static(b"{}"))
+}
+
 /// Returns all keys that a subscription can have.
-pub(super) fn keys(definition: &Definition) -> [String; 3] {
+pub(super) fn keys(definition: &Definition) -> [String; 4] {
     PREFIXES.map(|prefix| key(prefix, definition))
 }
 

@@ -3,7 +3,7 @@
 use super::ack_window::AckWindow;
 use super::part::Part;
 use super::record_state::Stage;
-use super::removals::Reads;
+use crate::stream::holds::removals::Reads;
 use hstream_store::{Lsn, StoredBatch};
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -53,8 +53,8 @@ pub(super) struct Shard {
     pub(super) saved_version: u64,
     /// The number of entries of that snapshot.
     pub(super) saved_parts: usize,
-    /// The parts and bytes of the window that the subscription has accounted for.
-    pub(super) accounted: (usize, usize),
+    /// The parts, bytes and delayed records of the window that the subscription has accounted for.
+    pub(super) accounted: (usize, usize, u64),
 }
 
 impl Shard {
@@ -77,7 +77,7 @@ impl Shard {
             has_former_holders: false,
             saved_version: 0,
             saved_parts: 0,
-            accounted: (0, 0),
+            accounted: (0, 0, 0),
         }
     }
 
@@ -154,6 +154,9 @@ impl Shard {
     pub(super) fn take_ahead(&mut self) -> Option<StoredBatch> {
         let batch = self.ahead.pop_front()?;
         self.ahead_bytes -= batch.bytes.len();
+        if self.ahead.is_empty() {
+            self.ahead = VecDeque::new();
+        }
         Some(batch)
     }
 

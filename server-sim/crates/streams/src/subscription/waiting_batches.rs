@@ -3,6 +3,7 @@
 //! Without it, each small batch would cost a round trip to the store: after a recall, after a consumer's crash, and
 //! whenever strict order unblocks a key.
 
+use hstream_store::memory::scaled;
 use hstream_store::{Lsn, ShardId, StoredBatch};
 use std::collections::HashMap;
 
@@ -17,7 +18,7 @@ pub(super) struct WaitingBatches {
 
 impl WaitingBatches {
     pub(super) fn has_room(&self) -> bool {
-        self.bytes < MAX_BYTES
+        self.bytes < scaled(MAX_BYTES)
     }
 
     pub(super) fn keep(&mut self, shard: ShardId, batch: StoredBatch) {

@@ -7,10 +7,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 
 /// The memory that a subscription may use whatever the others do.
-static GUARANTEED_BYTES: LazyLock<usize> = LazyLock::new(|| scaled(16 << 20));
+static GUARANTEED_BYTES: LazyLock<usize> = LazyLock::new(|| scaled(256 << 10));
+/// A subscription below this size is small.
+static SMALL_BYTES: LazyLock<usize> = LazyLock::new(|| scaled(16 << 20));
 /// A subscription reads no further records beyond this.
 static MAX_SUBSCRIPTION_BYTES: LazyLock<usize> = LazyLock::new(|| (*MAX_NODE_BYTES / 4 * 3).min(384 << 20));
-/// Beyond this, subscriptions read no further records unless they are below their guaranteed memory.
+/// Beyond this, subscriptions read no further records unless they are small. The small ones get a quarter more.
 static MAX_NODE_BYTES: LazyLock<usize> = LazyLock::new(|| (limit().bytes / 4).min(1 << 30));
 
 /// The memory of all ack windows of a node.
@@ -38,9 +40,10 @@ impl WindowMemory {
     }
 
     fn is_below(&self, percent: usize) -> bool {
+        let quarters = if self.bytes < *SMALL_BYTES / 100 * percent { 5 } else { 4 };
         self.bytes < *GUARANTEED_BYTES / 100 * percent
             || (self.bytes < *MAX_SUBSCRIPTION_BYTES / 100 * percent
-                && self.node.0.load(Ordering::Relaxed) < *MAX_NODE_BYTES / 100 * percent)
+                && self.node.0.load(Ordering::Relaxed) < *MAX_NODE_BYTES / 400 * quarters * percent)
     }
 
     /// Whether new records may enter a window.
@@ -81,5 +84,7 @@ mod tests {
         all[3] = WindowMemory::default();
         assert_eq!(all.each_ref().map(WindowMemory::has_room), [true; 4]);
         assert_eq!(all.each_ref().map(WindowMemory::has_room_to_search), [true, true, false, true]);
+        all[2].change(0, 1 << 30);
+        assert_eq!(all.each_ref().map(WindowMemory::has_room), [false, false, false, true]);
     }
 }

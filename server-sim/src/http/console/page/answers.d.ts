@@ -55,6 +55,7 @@ export type ConnectorDetail = {
   created_ms: number
   since_ms: number
   program: string
+  lost: LostRecords
   /**
    * Notices for the user.
    */
@@ -141,6 +142,11 @@ export type Found = {
 export type LogTail = {
   last: number
   text: string
+}
+
+export type LostRecords = {
+  records: number
+  is_lower_bound: boolean
 }
 
 /**
@@ -306,6 +312,7 @@ export type QueryDetail = {
   read: number
   written: number
   held_bytes: number
+  lost: LostRecords
   reasons: Array<DropReason>
   /**
    * Warnings about the statement, such as a field that no record has had.
@@ -473,7 +480,26 @@ export type StreamDetail = {
    */
   queries: Array<string | null>
   dead_letter_users: DeadLetterUsers
+  holds: StreamHolds | null
   shards: Page<StreamShard>
+}
+
+export type StreamHolder = {
+  kind: string
+  name: string | null
+  records: number
+  bytes: number
+  oldest_ms: number | null
+}
+
+export type StreamHolds = {
+  /**
+   * The largest of the `total` holders.
+   */
+  holders: Array<StreamHolder>
+  total: number
+  bytes_above_limit: number
+  notice: string | null
 }
 
 export type StreamList = {
@@ -571,6 +597,8 @@ export type SubscriptionDetail = {
   can_redrive: boolean
   strict_order: boolean
   shared: boolean
+  hold_records: boolean
+  lost: LostRecords
   status: SubscriptionStatus | null
   attached: Array<Consumer>
   shards: Page<SubscriptionShard>

@@ -3,6 +3,7 @@
 import { address, link } from './address.js'
 import { act, dialog, notify } from './dialog.js'
 import { button, element, facts, fill, heading, slot, tag } from './elements.js'
+import { lostRecords } from './holds.js'
 import { field, select } from './fields.js'
 import { ask, call } from './server.js'
 import { filter, noneYet, pager, table } from './table.js'
@@ -174,6 +175,7 @@ function detail(container, seen, log) {
     container,
     heading(element('a', { href: link(['connectors']) }, 'Connectors'), stored(seen.name), actions(seen)),
     line(seen),
+    lostRecords(seen.lost),
     facts([
       ['Last error', seen.error === null ? 'none' : stored(seen.error)],
       ['Failures', tries(seen)],

@@ -3,6 +3,7 @@
 import { address, link } from './address.js'
 import { act } from './dialog.js'
 import { button, element, facts, fill, heading, tag } from './elements.js'
+import { lostRecords } from './holds.js'
 import { call } from './server.js'
 import { identifier } from './statement.js'
 import { filter, noneYet, pager, table } from './table.js'
@@ -116,6 +117,7 @@ function detail(container, seen) {
     container,
     heading(element('a', { href: link(['queries']) }, 'Queries'), stored(seen.name), actions(seen)),
     element('p', { class: 'lead' }, status(seen), seen.trouble === null ? null : [' ', stored(seen.trouble)]),
+    lostRecords(seen.lost),
     facts([
       ['Sources', seen.sources.map((name, index) => [index > 0 ? ', ' : '', streamLink(name)])],
       ['Output', [output(seen), seen.is_view ? null : `, ${rate(seen.results)} records/s`]],

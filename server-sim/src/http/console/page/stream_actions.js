@@ -79,7 +79,7 @@ export function changeRetention(stream) {
 }
 
 /** @param {StreamDetail} stream */
-export function trimStream({ name }) {
+export function trimStream({ name, holds }) {
   dialog({
     title: ['Trim ', stored(name)],
     content: position('Delete', [
@@ -96,11 +96,12 @@ export function trimStream({ name }) {
       const kept = about(effect, counted(effect.kept, 'record'))
       return [
         element('p', {}, 'Permanently deletes ', deleted, ` (${bytes(effect.deleted_bytes)}) and keeps ${kept}.`),
-        element('p', { class: 'note' }, 'Subscriptions and queries lose the records that they have not read.'),
+        element('p', { class: 'note' }, 'Readers without a hold lose the records that they have not read.'),
+        holds?.total === 0 ? null : checkbox('force', 'Delete held records too; their holders lose them', false),
       ]
     },
     async submit(values) {
-      await call('POST', `${pathOf(name)}/trim`, { before: positionOf(values) })
+      await call('POST', `${pathOf(name)}/trim`, { before: positionOf(values), force: values('force') === 'true' })
       return ['Trimmed the stream ', stored(name), '.']
     },
   })

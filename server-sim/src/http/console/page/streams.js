@@ -3,6 +3,7 @@
 import { address, link } from './address.js'
 import { TRAFFIC, charts } from './charts.js'
 import { button, element, facts, fill, heading, slot } from './elements.js'
+import { holders } from './holds.js'
 import { records } from './records.js'
 import { identifier } from './statement.js'
 import { appendRecord, changeRetention, createStream, deleteStream, trimStream } from './stream_actions.js'
@@ -157,6 +158,7 @@ function detail(container, stream, history, newest) {
       ['Created', moment(stream.created_ms)],
       ['Subscriptions', subscriptions(stream)],
     ]),
+    holders(stream.holds),
     slot(history),
     element('h2', {}, 'Newest records'),
     stream.can_read ? slot(newest) : element('p', { class: 'note' }, 'Your token may not read this stream.'),

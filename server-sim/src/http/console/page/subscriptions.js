@@ -3,6 +3,7 @@
 import { address, link } from './address.js'
 import { charts } from './charts.js'
 import { button, element, facts, fill, heading, slot, tag } from './elements.js'
+import { lostRecords } from './holds.js'
 import { deleteSubscription, redriveSubscription, seekSubscription } from './subscription_actions.js'
 import { filter, noneYet, pager, table } from './table.js'
 import { about, age, compact, count, counted, duration, moment, rate, stored } from './text.js'
@@ -188,6 +189,7 @@ function detail(container, seen, history) {
     status !== null || seen.dead_letter_problem === null
       ? null
       : element('p', { class: 'lead' }, tag('warn', 'dead letters wait'), ' ', stored(seen.dead_letter_problem), '.'),
+    lostRecords(seen.lost),
     facts([
       ['Stream', streamLink(seen.stream)],
       ['Lag', seen.missing === null ? behind : '?'],
@@ -203,6 +205,7 @@ function detail(container, seen, history) {
         [limit, seen.dead_letter_stream === null ? null : [moves, streamLink(seen.dead_letter_stream)]],
       ],
       ['Delivery', `${seen.shared ? 'shared' : 'one consumer per shard'}${seen.strict_order ? ', strict order' : ''}`],
+      ['Holds records', seen.hold_records ? 'until they are acknowledged' : 'no'],
       ['Created', moment(seen.created_ms)],
     ]),
     status?.blocking ? blocking(status.blocking, seen.strict_order) : null,

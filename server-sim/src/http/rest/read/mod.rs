@@ -2,6 +2,7 @@
 
 mod gap;
 mod lines;
+mod messages;
 mod params;
 mod source;
 

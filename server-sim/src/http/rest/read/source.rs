@@ -1,11 +1,11 @@
 //! Yields the records that a read request selects, one at a time.
 
 use super::gap::{Gap, Reason};
+use super::messages::{BodyTap, Messages, Received};
 use super::params::Options;
 use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
 use crate::http::rest::calls::Calls;
-use crate::http::rest::grpc_status::status_to_problem;
 use crate::http::rest::input::bad_request;
 use crate::http::rest::offset::Position;
 use crate::http::rest::record::shown;
@@ -13,8 +13,8 @@ use crate::http::rest::streams::{Ranges, shard_among};
 use crate::http::rest::text::Text;
 use crate::http::rest::unpacked::{UnpackError, Unpacked};
 use crate::limits::Charge;
-use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
+use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
 use hstreamdb_proto::api::{
     ErrorCode, GetTailRecordIdRequest, HStreamRecord, ReadShardStreamRequest, ReadStreamRequest,
     ReceivedRecord, RecordId, Shard,
@@ -26,8 +26,8 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
 use tokio::time::timeout;
+use tonic::Status;
 use tonic::metadata::MetadataValue;
-use tonic::{Response, Status};
 
 /// A record or a gap.
 #[derive(Debug)]
@@ -37,14 +37,12 @@ pub(super) enum ReadItem {
     Gap(Gap),
 }
 
-/// Messages up to this size are not charged to the memory budget.
-const MAX_UNCHARGED_BYTES: usize = 64 * 1024;
-/// A read that follows the stream has caught up if no message comes in this time.
+/// A read that follows the stream has caught up when it gets a message of at most this size.
+const MAX_TAIL_BYTES: usize = 64 * 1024;
+/// It has also caught up if no message comes in this time.
 const TAIL_WAIT: Duration = Duration::from_millis(250);
 /// The task yields after encoding this many bytes of records.
 const YIELD_AFTER_BYTES: usize = 64 * 1024;
-
-type Messages = BoxStream<'static, Result<Vec<ReceivedRecord>, Status>>;
 
 /// A streaming gRPC read, unpacked and filtered record by record.
 pub(super) struct Source {
@@ -59,10 +57,8 @@ pub(super) struct Source {
     /// The position to continue from, if a single shard is read.
     next: Option<RecordId>,
     memory: ResponseMemory,
-    /// Whether this is a long-running read, whose messages are charged individually.
-    is_long: bool,
     follows: bool,
-    /// The charge for the buffers of a long read, until it has caught up. It receives each message before it can charge that.
+    /// The charge for the buffers of a long read, until it has caught up.
     backlog: Option<Charge>,
     /// The memory charge of the current message.
     charge: Option<Charge>,
@@ -139,6 +135,8 @@ impl Source {
         let first = if let Position::Record(id) = from { Some(id) } else { None };
         let last = if let Some(Position::Record(id)) = until { Some(id) } else { None };
         let mut next = first;
+        let (tap, charged) = (BodyTap::default(), is_long.then(|| calls.context.memory.clone()));
+        let mut client = HStreamApiClient::new(tap.on(calls.context.loopback.own_channel()));
         let messages = match choice.shard {
             Some(shard_id) => {
                 if next.is_none() && !wanted.follow {
@@ -157,9 +155,8 @@ impl Source {
                     until: until.map(Position::of_shard),
                     stream_name: stream.to_owned(),
                 };
-                let answer =
-                    calls.context.loopback.stream().read_shard_stream(reporting_gaps(calls, message)).await;
-                messages(answer, |message| message.received_records)
+                let answer = client.read_shard_stream(reporting_gaps(calls, message)).await;
+                tap.messages(answer, charged, |message| message.received_records)
             }
             None => {
                 let message = ReadStreamRequest {
@@ -169,9 +166,8 @@ impl Source {
                     until: until.and_then(Position::of_stream),
                     max_read_batches: max_batches,
                 };
-                let answer =
-                    calls.context.loopback.stream().read_stream(reporting_gaps(calls, message)).await;
-                messages(answer, |message| message.received_records)
+                let answer = client.read_stream(reporting_gaps(calls, message)).await;
+                tap.messages(answer, charged, |message| message.received_records)
             }
         };
         let messages = match messages {
@@ -190,7 +186,6 @@ impl Source {
             last,
             next,
             memory,
-            is_long,
             follows: wanted.follow,
             backlog,
             charge: None,
@@ -254,20 +249,20 @@ impl Source {
                 })));
             }
             self.charge = None;
-            let Some(batches) = self.receive().await.map_err(status_to_problem)? else {
+            let Some((batches, charge)) = self.receive().await? else {
                 return Ok(None);
             };
-            let bytes = batches.iter().filter_map(|batch| Some(batch.record.as_ref()?.payload.len())).sum();
-            if self.is_long && bytes > MAX_UNCHARGED_BYTES {
-                self.charge = Some(self.memory.answer(bytes).await?);
-            } else if self.follows && bytes > 0 {
+            let bytes: usize =
+                batches.iter().filter_map(|batch| Some(batch.record.as_ref()?.payload.len())).sum();
+            self.charge = charge;
+            if self.follows && (1..=MAX_TAIL_BYTES).contains(&bytes) {
                 self.backlog = None;
             }
             self.batches.extend(batches);
         }
     }
 
-    async fn receive(&mut self) -> Result<Option<Vec<ReceivedRecord>>, Status> {
+    async fn receive(&mut self) -> Result<Option<Received>, Problem> {
         if self.follows && self.backlog.is_some() {
             match timeout(TAIL_WAIT, self.messages.try_next()).await {
                 Ok(received) => return received,
@@ -311,13 +306,6 @@ fn reporting_gaps<T>(calls: &Calls, message: T) -> tonic::Request<T> {
     let mut request = calls.request(message);
     request.metadata_mut().insert(READ_GAPS, MetadataValue::from_static("1"));
     request
-}
-
-fn messages<T: Send + 'static>(
-    answer: Result<Response<tonic::Streaming<T>>, Status>,
-    batches: fn(T) -> Vec<ReceivedRecord>,
-) -> Result<Messages, Status> {
-    Ok(answer?.into_inner().map_ok(batches).boxed())
 }
 
 /// Returns whether the error means an empty range, such as a start after the newest record.

@@ -47,3 +47,25 @@ async fn a_longer_retention_reaches_every_node_and_applies_to_new_frames() {
     assert_eq!(texts(&read_all(&*late, 1).await.1), ["new"]);
     assert_eq!(late.set_retention(&[1], 0, 2).await, Ok(None), "no earlier frame remains");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn expired_frames_without_a_ttl_are_found_by_the_slower_clock() {
+    let mut world = World::on(Nats::shared().unwrap()).await;
+    let clock = Arc::new(AtomicU64::new(0));
+    let now = Arc::clone(&clock);
+    world.settings.clock = Arc::new(move || now.load(Ordering::Relaxed));
+    let log = world.node().await;
+    log.create_shards(&[spec(1)]).await.unwrap();
+    let append_at = async |ms| {
+        clock.store(ms, Ordering::Relaxed);
+        log.append(1, batch("record")).await.unwrap().lsn
+    };
+    let (first, second) = (append_at(1_000_000).await, append_at(2_000_000).await);
+    clock.store(3_000_000, Ordering::Relaxed);
+    for (secs, expired) in [(0, None), (2500, None), (1500, Some(first)), (500, Some(second))] {
+        assert_eq!(log.find_expired(1, secs).await, Ok(expired), "{secs}");
+    }
+    append_at(hstream_store::now_ms()).await;
+    clock.fetch_add(86_400_000, Ordering::Relaxed);
+    assert_eq!(log.find_expired(1, 3600).await, Ok(Some(second)));
+}

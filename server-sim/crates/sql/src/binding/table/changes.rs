@@ -2,6 +2,7 @@
 
 use super::change_record::{Change, Deferred, change_record};
 use super::row_expression::{Clause, is_volatile, typed_row_expression};
+use crate::binding::json_operands::malformed_literal;
 use crate::binding::purpose::Purpose;
 use crate::binding::scope::Binder;
 use crate::expressions::Expression;
@@ -11,6 +12,7 @@ use crate::logical::table::{TablePlan, write_id};
 use crate::syntax::ast::{self, Located};
 use crate::syntax::columns::ColumnName;
 use crate::syntax::table::{Action, InsertRows, Piece, RowText};
+use crate::values::declared::Scalar;
 use crate::values::{Types, Value};
 use chrono::{DateTime, SubsecRound as _, Utc};
 use hstream_query::engine::{Command, Output, SqlError, Statement};
@@ -285,6 +287,13 @@ impl Binder<'_> {
                 continue;
             }
             let stored = self.row_text(table, Clause::Set, text, excluded)?;
+            if declared.data_type == Some(Scalar::Json.into())
+                && stored.expression.columns().contains(&column)
+                && let Some(literal) = malformed_literal(&stored.expression)
+            {
+                let why = Value::text(literal).type_error("JSON");
+                return Err(self.bind_error(at, &format!("column {}: {why}", declared.name)));
+            }
             if stored.expression.columns().is_empty() {
                 let constant = stored.expression.at(changes.now);
                 let value = constant.evaluate(&[]).and_then(|value| declared.fit(value.into_owned()));

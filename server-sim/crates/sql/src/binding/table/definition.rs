@@ -10,7 +10,7 @@ use crate::logical::table::{TableColumn, TablePlan};
 use crate::syntax::ast::{Located, Setting};
 use crate::syntax::suggest::{listed, nearest};
 use crate::syntax::table::{CreateTable, TableStatement};
-use crate::syntax::{Source, with_cursor};
+use crate::syntax::{HOLD_RECORDS, Source, with_cursor};
 use crate::values::Type;
 use crate::values::declared::DeclaredColumn;
 use chrono::Utc;
@@ -119,7 +119,7 @@ impl Binder<'_> {
                     format!(
                         "a table has no option {name}: expected {}{}",
                         listed(&OPTIONS),
-                        nearest(&name, OPTIONS)
+                        nearest(&name, OPTIONS.into_iter().chain([HOLD_RECORDS]))
                     )
                 }
                 (Some(..3), Some(stream)) => {

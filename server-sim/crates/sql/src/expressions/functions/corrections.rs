@@ -1,4 +1,4 @@
-//! Calls that correct a wrong result of release `ecff041c`. The binder inserts them, and stored identities leave them out.
+//! Calls that correct a wrong result of an earlier release. The binder inserts them, and stored identities leave them out.
 
 use super::arguments::ANY;
 use crate::expressions::function_entry::{Function, Outcome};
@@ -10,6 +10,10 @@ pub(crate) const DATE_BYTES: usize = 10;
 /// A constant. The arguments are its released value and its exact value.
 pub(crate) static CORRECTED: Function =
     Function::new("CORRECTED", &[ANY; 2], ANY, |of| Ok(of[1].clone())).accepting_null();
+
+/// A string literal beside a JSON operand. The arguments are the string and the JSON value that it spells.
+pub(crate) static LITERAL_AS_JSON: Function =
+    Function::new("AS JSON", &[ANY; 2], ANY, |of| Ok(of[1].clone())).accepting_null();
 
 /// Converts a string that is a date or a timestamp, and leaves other values unchanged.
 pub(crate) static TEXT_AS_TIME: Function =

@@ -29,14 +29,17 @@ mod urls;
 pub(crate) use crate::expressions::cast;
 pub(crate) use crate::expressions::function_entry::{Function, MAX_BYTES};
 pub(crate) use arguments::number;
-pub(crate) use corrections::{CORRECTED, DATE_BYTES, LONG_TEXT_AS_TIME, TEXT_AS_TIME, iso_timestamp};
+pub(crate) use corrections::{
+    CORRECTED, DATE_BYTES, LITERAL_AS_JSON, LONG_TEXT_AS_TIME, TEXT_AS_TIME, iso_timestamp,
+};
 pub(crate) use json::{FIELD_OR_PATH, FIELD_OR_PATH_TEXT};
 pub(crate) use like::{ILIKE, LIKE, SIMILAR_TO};
 pub(crate) use navigation::is_path;
 pub(crate) use operators::{
-    ARRAY, BETWEEN, BETWEEN_SYMMETRIC, BIT_AND, BIT_NOT, BIT_OR, CONCAT_OPERATOR, EQUALS_ANY, FIELD,
-    FIELD_TEXT, HAS_KEY, IN, IS_DISTINCT_FROM, IS_FALSE, IS_TRUE, ITEM, JSON_CONTAINS, NEGATE, PATH,
-    PATH_TEXT, SHIFT_LEFT, SHIFT_RIGHT, SLICE, SLICE_EXCLUSIVE, UNQUALIFIED,
+    ARRAY, BETWEEN, BETWEEN_SYMMETRIC, BIT_AND, BIT_NOT, BIT_OR, CONCAT_OPERATOR, DECLARED_PARTS, EQUALS_ANY,
+    FIELD, FIELD_TEXT, HAS_KEY, IN, IS_DISTINCT_FROM, IS_FALSE, IS_TRUE, ITEM, JSON_CONCAT,
+    JSON_CONCAT_LITERAL, JSON_CONTAINS, LITERAL_CONCAT_JSON, NEGATE, PATH, PATH_TEXT, SHIFT_LEFT,
+    SHIFT_RIGHT, SLICE, SLICE_EXCLUSIVE, UNQUALIFIED,
 };
 pub(crate) use parameters::{DIGITS_AS_DECIMAL, PARAMETER_FOR, decimal_of_digits, has_many_digits};
 pub(crate) use postgres_text::POSTGRES_TEXT;

@@ -52,6 +52,14 @@ pub(super) fn path<'a>(value: &Value<'a>, path: &Value<'_>) -> Outcome<'a> {
     Ok(found)
 }
 
+/// Like [`path`], but a step that fails gives NULL.
+pub(super) fn part<'a>(value: &Value<'a>, keys: &[Value<'_>]) -> Value<'a> {
+    let Some((first, rest)) = keys.split_first() else { return value.clone() };
+    let found =
+        step(value, first).and_then(|found| rest.iter().try_fold(found, |found, key| step(&found, key)));
+    found.unwrap_or(Value::Null)
+}
+
 /// Follows keys and indexes. The result is NULL if the value has another shape.
 pub(super) fn find<'a>(value: &Value<'a>, keys: &[Value<'_>]) -> Outcome<'a> {
     let next = |found: Value<'a>, key| (found.kind() == Type::Json).then(|| step(&found, key).ok()).flatten();

@@ -2,7 +2,7 @@
 
 use super::arguments::{ANY, BOOLEAN, BYTES, DOCUMENT, INTEGER, INTERVAL, JSON, NUMBER, TEXT};
 use super::arguments::{array, check_size, count, join, text, values, whole_number};
-use super::navigation::{as_text, document, path, step};
+use super::navigation::{as_text, document, part, path, step};
 use crate::expressions::cast::to_array;
 use crate::expressions::function_entry::{Function, Outcome};
 use crate::expressions::{Arithmetic, Comparison, decide};
@@ -57,6 +57,18 @@ pub(crate) static NEGATE: Function =
 pub(crate) static CONCAT_OPERATOR: Function =
     Function::new("||", &[ANY; 2], TEXT.or(JSON).or(BYTES), |of| concatenate(&of[0], &of[1]));
 
+/// `a || b` for JSON values, where a string beside an object or an array is an element.
+pub(crate) static JSON_CONCAT: Function =
+    Function::new("||", &[ANY; 2], TEXT.or(JSON).or(BYTES), |of| concatenate_as(of, &of[0], &of[1]));
+
+/// [`JSON_CONCAT`] with the text of `b`.
+pub(crate) static JSON_CONCAT_LITERAL: Function =
+    Function::new("||", &[ANY; 2], TEXT.or(JSON), |of| concatenate_as(of, &of[0], &document(&of[1])?));
+
+/// [`JSON_CONCAT`] with the text of `a`.
+pub(crate) static LITERAL_CONCAT_JSON: Function =
+    Function::new("||", &[ANY; 2], TEXT.or(JSON), |of| concatenate_as(of, &document(&of[0])?, &of[1]));
+
 /// `[a, …]`
 pub(crate) static ARRAY: Function =
     Function::new("{}", &[ANY], JSON, |of| array(of.iter().map(Value::to_json)))
@@ -89,6 +101,14 @@ pub(crate) static PATH: Function = Function::new("#>", &[ANY, DOCUMENT], ANY, |o
 /// `x #>> ['field', 0]`
 pub(crate) static PATH_TEXT: Function =
     Function::new("#>>", &[ANY, DOCUMENT], TEXT, |of| as_text(path(&of[0], &of[1])?));
+
+/// The four operators above for a declared JSON column, where a value of another shape has no such part.
+pub(crate) static DECLARED_PARTS: [Function; 4] = [
+    Function::new("->", &[DOCUMENT, KEY], ANY, |of| Ok(part(&of[0], &of[1..]))),
+    Function::new("->>", &[DOCUMENT, KEY], TEXT, |of| as_text(part(&of[0], &of[1..]))),
+    Function::new("#>", &[ANY, DOCUMENT], ANY, |of| Ok(part(&of[0], &values(&to_array(&of[1])?)?))),
+    Function::new("#>>", &[ANY, DOCUMENT], TEXT, |of| as_text(part(&of[0], &values(&to_array(&of[1])?)?))),
+];
 
 /// `a @> b`
 pub(crate) static JSON_CONTAINS: Function = Function::new("@>", &[ANY; 2], BOOLEAN, |of| {
@@ -143,24 +163,39 @@ fn is<'a>(value: &Value<'_>, expected: bool) -> Outcome<'a> {
 }
 
 fn concatenate<'a>(left: &Value<'_>, right: &Value<'_>) -> Outcome<'a> {
-    let (kinds, is_object) = ([left.kind(), right.kind()], |json: &str| json.starts_with('{'));
+    let kinds = [left.kind(), right.kind()];
     match (left, right) {
         (Value::Bytes(left), Value::Bytes(right)) => {
             check_size(left.len() + right.len())?;
             Ok(Value::Bytes([&left[..], &right[..]].concat().into()))
         }
-        (Value::Json(one), Value::Json(other)) if is_object(one) && is_object(other) => {
+        _ if kinds.contains(&Type::Json) && !kinds.contains(&Type::Text) => merge(left, right),
+        _ => Ok(Value::text(join([left.to_text(), right.to_text()], "")?)),
+    }
+}
+
+/// Merges the JSON values of two operands. If both are scalars, it concatenates the operands as they are.
+fn concatenate_as<'a>(operands: &[Value<'_>], left: &Value<'_>, right: &Value<'_>) -> Outcome<'a> {
+    match [left.kind(), right.kind()].contains(&Type::Json) {
+        true => merge(left, right),
+        false => concatenate(&operands[0], &operands[1]),
+    }
+}
+
+/// Merges two objects. Any other values give an array.
+fn merge<'a>(left: &Value<'_>, right: &Value<'_>) -> Outcome<'a> {
+    match (left, right) {
+        (Value::Json(one), Value::Json(other)) if one.starts_with('{') && other.starts_with('{') => {
             let fields: BTreeMap<_, _> = json::fields(one).chain(json::fields(other)).collect();
             Ok(Value::object(fields.iter().map(|(name, value)| (name.as_ref(), (*value).to_owned()))))
         }
-        _ if kinds.contains(&Type::Json) && !kinds.contains(&Type::Text) => {
+        _ => {
             let both = [left.to_json(), right.to_json()];
             let elements = both
                 .iter()
                 .map(|json| json.strip_prefix('[').and_then(|json| json.strip_suffix(']')).unwrap_or(json));
             array(elements.filter(|elements| !elements.is_empty()))
         }
-        _ => Ok(Value::text(join([left.to_text(), right.to_text()], "")?)),
     }
 }
 

@@ -32,6 +32,7 @@ pub(super) struct Input {
     reader: Reader,
     /// Evaluates only the event time. Set if `WHERE` can drop rows.
     unfiltered: Option<Scan>,
+    /// It stays empty. Each step fills a copy, so that an idle query keeps no buffers.
     rows: Rows,
 }
 
@@ -100,6 +101,7 @@ impl Input {
     ) -> Result<(), SqlError> {
         self.reader.scan.refresh_now();
         let Input { reader, unfiltered, rows } = self;
+        let rows = &mut rows.clone();
         let records = reader.records(batches, results);
         reader.scan.read(&records, results, |evaluated, results| {
             let chunk = Chunk { records: &records, evaluated };

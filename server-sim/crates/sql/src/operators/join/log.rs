@@ -64,7 +64,7 @@ impl Segment {
 pub(super) struct Log {
     side: u8,
     segments: HashMap<u64, Segment>,
-    /// The segment that receives rows. Its buffers are reused.
+    /// The segment that receives rows. Its buffers are reused within a step.
     open: Segment,
     /// Its number.
     next: u64,
@@ -212,6 +212,7 @@ impl Log {
 impl Log {
     /// Journals the changes of a step. A segment that the step has added and removed causes none.
     pub(super) fn save(&mut self, changes: &mut Changes) {
+        self.free_buffers();
         self.removed.drain(..).for_each(|key| changes.remove(|out| out.extend(key)));
         for number in self.changed.drain(..) {
             let Some(segment) = self.segments.get_mut(&number) else { continue };
@@ -232,7 +233,13 @@ impl Log {
 
     /// Replaces [`Log::save`] in a query without a journal.
     pub(super) fn discard_changes(&mut self) {
+        self.free_buffers();
         self.changed.clear();
+    }
+
+    fn free_buffers(&mut self) {
+        self.open.bytes.shrink_to_fit();
+        self.open.rows.shrink_to_fit();
     }
 
     pub(super) fn write_position(&self, out: &mut Vec<u8>) {

@@ -7,6 +7,7 @@ mod current_rows;
 mod incomplete;
 mod key_index;
 mod narrowing;
+mod partitioning;
 mod row_table;
 mod rows;
 mod table;
@@ -15,6 +16,7 @@ mod view;
 
 pub(crate) use clauses::check_change;
 pub(crate) use narrowing::narrowed;
+pub(crate) use partitioning::partitioner;
 pub(crate) use row_table::RowTable;
 
 use crate::expressions::sort_key::SortKey;

@@ -20,6 +20,7 @@ use chrono::DateTime;
 use hashbrown::HashSet;
 use hstream_query::engine::SqlError;
 use smallvec::SmallVec;
+use std::borrow::Cow;
 use std::ops::Range;
 
 /// Maximum size of a row. Updates could otherwise double it each time.
@@ -81,14 +82,7 @@ impl Table {
     fn apply(&mut self, record: &[u8], origin: Origin, outcome: &mut Outcome) -> Result<bool, Refusal> {
         let (misfit, time_ms) = (|why| (WRONG_TYPE, why), origin.time_ms);
         let change = Change::parse(&self.plan, record).map_err(misfit)?;
-        let key = self
-            .plan
-            .key
-            .iter()
-            .map(|column| column_value(&self.plan, *column, &change.fields, time_ms, &change.action));
-        let key = key.collect::<Result<Values<'_>, _>>().map_err(misfit)?;
-        self.id.clear();
-        write_id(&mut self.id, &key);
+        set_row_id(&mut self.id, &self.plan, &change, time_ms).map_err(misfit)?;
         let stored = self.rows.seek(&self.id);
         let known = stored.filter(|_| !self.truncation.hides(&self.id));
         let effect = self.effect(&change, known, time_ms)?;
@@ -202,6 +196,27 @@ impl Table {
     }
 }
 
+/// The fields of a change record, with all digits that the columns keep.
+pub(super) fn change_fields<'r>(plan: &TablePlan, records: &'r Records<'_>, row: usize) -> Cow<'r, [u8]> {
+    let columns = plan.columns.iter().map(|column| &column.declared);
+    records.exact_fields(row, columns, &[field::KEY, field::VALUE])
+}
+
+/// Replaces `id` with the id of the row that a change is for.
+pub(super) fn set_row_id(
+    id: &mut Vec<u8>,
+    plan: &TablePlan,
+    change: &Change<'_>,
+    time_ms: u64,
+) -> Result<(), String> {
+    let key =
+        plan.key.iter().map(|column| column_value(plan, *column, &change.fields, time_ms, &change.action));
+    let key = key.collect::<Result<Values<'_>, _>>()?;
+    id.clear();
+    write_id(id, &key);
+    Ok(())
+}
+
 /// The value that a change gives a column. `NOW()` in a default is the append time.
 fn column_value<'r>(
     plan: &TablePlan,
@@ -249,8 +264,7 @@ impl Node for Table {
         let mut removes_rows = input.batches.is_empty();
         for row in 0..records.len() {
             let origin = Origin { position: records.place(row), time_ms: records.time_ms(row) };
-            let columns = self.plan.columns.iter().map(|column| &column.declared);
-            let fields = records.exact_fields(row, columns, &[field::KEY, field::VALUE]);
+            let fields = change_fields(&self.plan, &records, row);
             if is_truncation(&self.plan, &fields) {
                 removes_rows |= !self.truncation.is_active();
                 self.truncation.begin(&mut outcome.changes);

@@ -5,7 +5,8 @@
 
 use super::super::index::{Altered, Entry, Named, encode, live_key};
 use super::super::{Stream, size_limit};
-use super::{MAX_ATTEMPTS, Streams, contended, not_found};
+use super::holding::HELD_REVISION;
+use super::{MAX_ATTEMPTS, Streams, contended, not_found, shard_ids};
 use crate::error::{Class, Result, ServerError};
 use hstream_store::{Expect, RECLAIM_TIMEOUT, ShardId, StoreError, concurrently};
 use std::collections::HashSet;
@@ -60,8 +61,12 @@ pub struct StreamStorage {
     pub retention_bytes: u64,
 }
 
-pub(super) fn shard_ids(stream: &Stream) -> Vec<ShardId> {
-    stream.shards.iter().map(|shard| shard.id).collect()
+/// Returns the retention that a stream's shards should have, and its revision.
+pub(super) fn shard_retention(named: &Named) -> (u32, u64) {
+    match named.altered.unwrap_or_default() {
+        Altered { held: Some(_), .. } => (0, HELD_REVISION),
+        Altered { revision, .. } => (named.stream.backlog_secs, revision),
+    }
 }
 
 /// The error of a change that is in the catalog and has not reached the log.
@@ -106,7 +111,7 @@ impl Streams {
             // An earlier release drops the revision when it rewrites the entry. The clock keeps the next one higher.
             let revision = before.revision.saturating_add(1).max((self.clock)());
             let retention_bytes = change.retention_bytes.unwrap_or(before.retention_bytes);
-            entry.altered = Some(Altered { revision, retention_bytes });
+            entry.altered = Some(Altered { revision, retention_bytes, ..before });
             Ok(())
         });
         let named = named.await?;
@@ -116,7 +121,10 @@ impl Streams {
         };
         // The maintenance task does what this leaves undone.
         let _ = timeout(RECLAIM_TIMEOUT, self.enforce_size(&named.stream, None)).await;
-        let retention_bytes = named.altered.unwrap_or_default().retention_bytes;
+        let Altered { retention_bytes, held, .. } = named.altered.unwrap_or_default();
+        if held.is_some() {
+            let _ = timeout(RECLAIM_TIMEOUT, self.enforce_age(&named.stream)).await;
+        }
         Ok(AlteredStream { stream: named.stream, retention_bytes, earlier_secs })
     }
 
@@ -151,8 +159,9 @@ impl Streams {
 
     /// Gives the stream's shards the retention of its entry.
     pub(super) async fn apply_retention(&self, named: &Named) -> Result<Option<u32>> {
-        let revision = named.altered.unwrap_or_default().revision;
-        Ok(self.log.set_retention(&shard_ids(&named.stream), named.stream.backlog_secs, revision).await?)
+        let (secs, revision) = shard_retention(named);
+        let earlier_secs = self.log.set_retention(&shard_ids(&named.stream), secs, revision).await?;
+        Ok(earlier_secs.filter(|earlier| !(1..=*earlier).contains(&named.stream.backlog_secs)))
     }
 
     /// Returns the size limit of a stream in bytes, or 0 if it has none.
@@ -186,40 +195,6 @@ impl Streams {
         let stream = named.ok_or_else(|| not_found(name))?.stream;
         self.log.catch_up(&shard_ids(&stream)).await?;
         self.storage(&stream).await
-    }
-
-    /// Trims a stream to its size limit. Returns the limit and the size, which the next call can pass as `checked` to
-    /// skip a stream that has not changed.
-    pub(super) async fn enforce_size(
-        &self,
-        stream: &Stream,
-        checked: Option<(u64, u64)>,
-    ) -> Result<(u64, u64)> {
-        let limit = self.retention_bytes(stream);
-        if limit == 0 {
-            return Ok((0, 0));
-        }
-        let shards = shard_ids(stream);
-        let all = size_limit::measure(&*self.log, &shards).await?;
-        let state = (limit, all.bytes);
-        // A search among batches of unknown size reads them, so it is not repeated after every append.
-        let is_checked =
-            |(last_limit, bytes): (u64, u64)| last_limit == limit && (bytes == all.bytes || all.is_estimate);
-        if all.bytes <= limit || checked.is_some_and(is_checked) {
-            return Ok(state);
-        }
-        // Another node may have trimmed some shards, which leaves more of the limit to the others.
-        self.log.catch_up(&shards).await?;
-        let points = size_limit::trim_points(&*self.log, &shards, limit).await?;
-        if !points.is_empty() {
-            // The mirror may have missed that another node raised the limit.
-            self.index.fetch(&live_key(&stream.name)).await?;
-            if self.retention_bytes(stream) == limit {
-                let trims = points.into_iter().map(|(shard, up_to)| self.log.trim(shard, up_to));
-                futures::future::try_join_all(trims).await?;
-            }
-        }
-        Ok(state)
     }
 
     /// Returns the lowest replica count of a stream's shards, or `None` if the store does not replicate.

@@ -1,8 +1,9 @@
-//! The periodic task that enforces size limits, completes interrupted changes and warns about too few replicas.
+//! The periodic task that enforces retention, completes interrupted changes and warns about too few replicas.
 
 use super::super::index::Named;
 use super::super::{ReplicaWarning, StreamId};
 use super::Streams;
+use super::changes::shard_retention;
 use crate::error::{Class, Result};
 use futures::StreamExt as _;
 use hstream_store::{ShardId, background};
@@ -13,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 /// Interval between two rounds. A stream can exceed its size limit by what is appended in this time.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// One round in this many also checks the replicas, and the streams whose size has not changed.
+/// One round in this many also checks the age of records, the replicas, and the streams whose size has not changed.
 const FULL_ROUND_PERIOD: u64 = 12;
 /// Maximum number of streams processed concurrently.
 const MAX_CONCURRENT_STREAMS: usize = 8;
@@ -37,7 +38,15 @@ impl Streams {
                         warned = warning.streams;
                     }
                 }
+                if let Err(error) = streams.prepare_holds().await
+                    && round % FULL_ROUND_PERIOD == 0
+                {
+                    tracing::warn!(%error, "cannot stop the expiry of held records; retrying");
+                }
                 checked = streams.maintain(&checked).await;
+                if round % FULL_ROUND_PERIOD == FULL_ROUND_PERIOD - 1 {
+                    streams.remove_expired().await;
+                }
                 drop(streams);
                 tokio::time::sleep(INTERVAL).await;
             }
@@ -67,9 +76,7 @@ impl Streams {
         if altered.is_empty() {
             return CheckedSizes::new();
         }
-        let retentions: HashMap<ShardId, u32> =
-            self.log.shards().into_iter().map(|spec| (spec.shard, spec.retention_secs)).collect();
-        let retentions = &retentions;
+        let retentions = &self.shard_retentions();
         let rounds = futures::stream::iter(altered).map(|named| async move {
             let last = checked.get(&named.stream.id).copied();
             let outcome = self.maintain_stream(&named, retentions, last.flatten()).await;
@@ -84,18 +91,30 @@ impl Streams {
         rounds.buffer_unordered(MAX_CONCURRENT_STREAMS).collect().await
     }
 
+    /// Removes the expired records that the store keeps because their stream has or had a holder.
+    pub(super) async fn remove_expired(&self) {
+        let retentions = self.shard_retentions();
+        let mut streams: Vec<_> =
+            self.read().all().filter(|stream| stream.backlog_secs > 0).cloned().collect();
+        streams.retain(|stream| stream.shards.iter().any(|shard| retentions.get(&shard.id) == Some(&0)));
+        let rounds = futures::stream::iter(streams).map(|stream| async move {
+            if let Err(error) = self.enforce_age(&stream).await
+                && error.class() != Some(Class::ShardNotFound)
+            {
+                tracing::warn!(stream = stream.name, %error, "cannot remove expired records; retrying");
+            }
+        });
+        rounds.buffer_unordered(MAX_CONCURRENT_STREAMS).collect().await
+    }
+
     async fn maintain_stream(
         &self,
         named: &Named,
         retentions: &HashMap<ShardId, u32>,
         checked: Option<(u64, u64)>,
     ) -> Result<(u64, u64)> {
-        let stream = &named.stream;
-        if stream
-            .shards
-            .iter()
-            .any(|shard| retentions.get(&shard.id).is_some_and(|secs| *secs != stream.backlog_secs))
-        {
+        let (stream, (wanted, _)) = (&named.stream, shard_retention(named));
+        if stream.shards.iter().any(|shard| retentions.get(&shard.id).is_some_and(|secs| *secs != wanted)) {
             // If the entry is stale, the log ignores its revision.
             self.apply_retention(named).await?;
         }

@@ -24,10 +24,15 @@
 
 mod changes;
 mod declarations;
+mod holding;
 mod maintenance;
+mod removal_watch;
+mod trimming;
 
 pub use changes::{AlteredStream, RetentionChange, StreamStorage};
 
+use super::holds::reader::ReaderCatalogs;
+use super::holds::tally::Tallies;
 use super::ids::Ids;
 use super::index::{
     ARCHIVE, Altered, Archived, Entry, Index, LIVE, Leaving, Named, Stage, archive_key, encode, live_key,
@@ -67,6 +72,9 @@ pub struct Streams {
     /// Returns milliseconds since the Unix epoch.
     clock: fn() -> u64,
     others: OnceLock<Arc<dyn StreamReaders>>,
+    readers: ReaderCatalogs,
+    tallies: Tallies,
+    hold_support: OnceLock<holding::SupportCheck>,
 }
 
 /// Readers of streams other than subscriptions. They keep the data of a deleted stream alive.
@@ -113,7 +121,8 @@ impl Streams {
         clock: fn() -> u64,
     ) -> Result<Arc<Self>> {
         // An `archive/` entry is written before the name is removed.
-        let index = MetaMirror::open(meta.clone(), &[LIVE, ARCHIVE], Index::default()).await?;
+        let index = MetaMirror::open(meta.clone(), &[LIVE, ARCHIVE], Index::default());
+        let (index, tallies) = futures::future::try_join(index, Tallies::open(meta.clone())).await?;
         let last_id = {
             let index = index.read();
             let of_streams = index.shards().map(|(shard, stream)| shard.max(stream.id.0));
@@ -121,7 +130,9 @@ impl Streams {
         };
         let ids = Ids::above(meta.clone(), clock, last_id.saturating_add(1));
         let name_locks = (0..NAME_LOCKS).map(|_| tokio::sync::Mutex::default()).collect();
-        let streams = Streams { log, meta, index, ids, name_locks, clock, others: OnceLock::new() };
+        let (others, readers, hold_support) = Default::default();
+        let streams =
+            Streams { log, meta, index, ids, name_locks, clock, others, readers, tallies, hold_support };
         let leaving = streams.read().leaving();
         concurrently::try_all(leaving.iter().map(|named| streams.finish(named))).await?;
         let doomed: Vec<Archived> =
@@ -290,7 +301,19 @@ impl Streams {
         retention_bytes: u64,
         schema: Option<Arc<Schema>>,
     ) -> Result<Arc<Stream>> {
-        let altered = (retention_bytes > 0).then_some(Altered { revision: 0, retention_bytes });
+        let shard_secs = new.backlog_secs;
+        self.create_with(new, shard_secs, retention_bytes, schema).await
+    }
+
+    /// Creates a stream whose shards have a retention of `shard_secs`.
+    async fn create_with(
+        &self,
+        new: NewStream,
+        shard_secs: u32,
+        retention_bytes: u64,
+        schema: Option<Arc<Schema>>,
+    ) -> Result<Arc<Stream>> {
+        let altered = (retention_bytes > 0).then_some(Altered { retention_bytes, ..Altered::default() });
         let _guard = self.lock_name(&new.name).await;
         for _ in 0..MAX_ATTEMPTS {
             match self.entry(&new.name).await? {
@@ -300,7 +323,8 @@ impl Streams {
                 Some(named) => self.finish(&named).await?,
                 None => {}
             }
-            let (stream, specs) = self.prepare(&new).await?;
+            let (stream, mut specs) = self.prepare(&new).await?;
+            specs.iter_mut().for_each(|spec| spec.retention_secs = shard_secs);
             self.log.create_shards(&specs).await?;
             let (stage, schema) = (Stage::Stays, schema.clone());
             let entry = encode(&Entry { stream: stream.clone(), stage, altered, schema })?;
@@ -549,8 +573,7 @@ impl Streams {
     }
 
     async fn drop_data(&self, stream: &Stream) -> Result<()> {
-        let shards: Vec<ShardId> = stream.shards.iter().map(|shard| shard.id).collect();
-        self.log.delete_shards(&shards).await?;
+        self.log.delete_shards(&shard_ids(stream)).await?;
         let producers = crate::named_producer::key(stream.id.0);
         if self.meta.get(&producers).await?.is_some() {
             self.meta.delete(&producers, Expect::Any).await?;
@@ -567,6 +590,10 @@ fn unless_changed(outcome: Result<(), StoreError>) -> Result<()> {
     }
 }
 
+fn shard_ids(stream: &Stream) -> Vec<ShardId> {
+    stream.shards.iter().map(|shard| shard.id).collect()
+}
+
 fn not_found(name: &str) -> ServerError {
     ServerError::new(Class::StreamNotFound, name)
 }
@@ -576,5 +603,7 @@ fn contended(name: &str) -> ServerError {
     ServerError::plain(Code::Aborted, text)
 }
 
+#[cfg(test)]
+mod hold_tests;
 #[cfg(test)]
 mod tests;

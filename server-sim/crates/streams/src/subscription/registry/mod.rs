@@ -8,7 +8,7 @@ use super::dead_letter_target::{self, Makers};
 use super::definition::{ACKNOWLEDGED, CHECKPOINTS, DEFINITIONS, Definition, SNAPSHOTS};
 use super::entries::{Entries, Entry, Phase};
 use super::fetch::{Caller, Fetch};
-use super::live::{LiveContext, LiveSubscription, read_checkpoints};
+use super::live::{COUNTS_DELAYED, LiveContext, LiveSubscription, read_checkpoints};
 use super::queue_settings::{AllQueueSettings, QueueSettings};
 use super::serving::{Claiming, NotServed, Serving};
 use super::settings_keys;
@@ -51,7 +51,7 @@ pub struct Subscriptions {
     closed: AtomicBool,
     /// Signals that a subscription of a deleted stream may be drained.
     pub(super) finished: Arc<Notify>,
-    /// See [`Entries::changed`].
+    /// See [`Streams::reader_changes`].
     pub(super) redefined: Arc<Notify>,
 }
 
@@ -71,7 +71,8 @@ impl Subscriptions {
         let acknowledged = meta.list(ACKNOWLEDGED).await?;
         let snapshots = meta.list(SNAPSHOTS).await?;
         let settings = settings_keys::stored(&*meta).await?;
-        let entries = MetaMirror::open(meta.clone(), &[DEFINITIONS], Entries::default()).await?;
+        let (redefined, prefixes) = (streams.reader_changes(), [settings_keys::HOLDS, DEFINITIONS]);
+        let entries = MetaMirror::open(meta.clone(), &prefixes, Entries::new(redefined.clone())).await?;
         let incarnations: HashSet<u64> =
             entries.read().iter().map(|entry| entry.definition().incarnation).collect();
         let of_none = |key: &str| {
@@ -105,7 +106,6 @@ impl Subscriptions {
                 .collect::<Vec<_>>()
         }));
         log.outgrow(&passed).await?;
-        let redefined = entries.read().changed();
         let subscriptions = Subscriptions {
             log,
             meta,
@@ -124,6 +124,7 @@ impl Subscriptions {
         concurrently::try_all(archived.iter().map(|stream| subscriptions.release(stream.id))).await?;
         let subscriptions = Arc::new(subscriptions);
         let keeper: Weak<Subscriptions> = Arc::downgrade(&subscriptions);
+        subscriptions.streams.add_readers(keeper.clone());
         subscriptions.ownership.keep(Kind::Subscription, keeper);
         Ok(subscriptions)
     }
@@ -261,6 +262,12 @@ impl Subscriptions {
             Some(stream) if !stream.archived => stream.name.clone(),
             _ => format!("__archive__{}_{}", definition.stream_name, definition.stream),
         }
+    }
+
+    /// Makes delayed records count towards `max_unacked_records` in this process. Call this before a node starts.
+    #[doc(hidden)]
+    pub fn count_delayed_records() {
+        COUNTS_DELAYED.store(true, Ordering::Relaxed);
     }
 
     /// Sets the tokens whose rights dead letters are written with. Call this once, before any consumer attaches.

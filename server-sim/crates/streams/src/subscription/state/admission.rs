@@ -29,6 +29,7 @@ impl State {
 
     /// Plans the admission of a shard's next records.
     pub(super) fn begin_admission(&mut self, id: ShardId, next: NewRecords) -> Option<Job> {
+        self.turns.begin_job()?;
         let end = next.indexes.start + next.count().min(MAX_ADMITTED);
         let stored = self.shards.get_mut(&id)?.begin_parts();
         self.ahead_bytes -= stored.as_ref().map_or(0, |batch| batch.bytes.len());
@@ -76,7 +77,7 @@ impl State {
         let mut batches: Vec<Lsn> = restored.take_while(is_near).collect();
         batches.dedup();
         shard.unkeyed = first;
-        first.map(|_| Job::RestoreKeys { shard: id, batches })
+        first.and_then(|_| self.turns.begin_job()).map(|()| Job::RestoreKeys { shard: id, batches })
     }
 
     /// Ends a [`Job::RestoreKeys`] whose first batch is no longer stored. Returns the number of settled records.

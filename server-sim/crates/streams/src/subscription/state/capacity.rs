@@ -46,6 +46,11 @@ impl State {
         (records > 0).then_some((id, Room { records, ..room }))
     }
 
+    /// Returns the number of new records that fit into the window.
+    pub(super) fn room_for_new(&self) -> u64 {
+        self.shares.free().saturating_sub(if self.rules.counts_delayed { self.delayed } else { 0 })
+    }
+
     /// Returns the capacity of a consumer, ignoring the window.
     pub(super) fn outbox_room(&self, id: ConsumerId) -> Option<Room> {
         let consumer = self.consumers.get(&id).filter(|consumer| !consumer.suspended)?;
@@ -74,6 +79,7 @@ impl State {
     pub(super) fn push(&mut self, to: ConsumerId, outgoing: Outgoing, now: Instant) -> Option<Delivery> {
         let consumer = self.consumers.get(&to)?;
         let message = consumer.outbox.push(outgoing.message, outgoing.bytes)?;
+        self.turns.spend(outgoing.bytes);
         self.last_served = to;
         self.idle.remove(&to);
         let (reports, deadline) = (consumer.settings.reports, now + self.rules.ack_timeout);

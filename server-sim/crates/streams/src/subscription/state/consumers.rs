@@ -41,7 +41,8 @@ impl State {
         }
         let id = ConsumerId(self.next_consumer);
         self.next_consumer += 1;
-        let outbox = Outbox::new(settings.memory.clone(), settings.credit);
+        let memory = settings.memory.clone().map(|budget| self.turns.attach(budget));
+        let outbox = Outbox::new(memory, settings.credit);
         let outbox = Arc::new(if lease.is_some() { outbox.with_lease() } else { outbox });
         if settings.confirm {
             for (shard, state) in &self.shards {

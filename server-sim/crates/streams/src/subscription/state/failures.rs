@@ -41,8 +41,8 @@ pub(super) struct Rejections {
 
 impl Rejections {
     /// Returns when a failed append is retried.
-    pub(super) fn timer(&self) -> Option<Instant> {
-        self.retry_at
+    pub(super) fn timer(&self, now: Instant) -> Option<Instant> {
+        self.retry_at.filter(|at| *at > now)
     }
 
     pub(super) fn push(&mut self, shard: ShardId, lsn: Lsn, indexes: Range<u32>, reason: Option<Arc<str>>) {
@@ -178,6 +178,7 @@ impl State {
                 rejected.extend(parts.map(|(indexes, state)| (indexes, state, reason.clone())));
             }
             if self.has_dead_letter_stream() && !rejected.is_empty() {
+                self.turns.begin_job()?;
                 let dead = |(indexes, state, reason): (_, RecordState, _)| DeadPart {
                     indexes,
                     deliveries: state.attempts,

@@ -13,6 +13,7 @@ mod settling;
 mod status;
 mod storage;
 mod temporary_shards;
+mod turns;
 
 pub(super) use attached::ConsumerSettings;
 pub(super) use redelivery::Redelivery;
@@ -29,11 +30,11 @@ use super::leases::Leases;
 use super::queue_settings::QueueSettings;
 use super::ready_shards::ReadyShards;
 use super::record_state::{RecordState, Stage};
-use super::removals::ReadCursor;
 use super::shard::{NewRecords, Shard};
 use super::window_memory::{NodeWindowMemory, WindowMemory};
 use crate::error::ServerError;
 use crate::stats::SubscriptionStats;
+use crate::stream::holds::ReadCursor;
 use attached::Attached;
 use failures::Rejections;
 use hstream_store::{Lsn, ReadLimits, ShardId, StoredBatch};
@@ -42,12 +43,10 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use turns::Turns;
 
 /// Delay before a shard is read again after a failure.
 const READ_RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// Delay before retrying when the node's delivery memory is exhausted.
-const MEMORY_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The dispatcher's next job, which it runs outside the lock.
 #[derive(Debug, PartialEq)]
@@ -85,6 +84,8 @@ pub(super) struct Rules {
     pub(super) ack_timeout: Duration,
     /// Maximum number of records that consumers hold. 0 delivers nothing.
     pub(super) max_unacked: u64,
+    /// Whether delayed records also keep new ones out of the window.
+    pub(super) counts_delayed: bool,
     /// Whether a departed consumer's records are redelivered immediately.
     pub(super) redeliver_on_disconnect: bool,
     /// Attempts of a record before it goes to the dead-letter stream; 0 is no limit.
@@ -157,9 +158,12 @@ pub(super) struct State {
     shares: FairShares,
     /// The number of parts in all ack windows.
     parts: usize,
+    /// The number of delayed records in all ack windows.
+    delayed: u64,
     memory: WindowMemory,
     incarnation: u64,
     ahead_bytes: usize,
+    turns: Turns,
     next_consumer: u64,
     /// Acknowledgements of records not yet delivered.
     early: EarlyAcks,
@@ -199,9 +203,11 @@ impl State {
             recall_at: clock.instant,
             ready_shards: ReadyShards::default(),
             parts: 0,
+            delayed: 0,
             memory: WindowMemory::of(memory),
             incarnation,
             ahead_bytes: 0,
+            turns: Turns::default(),
             next_consumer,
             early: EarlyAcks::default(),
             must_save: false,
@@ -257,6 +263,7 @@ impl State {
             shard.drop_ahead();
         }
         self.ahead_bytes = 0;
+        self.turns = Turns::default();
         self.ended.get_or_insert(reason);
         self.stats.in_flight(0);
     }
@@ -308,9 +315,10 @@ impl State {
                 false => self.shares.give_back(consumer, change.unsigned_abs()),
             }
         }
-        let now = (shard.window.parts(), shard.window.bytes());
-        let (parts, bytes) = std::mem::replace(&mut shard.accounted, now);
+        let now = (shard.window.parts(), shard.window.bytes(), shard.window.records_in(Stage::Delayed));
+        let (parts, bytes, delayed) = std::mem::replace(&mut shard.accounted, now);
         self.parts = self.parts + now.0 - parts;
+        self.delayed = self.delayed + now.2 - delayed;
         self.memory.change(bytes, now.1);
     }
 
@@ -327,6 +335,7 @@ impl State {
 
     /// Sends any buffered batches that fit, and returns the next job.
     pub(super) fn next_job(&mut self, now: Instant) -> Job {
+        self.turns.keep(self.ahead_bytes);
         let job = self.decide(now);
         self.stats.in_flight(self.parts);
         job
@@ -343,8 +352,8 @@ impl State {
             let Job::Wait(until) = job else { return job };
             if !self.sent {
                 let lease_end = self.leases.first_end().map(|(end, _)| end);
-                let timers = [until, self.rejections.timer(), lease_end, self.recall_for_idle(now)];
-                return Job::Wait(timers.into_iter().flatten().min());
+                let timers = [until, self.rejections.timer(now), lease_end, self.recall_for_idle(now)];
+                return self.rest(timers.into_iter().flatten().min(), now);
             }
         }
     }
@@ -382,9 +391,7 @@ impl State {
             }
         }
         let window_deadline = self.window_wait_deadline(now);
-        let short = self.consumers.values().any(|consumer| consumer.outbox.short_of_memory());
-        let again = short.then(|| now + MEMORY_RETRY_DELAY);
-        let timers = [self.ready_shards.next_timer(now), window_deadline, again];
+        let timers = [self.ready_shards.next_timer(now), window_deadline];
         Job::Wait(timers.into_iter().flatten().min())
     }
 

@@ -4,12 +4,12 @@
 //! which are extracted outside the lock ([`Job::Part`]). Whole batches are sent as stored.
 
 use super::{Job, READ_RETRY_DELAY, State};
+use crate::stream::holds::removals::Reads;
 use crate::subscription::ConsumerId;
 use crate::subscription::ack_window::Change;
 use crate::subscription::delivery::{self, Outgoing};
 use crate::subscription::outbox::Room;
 use crate::subscription::record_state::{Delivery, RecordState, Stage};
-use crate::subscription::removals::Reads;
 use crate::subscription::shard::{NewRecords, Shard};
 use hstream_store::{GapKind, Lsn, ReadChunk, ReadLimits, ShardId, StoredBatch};
 use std::ops::Range;
@@ -58,6 +58,7 @@ impl State {
             max_batches: self.share_of(id, messages).min(MAX_READ_BATCHES).min(window.max(least)),
             max_bytes: bytes.min(MAX_READ_BYTES),
         };
+        self.turns.begin_job()?;
         Some(Job::Read { shard: id, from: shard.next, limits })
     }
 
@@ -76,6 +77,8 @@ impl State {
     fn may_send(&self, id: ShardId, now: Instant) -> Option<(ConsumerId, Room)> {
         let has_waiting = self.shards.get(&id)?.window.records_in(Stage::Waiting) > 0;
         let (to, room) = self.capacity(id, now).filter(|_| !has_waiting && self.memory.has_room())?;
+        let room = Some(Room { records: room.records.min(self.room_for_new()), ..room })
+            .filter(|room| room.records > 0)?;
         let first = self.consumers.get(&to)?.waiting.map(|(first, _)| first);
         first.is_none_or(|first| first == id || !self.waits(first, to, now)).then_some((to, room))
     }
@@ -86,6 +89,7 @@ impl State {
             && self.shards.get(&id).is_some_and(|shard| shard.upcoming().is_some())
             && !self.is_held_up(id, now)
             && self.memory.has_room()
+            && self.room_for_new() > 0
     }
 
     /// Returns whether a consumer can accept no records, except from its waiting shard.
@@ -184,6 +188,7 @@ impl State {
 
     /// Plans the next part of a batch: its first `count` new records, minus early acknowledgements.
     fn begin_part(&mut self, id: ShardId, to: ConsumerId, next: NewRecords, count: u32) -> Option<Job> {
+        self.turns.begin_job()?;
         let indexes = next.indexes.start..next.indexes.start + count;
         let open = without(&indexes, self.early.among(id, next.lsn, &indexes));
         let stored = self.shards.get_mut(&id)?.begin_parts();
@@ -264,7 +269,7 @@ impl State {
                 );
                 shard.reads = Reads::after(gap.to);
             } else {
-                shard.reads.gaps += 1;
+                shard.reads.skip(gap);
             }
             shard.window.pass(gap.to);
         }

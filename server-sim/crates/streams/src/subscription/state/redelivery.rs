@@ -105,6 +105,7 @@ impl State {
     /// Selects the first waiting records that fit in one message.
     fn plan_redelivery(&mut self, id: ShardId, now: Instant) -> Option<Redelivery> {
         let (to, room) = self.capacity(id, now)?;
+        self.turns.begin_job()?;
         let max_deliveries =
             if self.consumers.get(&to)?.settings.reports { self.rules.max_deliveries } else { 0 };
         let window = &mut self.shards.get_mut(&id)?.window;

@@ -19,10 +19,10 @@ impl State {
         let awaits_room = self.consumers.values().any(|consumer| consumer.waiting.is_some());
         WindowCounts {
             in_flight: records_in(Stage::Sent) + records_in(Stage::Started),
-            delayed: records_in(Stage::Delayed),
+            delayed: self.delayed,
             held_back: records_in(Stage::Blocked),
             rejected: records_in(Stage::Rejected),
-            is_window_full: self.shares.free() == 0 || awaits_room,
+            is_window_full: self.room_for_new() == 0 || awaits_room,
             is_memory_full: !self.memory.has_room(),
         }
     }

@@ -138,6 +138,7 @@ impl Subscriptions {
         };
         let dead_letters = self.count_dead_letters(&definition).await?;
         let lag: u64 = lags.iter().map(|lag| lag.value.lag.records).sum();
+        let removed = self.streams.removed_unread(&definition.reader_id()).await;
         let mut status = wire::SubscriptionStatus {
             reasons: Vec::new(),
             summary: String::new(),
@@ -159,9 +160,15 @@ impl Subscriptions {
                 || request.is_owner_missing
                 || dead_letters.is_estimate
                 || lags.iter().any(|lag| lag.is_estimate),
+            removed_unread_records: removed.records,
+            is_removed_unread_lower_bound: removed.is_lower_bound,
         };
         (status.reasons, status.summary) =
             reasons::explain(&status, definition.max_unacked(), request.is_owner_missing, signed(now_ms()));
+        if removed.records > 0 {
+            status.summary =
+                format!("{} Retention or a trim has removed {removed} before delivery.", status.summary);
+        }
         Ok(status)
     }
 

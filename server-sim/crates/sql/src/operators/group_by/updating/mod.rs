@@ -41,6 +41,7 @@ use writer::Writer;
 pub(crate) struct UpdatingGroups {
     role: Role,
     scan: Scan,
+    /// It stays empty. Each step fills a copy.
     keys: Rows,
     /// The number of inputs of each aggregate.
     input_counts: Vec<usize>,
@@ -144,6 +145,7 @@ impl UpdatingGroups {
         Outcome { changes, errors, .. }: &mut Outcome,
     ) -> Result<(), SqlError> {
         let UpdatingGroups { scan, keys, schema, input_counts, rows, last_arrival, windows, .. } = self;
+        let mut keys = keys.clone();
         let (aggregation, has_ttl, key) = (self.aggregation.get_mut(), self.has_ttl, schema.key(INPUT_ROW));
         let (prefix_bytes, state) = (key.len(), Vec::new());
         let mut writer = Writer {

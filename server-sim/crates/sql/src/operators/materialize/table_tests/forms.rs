@@ -135,3 +135,31 @@ fn the_stored_form_of_a_row_does_not_change() {
         [(&key[..], &state[..])]
     );
 }
+
+#[test]
+fn every_form_of_a_result_gets_the_partition_key_of_a_statement() {
+    use crate::values::record::key_and_fields;
+    use hstream_query::{Engine as _, engine::Output};
+
+    let table =
+        Running::new("CREATE TABLE t (day DATE, id INT, PRIMARY KEY (id, day)) WITH (CHANGE_COLUMN = 'op')");
+    let key = &*table.changes("INSERT INTO t VALUES ('2024-01-15', 7)", "").unwrap().remove(0).key;
+    let cases = [
+        (r#"{"day": "2024-01-15", "id": 7}"#, key),
+        (r#"{"_hstream_change": "truncate"}"#, ""),
+        (r#"{"id": 7.0, "day": "2024-01-15", "op": "delete"}"#, key),
+        (r#"{"id": 7}"#, ""),
+        (r#"{"key": {"day": "2024-01-15", "id": 7}, "value": null}"#, key),
+    ];
+    let before = cases.map(|(json, _)| Output { key: String::new(), record: crate::testing::object(json) });
+    let mut after = before.clone();
+    assert_eq!(crate::Sql.partitioner(&table.query).unwrap()(&mut after), [1]);
+    for ((before, after), (json, key)) in before.iter().zip(&after).zip(cases) {
+        if key.is_empty() {
+            assert_eq!(after, before);
+        } else {
+            let fields = key_and_fields(&before.record).1;
+            assert_eq!((&*after.key, key_and_fields(&after.record)), (key, (key, fields)), "{json}");
+        }
+    }
+}

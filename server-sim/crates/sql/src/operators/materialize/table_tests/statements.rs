@@ -202,3 +202,20 @@ fn rows_survive_added_and_dropped_columns() {
     table.run("INSERT INTO t (id) VALUES (0)", "");
     assert!(table.rows().starts_with("0 none NULL x NULL;"));
 }
+
+#[test]
+fn a_string_beside_a_json_operand_is_json() {
+    let mut table = Running::new("CREATE TABLE t (id INT PRIMARY KEY, doc JSONB)");
+    for (value, parameters, expected) in [
+        (r#"doc || '{"b":2}'"#, "", r#"{"a":[1],"b":2,"s":"x"}"#),
+        ("$1 || doc || $2", r#"["{\"a\":0}", "{\"s\":3}"]"#, r#"{"a":[1],"s":3}"#),
+        ("ARRAY[COALESCE(doc->'none', $1), COALESCE(doc->'none', $2)]", r#"["{}", "7"]"#, r#"[{},"7"]"#),
+        ("ARRAY[doc->'s' || ' 1', doc->'s' || '!', COALESCE(doc.none, '0')]", "", r#"["x 1","x!","0"]"#),
+    ] {
+        table.run(r#"INSERT INTO t VALUES (1, '{"a":[1]}'::JSONB || '{"s":"x"}')"#, "");
+        table.run(&format!("UPDATE t SET doc = {value} WHERE id = 1"), parameters);
+        assert_eq!(table.rows(), format!("1 {expected}"), "{value}");
+    }
+    let refused = table.changes(r#"UPDATE t SET doc = doc || '{"b":2' WHERE id = 1"#, "").unwrap_err();
+    assert!(refused.contains("column doc") && refused.contains("JSON"), "{refused}");
+}

@@ -36,8 +36,8 @@ impl Watched {
     }
 
     async fn count(&self) -> u64 {
-        self.side.subscriptions.count_removals(true).await;
-        self.side.subscriptions.removed_unread()[0].1
+        self.side.streams.count_removals().await;
+        self.side.streams.removed_unread_here()[0].1
     }
 
     async fn attach(&self) -> Fetch {
@@ -68,9 +68,36 @@ async fn a_removal_counts_once_without_a_consumer_and_not_again_for_a_consumer_o
 
     let next = Side::open(&watched.store, FailpointStore::over(watched.store.meta())).await;
     for _ in 0..2 {
-        next.subscriptions.count_removals(true).await;
-        assert_eq!(next.subscriptions.removed_unread()[0].1, 0);
+        next.streams.count_removals().await;
+        assert_eq!(next.streams.removed_unread_here()[0].1, 0);
     }
+    let reader = next.subscriptions.get("sub").unwrap().reader_id();
+    assert_eq!(next.streams.removed_unread(&reader).await.to_string(), "7 records");
+}
+
+#[tokio::test]
+async fn a_hold_follows_the_checkpoint_and_seeks_on_every_node_and_ends_with_its_subscription() {
+    let watched = Watched::open().await;
+    let other = Side::open(&watched.store, FailpointStore::over(watched.store.meta())).await;
+    let (subscriptions, stream) = (&watched.side.subscriptions, other.streams.by_name("s").unwrap());
+    let held =
+        async || other.streams.holds(&stream).await.unwrap().holders.first().map(|holder| holder.records);
+    watched.append(4).await;
+    for holds in [true, false, true] {
+        other.subscriptions.set_hold("sub", holds).await.unwrap();
+        assert_eq!(held().await, holds.then_some(4));
+    }
+    let mut consumer = watched.attach().await;
+    let delivered = receive(&mut consumer).await;
+    assert_eq!(held().await, Some(4));
+    watched.ack(&delivered);
+    hstream_testkit::eventually("they are released", HANG_TIMEOUT, || async { held().await == Some(0) })
+        .await;
+    subscriptions.seek("sub", Position::Earliest, true).await.unwrap();
+    assert_eq!(held().await, Some(4));
+    // A deletion that stops after its first write.
+    watched.store.meta().delete(&Definition::key("sub"), Expect::Any).await.unwrap();
+    assert_eq!(held().await, None);
 }
 
 #[tokio::test]

@@ -15,6 +15,7 @@ mod sim_consumers;
 mod strict_order;
 mod timeouts;
 mod trims;
+mod turns;
 mod work_queues;
 
 use super::*;

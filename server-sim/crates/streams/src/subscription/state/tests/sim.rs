@@ -80,6 +80,7 @@ impl Sim {
     pub(super) fn new(max_unacked: u64, shards: u64) -> Self {
         let starts = (1..=shards).map(|shard| Start { shard, ..Start::default() }).collect();
         let rules = Rules {
+            counts_delayed: false,
             subscription: "s".into(),
             ack_timeout: TIMEOUT,
             max_unacked,
@@ -226,6 +227,7 @@ impl Sim {
 
     /// Asserts that the subscription's counters agree with its windows.
     pub(super) fn check_counters(&self) {
+        assert_eq!([self.state.delayed], self.records_in([Stage::Delayed]));
         let parts: usize = self.state.shards.values().map(|shard| shard.window.parts()).sum();
         let held: u64 = self.records_in([Stage::Sent, Stage::Started]).iter().sum();
         assert_eq!((self.state.parts, self.state.shares.unacked()), (parts, held));

@@ -1,5 +1,7 @@
 //! Tests of server processes with little memory.
 
+mod many_readers;
+
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use hstream_testkit::{Port, ServerProcess, Store, eventually};
@@ -37,6 +39,10 @@ struct Server {
 
 impl Server {
     async fn start(folder: &TempDir, cap: Cap, flags: &[&str]) -> Server {
+        Server::start_on(&Store::default(), folder, cap, flags).await
+    }
+
+    async fn start_on(store: &Store, folder: &TempDir, cap: Cap, flags: &[&str]) -> Server {
         let prelude = match cap {
             Cap::None => "true".to_owned(),
             Cap::Data(mib) => format!("ulimit -d {}", mib << 10),
@@ -49,7 +55,7 @@ impl Server {
             &format!(r#"{prelude} && exec "$0" "$@""#),
             env!("CARGO_BIN_EXE_hstream-server"),
         ]);
-        match Store::default().url(folder.path()).unwrap() {
+        match store.url(folder.path()).unwrap() {
             Some(url) => command.arg("--store").arg(url),
             None => command.arg("--data-dir").arg(folder.path()),
         };

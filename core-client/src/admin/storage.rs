@@ -1,0 +1,175 @@
+//! Reports the size of streams, their holders, and the records that readers have lost.
+
+use super::warning::warn;
+use crate::{
+    client::Client,
+    cluster::{NodeAddress, Target},
+    error::Result,
+    retry::Operation,
+    value::{Count, described},
+};
+use hstreamdb_proto::management as wire;
+
+described! {
+    /// The size of a stream, and the readers that hold its records.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct StreamStorage {
+        /// Size of the readable records as they were appended, after compression, for one replica.
+        pub bytes: u64 as Count,
+        /// Number of readable records.
+        pub records: u64 as Count,
+        /// Whether the size and the number of records are estimates.
+        pub is_estimate: bool,
+        /// Size limit in bytes. 0 is unlimited.
+        pub retention_bytes: u64 as Count,
+        /// The readers that hold the records until they have processed them.
+        pub holders: Vec<StreamHolder>,
+        /// Size of the records that at least one holder has not processed.
+        pub held_bytes: u64 as Count,
+        /// The amount by which the held records exceed the size limit.
+        pub held_bytes_above_limit: u64 as Count,
+        /// On NATS, the time by which held records from before the stream's first hold still expire, in milliseconds
+        /// since the Unix epoch.
+        pub earlier_records_expire_ms: Option<i64>,
+        /// An explanation for the user, if the holds do not protect all records yet.
+        pub notice: Option<String>,
+    }
+}
+
+described! {
+    /// A reader that holds a stream's records.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct StreamHolder {
+        /// One of "subscription", "table", "view", "query" and "connector". Later servers may add others.
+        pub kind: String,
+        /// Name of the reader, if the token may see it.
+        pub name: Option<String>,
+        /// Number of records that the reader has not durably processed.
+        pub records: u64 as Count,
+        /// Size of those records.
+        pub bytes: u64 as Count,
+        /// Append time of the oldest of them, in milliseconds since the Unix epoch.
+        pub oldest_ms: Option<i64>,
+    }
+}
+
+described! {
+    /// The readers that have lost records, and the holds that need attention.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct RetentionReport {
+        /// The readers that have lost records, in order of kind and name.
+        pub losses: Vec<ReaderLoss>,
+        /// The streams whose holds exceed the size limit or do not protect all records, in order of their names.
+        pub holds: Vec<HoldNotice>,
+    }
+}
+
+described! {
+    /// The records that a reader has lost since it was created.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct ReaderLoss {
+        /// One of "subscription", "table", "view", "query" and "connector". Later servers may add others.
+        pub kind: String,
+        /// Name of the reader.
+        pub name: String,
+        /// Number of records that retention or a trim has removed before the reader read them.
+        pub removed_unread_records: u64 as Count,
+        /// Whether the reader may have lost more.
+        pub is_lower_bound: bool,
+    }
+}
+
+described! {
+    /// A stream whose holds need attention.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct HoldNotice {
+        /// Name of the stream.
+        pub stream: String,
+        /// The amount by which the held records exceed the size limit.
+        pub held_bytes_above_limit: u64 as Count,
+        /// The condition, as text for people.
+        pub text: String,
+    }
+}
+
+impl Client {
+    /// Returns the size of a stream, its size limit and its holders.
+    ///
+    /// # Errors
+    /// `NotFound`, `InvalidArgument` for a malformed name, `Unimplemented` on an upstream server or a release before `ecff041c`.
+    pub async fn stream_storage(&self, name: &str) -> Result<StreamStorage> {
+        let request = wire::GetStreamStorageRequest { stream_name: name.to_owned() };
+        let (node, mut storage) = self
+            .manage_with_node(Operation::read("get stream storage"), Some(name), Target::Any, request)
+            .await?;
+        // In a cluster of mixed releases, the stream can have holders that this node knows nothing about.
+        if storage.holders.is_empty() && self.cluster.nodes().len() > 1 && self.ignores_holds(&node).await {
+            storage.notice = Some(format!(
+                "Holds are neither listed nor in force, because the node at {node} runs a release before 0.8."
+            ));
+        }
+        let holder = |wire::StreamHolder { kind, name, records, bytes, oldest_ms }| StreamHolder {
+            kind,
+            name,
+            records,
+            bytes,
+            oldest_ms,
+        };
+        Ok(StreamStorage {
+            bytes: storage.bytes,
+            records: storage.records,
+            is_estimate: storage.is_estimate,
+            retention_bytes: storage.retention_bytes,
+            holders: storage.holders.into_iter().map(holder).collect(),
+            held_bytes: storage.held_bytes,
+            held_bytes_above_limit: storage.held_bytes_above_limit,
+            earlier_records_expire_ms: storage.earlier_records_expire_ms,
+            notice: storage.notice,
+        })
+    }
+
+    /// Lists the subscriptions, tables, views, queries and sinks that have lost records to retention or a trim, and the
+    /// streams whose holds need attention.
+    ///
+    /// # Errors
+    /// `Unimplemented` on an upstream server or a release before 0.8.
+    pub async fn check_retention(&self) -> Result<RetentionReport> {
+        let request = wire::CheckRetentionRequest {};
+        let report = self.manage(Operation::read("check retention"), None, Target::Any, request).await?;
+        let loss = |wire::ReaderLoss { kind, name, removed_unread_records, is_lower_bound }| ReaderLoss {
+            kind,
+            name,
+            removed_unread_records,
+            is_lower_bound,
+        };
+        let notice = |wire::HoldNotice { stream_name: stream, held_bytes_above_limit, text }| HoldNotice {
+            stream,
+            held_bytes_above_limit,
+            text,
+        };
+        Ok(RetentionReport {
+            losses: report.losses.into_iter().map(loss).collect(),
+            holds: report.holds.into_iter().map(notice).collect(),
+        })
+    }
+
+    /// Returns whether a node runs a release without holds. It asks such a node again, in case it was upgraded.
+    async fn ignores_holds(&self, node: &NodeAddress) -> bool {
+        let lacks_holds = || async { self.cluster.capabilities(node).await.is_ok_and(|known| !known.holds) };
+        lacks_holds().await
+            && self.cluster.describe(Target::Node(node.clone())).await.is_ok()
+            && lacks_holds().await
+    }
+
+    /// Warns if the new hold of a subscription does not protect all records yet. The hold is stored, so nothing fails.
+    pub(super) async fn warn_of_partial_hold(&self, subscription: &str, stream: &str) {
+        if let Ok(StreamStorage { notice: Some(notice), .. }) = self.stream_storage(stream).await {
+            warn(&format!("subscription {subscription:?}: {notice}"));
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! Prepares streams for holds, and finds their holders.
+//!
+//! The store knows nothing about holds. The first hold makes the retention of a stream's shards unlimited, and from
+//! then on the nodes remove the expired records.
+
+use super::super::holds::reader::{ListedReader, Positions, Reader, ReaderCatalog, processed};
+use super::super::holds::status::{Holder, StreamHolds};
+use super::super::index::Held;
+use super::super::{Stream, StreamId};
+use super::{NewStream, Streams, not_found, shard_ids};
+use crate::error::{Class, Result, ServerError};
+use hstream_records::internal::Schema;
+use hstream_store::{Lsn, Measured, ReadLimits, ShardId, concurrently};
+use std::collections::{BTreeSet, HashMap};
+use std::fmt;
+use std::sync::{Arc, Weak};
+
+/// The revision of the unlimited retention of a held shard. No change overrides it, even from an earlier release.
+pub(super) const HELD_REVISION: u64 = u64::MAX;
+pub(super) const ONE_BATCH: ReadLimits = ReadLimits { max_batches: 1, max_bytes: 0 };
+
+/// Returns a node that may ignore holds.
+pub(super) struct SupportCheck(Box<dyn Fn() -> Option<u32> + Send + Sync>);
+
+impl fmt::Debug for SupportCheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SupportCheck")
+    }
+}
+
+/// A holder and its durable positions.
+pub(super) struct Hold {
+    pub(super) holder: ListedReader,
+    pub(super) positions: Positions,
+}
+
+/// Returns the last LSN of a shard that no reader holds.
+pub(super) fn released(holds: &[Hold], shard: ShardId) -> Lsn {
+    holds.iter().map(|hold| processed(&hold.positions, shard)).min().unwrap_or(Lsn::MAX)
+}
+
+fn holders_of(stream: StreamId, mut readers: Vec<ListedReader>) -> Vec<ListedReader> {
+    readers.retain(|listed| listed.reader.held.contains(&stream));
+    readers.sort_unstable_by(|one, other| one.reader.id.cmp(&other.reader.id));
+    readers
+}
+
+impl Streams {
+    /// Registers a type of readers. Call this before the node trims anything.
+    #[doc(hidden)]
+    pub fn add_readers(&self, catalog: Weak<dyn ReaderCatalog>) {
+        self.readers.add(catalog);
+    }
+
+    /// Returns the readers of all types that this node knows.
+    #[doc(hidden)]
+    pub fn readers(&self) -> Vec<Reader> {
+        self.readers.known().into_iter().map(|listed| listed.reader).collect()
+    }
+
+    /// Sets the function that finds a node which may ignore holds. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn check_hold_support(&self, unsupported_node: impl Fn() -> Option<u32> + Send + Sync + 'static) {
+        let _ = self.hold_support.set(SupportCheck(Box::new(unsupported_node)));
+    }
+
+    fn unsupported_node(&self) -> Option<u32> {
+        self.hold_support.get().and_then(|check| (check.0)())
+    }
+
+    fn held(&self, stream: &Stream) -> Option<Held> {
+        self.read().entry(&stream.name).filter(|named| named.stream.id == stream.id)?.altered?.held
+    }
+
+    /// Like [`Streams::create_declared`], for a stream that is about to get a holder. None of its records has a TTL.
+    ///
+    /// # Errors
+    /// Those of [`Streams::create`].
+    #[doc(hidden)]
+    pub async fn create_held(
+        &self,
+        new: NewStream,
+        retention_bytes: u64,
+        schema: Option<Arc<Schema>>,
+    ) -> Result<Arc<Stream>> {
+        let shard_secs = if self.unsupported_node().is_some() { new.backlog_secs } else { 0 };
+        let stream = self.create_with(new, shard_secs, retention_bytes, schema).await?;
+        if let Err(error) = self.prepare_hold(stream.id).await {
+            tracing::debug!(stream = stream.name, %error, "the maintenance task will prepare the hold");
+        }
+        Ok(stream)
+    }
+
+    /// Stops the store from expiring a stream's records. Call this before storing a reader that holds the stream.
+    ///
+    /// Returns a warning if held records can still be removed.
+    ///
+    /// # Errors
+    /// Returns any store error.
+    #[doc(hidden)]
+    pub async fn prepare_hold(&self, stream: StreamId) -> Result<Option<String>> {
+        let Some(stream) = self.by_id(stream) else { return Ok(None) };
+        let unsupported_node = self.unsupported_node();
+        if unsupported_node.is_none() && self.held(&stream).is_none() {
+            self.take_over_expiry(&stream).await?;
+        }
+        let all = self.measure_after(&stream, &|_| 0).await.unwrap_or_default();
+        let earlier_records_expire_ms = self.earlier_records_expire_ms(&stream, all);
+        Ok(StreamHolds { unsupported_node, earlier_records_expire_ms, ..StreamHolds::default() }.notice())
+    }
+
+    /// Prepares the streams whose holders were created while a node did not support holds.
+    ///
+    /// # Errors
+    /// Returns any store error.
+    #[doc(hidden)]
+    pub async fn prepare_holds(&self) -> Result<()> {
+        let ids: BTreeSet<StreamId> =
+            self.readers.known().into_iter().flat_map(|listed| listed.reader.held).collect();
+        if ids.is_empty() || self.unsupported_node().is_some() {
+            return Ok(());
+        }
+        let retentions = self.shard_retentions();
+        let mut streams: Vec<Arc<Stream>> = ids.into_iter().filter_map(|id| self.by_id(id)).collect();
+        streams.retain(|stream| {
+            let expires = stream.shards.iter().any(|shard| retentions.get(&shard.id) > Some(&0));
+            expires || (!stream.archived && self.held(stream).is_none())
+        });
+        if streams.len() > 1 {
+            // After a change of one stream, the embedded store would expire the records of the others.
+            let shards: Vec<ShardId> = streams.iter().flat_map(|stream| shard_ids(stream)).collect();
+            self.log.set_retention(&shards, 0, HELD_REVISION).await?;
+        }
+        let outcomes = concurrently::all(streams.iter().map(|stream| self.take_over_expiry(stream)));
+        outcomes.await.into_iter().collect()
+    }
+
+    /// Returns the retention that the store applies to each shard, in seconds.
+    pub(super) fn shard_retentions(&self) -> HashMap<ShardId, u32> {
+        self.log.shards().into_iter().map(|spec| (spec.shard, spec.retention_secs)).collect()
+    }
+
+    async fn take_over_expiry(&self, stream: &Stream) -> Result<()> {
+        let earlier_secs = self.log.set_retention(&shard_ids(stream), 0, HELD_REVISION).await?;
+        let held = Held { since_ms: (self.clock)(), earlier_secs };
+        let updated = self.update(&stream.name, |entry| {
+            if entry.stream.id != stream.id {
+                return Err(not_found(&stream.name));
+            }
+            entry.altered.get_or_insert_default().held = Some(held);
+            Ok(())
+        });
+        match updated.await {
+            // The retention of a deleted stream cannot change any more.
+            Err(error) if error.class() != Some(Class::StreamNotFound) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns when a record that was appended at `time_ms` expires, if it does.
+    pub(super) fn expiry_ms(&self, stream: &Stream, time_ms: u64, is_held: bool) -> Option<u64> {
+        let held = self.held(stream);
+        let ttl = held.filter(|held| time_ms < held.since_ms).and_then(|held| held.earlier_secs);
+        let is_safe = is_held && (held.is_some() || stream.archived);
+        let retention = (stream.backlog_secs > 0 && !is_safe).then_some(stream.backlog_secs);
+        ttl.into_iter().chain(retention).min().map(|secs| time_ms.saturating_add(u64::from(secs) * 1000))
+    }
+
+    /// Returns when the last record with a TTL expires, if `records` include such a record.
+    fn earlier_records_expire_ms(&self, stream: &Stream, records: Measured) -> Option<u64> {
+        let Held { since_ms, earlier_secs } = self.held(stream)?;
+        (records.lag.oldest_ms? < since_ms)
+            .then_some(since_ms.saturating_add(u64::from(earlier_secs?) * 1000))
+    }
+
+    /// Returns the holds of a stream, including all that any node has created before this call.
+    pub(super) async fn current_holds(&self, stream: StreamId) -> Result<Vec<Hold>> {
+        let holds = holders_of(stream, self.readers.current().await?).into_iter().map(|holder| async move {
+            let positions = holder.catalog.positions(&holder.reader.id).await?;
+            Ok::<_, ServerError>(((holder.reader.id, holder.reader.generation), positions))
+        });
+        let known: HashMap<_, _> = concurrently::try_all(holds).await?.into_iter().collect();
+        if known.is_empty() {
+            return Ok(Vec::new());
+        }
+        // A reader that was created or moved meanwhile may start where another one was, so it holds everything.
+        let hold = |holder: ListedReader| {
+            let positions = known.get(&(holder.reader.id.clone(), holder.reader.generation));
+            Hold { holder, positions: positions.cloned().unwrap_or_default() }
+        };
+        Ok(holders_of(stream, self.readers.current().await?).into_iter().map(hold).collect())
+    }
+
+    /// Returns the holders of a stream and what they hold. A stream without holders needs no request to the store.
+    ///
+    /// # Errors
+    /// Returns any store error.
+    #[doc(hidden)]
+    pub async fn holds(&self, stream: &Stream) -> Result<StreamHolds> {
+        let holds = holders_of(stream.id, self.readers.known()).into_iter().map(|holder| async move {
+            // A reader whose positions cannot be read holds everything.
+            let positions = holder.catalog.positions(&holder.reader.id).await.unwrap_or_default();
+            Hold { holder, positions }
+        });
+        let holds = concurrently::all(holds).await;
+        if holds.is_empty() {
+            return Ok(StreamHolds::default());
+        }
+        let all = self.measure_after(stream, &|shard| released(&holds, shard)).await?;
+        let limit = self.retention_bytes(stream);
+        Ok(StreamHolds {
+            holders: self.measure_holds(stream, &holds).await?,
+            held_bytes: all.bytes,
+            bytes_above_limit: if limit == 0 { 0 } else { all.bytes.saturating_sub(limit) },
+            unsupported_node: self.unsupported_node(),
+            earlier_records_expire_ms: self.earlier_records_expire_ms(stream, all),
+        })
+    }
+
+    pub(super) async fn measure_holds(&self, stream: &Stream, holds: &[Hold]) -> Result<Vec<Holder>> {
+        let holders = concurrently::try_all(holds.iter().map(|hold| async move {
+            let Measured { lag, bytes, .. } =
+                self.measure_after(stream, &|shard| processed(&hold.positions, shard)).await?;
+            Ok(Holder {
+                reader: hold.holder.reader.id.clone(),
+                records: lag.records,
+                bytes,
+                oldest_ms: lag.oldest_ms,
+            })
+        }));
+        holders.await
+    }
+
+    async fn measure_after(
+        &self,
+        stream: &Stream,
+        after: &(dyn Fn(ShardId) -> Lsn + Sync),
+    ) -> Result<Measured> {
+        let shards = concurrently::try_all(
+            stream.shards.iter().map(|shard| self.log.measure(shard.id, after(shard.id))),
+        );
+        Ok(shards.await?.into_iter().sum())
+    }
+}

@@ -1,0 +1,80 @@
+//! The holds of a stream as users see them: in its status, and in the error of a trim.
+
+use super::reader::ReaderId;
+use crate::error::ServerError;
+use hstream_store::now_ms;
+use tonic::Code;
+
+/// Maximum number of holders that an error names.
+const MAX_NAMED_HOLDERS: usize = 8;
+
+/// A reader that holds a stream, and the records that it has not processed yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Holder {
+    pub reader: ReaderId,
+    pub records: u64,
+    pub bytes: u64,
+    /// Append time of the oldest held record, in Unix milliseconds.
+    pub oldest_ms: Option<u64>,
+}
+
+/// The holds of a stream.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StreamHolds {
+    /// The holders, ordered by type and name.
+    pub holders: Vec<Holder>,
+    /// Size of the batches that at least one reader holds.
+    pub held_bytes: u64,
+    /// The amount by which `held_bytes` exceeds the size limit.
+    pub bytes_above_limit: u64,
+    /// A node that may ignore holds, because it runs an earlier release or is starting.
+    pub unsupported_node: Option<u32>,
+    /// When the last of the held records that have a TTL expires, in Unix milliseconds.
+    pub earlier_records_expire_ms: Option<u64>,
+}
+
+impl StreamHolds {
+    /// Returns a warning if held records can still be removed.
+    pub fn notice(&self) -> Option<String> {
+        let unsupported = self.unsupported_node.map(|node| {
+            format!(
+                "Holds are not in force, because node {node} runs an earlier release or is starting. They begin when all nodes \
+                 are upgraded and running."
+            )
+        });
+        let earlier = self.earlier_records_expire_ms.map(|ms| {
+            format!(
+                "Records from before the stream's first hold keep their lifetime on NATS, and the last of them expires in {} \
+                 seconds. Process them before they expire, or copy them to another stream.",
+                ms.saturating_sub(now_ms()) / 1000
+            )
+        });
+        unsupported.into_iter().chain(earlier).reduce(|first, second| format!("{first} {second}"))
+    }
+}
+
+/// Returns the error of a trim that would remove records of these holders.
+pub(in crate::stream) fn refusal(
+    stream: &str,
+    holders: &[Holder],
+    is_seen: &dyn Fn(&ReaderId) -> bool,
+) -> ServerError {
+    let describe = |Holder { reader, records, .. }: &Holder| {
+        let name = if is_seen(reader) { reader.to_string() } else { format!("a {}", reader.kind) };
+        format!("{name} ({records} unprocessed)")
+    };
+    let mut names: Vec<String> = holders.iter().take(MAX_NAMED_HOLDERS).map(describe).collect();
+    if holders.len() > names.len() {
+        names.push(format!("{} more", holders.len() - names.len()));
+    }
+    let oldest_ms = holders.iter().filter_map(|holder| holder.oldest_ms).min();
+    let earlier = oldest_ms.map_or_else(String::new, |ms| {
+        format!(", trim before the time {ms} to remove only processed records")
+    });
+    let text = format!(
+        "records of stream {stream} are held by {}, and nothing was trimmed; let the holders catch up{earlier}, or trim with \
+         force, in which case they lose the records",
+        names.join(", ")
+    );
+    ServerError::plain(Code::FailedPrecondition, text)
+}

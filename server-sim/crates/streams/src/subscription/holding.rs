@@ -1,0 +1,112 @@
+//! Subscriptions as readers that hold or lose the records of their stream.
+
+use super::definition::Definition;
+use super::entries::Entry;
+use super::lag::progress;
+use super::live::read_checkpoints;
+use super::registry::Subscriptions;
+use super::settings_keys::{self, HOLDS};
+use crate::error::Result;
+use crate::stream::holds::{Positions, ReadCursor, Reader, ReaderCatalog, ReaderId};
+use async_trait::async_trait;
+use hstream_cluster::ownership::Kind;
+use hstream_store::Expect;
+use std::sync::Arc;
+
+impl Subscriptions {
+    /// Returns whether a subscription holds the records that are not acknowledged yet.
+    #[doc(hidden)]
+    pub fn holds_records(&self, definition: &Definition) -> bool {
+        self.entries.read().holds_records(definition)
+    }
+
+    /// Starts or ends the hold of a subscription. It works on any node, and is durable on return.
+    ///
+    /// # Errors
+    /// Fails if the subscription does not exist. After a store error, the change may have been applied.
+    #[doc(hidden)]
+    pub async fn set_hold(&self, id: &str, hold_records: bool) -> Result<()> {
+        self.entries.catch_up().await?;
+        let definition = self.get(id)?;
+        if hold_records {
+            self.streams.prepare_hold(definition.stream).await?;
+            let (key, value) = settings_keys::hold(&definition);
+            self.meta.put(&key, value, Expect::Any).await?;
+        } else {
+            self.meta.delete(&settings_keys::key(HOLDS, &definition), Expect::Any).await?;
+        }
+        self.entries.catch_up().await
+    }
+
+    /// Returns the number of records that were removed unread since this node started, for the subscriptions that it
+    /// counts for or has counted a record for.
+    #[doc(hidden)]
+    pub fn removed_unread(&self) -> Vec<(Arc<Definition>, u64)> {
+        let counted = self.streams.removed_unread_here().into_iter();
+        counted
+            .filter_map(|(reader, records)| Some((self.entry_of(&reader.id)?.definition(), records)))
+            .collect()
+    }
+
+    fn entry_of(&self, reader: &ReaderId) -> Option<Arc<Entry>> {
+        self.entry(&reader.name).ok().filter(|entry| entry.definition().reader_id() == *reader)
+    }
+}
+
+#[async_trait]
+impl ReaderCatalog for Subscriptions {
+    fn readers(&self) -> Vec<Reader> {
+        let reader = |definition: Arc<Definition>| Reader {
+            id: definition.reader_id(),
+            streams: vec![definition.stream],
+            held: Vec::from_iter(self.holds_records(&definition).then_some(definition.stream)),
+            generation: definition.incarnation,
+            // Clients use a subscription with an empty window only to retain data.
+            is_here: definition.max_unacked() > 0
+                && self.ownership.is_here(Kind::Subscription, &definition.id),
+        };
+        self.with_prefix("").into_iter().map(reader).collect()
+    }
+
+    async fn catch_up(&self) -> Result<()> {
+        self.entries.catch_up().await
+    }
+
+    async fn positions(&self, reader: &ReaderId) -> Result<Positions> {
+        let Some(entry) = self.entry_of(reader) else { return Ok(Positions::new()) };
+        let before = entry.definition();
+        let checkpoints = read_checkpoints(&before, &*self.meta).await?;
+        // A concurrent seek invalidates the checkpoints.
+        let now = entry.definition();
+        let checkpoint =
+            |shard| checkpoints.get(&shard).copied().filter(|_| now.incarnation == before.incarnation);
+        let shards = progress(&now, |shard| (checkpoint(shard), None));
+        Ok(shards.iter().map(|at| (at.shard, (at.committed.saturating_add(1), 0))).collect())
+    }
+
+    async fn read_positions(&self, reader: &ReaderId) -> Result<Positions> {
+        let Some(entry) = self.entry_of(reader) else { return Ok(Positions::new()) };
+        let shards = self.stored_progress(&entry.definition()).await?.into_iter();
+        Ok(shards
+            .map(|at| {
+                (at.shard, (at.delivered.saturating_add(1), u32::try_from(at.begun).unwrap_or(u32::MAX)))
+            })
+            .collect())
+    }
+
+    fn cursors(&self, reader: &Reader) -> Option<Vec<ReadCursor>> {
+        let entry = self.entry_of(&reader.id);
+        // After a seek or a deletion, no cursor belongs to this generation.
+        let Some(entry) = entry.filter(|entry| entry.definition().incarnation == reader.generation) else {
+            return Some(Vec::new());
+        };
+        let live = entry
+            .live()
+            .filter(|live| live.owned() && live.incarnation() == reader.generation && !live.ended())?;
+        Some(live.state().read_cursors())
+    }
+
+    fn take_removed(&self, reader: &ReaderId) -> u64 {
+        self.entry_of(reader).map_or(0, |entry| entry.stats.take_removed_unread())
+    }
+}
