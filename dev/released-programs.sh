@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
-# Runs a release's example programs against this tree's packages and server: released-programs.sh FOLDER-WITH-ITS-FILES
+# Runs a release's example programs against this tree's packages and server: released-programs.sh RELEASE
 #
 # The programs come from the release's documentation and package examples, and most are run by its own tests. The last line is
 # `programs: N passed, N failed`.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 root=$PWD
-released=$(realpath "$1")
+# shellcheck source=dev/releases.sh
+source dev/releases.sh
+released=$(source_of "$1") || exit 1
 target=${CARGO_TARGET_DIR:-$root/target}
 passed=0
 failed=0
@@ -41,19 +43,17 @@ done
 port=$(sed -nE 's/.*Server is started on port ([0-9]+).*/\1/p' "$scratch/server" | head -n 1)
 export HSTREAM_URL=hstream://127.0.0.1:$port
 
+check "Pages" python3 -B dev/released-tests "$1" --suites python node erlang --only quickstart documentation examples
+
 # Python.
-check "Python: pages" "$python" "$released/bindings-python/tests" test_quickstart test_documentation.Readme
 check "Python: program" "$python" "$released/dev/release/programs/program.py" "$HSTREAM_URL" from-python
 
 # Node. The release's package.json resolves the programs' imports to the current code.
 for part in dist node_modules; do ln -sfn "$root/bindings-node/$part" "$released/bindings-node/$part"; done
-check "Node: examples and pages" node --test "$released"/bindings-node/test/{examples,documentation}.test.mjs
 cp "$released/dev/release/programs/program.mjs" "$released/bindings-node/program.mjs"
 check "Node: program" node "$released/bindings-node/program.mjs" "$HSTREAM_URL" from-node
 
 # Erlang.
-erlc -o "$scratch" "$released"/bindings-erlang/hstreamdb_erl/test/hstreamdb_{server,documentation_tests}.erl
-check "Erlang: pages" erl -noshell -pa "$ebin" "$scratch" -eval 'halt(case eunit:test(hstreamdb_documentation_tests) of ok -> 0; _ -> 1 end).'
 check "Erlang: program" env ERL_FLAGS="-pa $ebin" escript "$released/dev/release/programs/program.escript" "$HSTREAM_URL" from-erlang
 
 # The example programs of the three bindings. The release's script finds the packages in its own folder.

@@ -14,7 +14,7 @@ extended_tests=$(any_of \
     'test(/(^|::)extended::/)' \
     "$upgrade_tests" \
     'package(hstream-cluster) & test(/::full_size::/)' \
-    'package(hstream-source) & kind(test) & test(/^mysql::/)' \
+    'package(hstream-source) & kind(test) & test(/^mysql::|::since_18::/)' \
     'binary(=connectors) & test(/^connectors::published::/)')
 
 # `make test-system`.
@@ -37,10 +37,10 @@ default_tests="(not ($system_tests | $extended_tests))"
 
 # The server's tests that take their store from HSTREAM_TEST_STORE. `make test-all` repeats them on NATS.
 tests_for_any_store="(package(hstream-server) & $(any_of \
-    'binary(=node) & test(/^(admin|appends|atomicity|clients|lifecycle|poison|reads|stats|streams|subscription_policies|subscriptions|surprises)::/)' \
+    'binary(=node) & test(/^(admin|appends|atomicity|clients|holds|lifecycle|poison|reads|stats|streams|subscription_policies|subscriptions|surprises)::/)' \
     'binary(/^(cluster|process)$/)') - test(/(^|::)(embedded|command_line|configurations)::/))"
 
 # Those of them whose subject is in the store. `make test-system` repeats these.
 store_tests="($tests_for_any_store & $(any_of \
-    'binary(=node) & test(/^(appends|atomicity|lifecycle|reads|streams|subscription_policies|subscriptions|surprises::(offsets|trims))::/)' \
+    'binary(=node) & test(/^(appends|atomicity|holds|lifecycle|reads|streams|subscription_policies|subscriptions|surprises::(offsets|trims))::/)' \
     'binary(=cluster) & test(/^(catalog|subscriptions)::/)'))"

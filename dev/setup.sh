@@ -76,7 +76,7 @@ test-all)
     system_test_tools
     dev/setup.sh dist
     dev/rebar3.sh
-    dev/test-servers.sh nginx mariadb mysql minio
+    dev/test-servers.sh nginx mariadb mysql postgresql minio
     dev/free-threaded-python.sh
     ;;
 dist)

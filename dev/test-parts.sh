@@ -1,7 +1,10 @@
 # shellcheck shell=bash disable=SC2034,SC2154 # The variables are shared with dev/test.sh, which reads this file.
 # The parts of `make test-all`. Each is a function part_NAME, can run alone, and should take at most 20 minutes on two cores.
 
-all_parts=(client consumer_simulation server sql sql_engine sql_comparison jetstream connectors gossip python free_threaded node erlang conformance http kubernetes platforms api upgrade readme quickstarts installs release)
+all_parts=(client consumer_simulation server sql sql_engine sql_comparison jetstream connectors oldest_databases gossip python free_threaded node erlang conformance http kubernetes platforms api upgrade released_tests readme quickstarts installs release)
+
+# shellcheck source=dev/database-versions.sh
+source dev/database-versions.sh
 
 export HSTREAM_TEST_ALL=1
 # HSTREAM_TEST_FULL=1 selects sizes that take hours.
@@ -77,9 +80,18 @@ part_jetstream() {
 
 part_connectors() {
     build
+    local -x HSTREAM_POSTGRES_BIN=$PWD/.setup/postgresql-$newest_postgresql/bin
     dev/connectors.sh install
     HSTREAM_TEST_CONNECTORS=$PWD/.setup/connectors rust_suite connectors "$connector_tests - $upgrade_tests"
     suite capture tests/capture/test.sh
+}
+
+part_oldest_databases() {
+    build
+    local -x HSTREAM_POSTGRES_BIN=$PWD/.setup/postgresql-$oldest_postgresql/bin
+    local -x HSTREAM_MYSQL_SERVER=$PWD/.setup/mysql-$oldest_mysql/bin/mysqld
+    local mysql_tests='(package(hstream-source) & test(/::Mysql(WithoutGtids)?$/))'
+    rust_suite oldest-databases "(($connector_tests & $system_tests) | $mysql_tests) - test(/::since_[0-9]+::/)"
 }
 
 part_gossip() {
@@ -143,6 +155,13 @@ part_api() {
 
 part_upgrade() {
     suite upgrade dev/upgrade.sh
+}
+
+# RELEASE and SUITES select another release than the newest, and some of its suites.
+part_released_tests() {
+    build test-system
+    # shellcheck disable=SC2086 # Each word is an argument.
+    suite released-tests python3 -B dev/released-tests ${RELEASE:-} ${SUITES:+--suites $SUITES}
 }
 
 # These four follow the manual in a new clone, which writes to this target directory.

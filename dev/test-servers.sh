@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
-# Installs servers for the tests into .setup/: dev/test-servers.sh pgbouncer|nginx|mariadb|mysql|minio...
+# Installs servers for the tests into .setup/: dev/test-servers.sh pgbouncer|nginx|mariadb|mysql|postgresql|minio...
 #
 # Debian's packages are only unpacked, because installing them starts a service. The others come from conda-forge.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+# shellcheck source=dev/database-versions.sh
+source dev/database-versions.sh
 setup=$PWD/.setup
 mkdir -p "$setup/bin"
 
@@ -69,7 +71,15 @@ for server in "$@"; do
         launcher mariadb usr/sbin/mariadbd
         ;;
     mysql)
-        [ -x "$setup/mysql/bin/mysqld" ] || conda mysql 'mysql-server>=8.4' mysql-client
+        for version in "$oldest_mysql" "$newest_mysql"; do
+            [ -x "$setup/mysql-$version/bin/mysqld" ] || conda "mysql-$version" "mysql-server=$version" "mysql-client=$version"
+        done
+        ln -sf "$setup/mysql-$newest_mysql/bin/mysqld" "$setup/bin/"
+        ;;
+    postgresql)
+        for version in "$oldest_postgresql" "$newest_postgresql"; do
+            [ -x "$setup/postgresql-$version/bin/postgres" ] || conda "postgresql-$version" "postgresql=$version"
+        done
         ;;
     minio)
         is_installed minio && continue

@@ -11,22 +11,33 @@ cd "$(dirname "$0")/.." || exit 1
 source dev/releases.sh
 passed=0 failed=0 skipped=0
 
-# server_of RELEASE: builds it, and prints where it is.
+# build_program RELEASE CRATE PACKAGE PROGRAM: builds a program of the release, once.
+build_program() {
+    local release=$1 crate=$2 package=$3 built=.setup/released/$1/$4 name=$4-$1 source manifest shared=()
+    [ ! -x "$built" ] || return 0
+    source=$(source_of "$release") || return 1
+    manifest=$source/$crate/Cargo.toml
+    # Selects the features with which the dependencies are built already.
+    [ ! -d "$source/dev/workspace-hack" ] || shared=(-p workspace-hack)
+    # Another name, because this workspace's own program is beside it.
+    grep -q "$name" "$manifest" || printf '\n[[bin]]\nname = "%s"\npath = "src/main.rs"\n' "$name" >>"$manifest"
+    cargo_in "$release" build --locked -p "$package" "${shared[@]}" --bin "$name" >&2 || return 1
+    mv "${CARGO_TARGET_DIR:-target}/debug/$name" "$built"
+}
+
+# server_of RELEASE: builds it with its included connectors, and prints where it is.
 server_of() {
-    local folder=$PWD/.setup/released/$1 source target name=hstream-server-$1 crate=server-sim package=hstream-server
-    local server=$folder/hstream-server
-    if [ ! -x "$server" ]; then
-        source=$(source_of "$1") || return 1
-        target=${CARGO_TARGET_DIR:-$PWD/target}
-        # In bcdba41e, the program with SQL belongs to another package.
-        [ ! -f "$source/sql/src/main.rs" ] || crate=sql package=hstream-sql
-        # Another name, because this workspace's own server is beside it.
-        grep -q "$name" "$source/$crate/Cargo.toml" ||
-            printf '\n[[bin]]\nname = "%s"\npath = "src/main.rs"\n' "$name" >>"$source/$crate/Cargo.toml"
-        cargo_in "$1" build --locked -p "$package" --bin "$name" >&2 || return 1
-        mv "$target/debug/$name" "$server"
+    local source crate=server-sim package=hstream-server connector
+    source=$(source_of "$1") || return 1
+    # In bcdba41e, the program with SQL belongs to another package.
+    [ ! -f "$source/sql/src/main.rs" ] || crate=sql package=hstream-sql
+    build_program "$1" "$crate" "$package" hstream-server || return 1
+    if [ -d "$source/server-sim/crates/source" ]; then
+        for connector in source destination; do
+            build_program "$1" "server-sim/crates/$connector" "hstream-$connector" "hstream-$connector" || return 1
+        done
     fi
-    echo "$server"
+    echo "$PWD/.setup/released/$1/hstream-server"
 }
 
 # Builds the tests of nodes, and prints the name and the program of each.
@@ -80,6 +91,6 @@ done
 # The first release had no pages with programs.
 for release in "${releases[@]:1}"; do
     echo "upgrade: programs of $release"
-    source=$(source_of "$release") && dev/released-programs.sh "$source" && passed=$((passed + 1)) || failed=$((failed + 1))
+    dev/released-programs.sh "$release" && passed=$((passed + 1)) || failed=$((failed + 1))
 done
 finish
