@@ -27,8 +27,12 @@ pub mod metadata;
 pub mod parse;
 pub mod partition;
 mod record_id;
+#[doc(hidden)]
+pub mod sessions;
 pub mod structure;
 mod unary;
+#[doc(hidden)]
+pub mod workload;
 
 pub use deprecated::*;
 pub use record_id::ParseRecordIdError;

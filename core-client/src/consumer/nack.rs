@@ -1,7 +1,7 @@
 //! The outcomes other than an acknowledgement: `nack`, `postpone` and `reject`. `extend` gives more time for one.
 
 use super::Consumer;
-use super::deliveries::{DeliveryId, Release, Support};
+use super::deliveries::{DeliveryId, Release};
 use super::shared::ConsumerShared;
 use crate::error::{ErrorKind, Result};
 use crate::record::RecordId;
@@ -100,7 +100,7 @@ impl ConsumerShared {
         delay: Duration,
     ) -> Result<()> {
         let delay_ms = self.delay_ms("postpone", delay)?;
-        if self.with(|deliveries| deliveries.has_lease()) == Some(false) {
+        if self.with(|deliveries| deliveries.terms()).is_some_and(|terms| !terms.kind.can_postpone()) {
             let problem =
                 "the server lacks the capability session-leases, or lease_ms is 0; use nack instead";
             return Err(self.error(ErrorKind::FailedPrecondition, "postpone").with_message(problem));
@@ -110,7 +110,7 @@ impl ConsumerShared {
 
     /// See [`Consumer::extend`].
     pub(super) fn extend(&self, ids: &[RecordId], delivery: Option<DeliveryId>) -> Result<()> {
-        if self.with(|deliveries| deliveries.support()).is_some_and(|support| !support.has_work_queues()) {
+        if self.with(|deliveries| deliveries.terms()).is_some_and(|terms| !terms.kind.extends_deadlines()) {
             let problem =
                 "the server lacks the capability work-queues; upgrade it, or use a longer ack timeout";
             return Err(self.error(ErrorKind::FailedPrecondition, "extend").with_message(problem));
@@ -141,14 +141,13 @@ impl ConsumerShared {
 
     /// Fails if the last session has shown that records cannot be rejected.
     pub(super) fn check_reject(&self) -> Result<()> {
-        let problem = match self.with(|deliveries| deliveries.support()) {
-            None | Some(Support::WorkQueues { has_dead_letter_stream: true }) => return Ok(()),
-            Some(Support::WorkQueues { .. }) => {
+        let problem = match self.with(|deliveries| deliveries.terms()) {
+            None => return Ok(()),
+            Some(terms) if terms.has_dead_letter_stream => return Ok(()),
+            Some(terms) if terms.kind.reports_failures() => {
                 "the subscription has no dead-letter stream; create it with one, or use nack or ack"
             }
-            Some(Support::None | Support::Attempts) => {
-                "the server lacks the capability work-queues; upgrade it, or use nack or ack"
-            }
+            Some(_) => "the server lacks the capability work-queues; upgrade it, or use nack or ack",
         };
         Err(self.error(ErrorKind::FailedPrecondition, "reject").with_message(problem))
     }

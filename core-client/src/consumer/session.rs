@@ -1,7 +1,7 @@
 //! One `StreamingFetch` session of a consumer: receives batches and sends acknowledgements.
 
 use super::assembler::{Assembler, Content};
-use super::deliveries::{Identity, Message, SessionTerms, Support};
+use super::deliveries::{Identity, Message, SessionTerms};
 use super::event::{ConsumerEvent, ConsumerState};
 use super::idle_probe::{IdleProbe, ProbeKind, sleep_until};
 use super::incarnation_check::IncarnationCheck;
@@ -15,6 +15,7 @@ use hstreamdb_proto::api::{
     GetSubscriptionResponse, ReceivedRecord, StreamingFetchRequest, StreamingFetchResponse,
 };
 use hstreamdb_proto::leases::LEASE_MS;
+use hstreamdb_proto::sessions::SessionKind;
 use hstreamdb_proto::{directives, id_runs, metadata};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -292,26 +293,18 @@ impl Session {
     fn note_terms(&mut self, keys: &MetadataMap) {
         let able = Capabilities::from_metadata(keys).unwrap_or_default();
         let text = |key| keys.get(key).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let support = match text(metadata::DELIVERY_REPORTS) {
-            "1" => Support::Attempts,
-            "2" => {
-                Support::WorkQueues { has_dead_letter_stream: text(metadata::HAS_DEAD_LETTER_STREAM) == "1" }
-            }
-            _ => Support::None,
-        };
-        let lease_ms = text(metadata::LEASE_MS)
-            .parse()
-            .ok()
-            .filter(|ms| LEASE_MS.contains(ms) && support.has_work_queues());
+        let reports = text(metadata::DELIVERY_REPORTS).parse().unwrap_or(0);
+        let lease_ms = text(metadata::LEASE_MS).parse().ok().filter(|ms| LEASE_MS.contains(ms));
+        let kind = SessionKind::new(reports, lease_ms.map(Duration::from_millis));
         self.confirms = able.ack_confirmation;
         self.terms = SessionTerms {
-            support,
+            kind,
+            has_dead_letter_stream: kind.reports_failures() && text(metadata::HAS_DEAD_LETTER_STREAM) == "1",
             has_short_ids: text(metadata::ID_RUNS) == "1",
             counts_batches: able.batch_credit,
             has_strict_order: text(metadata::STRICT_ORDER) == "true",
             has_backoff: keys.contains_key(metadata::BACKOFF_BASE_MS),
             is_shared: text(metadata::SHARED) == "true",
-            lease: lease_ms.map(Duration::from_millis),
             is_continued: text(metadata::SESSION_CONTINUED) == "true",
             sets_message_size: self.assembler.is_usable(),
         };
@@ -354,7 +347,7 @@ impl Session {
     /// Applies a batch or a notice. Returns the shard of the batch.
     fn receive_one(&mut self, mut received: ReceivedRecord, now: Instant) -> Option<u64> {
         let mut entries = Vec::new();
-        if self.terms.support != Support::None {
+        if self.terms.kind.reports_starts() {
             entries = received.record_ids.split_off(directives::start(&received.record_ids));
         }
         if self.confirms && received.record.is_none() {

@@ -30,7 +30,7 @@ pub(super) use buffer::Order;
 pub(super) use identity::Identity;
 pub(super) use job_key::JobKey;
 pub(super) use outcomes::{Ending, Refusal, Release};
-pub(super) use receiving::{NewestBatch, SessionTerms, Support};
+pub(super) use receiving::{NewestBatch, SessionTerms};
 pub(super) use released::DeliveryId;
 pub(super) use sending::Message;
 pub(super) use started::CallSignal;
@@ -39,6 +39,7 @@ pub(super) use taking::{Begin, HandlerDemand, Take, Taken};
 use super::settings::Settings;
 use crate::error::Error;
 use buffer::Buffer;
+use hstreamdb_proto::sessions::SessionKind;
 use pending_acks::PendingAcks;
 use redelivery::RedeliveryTracker;
 use released::ReleasedRecords;
@@ -163,29 +164,24 @@ impl Deliveries {
         }
     }
 
-    /// Returns the reports that the last session's server understands, or `None` before the first session.
-    pub fn support(&self) -> Option<Support> {
-        self.terms.map(|terms| terms.support)
+    /// Returns the terms of the last session, or `None` before the first.
+    pub fn terms(&self) -> Option<SessionTerms> {
+        self.terms
+    }
+
+    /// Returns the kind of the last session.
+    fn kind(&self) -> SessionKind {
+        self.terms.unwrap_or_default().kind
     }
 
     /// Whether the subscription is known to have a back-off or a dead-letter stream.
     pub fn has_failure_policy(&self) -> bool {
-        self.terms.is_some_and(|terms| {
-            terms.has_backoff || terms.support == Support::WorkQueues { has_dead_letter_stream: true }
-        })
-    }
-
-    fn takes_reports(&self) -> bool {
-        self.support().is_some_and(|support| support != Support::None)
-    }
-
-    fn has_work_queues(&self) -> bool {
-        self.support().is_some_and(Support::has_work_queues)
+        self.terms.is_some_and(|terms| terms.has_backoff || terms.has_dead_letter_stream)
     }
 
     /// Whether the server keeps the order of keys across consumers, provided that this one respects its lease.
     fn is_fenced(&self) -> bool {
-        self.lease.is_some() && self.terms.is_some_and(|terms| terms.has_strict_order)
+        self.terms.is_some_and(|terms| terms.kind.fences_outcomes() && terms.has_strict_order)
     }
 
     fn has_lapsed(&self, now: Instant) -> bool {

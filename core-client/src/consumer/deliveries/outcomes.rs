@@ -44,7 +44,7 @@ impl Deliveries {
         runs: impl IntoIterator<Item = Run>,
         reason: Option<&Arc<str>>,
     ) {
-        if self.takes_reports() {
+        if self.kind().reports_starts() {
             self.reports.push(kind, runs, reason);
             self.tick_soon(Instant::now());
         }
@@ -112,8 +112,8 @@ impl Deliveries {
 
     /// Queues the starts of running handlers of these batches, which must precede other reports about their records.
     fn report_starts_of(&mut self, runs: &[Run]) {
-        let takes_reports = self.takes_reports();
-        for run in runs.iter().filter(|_| takes_reports) {
+        let reports_starts = self.kind().reports_starts();
+        for run in runs.iter().filter(|_| reports_starts) {
             for (key, job) in
                 self.started.of_batch(run.shard_id, run.batch_id).filter(|(_, job)| !job.is_offered)
             {
@@ -152,16 +152,11 @@ impl Deliveries {
             Release::Reject { reason } => (Kind::Plain(Directive::Reject), Some(reason)),
             Release::Postpone { delay_ms } => (Kind::Postpone(delay_ms), None),
         };
-        if self.has_work_queues() {
+        if self.kind().reports_failures() {
             self.reports.push(kind, runs, reason.map(|reason| directives::reason(reason).into()).as_ref());
             (self.reports.is_due, self.wakes.session) = (true, true);
         }
         Ok(())
-    }
-
-    /// Returns whether the last session had a lease, or `None` before the first session.
-    pub fn has_lease(&self) -> Option<bool> {
-        self.terms.map(|terms| terms.lease.is_some())
     }
 
     /// Starts the ack timeout of records that have no outcome again.
@@ -217,7 +212,7 @@ impl Deliveries {
                 self.report(Kind::Plain(Directive::Started), job.runs(key), None)
             }
             Ending::Leave => {}
-            Ending::Return if job.open.is_empty() || !self.takes_reports() => {}
+            Ending::Return if job.open.is_empty() || !self.kind().reports_starts() => {}
             Ending::Return => {
                 self.report(Kind::Plain(Directive::Returned), job.runs(key), None);
                 // The buffered records of its shard would overtake it.

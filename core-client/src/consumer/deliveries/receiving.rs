@@ -10,31 +10,16 @@ use crate::record::{DecodeWatch, ReceivedBatch, RecordId};
 use hstreamdb_proto::api;
 use hstreamdb_proto::directives::{self, Directive};
 use hstreamdb_proto::leases::{self, LeaseDirective};
+use hstreamdb_proto::sessions::SessionKind;
 use std::sync::Weak;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The reports that a server understands.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(in crate::consumer) enum Support {
-    #[default]
-    None,
-    /// Version 1: starts and returns.
-    Attempts,
-    /// Version 2: also nacks, rejections, extensions and delivery counts.
-    WorkQueues { has_dead_letter_stream: bool },
-}
-
-impl Support {
-    pub fn has_work_queues(self) -> bool {
-        matches!(self, Support::WorkQueues { .. })
-    }
-}
-
 /// The result of a session's negotiation.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::consumer) struct SessionTerms {
-    pub support: Support,
+    pub kind: SessionKind,
+    pub has_dead_letter_stream: bool,
     /// Whether record ids are run-encoded in both directions.
     pub has_short_ids: bool,
     /// Whether the server honours the credit in batches.
@@ -45,7 +30,6 @@ pub(in crate::consumer) struct SessionTerms {
     pub has_backoff: bool,
     /// Whether all consumers share every shard.
     pub is_shared: bool,
-    pub lease: Option<Duration>,
     /// Whether the server has everything that the earlier sessions had reported.
     pub is_continued: bool,
     /// Whether the consumer asks for merged batches and pieces. A server that lacks them ignores that.
@@ -80,19 +64,19 @@ impl Deliveries {
     /// Applies the server's response to a call. Returns whether work of earlier sessions has become void.
     pub fn opened(&mut self, terms: SessionTerms, now: Instant) -> bool {
         let Some(call) = &mut self.call else { return false };
-        (call.terms, call.is_resuming) = (Some(terms), terms.lease.is_some());
+        (call.terms, call.is_resuming) = (Some(terms), terms.kind.resumes());
         let until = self.lease.map_or(call.began, |earlier| earlier.until);
         self.signal_if_lapsed(now);
-        (self.terms, self.lease) = (Some(terms), terms.lease.map(|duration| Lease { duration, until }));
+        (self.terms, self.lease) =
+            (Some(terms), terms.kind.lease().map(|duration| Lease { duration, until }));
         self.wakes.all_takers = true;
         self.reports.retain(|kind| match kind {
-            Kind::Postpone(_) => terms.lease.is_some(),
-            Kind::Plain(Directive::Nack(_) | Directive::Reject | Directive::Extend) => {
-                terms.support.has_work_queues()
-            }
+            Kind::Postpone(_) => terms.kind.can_postpone(),
+            Kind::Plain(Directive::Nack(_) | Directive::Reject) => terms.kind.reports_failures(),
+            Kind::Plain(Directive::Extend) => terms.kind.extends_deadlines(),
             // Without a lease, the server redelivers at once, and a start from an earlier session would race with that.
-            Kind::Plain(Directive::Started) => terms.lease.is_some(),
-            Kind::Plain(_) => terms.support != Support::None,
+            Kind::Plain(Directive::Started) => terms.kind.resumes(),
+            Kind::Plain(_) => terms.kind.reports_starts(),
         });
         // After a crash, the server may run an earlier record of a key again, and then the later ones must follow.
         let is_void = self.is_fenced() && !terms.is_continued && self.newest.is_some();
@@ -102,9 +86,11 @@ impl Deliveries {
             self.remember_pulled();
             self.void_deliveries();
         }
-        match terms.lease {
-            Some(_) => self.drop_unstarted(None),
-            None => self.reports.forget_sent(),
+        if terms.kind.drops_unstarted_with_session() {
+            self.drop_unstarted(None);
+        }
+        if !terms.kind.numbers_reports() {
+            self.reports.forget_sent();
         }
         self.claim_started(now);
         // The other consumers may have prefetched every record.
@@ -114,11 +100,11 @@ impl Deliveries {
 
     /// Tells a new session's server which records the application still has.
     fn claim_started(&mut self, now: Instant) {
-        let (has_work_queues, has_lease) = (self.has_work_queues(), self.lease.is_some());
-        for (key, job) in self.started.all().filter(|(_, job)| has_work_queues && !job.is_offered) {
+        let kind = self.kind();
+        for (key, job) in self.started.all().filter(|(_, job)| kind.extends_deadlines() && !job.is_offered) {
             if !std::mem::replace(&mut job.is_reported, true) {
                 self.reports.push(Kind::Plain(Directive::Started), job.runs(*key), None);
-            } else if has_lease || now < job.since + job.max_extension {
+            } else if kind.resumes() || now < job.since + job.max_extension {
                 self.reports.push(Kind::Plain(Directive::Extend), job.runs(*key), None);
             }
         }
@@ -129,9 +115,10 @@ impl Deliveries {
     pub fn session_lost(&mut self, now: Instant) {
         let Some(call) = self.call.take() else { return };
         self.pending_acks.session_lost();
-        if call.terms.is_some_and(|terms| terms.lease.is_some()) {
+        let kind = call.terms.unwrap_or_default().kind;
+        if kind.drops_unstarted_with_session() {
             self.drop_unstarted(None);
-        } else if call.terms.is_some_and(|terms| terms.support != Support::None) {
+        } else if kind.reports_starts() {
             self.lost_at = Some(now);
         }
         self.reports.session_lost();
@@ -140,7 +127,7 @@ impl Deliveries {
 
     /// Returns when the session counts as lost because the lease has lapsed, given when data last arrived.
     pub fn lapses_at(&self, heard_at: Instant) -> Option<Instant> {
-        self.call.as_ref()?.terms?.lease?;
+        self.call.as_ref()?.terms?.kind.lease()?;
         self.lease.map(|lease| lease.until.max(heard_at + lease.duration))
     }
 
@@ -203,14 +190,14 @@ impl Deliveries {
 
     /// Gives up the unstarted records of a shard. With a lease they are returned; otherwise the server has taken them.
     fn revoke(&mut self, shard: u64, now: Instant) {
-        let has_lease = self.lease.is_some();
+        let must_return = self.kind().returns_revoked();
         // Credit for the free space would bring the records back to this consumer.
         self.call.iter_mut().for_each(|call| call.is_recalled = true);
-        self.drop_offers(Some(shard), has_lease);
+        self.drop_offers(Some(shard), must_return);
         for (ids, since) in self.buffer.remove(Some(shard)) {
             let is_overdue = self.ack_timeout.is_some_and(|timeout| now >= since + timeout.mul_f64(0.9));
-            self.overdue += if is_overdue || !has_lease { ids.len() as u64 } else { 0 };
-            if has_lease {
+            self.overdue += if is_overdue || !must_return { ids.len() as u64 } else { 0 };
+            if must_return {
                 self.report(Kind::Plain(Directive::Returned), runs_of(&ids), None);
             }
         }
@@ -221,7 +208,8 @@ impl Deliveries {
 
     /// Applies the directives of a message. Returns those that concern its batch.
     pub fn apply_directives(&mut self, entries: &[api::RecordId], now: Instant) -> Arrival {
-        let mut arrival = Arrival { warning: None, delivery_count: self.has_work_queues().then_some(1) };
+        let mut arrival =
+            Arrival { warning: None, delivery_count: self.kind().counts_deliveries().then_some(1) };
         for (directive, ids) in directives::parse(entries) {
             match directive {
                 Directive::Suspect | Directive::LastAttempt => arrival.warning = Some(directive),
@@ -237,7 +225,7 @@ impl Deliveries {
                     self.set_ack_timeout(Duration::from_millis(ms.min(u64::from(u32::MAX) * 1000)))
                 }
                 (LeaseDirective::HasDeadLetterStream(has_dead_letter_stream), Some(terms)) => {
-                    terms.support = Support::WorkQueues { has_dead_letter_stream };
+                    terms.has_dead_letter_stream = has_dead_letter_stream;
                 }
                 _ => {}
             }
@@ -290,18 +278,18 @@ impl Deliveries {
             Delivery::Fresh => 0,
             Delivery::Partly(records) | Delivery::Known(records) => records,
         };
+        let keeps_buffer = !terms.kind.drops_unstarted_with_session();
         // With a strict order or other consumers on the shard, first deliveries are not in id order either. Nor is a
         // record repeated that was dropped unstarted.
-        let is_repeated =
-            is_behind && terms.lease.is_none() && !(terms.has_strict_order && is_behind_in_call);
-        let was_handed = terms.lease.is_some()
+        let is_repeated = is_behind && keeps_buffer && !(terms.has_strict_order && is_behind_in_call);
+        let was_handed = !keeps_buffer
             && !terms.has_strict_order
             && !terms.is_shared
             && self.waits.taken.covers(shard_id, batch_id, ids[0].batch_index);
         let again =
             is_repeated || was_handed || acked > 0 || arrival.delivery_count.is_some_and(|count| count > 1);
         let mut known = self.merge_with_started(ids, now);
-        if is_behind && terms.lease.is_none() {
+        if is_behind && keeps_buffer {
             known.absorb(&mut self.buffer.renew(shard_id, batch_id, now));
         }
         let mut batch = batch.delivered(again, arrival.delivery_count, arrival.warning, watch);
@@ -309,10 +297,10 @@ impl Deliveries {
             batch = batch
                 .select(|id| !known.contains(id.batch_index) && (acked == 0 || !self.pending_acks.has(id)));
         }
-        if !self.is_closed || terms.lease.is_some() {
+        if !self.is_closed || terms.kind.returns_revoked() {
             self.buffer_batch(batch, now);
         }
-        self.waits.owes_ready |= terms.lease.is_some() && (terms.is_shared || terms.has_strict_order);
+        self.waits.owes_ready |= terms.kind.returns_revoked() && (terms.is_shared || terms.has_strict_order);
         if self.waits.owes_ready && self.waits.starved_since.is_some() {
             self.tick_soon(now);
         }
@@ -350,7 +338,7 @@ impl Deliveries {
     fn merge_with_started(&mut self, ids: &[RecordId], now: Instant) -> Ranges {
         let (mut known, mut merged) = (Ranges::default(), Vec::new());
         let Some(&RecordId { shard_id, batch_id, .. }) = ids.first() else { return known };
-        let timeout = self.pulled_timeout();
+        let (timeout, resumes) = (self.pulled_timeout(), self.kind().resumes());
         for (key, job) in self.started.of_batch(shard_id, batch_id) {
             if job.handler.as_ref().is_some_and(|handler| handler.signal.is_timed_out()) {
                 // The handler blocks its worker. Its attempt has failed, and its late outcome must not end the next one.
@@ -361,7 +349,7 @@ impl Deliveries {
             }
             // Pulled records return to the application after their ack timeout, but not merely after a restart.
             let continues = job.handler.is_some()
-                || (self.lease.is_some() && job.call != self.calls && !job.has_expired(timeout, now));
+                || (resumes && job.call != self.calls && !job.has_expired(timeout, now));
             for id in ids {
                 if continues && job.open.contains(id.batch_index) {
                     known.insert(id.batch_index, id.batch_index);

@@ -4,7 +4,7 @@ use super::credit::{Credit, Pace, Space};
 use super::redelivery::RedeliveryTracker;
 use super::reports::Bundle;
 use super::transit::Transit;
-use super::{Deliveries, SessionTerms, Support};
+use super::{Deliveries, SessionTerms};
 use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::id_runs::{self, Run};
 use hstreamdb_proto::leases::{LEASE_MS, LeaseDirective};
@@ -155,8 +155,8 @@ impl Deliveries {
         // A recall follows the rest of a batch.
         let wants_bytes = !self.is_closed || call.awaited_bytes > 0;
         (terms.counts_batches && call.batches.is_due(self.batch_space()))
-            || (terms.lease.is_some() && wants_bytes && call.bytes.is_due(self.byte_space(call)))
-            || (terms.lease.is_some() && terms.is_shared && call.records.is_due(self.record_space(call)))
+            || (terms.kind.grants_credit() && wants_bytes && call.bytes.is_due(self.byte_space(call)))
+            || (terms.kind.grants_credit() && terms.is_shared && call.records.is_due(self.record_space(call)))
     }
 
     /// Whether the session may read its next message.
@@ -165,9 +165,9 @@ impl Deliveries {
     pub fn may_read(&self) -> bool {
         let Some(terms) = self.call.as_ref().and_then(|call| call.terms) else { return true };
         let has_bytes = !self.is_closed && self.buffer.bytes() < self.settings.prefetch_bytes;
-        match terms.support {
-            _ if terms.lease.is_some() => true,
-            Support::Attempts | Support::WorkQueues { .. } if terms.counts_batches => {
+        match terms.kind {
+            kind if kind.grants_credit() => true,
+            kind if kind.reports_starts() && terms.counts_batches => {
                 has_bytes || self.reports.awaits_receipt()
             }
             _ => has_bytes && self.batch_space().free > 0,
@@ -176,7 +176,7 @@ impl Deliveries {
 
     /// Returns whether the server understands reports and lacks some.
     pub fn has_unsent_reports(&self) -> bool {
-        self.takes_reports() && self.reports.has_unsent()
+        self.kind().reports_starts() && self.reports.has_unsent()
     }
 
     /// Returns whether acknowledged batches have not been delivered in this session, in one shard or in any. A restarted
@@ -200,16 +200,13 @@ impl Deliveries {
     /// Returns when the next reports, or a heartbeat, are due.
     fn reports_due(&self, now: Instant) -> Option<Instant> {
         let call = self.call.as_ref()?;
-        let terms = call.terms.filter(|terms| terms.support != Support::None)?;
+        let terms = call.terms.filter(|terms| terms.kind.reports_starts())?;
         if call.is_resuming || (self.reports.is_due && !self.reports.is_empty()) {
             return Some(now);
         }
         let is_busy = terms.has_strict_order && !self.started.is_empty();
-        Some(
-            call.heartbeat_at
-                + if is_busy { BUSY_HEARTBEAT_INTERVAL } else { terms.lease? / HEARTBEATS_PER_LEASE },
-        )
-        .filter(|_| terms.lease.is_some())
+        let interval = terms.kind.lease()? / HEARTBEATS_PER_LEASE;
+        Some(call.heartbeat_at + if is_busy { BUSY_HEARTBEAT_INTERVAL } else { interval })
     }
 
     /// Returns when the next message is due. `is_urgent` skips the batching of acknowledgements.
@@ -254,12 +251,12 @@ impl Deliveries {
             let acks = &self.pending_acks;
             let is_acked = |run: Run| acks.has_run(run.shard_id, run.batch_id, run.first, run.last);
             let Bundle { entries, reason } =
-                resent.unwrap_or_else(|| self.reports.take(terms.lease.is_some(), is_acked, now));
+                resent.unwrap_or_else(|| self.reports.take(terms.kind.numbers_reports(), is_acked, now));
             message.ids.extend(entries);
             message.reason = reason;
             self.call.iter_mut().for_each(|call| call.heartbeat_at = now);
         }
-        if terms.lease.is_some() && is_complete && !(is_resuming && self.reports.has_unsent()) {
+        if terms.kind.grants_credit() && is_complete && !(is_resuming && self.reports.has_unsent()) {
             self.add_lease_credit(&mut message, terms, now);
         }
         message

@@ -190,10 +190,10 @@ impl Deliveries {
 
     /// Records that pulled records have reached the application.
     pub fn pulled(&mut self, key: JobKey, now: Instant) {
-        let takes_reports = self.takes_reports();
+        let reports_starts = self.kind().reports_starts();
         let Some(job) = self.started.get_mut(key).filter(|job| job.is_offered) else { return };
         (job.is_offered, job.since, job.extended_at) = (false, now, now);
-        if !std::mem::replace(&mut job.is_reported, true) && takes_reports {
+        if !std::mem::replace(&mut job.is_reported, true) && reports_starts {
             self.reports.push(Kind::Plain(Directive::Started), job.runs(key), None);
         }
         self.pulled_due = self.pulled_due.or(Some(now));
@@ -438,7 +438,8 @@ impl Deliveries {
     /// Whether the server is going to redeliver a batch that arrived at `since`. With delivery reports, it keeps the
     /// batches of the current session reserved.
     fn is_overdue(&self, since: Instant, now: Instant) -> bool {
-        let is_reserved = self.takes_reports() && self.call.as_ref().is_some_and(|call| call.began <= since);
+        let is_reserved =
+            self.kind().reports_starts() && self.call.as_ref().is_some_and(|call| call.began <= since);
         let began = self.lost_at.map_or(since, |lost_at| lost_at.max(since));
         !is_reserved && self.ack_timeout.is_some_and(|timeout| now >= began + timeout)
     }

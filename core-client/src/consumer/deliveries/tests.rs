@@ -45,11 +45,9 @@ struct Session {
 
 impl Session {
     fn new(has_strict_order: bool) -> Self {
-        let support = Support::WorkQueues { has_dead_letter_stream: false };
         let terms = SessionTerms {
-            support,
+            kind: SessionKind::Leased(LEASE),
             has_strict_order,
-            lease: Some(LEASE),
             is_continued: true,
             ..SessionTerms::default()
         };

@@ -43,7 +43,7 @@ impl Deliveries {
         }
         let idle_at =
             self.waits.starved_since.filter(|_| self.waits.owes_ready).map(|since| since + IDLE_DELAY);
-        if idle_at.is_some_and(|at| at <= now) && self.takes_reports() && !self.is_closed {
+        if idle_at.is_some_and(|at| at <= now) && self.kind().reports_starts() && !self.is_closed {
             self.reports.push_ready();
             (self.waits.owes_ready, self.waits.starved_since) = (false, Some(now));
         }
@@ -62,8 +62,8 @@ impl Deliveries {
 
     /// Queues the starts of the running handlers.
     pub(super) fn report_starts(&mut self) {
-        let takes_reports = self.takes_reports();
-        for (key, job) in self.started.handled.iter_mut().filter(|_| takes_reports) {
+        let reports_starts = self.kind().reports_starts();
+        for (key, job) in self.started.handled.iter_mut().filter(|_| reports_starts) {
             if !std::mem::replace(&mut job.is_reported, true) {
                 self.reports.push(Kind::Plain(Directive::Started), job.runs(*key), None);
             }
@@ -77,16 +77,16 @@ impl Deliveries {
 
     /// Whether extensions reach the server now. A new session begins with one for all started records.
     fn can_extend(&self) -> bool {
-        self.has_work_queues()
+        self.kind().extends_deadlines()
             && self.call.as_ref().is_some_and(|call| call.terms.is_some())
             && !self.reports.is_full()
     }
 
     fn extend_handlers(&mut self, now: Instant) {
-        let (interval, has_work_queues, can_extend) =
-            (self.extension_interval(), self.has_work_queues(), self.can_extend());
+        let (interval, extends_deadlines, can_extend) =
+            (self.extension_interval(), self.kind().extends_deadlines(), self.can_extend());
         for (key, job) in &mut self.started.handled {
-            if !has_work_queues || job.max_extension.is_zero() {
+            if !extends_deadlines || job.max_extension.is_zero() {
                 continue;
             }
             if now >= job.since + job.max_extension && !job.is_offered {

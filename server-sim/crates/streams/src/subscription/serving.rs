@@ -8,6 +8,7 @@ use futures::Stream;
 use hstream_cluster::NodeId;
 use hstream_cluster::ownership::ClaimError;
 use hstreamdb_proto::api::StreamingFetchRequest;
+use hstreamdb_proto::sessions::SessionKind;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
@@ -99,11 +100,12 @@ impl Serving {
             memory,
         } = caller;
         check_incarnation(&live, first, incarnation)?;
-        let lease = lease.filter(|_| reports >= 2 && instance.as_ref().is_some_and(|id| !id.is_empty()));
+        let lease = lease.filter(|_| instance.as_ref().is_some_and(|id| !id.is_empty()));
+        let kind = SessionKind::new(reports, lease);
         let mut sender = Sender { is_informed: incarnation.is_some(), with_lease: None };
         // A reconnecting client may start with pending acknowledgements. Apply them before delivering, which with a
         // lease begins only later.
-        if lease.is_none() {
+        if !kind.resumes() {
             live.ack(&first.ack_ids, sender);
         }
         let name = first.consumer_name.clone();
@@ -115,17 +117,16 @@ impl Serving {
             instance,
             credit,
             record_limit,
-            reports: reports >= 1,
-            counts: reports >= 2,
+            kind,
             memory,
-            lease,
         })?;
-        let lease = lease.map(|duration| (duration, live.state().is_continued(consumer)));
-        if lease.is_some() {
+        let lease = kind.lease().map(|duration| (duration, live.state().is_continued(consumer)));
+        if kind.resumes() {
             sender.with_lease = Some(consumer);
             live.ack(&first.ack_ids, sender);
         }
-        let mut fetch = Fetch::new(live, consumer, outbox, sender, short_ids, reports >= 1, requests);
+        let mut fetch =
+            Fetch::new(live, consumer, outbox, sender, short_ids, kind.reports_starts(), requests);
         fetch.lease = lease;
         Ok(fetch)
     }

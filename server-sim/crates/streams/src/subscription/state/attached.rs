@@ -3,8 +3,8 @@
 use crate::limits::Budget;
 use crate::subscription::outbox::Outbox;
 use hstream_store::ShardId;
+use hstreamdb_proto::sessions::SessionKind;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::time::Instant;
 
 /// The settings with which a consumer attaches.
@@ -22,14 +22,10 @@ pub(in crate::subscription) struct ConsumerSettings {
     /// Its total record limit. Such a consumer is short-lived, and its records may be acknowledged after it
     /// leaves.
     pub(in crate::subscription) record_limit: Option<u64>,
-    /// Whether it sends delivery reports.
-    pub(in crate::subscription) reports: bool,
-    /// Whether it receives the delivery count with each redelivery.
-    pub(in crate::subscription) counts: bool,
+    /// A consumer with a lease has an instance.
+    pub(in crate::subscription) kind: SessionKind,
     /// The budget that its outgoing messages are charged to.
     pub(in crate::subscription) memory: Option<Arc<Budget>>,
-    /// The duration of its lease. A consumer with a lease has an instance and sends reports.
-    pub(in crate::subscription) lease: Option<Duration>,
 }
 
 #[derive(Debug)]

@@ -10,6 +10,7 @@ use crate::subscription::record_state::{Departure, NO_MESSAGE, RecordState, Stag
 use hstream_store::ShardId;
 use hstreamdb_proto::api::Consumer;
 use hstreamdb_proto::leases::LeaseDirective;
+use hstreamdb_proto::sessions::SessionKind;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -25,7 +26,8 @@ impl State {
     ) -> Option<(ConsumerId, Arc<Outbox>)> {
         const REPLACED: &str = "a newer call of this consumer has replaced this one";
         self.expire_leases(now);
-        let lease = settings.instance.clone().zip(settings.lease);
+        let kind = settings.kind;
+        let lease = settings.instance.clone().zip(kind.lease());
         let earlier = lease.as_ref().and_then(|(instance, _)| self.leases.call_of(instance));
         let mut others = self.consumers.iter();
         if let Some((&id, other)) = others.find(|(_, other)| other.settings.name == settings.name) {
@@ -43,7 +45,7 @@ impl State {
         self.next_consumer += 1;
         let memory = settings.memory.clone().map(|budget| self.turns.attach(budget));
         let outbox = Outbox::new(memory, settings.credit);
-        let outbox = Arc::new(if lease.is_some() { outbox.with_lease() } else { outbox });
+        let outbox = Arc::new(if kind.grants_credit() { outbox.with_lease() } else { outbox });
         if settings.confirm {
             for (shard, state) in &self.shards {
                 if let Some(checkpoint) = state.persisted {
@@ -62,7 +64,7 @@ impl State {
             departing: false,
             active_at: now,
             suspended: false,
-            is_resuming: lease.is_some(),
+            is_resuming: kind.resumes(),
         };
         self.announce_rules(&attached);
         if let Some(earlier) = earlier {
@@ -79,9 +81,14 @@ impl State {
         Some((id, outbox))
     }
 
+    /// Returns the kind of an attached consumer's session.
+    pub(super) fn kind_of(&self, id: ConsumerId) -> SessionKind {
+        self.consumers.get(&id).map(|consumer| consumer.settings.kind).unwrap_or_default()
+    }
+
     /// Tells a consumer with a lease the rules that it depends on.
     pub(super) fn announce_rules(&self, consumer: &Attached) {
-        if consumer.settings.lease.is_some() {
+        if consumer.settings.kind.announces_rules() {
             consumer.outbox.announce(vec![
                 LeaseDirective::AckTimeout(self.rules.ack_timeout.as_millis() as u64),
                 LeaseDirective::HasDeadLetterStream(self.has_dead_letter_stream()),
@@ -120,8 +127,8 @@ impl State {
     pub(in crate::subscription) fn detach(&mut self, id: ConsumerId, now: Instant) {
         let Some((settings, first_unsent)) = self.remove(id, now) else { return };
         let at_once = self.rules.redeliver_on_disconnect && settings.record_limit.is_none();
-        if settings.lease.is_none() {
-            let departure = settings.reports.then(|| self.departure(id, false));
+        if !settings.kind.resumes() {
+            let departure = settings.kind.reports_starts().then(|| self.departure(id, false));
             self.abandon(id, departure, first_unsent, at_once.then_some(now));
         } else if at_once && !self.queue.strict_order {
             self.end_lease(id, now);
@@ -135,8 +142,9 @@ impl State {
     /// Otherwise a few restarts would dead-letter records that no application has seen.
     pub(in crate::subscription) fn leave(&mut self, id: ConsumerId, now: Instant) {
         let Some((settings, first_unsent)) = self.remove(id, now) else { return };
-        let at_once = settings.reports || (settings.instance.is_some() && self.rules.max_deliveries == 0);
-        let departure = settings.reports.then(|| self.departure(id, true));
+        let at_once =
+            settings.kind.reports_starts() || (settings.instance.is_some() && self.rules.max_deliveries == 0);
+        let departure = settings.kind.reports_starts().then(|| self.departure(id, true));
         self.abandon(
             id,
             departure,

@@ -87,7 +87,7 @@ impl State {
 
     /// Sends records to the dead-letter stream. Like an acknowledgement, this is valid from any consumer.
     pub(super) fn reject(&mut self, id: ConsumerId, run: Run, reason: Option<&Arc<str>>, now: Instant) {
-        let is_fenced = self.queue.strict_order && self.leases.get(id).is_some();
+        let is_fenced = self.queue.strict_order && self.kind_of(id).fences_outcomes();
         self.fail_run(id, run, Failure { at: now, delay: None, is_final: true, reason }, |state, current| {
             match current.stage {
                 Stage::Rejected => false,

@@ -53,7 +53,7 @@ impl State {
         let loads = self.shards.get(&id).into_iter().flat_map(|shard| shard.window.loads());
         for (holder, _) in loads.filter(|(holder, load)| load.sent > 0 && selects(*holder)) {
             if let Some(consumer) =
-                self.consumers.get(&holder).filter(|consumer| consumer.settings.lease.is_some())
+                self.consumers.get(&holder).filter(|consumer| consumer.settings.kind.returns_revoked())
             {
                 consumer.outbox.revoke(id);
             }
@@ -102,7 +102,7 @@ impl State {
     }
 
     fn revoke(&mut self, holder: ConsumerId, id: ShardId) {
-        if self.leases.get(holder).is_some() {
+        if self.kind_of(holder).returns_revoked() {
             return self.recall(id, |other| other == holder);
         }
         let revoked = self.change_window(id, |window| {

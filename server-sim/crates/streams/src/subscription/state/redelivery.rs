@@ -106,8 +106,11 @@ impl State {
     fn plan_redelivery(&mut self, id: ShardId, now: Instant) -> Option<Redelivery> {
         let (to, room) = self.capacity(id, now)?;
         self.turns.begin_job()?;
-        let max_deliveries =
-            if self.consumers.get(&to)?.settings.reports { self.rules.max_deliveries } else { 0 };
+        let max_deliveries = if self.consumers.get(&to)?.settings.kind.reports_starts() {
+            self.rules.max_deliveries
+        } else {
+            0
+        };
         let window = &mut self.shards.get_mut(&id)?.window;
         let (lsn, _, first) = window.waiting().next()?;
         let goes_with_first = |(of, _, state): &(Lsn, _, RecordState)| *of == lsn && state.goes_with(first);
@@ -166,10 +169,12 @@ impl State {
         let (records, max_deliveries) = (outgoing.records(), self.rules.max_deliveries);
         let sent = if outgoing.indexes() == plan.open { plan.open.clone() } else { vec![WHOLE_BATCH] };
         let state = state.with_attempt_left(max_deliveries);
-        if let Some(warning) = state.warning(max_deliveries).filter(|_| consumer.settings.reports) {
+        if let Some(warning) =
+            state.warning(max_deliveries).filter(|_| consumer.settings.kind.reports_starts())
+        {
             outgoing.add(warning);
         }
-        if consumer.settings.counts && state.attempts > 0 {
+        if consumer.settings.kind.counts_deliveries() && state.attempts > 0 {
             outgoing.add(Directive::Deliveries(state.attempts.saturating_add(1)));
         }
         let Some(delivery) = self.push(to, outgoing, now) else { return self.stats.not_resent(records) };

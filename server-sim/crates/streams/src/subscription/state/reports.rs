@@ -75,7 +75,7 @@ impl State {
             is_active |= !matches!(directive, Directive::Returned | Directive::Receipt(_));
             if directive == Directive::Ready {
                 self.reinstate(id, now);
-                self.idle.extend(self.leases.get(id).map(|_| id));
+                self.idle.extend(self.kind_of(id).returns_revoked().then_some(id));
             }
             for run in runs_of(ids) {
                 match directive {
@@ -135,7 +135,7 @@ impl State {
     /// Returns whether a report about running records must refer to an earlier delivery than the current one. A consumer
     /// with a lease reports their start first.
     pub(super) fn is_later_delivery(&self, id: ConsumerId, state: RecordState) -> bool {
-        (state.stage, state.holder) == (Stage::Sent, id) && self.leases.get(id).is_some()
+        (state.stage, state.holder) == (Stage::Sent, id) && self.kind_of(id).fences_outcomes()
     }
 
     /// Takes records back without counting their attempt. They are due at `until`, or else now.

@@ -1,6 +1,7 @@
 //! The consumers' side of a [`Sim`].
 
 use super::*;
+use hstreamdb_proto::sessions::SessionKind;
 use hstreamdb_proto::{directives, id_runs};
 
 /// A delivered batch and its directive, as a reporting consumer receives them.
@@ -11,7 +12,7 @@ pub(super) fn settings(name: &str) -> ConsumerSettings {
 }
 
 fn reporting(name: &str) -> ConsumerSettings {
-    ConsumerSettings { instance: Some(name.into()), reports: true, ..settings(name) }
+    ConsumerSettings { instance: Some(name.into()), kind: SessionKind::Reports, ..settings(name) }
 }
 
 fn ids_of((shard_id, batch_id, indexes): &WatchEvent) -> Vec<RecordId> {
@@ -48,12 +49,12 @@ impl Sim {
 
     /// Attaches a consumer with version 2 of the reports.
     pub(super) fn attach_worker(&mut self, name: &str) -> ConsumerId {
-        self.attach_with(ConsumerSettings { counts: true, ..reporting(name) })
+        self.attach_with(ConsumerSettings { kind: SessionKind::WorkQueues, ..reporting(name) })
     }
 
     /// Attaches a consumer with a lease, which has yet to [resume](Sim::resume).
     pub(super) fn attach_resuming(&mut self, name: &str) -> ConsumerId {
-        self.attach_with(ConsumerSettings { counts: true, lease: Some(LEASE), ..reporting(name) })
+        self.attach_with(ConsumerSettings { kind: SessionKind::Leased(LEASE), ..reporting(name) })
     }
 
     /// Grants unlimited byte credit, and stores the lease.
