@@ -7,8 +7,8 @@ use crate::stream::Stream;
 use hstream_records::dead_letter::mark;
 use hstream_records::decoder::Unpacked;
 use hstream_records::encoder::{Batch, added_len};
-use hstream_store::{NewBatch, ShardId, StoredBatch};
-use hstreamdb_proto::api::{HStreamRecord, RecordId};
+use hstream_store::{Lsn, NewBatch, ShardId, StoredBatch};
+use hstreamdb_proto::api::{CompressionType, HStreamRecord, RecordId};
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -31,75 +31,131 @@ pub(super) struct DeadPart {
     pub(super) reason: Option<Arc<str>>,
 }
 
-/// The records of one batch to dead-letter, and the values of their attributes.
-#[derive(Debug, Clone)]
-pub(super) struct DeadLetterBatch<'a> {
-    pub(super) subscription: &'a str,
+/// The records of one stored batch that go to the dead-letter stream.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct RejectedBatch {
     pub(super) shard: ShardId,
-    pub(super) parts: &'a [DeadPart],
+    pub(super) lsn: Lsn,
+    pub(super) parts: Vec<DeadPart>,
 }
 
-/// Converts the unacknowledged records of `batch` to batches for the shards of `target`.
-///
-/// # Errors
-/// Fails if `target` has no shards.
-pub(super) fn batches(
-    batch: &StoredBatch,
-    dead_letters: &DeadLetterBatch<'_>,
-    target: &Stream,
-) -> Result<Vec<(ShardId, NewBatch)>, String> {
-    match apart(batch, dead_letters, target) {
-        Ok(batches) => Ok(batches),
-        Err(reason) => {
-            tracing::warn!(
-                subscription = dead_letters.subscription,
-                shard = dead_letters.shard,
-                lsn = batch.lsn,
-                reason,
-                "cannot unpack a batch; copying it whole to the dead-letter stream"
-            );
-            let shard = target.shard_of_key("").ok_or("the dead-letter stream has no shards")?.id;
-            let whole = NewBatch { bytes: batch.bytes.clone(), records: batch.records, producer: None };
-            Ok(vec![(shard, whole)])
-        }
+/// Records of the subscription's stream.
+type Origins = Vec<(ShardId, Lsn, Range<u32>)>;
+
+/// A batch for a shard of the dead-letter stream.
+#[derive(Debug)]
+pub(super) struct Output {
+    pub(super) shard: ShardId,
+    pub(super) batch: NewBatch,
+    pub(super) origins: Origins,
+}
+
+#[derive(Debug, Default)]
+struct OpenBatch {
+    batch: Batch,
+    kind: CompressionType,
+    origins: Origins,
+}
+
+impl OpenBatch {
+    fn finish(self, shard: ShardId) -> Result<Output, String> {
+        Ok(Output { shard, batch: self.batch.compressed(self.kind)?, origins: self.origins })
     }
 }
 
-fn apart(
-    batch: &StoredBatch,
-    dead_letters: &DeadLetterBatch<'_>,
-    target: &Stream,
-) -> Result<Vec<(ShardId, NewBatch)>, String> {
-    let unpacked = Unpacked::open(batch)?;
-    let (kind, records) = (unpacked.kind(), unpacked.records());
-    let mut full = Vec::new();
-    let mut filling: BTreeMap<ShardId, Batch> = BTreeMap::new();
-    let parts = dead_letters.parts.iter();
-    for (part, batch_index) in parts.flat_map(|part| part.indexes.clone().map(move |at| (part, at))) {
-        let bytes = records.get(batch_index as usize).ok_or("a record index is out of range")?;
-        let mut record = HStreamRecord::decode(bytes.clone()).map_err(|error| error.to_string())?;
-        let id = RecordId { shard_id: dead_letters.shard, batch_id: batch.lsn, batch_index };
-        let (subscription, deliveries) = (dead_letters.subscription.to_owned(), part.deliveries.to_string());
-        mark(&mut record, &id, [(SUBSCRIPTION, subscription), (DELIVERIES, deliveries)]);
-        if let Some(header) = &mut record.header {
-            match &part.reason {
-                Some(reason) => header.attributes.insert(REASON.to_owned(), reason.to_string()),
-                // The record may be a dead letter of another subscription.
-                None => header.attributes.remove(REASON),
-            };
-        }
-        let key = record.header.as_ref().map_or("", |header| &header.key);
-        let shard = target.shard_of_key(key).ok_or("the dead-letter stream has no shards")?.id;
-        let filled = filling.entry(shard).or_default();
-        if !filled.has_room(added_len(&record), BATCH_BYTES) {
-            full.push((shard, std::mem::take(filled).compressed(kind)?));
-        }
-        filled.push(&record);
+/// Collects the dead letters of many stored batches into few batches for each shard of the target.
+#[derive(Debug)]
+pub(super) struct DeadLetters {
+    subscription: String,
+    target: Arc<Stream>,
+    open: BTreeMap<ShardId, OpenBatch>,
+    finished: Vec<Output>,
+    bytes: usize,
+}
+
+impl DeadLetters {
+    pub(super) fn new(subscription: String, target: Arc<Stream>) -> Self {
+        DeadLetters { subscription, target, open: BTreeMap::new(), finished: Vec::new(), bytes: 0 }
     }
-    for (shard, filled) in filling {
-        full.push((shard, filled.compressed(kind)?));
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.is_empty() && self.finished.is_empty()
     }
-    Ok(full)
+
+    /// Returns whether the batches should be taken before more records are added.
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes >= BATCH_BYTES
+    }
+
+    /// Returns the batches, in order for each shard.
+    pub(super) fn take(&mut self) -> Result<Vec<Output>, String> {
+        self.bytes = 0;
+        let open = std::mem::take(&mut self.open).into_iter().map(|(shard, open)| open.finish(shard));
+        self.finished.drain(..).map(Ok).chain(open).collect()
+    }
+
+    /// Adds the rejected records of a batch.
+    ///
+    /// # Errors
+    /// Fails if the target has no shards.
+    pub(super) fn add(&mut self, rejected: &RejectedBatch, stored: &StoredBatch) -> Result<(), String> {
+        let &RejectedBatch { shard, lsn, ref parts } = rejected;
+        let records = || parts.iter().flat_map(|part| part.indexes.clone().map(move |index| (part, index)));
+        let unpacked = Unpacked::open(stored)
+            .and_then(|batch| records().try_for_each(|(_, index)| decode(&batch, index).map(drop)).map(|()| batch));
+        let batch = match unpacked {
+            Ok(batch) => batch,
+            Err(reason) => {
+                let subscription = &self.subscription;
+                tracing::warn!(subscription, shard, lsn, reason, "cannot unpack a batch; copying it whole to the dead-letter stream");
+                let batch = NewBatch { bytes: stored.bytes.clone(), records: stored.records, producer: None };
+                let origins = parts.iter().map(|part| (shard, lsn, part.indexes.clone())).collect();
+                self.bytes += stored.bytes.len();
+                self.finished.push(Output { shard: self.shard_of("")?, batch, origins });
+                return Ok(());
+            }
+        };
+        for (part, batch_index) in records() {
+            let mut record = decode(&batch, batch_index)?;
+            let id = RecordId { shard_id: shard, batch_id: lsn, batch_index };
+            mark(&mut record, &id, [(SUBSCRIPTION, self.subscription.clone()), (DELIVERIES, part.deliveries.to_string())]);
+            if let Some(header) = &mut record.header {
+                match &part.reason {
+                    Some(reason) => header.attributes.insert(REASON.to_owned(), reason.to_string()),
+                    // The record may be a dead letter of another subscription.
+                    None => header.attributes.remove(REASON),
+                };
+            }
+            self.push(&record, id, batch.kind())?;
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, record: &HStreamRecord, id: RecordId, kind: CompressionType) -> Result<(), String> {
+        let (shard, bytes) = (self.shard_of(record.header.as_ref().map_or("", |header| &header.key))?, added_len(record));
+        let open = self.open.entry(shard).or_default();
+        if open.batch.records() > 0 && (open.kind != kind || !open.batch.has_room(bytes, BATCH_BYTES)) {
+            self.finished.push(std::mem::take(open).finish(shard)?);
+        }
+        open.kind = kind;
+        open.batch.push(record);
+        let RecordId { shard_id, batch_id, batch_index } = id;
+        match open.origins.last_mut() {
+            Some((of, lsn, last)) if (*of, *lsn, last.end) == (shard_id, batch_id, batch_index) => last.end += 1,
+            _ => open.origins.push((shard_id, batch_id, batch_index..batch_index + 1)),
+        }
+        self.bytes += bytes;
+        Ok(())
+    }
+
+    fn shard_of(&self, key: &str) -> Result<ShardId, String> {
+        Ok(self.target.shard_of_key(key).ok_or("the dead-letter stream has no shards")?.id)
+    }
+}
+
+fn decode(batch: &Unpacked, index: u32) -> Result<HStreamRecord, String> {
+    let bytes = batch.records().get(index as usize).ok_or("a record index is out of range")?;
+    HStreamRecord::decode(bytes.clone()).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -107,7 +163,7 @@ mod tests {
     use super::*;
     use crate::stream::{Shard, StreamId};
     use hstream_records::dead_letter::RECORD_ID;
-    use hstreamdb_proto::api::{BatchedRecord, CompressionType, HStreamRecordHeader};
+    use hstreamdb_proto::api::{BatchedRecord, HStreamRecordHeader};
     use hstreamdb_proto::partition::{even_range, key_hash};
 
     fn target(shards: u32) -> Stream {
@@ -147,7 +203,12 @@ mod tests {
     fn dead_letters(batch: &StoredBatch, open: &[Range<u32>], target: &Stream) -> Vec<(ShardId, NewBatch)> {
         let part = |indexes: &Range<u32>| DeadPart { indexes: indexes.clone(), deliveries: 3, reason: None };
         let parts: Vec<_> = open.iter().map(part).collect();
-        batches(batch, &DeadLetterBatch { subscription: "s", shard: 5, parts: &parts }, target).unwrap()
+        let mut letters = DeadLetters::new("s".to_owned(), Arc::new(target.clone()));
+        letters.add(&RejectedBatch { shard: 5, lsn: batch.lsn, parts }, batch).unwrap();
+        let outputs = letters.take().unwrap();
+        let origins = outputs.iter().flat_map(|output| output.origins.iter().flat_map(|(.., indexes)| indexes.clone()));
+        assert!(std::collections::BTreeSet::from_iter(origins).into_iter().eq(open.iter().cloned().flatten()));
+        outputs.into_iter().map(|output| (output.shard, output.batch)).collect()
     }
 
     #[test]

@@ -56,7 +56,7 @@ pub(super) fn whole(shard: ShardId, batch: &StoredBatch) -> Result<Outgoing, Str
     Ok(outgoing(shard, batch.lsn, record, std::iter::once(0..batch.records)))
 }
 
-/// Builds a message from some records of a batch, with the batch's compression type.
+/// Builds a message from the records at `positions`, whose ids have the indexes `open`. It keeps the compression type.
 ///
 /// # Errors
 /// Returns the reason if the records cannot be delivered separately.
@@ -64,9 +64,10 @@ pub(super) fn part(
     shard: ShardId,
     lsn: Lsn,
     batch: &Unpacked,
+    positions: &[Range<u32>],
     open: &[Range<u32>],
 ) -> Result<Outgoing, String> {
-    Ok(outgoing(shard, lsn, batch.pick(open)?, open.iter().cloned()))
+    Ok(outgoing(shard, lsn, batch.pick(positions)?, open.iter().cloned()))
 }
 
 fn outgoing(
@@ -136,7 +137,7 @@ mod tests {
         for kind in [CompressionType::None, CompressionType::Gzip, CompressionType::Zstd] {
             let (ids, record, content) = unpack({
                 let batch = Unpacked::open(&stored(kind, 6)).unwrap();
-                part(5, 77, &batch, &[1..2, 4..6]).unwrap()
+                part(5, 77, &batch, &[1..2, 4..6], &[1..2, 4..6]).unwrap()
             });
             assert_eq!(ids, [1, 4, 5]);
             assert_eq!((record.compression_type, record.batch_size), (kind as i32, 3));
@@ -159,7 +160,7 @@ mod tests {
             Unpacked::open(&batch).unwrap_err();
         }
         let batch = Unpacked::open(&stored(CompressionType::None, 2)).unwrap();
-        part(5, 77, &batch, std::slice::from_ref(&(1..3))).unwrap_err();
+        part(5, 77, &batch, &[0..1, 2..3], &[0..1, 2..3]).unwrap_err();
     }
 
     #[test]

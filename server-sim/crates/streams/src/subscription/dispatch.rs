@@ -1,7 +1,8 @@
 //! The dispatcher task, which executes the jobs that [`State`](super::state::State) chooses, one at a time.
 
 use super::ConsumerId;
-use super::dead_letter::{self, DeadLetterBatch, DeadPart};
+use super::batch_cache::Selection;
+use super::dead_letter::RejectedBatch;
 use super::delivery::{self, Outgoing};
 use super::key_order;
 use super::live::LiveSubscription;
@@ -19,14 +20,13 @@ use std::future::poll_fn;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// Minimum interval between two warnings that dead letters cannot be written.
-const DEAD_LETTER_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between two checks for trimmed records, while consumers are attached and records are unsettled.
 const TRIM_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Byte limit of one read of several batches that are in the ack window.
-const MAX_REREAD_BYTES: usize = 512 << 10;
+pub(super) const MAX_REREAD_BYTES: usize = 512 << 10;
 /// Records are extracted on the blocking thread pool if their batch is compressed and larger than this.
 const MAX_INLINE_BYTES: usize = 16 << 10;
 /// The dispatcher runs several jobs of at most this many records before it yields.
@@ -37,9 +37,12 @@ impl LiveSubscription {
     /// Delivers until the subscription ends.
     pub(super) async fn deliver(self: Arc<Self>) {
         let _end = EndOnDrop(&self);
+        let (rejections, jobs) = mpsc::channel(1);
         tokio::select! {
+            biased;
             () = self.stop.cancelled() => {}
-            error = self.dispatch() => {
+            () = self.write_dead_letters(jobs) => {}
+            error = self.dispatch(&rejections) => {
                 tracing::error!(subscription = self.definition.id, %error, "delivery ended");
                 self.end(error);
             }
@@ -47,7 +50,7 @@ impl LiveSubscription {
     }
 
     /// Delivers until a fatal error occurs.
-    async fn dispatch(&self) -> ServerError {
+    async fn dispatch(&self, rejections: &mpsc::Sender<Vec<RejectedBatch>>) -> ServerError {
         let mut tails = FuturesUnordered::new();
         let moved = |shard: ShardId, mut tail: TailWatch| async move {
             let open = tail.moved().await.is_ok();
@@ -120,12 +123,9 @@ impl LiveSubscription {
                         last_admitted.filter(is_admitted(plan.shard, plan.lsn)).map(|(_, batch)| batch);
                     Some((plan.shard, self.redeliver(&plan, stored, &mut waiting).await))
                 }
-                Job::Reject { shard, lsn, parts, rejections } => {
-                    match self.dead_letter_parts(shard, lsn, parts).await {
-                        true => self.state().rejected(rejections),
-                        false => self.state().rejection_failed(rejections, Instant::now()),
-                    }
-                    self.rejected.notify_waiters();
+                Job::Reject(batches) => {
+                    // The writer has ended its previous job, so this does not wait.
+                    let _ = rejections.send(batches).await;
                     None
                 }
                 Job::Keys { shard, records, stored } => {
@@ -173,7 +173,7 @@ impl LiveSubscription {
     }
 
     /// Reads from a batch that this node or an earlier owner has read before.
-    async fn read_again(
+    pub(super) async fn read_again(
         &self,
         shard: ShardId,
         lsn: Lsn,
@@ -212,7 +212,8 @@ impl LiveSubscription {
         open: Vec<Range<u32>>,
         stored: Option<StoredBatch>,
     ) -> Result<Cut, StoreError> {
-        let kept = match self.batch_cache.get(shard, lsn) {
+        let incarnation = self.incarnation();
+        let kept = match self.batch_cache.select(incarnation, shard, lsn, &open) {
             // It may have been trimmed since.
             Some(kept) if self.log.trim_point(shard)? <= lsn => Some(kept),
             _ => None,
@@ -227,11 +228,12 @@ impl LiveSubscription {
         };
         let unpacked = self.batch_cache.clone();
         let is_cheap = match (&kept, &stored) {
-            (Some(kept), _) => kept.kind() == CompressionType::None || kept.bytes() <= MAX_INLINE_BYTES,
+            (Some(Selection { batch, .. }), _) => batch.kind() == CompressionType::None || batch.bytes() <= MAX_INLINE_BYTES,
             (None, stored) => stored.as_ref().is_none_or(|stored| open.iter().eq([&(0..stored.records)])),
         };
+        let needed = if kept.is_none() && !is_cheap { self.state().remainder(shard, lsn) } else { Vec::new() };
         let extract = move || {
-            let batch = match (kept, stored) {
+            let Selection { batch, positions } = match (kept, stored) {
                 (Some(kept), _) => kept,
                 (None, Some(stored)) if open.iter().eq([&(0..stored.records)]) => {
                     return Cut::whole(shard, &stored);
@@ -239,8 +241,8 @@ impl LiveSubscription {
                 (None, Some(stored)) => match Unpacked::open(&stored) {
                     Ok(batch) => {
                         let batch = Arc::new(batch);
-                        unpacked.keep(shard, lsn, batch.clone());
-                        batch
+                        unpacked.keep_remainder(incarnation, shard, lsn, &batch, &needed);
+                        Selection { batch, positions: open.clone() }
                     }
                     Err(reason) => {
                         tracing::warn!(shard, lsn, reason, "cannot unpack a batch; delivering it whole");
@@ -249,7 +251,7 @@ impl LiveSubscription {
                 },
                 (None, None) => return Cut::Gone,
             };
-            delivery::part(shard, lsn, &batch, &open).map_or_else(Cut::Never, Cut::Part)
+            delivery::part(shard, lsn, &batch, &positions, &open).map_or_else(Cut::Never, Cut::Part)
         };
         // Unpacking can decompress megabytes.
         let cut = match is_cheap {
@@ -288,8 +290,14 @@ impl LiveSubscription {
             }
             Cut::Gone | Cut::Never(_) => self.pass_over(shard, lsn),
         }
-        if !self.state().is_in_parts(shard) {
-            self.batch_cache.forget(shard, lsn);
+        let is_delivered = !self.state().is_in_parts(shard);
+        if is_delivered
+            && let Some(batch) = self.batch_cache.forget(shard, lsn)
+            && self.state().has_delayed_records(shard, lsn)
+        {
+            let needed = self.state().remainder(shard, lsn);
+            let (cache, incarnation) = (self.batch_cache.clone(), self.incarnation());
+            let _ = tokio::task::spawn_blocking(move || cache.keep_remainder(incarnation, shard, lsn, &batch, &needed)).await;
         }
         Ok(())
     }
@@ -350,7 +358,7 @@ impl LiveSubscription {
         if let Some(batch) = waiting.take(shard, lsn) {
             return Ok((self.log.trim_point(shard)? <= lsn).then_some(batch));
         }
-        if !waiting.has_room() || self.batch_cache.get(shard, lsn).is_some() {
+        if !waiting.has_room() || self.batch_cache.select(self.incarnation(), shard, lsn, &plan.open).is_some() {
             return Ok(None);
         }
         let due = self.state().batches_due_with(plan);
@@ -391,74 +399,10 @@ impl LiveSubscription {
     }
 
     /// Counts records that the subscription has given up, if retention or a trim has removed their batch.
-    fn count_if_removed(&self, shard: ShardId, lsn: Lsn, records: u64) {
+    pub(super) fn count_if_removed(&self, shard: ShardId, lsn: Lsn, records: u64) {
         if self.log.trim_point(shard).is_ok_and(|first| first > lsn) {
             self.report_removal(records);
         }
-    }
-
-    /// Appends parts of one batch to the dead-letter stream, and then acknowledges them. Returns false if that failed.
-    ///
-    /// A crash or a change of owner between the two steps appends them twice.
-    async fn dead_letter_parts(&self, shard: ShardId, lsn: Lsn, parts: Vec<DeadPart>) -> bool {
-        let Some(&DeadPart { deliveries, .. }) = parts.first() else { return true };
-        let subscription = &self.definition.id;
-        let ranges: Vec<_> = parts.iter().map(|dead| dead.indexes.clone()).collect();
-        let appended = self.append_dead_letters(shard, lsn, parts).await;
-        match &appended {
-            Ok(true) => {
-                *self.dead_letter_warning.lock() = None;
-                tracing::warn!(subscription, shard, lsn, deliveries, "records went to the dead-letter stream")
-            }
-            Ok(false) => {}
-            Err(reason) => {
-                let mut warned = self.dead_letter_warning.lock();
-                if warned.is_none_or(|at| at.elapsed() >= DEAD_LETTER_WARNING_INTERVAL) {
-                    *warned = Some(Instant::now());
-                    tracing::warn!(
-                        subscription,
-                        reason,
-                        "cannot move records to the dead-letter stream; they stay unacknowledged, and the server retries"
-                    );
-                }
-                return false;
-            }
-        }
-        let records = ranges.into_iter().map(|indexes| self.state().gone(shard, lsn, indexes)).sum();
-        if appended == Ok(false) {
-            self.count_if_removed(shard, lsn, records);
-        } else {
-            self.stats.count_dead_letters(records);
-        }
-        true
-    }
-
-    /// Returns false if the batch is no longer stored.
-    async fn append_dead_letters(
-        &self,
-        shard: ShardId,
-        lsn: Lsn,
-        parts: Vec<DeadPart>,
-    ) -> Result<bool, String> {
-        let target = self.dead_letter()?;
-        let batch = match self.read_one(shard, lsn).await {
-            Ok(Some(batch)) => batch,
-            Ok(None) | Err(StoreError::ShardNotFound(_)) => return Ok(false),
-            Err(error) => return Err(error.to_string()),
-        };
-        let subscription = self.definition.id.clone();
-        let apart = tokio::task::spawn_blocking(move || {
-            let dead_letters = DeadLetterBatch { subscription: &subscription, shard, parts: &parts };
-            dead_letter::batches(&batch, &dead_letters, &target)
-        });
-        for (to, batch) in apart.await.map_err(|error| error.to_string())?? {
-            // The next owner dead-letters whatever is still unacknowledged.
-            if !self.owned() {
-                return Err("the subscription moves to another node".to_owned());
-            }
-            self.log.append(to, batch).await.map_err(|error| error.to_string())?;
-        }
-        Ok(true)
     }
 
     /// Handles a failed read. The shard is retried later. Returns an error only if the store is closed.

@@ -51,8 +51,6 @@ pub(super) struct LiveSubscription {
     dead_letter: Mutex<Option<DeadLetter>>,
     makers: Mutex<Makers>,
     tokens: Tokens,
-    /// When a failure to write dead letters was last logged. `None` while they are written.
-    pub(super) dead_letter_warning: Mutex<Option<Instant>>,
     /// Wakes the dispatcher.
     pub(super) wake: Notify,
     /// Signals that a checkpoint may have advanced.
@@ -156,7 +154,6 @@ impl LiveSubscription {
             dead_letter: Mutex::new(dead_letter),
             makers: Mutex::new(makers),
             tokens,
-            dead_letter_warning: Mutex::new(None),
             wake: Notify::new(),
             dirty: Notify::new(),
             rejected: Notify::new(),

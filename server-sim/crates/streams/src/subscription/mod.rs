@@ -44,6 +44,7 @@ mod batch_cache;
 mod create;
 mod dead_letter;
 mod dead_letter_target;
+mod dead_letter_writer;
 mod definition;
 mod delivery;
 mod dispatch;

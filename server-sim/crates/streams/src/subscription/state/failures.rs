@@ -1,60 +1,16 @@
 //! Handles failed attempts: negative acknowledgements, timeouts, back-off and rejections.
 
-use super::{Job, READ_RETRY_DELAY, State};
+use super::State;
 use crate::subscription::ConsumerId;
 use crate::subscription::ack_window::Change;
-use crate::subscription::dead_letter::DeadPart;
-use crate::subscription::part::Part;
 use crate::subscription::record_state::{RecordState, Stage};
 use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::id_runs::Run;
-use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
-
-/// Maximum number of rejections that wait for the dead-letter stream, which bounds their reasons to 10 MB. Further ones
-/// with a reason are redelivered after the ack timeout.
-pub(super) const MAX_REJECTIONS: usize = 10_000;
-
-#[derive(Debug)]
-struct Rejection {
-    shard: ShardId,
-    lsn: Lsn,
-    indexes: Range<u32>,
-    reason: Option<Arc<str>>,
-}
-
-/// The records that wait for their append to the dead-letter stream. They need no attached consumer.
-#[derive(Debug, Default)]
-pub(super) struct Rejections {
-    queue: VecDeque<Rejection>,
-    /// Number of entries that have left the queue.
-    finished: u64,
-    /// Set while appends fail.
-    retry_at: Option<Instant>,
-    /// Whether a rejection without a dead-letter stream was logged.
-    has_warned: bool,
-}
-
-impl Rejections {
-    /// Returns when a failed append is retried.
-    pub(super) fn timer(&self, now: Instant) -> Option<Instant> {
-        self.retry_at.filter(|at| *at > now)
-    }
-
-    pub(super) fn push(&mut self, shard: ShardId, lsn: Lsn, indexes: Range<u32>, reason: Option<Arc<str>>) {
-        self.queue.push_back(Rejection { shard, lsn, indexes, reason });
-    }
-
-    /// Returns the reason of each rejection, by its first record.
-    pub(super) fn reasons(&self) -> BTreeMap<(ShardId, Part), &str> {
-        let start = |one: &Rejection| (one.shard, Part { lsn: one.lsn, first: one.indexes.start });
-        self.queue.iter().map(|one| (start(one), one.reason.as_deref().unwrap_or_default())).collect()
-    }
-}
 
 /// The end of an attempt that did not succeed.
 #[derive(Debug, Clone, Copy)]
@@ -127,7 +83,7 @@ impl State {
         failure: Failure<'_>,
     ) {
         let is_last = self.has_dead_letter_stream() && state.attempts >= self.rules.max_deliveries;
-        let has_room = failure.reason.is_none() || self.rejections.queue.len() < MAX_REJECTIONS;
+        let has_room = failure.reason.is_none() || self.rejections.has_room();
         // The jitter depends on the record, so that records that failed together return at different times.
         let seed = lsn ^ (u64::from(indexes.start) << 32) ^ u64::from(state.attempts).rotate_right(8);
         let jitter = xxh3_64_with_seed(&id.to_le_bytes(), seed) as f64 / u64::MAX as f64;
@@ -158,76 +114,5 @@ impl State {
                 "a consumer rejects records, but the subscription has no dead-letter stream; they are redelivered"
             );
         }
-    }
-
-    /// Returns the job for the oldest rejection, and for those of the same batch that follow it.
-    pub(super) fn next_rejections(&mut self, now: Instant) -> Option<Job> {
-        if self.rejections.retry_at.is_some_and(|at| at > now) {
-            return None;
-        }
-        while let Some(&Rejection { shard: id, lsn, .. }) = self.rejections.queue.front() {
-            let of_batch = self.rejections.queue.iter().take_while(|one| (one.shard, one.lsn) == (id, lsn));
-            let (rejections, mut rejected) = (of_batch.clone().count(), Vec::new());
-            for Rejection { indexes, reason, .. } in of_batch {
-                let parts = self
-                    .shards
-                    .get(&id)
-                    .into_iter()
-                    .flat_map(|shard| shard.window.among(lsn, indexes.clone()));
-                let parts = parts.filter(|(_, state)| state.stage == Stage::Rejected);
-                rejected.extend(parts.map(|(indexes, state)| (indexes, state, reason.clone())));
-            }
-            if self.has_dead_letter_stream() && !rejected.is_empty() {
-                self.turns.begin_job()?;
-                let dead = |(indexes, state, reason): (_, RecordState, _)| DeadPart {
-                    indexes,
-                    deliveries: state.attempts,
-                    reason,
-                };
-                return Some(Job::Reject {
-                    shard: id,
-                    lsn,
-                    parts: rejected.into_iter().map(dead).collect(),
-                    rejections,
-                });
-            }
-            // The dead-letter stream was removed from the policy meanwhile. Records are never dropped.
-            for (indexes, state, _) in rejected {
-                self.fail(
-                    id,
-                    lsn,
-                    indexes,
-                    state,
-                    Failure { at: now, delay: None, is_final: true, reason: None },
-                );
-            }
-            self.rejected(rejections);
-        }
-        self.rejections.retry_at = None;
-        None
-    }
-
-    /// Ends a [`Job::Reject`] after [`State::gone`] was called for each of its parts.
-    pub(in crate::subscription) fn rejected(&mut self, rejections: usize) {
-        let Rejections { queue, finished, retry_at, .. } = &mut self.rejections;
-        *finished += queue.drain(..rejections.min(queue.len())).len() as u64;
-        *retry_at = None;
-    }
-
-    /// Ends a failed [`Job::Reject`]. Its parts are retried after the others.
-    pub(in crate::subscription) fn rejection_failed(&mut self, rejections: usize, now: Instant) {
-        let Rejections { queue, retry_at, .. } = &mut self.rejections;
-        queue.rotate_left(rejections.min(queue.len()));
-        *retry_at = Some(now + READ_RETRY_DELAY);
-    }
-
-    /// Returns the number of rejections so far.
-    pub(in crate::subscription) fn rejection_count(&self) -> u64 {
-        self.rejections.finished + self.rejections.queue.len() as u64
-    }
-
-    /// Returns whether one of the first `count` rejections is about to be appended.
-    pub(in crate::subscription) fn is_rejecting(&self, count: u64) -> bool {
-        self.rejections.finished < count && self.rejections.retry_at.is_none() && self.ended.is_none()
     }
 }

@@ -8,6 +8,7 @@ mod failures;
 mod handover;
 mod new_records;
 mod redelivery;
+mod rejections;
 mod reports;
 mod settling;
 mod status;
@@ -23,7 +24,7 @@ pub(super) use storage::{Restored, Start, UnsavedWindow, WallClock};
 use super::ConsumerId;
 use super::ack_window::{AckWindow, Change};
 use super::assignment::Assignment;
-use super::dead_letter::DeadPart;
+use super::dead_letter::RejectedBatch;
 use super::early_acks::EarlyAcks;
 use super::fair_share::FairShares;
 use super::leases::Leases;
@@ -36,7 +37,7 @@ use crate::error::ServerError;
 use crate::stats::SubscriptionStats;
 use crate::stream::holds::ReadCursor;
 use attached::Attached;
-use failures::Rejections;
+use rejections::Rejections;
 use hstream_store::{Lsn, ReadLimits, ShardId, StoredBatch};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -65,8 +66,10 @@ pub(super) enum Job {
     },
     /// Reread a batch and pass waiting records of it to [`State::again`].
     Redeliver(Redelivery),
-    /// Dead-letter parts of one batch, call [`State::gone`] for each, and pass `rejections` to [`State::rejected`].
-    Reject { shard: ShardId, lsn: Lsn, parts: Vec<DeadPart>, rejections: usize },
+    /// Dead-letter records of these sorted batches, call [`State::gone`] for them, and then [`State::end_rejections`].
+    ///
+    /// Other jobs may run meanwhile.
+    Reject(Vec<RejectedBatch>),
     /// Pass the keys of the first of these batches, or of more, to [`State::restore_keys`].
     RestoreKeys { shard: ShardId, batches: Vec<Lsn> },
     /// Pass the keys of new records to [`State::admit`]. The batch is read unless it is in `stored`.
@@ -348,7 +351,8 @@ impl State {
                 return job;
             }
             self.sent = false;
-            let job = if self.consumers.is_empty() { Job::Wait(None) } else { self.find_job(now) };
+            let must_wait = self.consumers.is_empty() || self.rejections.is_behind();
+            let job = if must_wait { Job::Wait(None) } else { self.find_job(now) };
             let Job::Wait(until) = job else { return job };
             if !self.sent {
                 let lease_end = self.leases.first_end().map(|(end, _)| end);

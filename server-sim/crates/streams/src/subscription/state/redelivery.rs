@@ -155,6 +155,17 @@ impl State {
         batches
     }
 
+    /// Returns the unsettled records of a batch, or nothing while part of it has yet to enter the window.
+    pub(in crate::subscription) fn remainder(&self, id: ShardId, lsn: Lsn) -> Vec<Range<u32>> {
+        let window = self.shards.get(&id).map(|shard| &shard.window).filter(|window| window.position() >= lsn);
+        window.into_iter().flat_map(|window| window.among(lsn, WHOLE_BATCH)).map(|(indexes, _)| indexes).collect()
+    }
+
+    pub(in crate::subscription) fn has_delayed_records(&self, id: ShardId, lsn: Lsn) -> bool {
+        let mut parts = self.shards.get(&id).into_iter().flat_map(|shard| shard.window.among(lsn, WHOLE_BATCH));
+        parts.any(|(_, state)| state.stage == Stage::Delayed)
+    }
+
     /// Takes the result of a [`Job::Redeliver`]. A batch that cannot be unpacked arrives whole.
     pub(in crate::subscription) fn again(&mut self, plan: &Redelivery, mut outgoing: Outgoing, now: Instant) {
         let &Redelivery { shard: id, lsn, to, state, .. } = plan;

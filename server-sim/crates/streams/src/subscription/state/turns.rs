@@ -5,7 +5,7 @@
 use super::{Job, State};
 use crate::limits::{Budget, Unsent};
 use futures::future::OptionFuture;
-use hstream_records::internal::{ReadMemory, read_bytes};
+use hstream_records::internal::{MemoryPool, ReadMemory, read_bytes};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::sync::Notify;
@@ -68,6 +68,11 @@ impl State {
             return Job::Wait(until);
         }
         Job::Wait(until.into_iter().chain(now.checked_add(budget.close_stalled())).min())
+    }
+
+    /// Returns the memory of the budget, for work beside the dispatcher.
+    pub(in crate::subscription) fn memory_pool(&self) -> Option<Arc<MemoryPool>> {
+        self.turns.memory.as_ref().map(|(_, memory)| memory.pool().clone())
     }
 
     /// Polls for the turn that the subscription has queued for. Without one, it stays pending.

@@ -1,6 +1,7 @@
 //! Tests of concurrent catalog changes by two nodes on one store, with controlled interleavings.
 
 mod draining;
+mod failure_costs;
 mod lagging_log;
 mod randomised;
 mod redrive;

@@ -1,5 +1,6 @@
 //! A subscription without its tasks: its log, its dispatcher and its store.
 
+use crate::subscription::dead_letter::DeadPart;
 use super::*;
 use crate::stream::StreamId;
 use crate::subscription::delivery::{self, Outgoing};
@@ -164,13 +165,14 @@ impl Sim {
                     let chunk = self.read(shard, from, limits);
                     self.state.arrived(shard, chunk, self.now);
                 }
-                Job::Reject { shard, lsn, parts, rejections } => {
+                Job::Reject(batches) => {
+                    for RejectedBatch { shard, lsn, parts } in batches {
                     for DeadPart { indexes, deliveries, reason } in parts {
                         self.dead_lettered.push((shard, lsn, indexes.clone().collect(), deliveries));
                         self.reasons.extend(reason.as_deref().map(str::to_owned));
                         self.state.gone(shard, lsn, indexes);
-                    }
-                    self.state.rejected(rejections);
+                    }}
+                    self.state.end_rejections(self.now);
                 }
                 Job::Keys { shard, records, .. } => {
                     let keys = keys_of(self.find(shard, records.lsn).unwrap(), &records.indexes);
@@ -217,7 +219,7 @@ impl Sim {
     }
 
     fn cut(&self, shard: ShardId, lsn: Lsn, open: &[Range<u32>]) -> Option<Outgoing> {
-        Some(delivery::part(shard, lsn, &Unpacked::open(self.find(shard, lsn)?).unwrap(), open).unwrap())
+        Some(delivery::part(shard, lsn, &Unpacked::open(self.find(shard, lsn)?).unwrap(), open, open).unwrap())
     }
 
     /// Returns the number of records in each of these stages.

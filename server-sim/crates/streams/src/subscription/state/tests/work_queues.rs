@@ -1,7 +1,7 @@
 //! Tests of negative acknowledgements, back-off, postponements, rejections and deadline extension.
 
 use super::*;
-use crate::subscription::state::failures::MAX_REJECTIONS;
+use crate::subscription::state::rejections::{BULK_REJECTIONS, MAX_REJECTIONS};
 use hstreamdb_proto::directives::{self, MAX_DELAY_MS};
 use std::ops::RangeInclusive;
 
@@ -93,8 +93,8 @@ fn rejected_records_become_dead_letters_even_after_their_consumer_left() {
     sim.state.leave(consumer, sim.now);
     let count = sim.state.rejection_count();
     assert!(sim.state.is_rejecting(count));
-    assert!(matches!(sim.state.next_job(sim.now), Job::Reject { parts, .. } if parts.len() == 2));
-    sim.state.rejection_failed(2, sim.now);
+    assert!(matches!(sim.state.next_job(sim.now), Job::Reject(batches) if batches[0].parts.len() == 2));
+    sim.state.end_rejections(sim.now);
     assert!(!sim.state.is_rejecting(count), "a leaving consumer does not wait for a failing stream");
     sim.now = sim.run().unwrap();
     sim.run();
@@ -117,6 +117,22 @@ fn without_a_dead_letter_stream_a_rejected_record_returns_after_the_ack_timeout(
         assert_eq!(sim.after(TIMEOUT, consumer), [(record, Some(Directive::Deliveries(2)))]);
         assert_eq!(sim.dead_lettered, []);
     }
+}
+
+#[test]
+fn delivery_waits_for_a_slow_dead_letter_stream_but_not_for_a_failing_one() {
+    let records = u32::try_from(BULK_REJECTIONS).unwrap() + 1;
+    let mut sim = Sim::new(100_000, 1);
+    sim.set_policy(false, 5);
+    sim.append(1, records);
+    let consumer = sim.attach_worker("a");
+    sim.receive(consumer);
+    (0..records).for_each(|index| sim.say_why(consumer, Directive::Reject, index, "why"));
+    assert!(matches!(sim.state.next_job(sim.now), Job::Reject(_)));
+    sim.append(1, 1);
+    assert_eq!(sim.receive(consumer), []);
+    sim.state.end_rejections(sim.now);
+    assert_eq!(sim.receive(consumer), [(1, 2, vec![0])]);
 }
 
 #[test]
