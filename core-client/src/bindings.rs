@@ -29,6 +29,12 @@ pub use crate::{
 pub use hstreamdb_proto::label::{self, chrono, plain_row};
 pub use hstreamdb_proto::parse::number::key as number_key;
 
+/// Internal: the begin and the end of handler calls.
+#[doc(hidden)]
+pub mod handlers {
+    pub use crate::consumer::contract::*;
+}
+
 /// Internal: the declared columns of streams and query results.
 #[doc(hidden)]
 pub mod declared {
@@ -160,7 +166,7 @@ pub async fn append_batch(
 /// If not, the consumer was stopped or paused or has lost the records in the meantime, and the binding completes the call
 /// with any result. After a pause, the core repeats the call. Otherwise the records go back to the server as unseen.
 pub fn admit_handler(context: &HandlerContext) -> bool {
-    context.admit()
+    handlers::begin_call(context)
 }
 
 /// Decides whether a shutdown caused the exception of a handler. Call it when the handler throws, usually with
@@ -171,12 +177,12 @@ pub fn decide_interruption(context: &HandlerContext, is_interrupted: bool) -> bo
     context.decide_interruption(is_interrupted)
 }
 
-/// Returns the token behind [`HandlerContext::cancelled`]. Consecutive calls of one worker share it, until it is cancelled.
+/// Returns the token behind [`HandlerContext::cancelled`]. Each call has its own, which is created on first use.
 pub fn call_token(context: &HandlerContext) -> &CancelToken {
     context.call_token()
 }
 
-/// Returns whether a handler call has exceeded `max_ack_extension_ms`. Its result is then ignored.
+/// Returns whether a handler call has exceeded a time limit. Its result is then ignored.
 pub fn is_timed_out(context: &HandlerContext) -> bool {
     context.is_timed_out()
 }

@@ -1,8 +1,7 @@
 //! Tracks running handlers, so that a stop can wait for them.
 
 use crate::runtime::CancelToken;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -14,14 +13,14 @@ pub(super) struct HandlerTracker {
     /// Calls made by handlers that are completing in the background.
     calls: watch::Sender<usize>,
     /// Running handlers.
-    working: AtomicU64,
+    working: AtomicI64,
     /// Abandoned handlers.
     unfinished: AtomicU64,
     /// Whether the application stopped the consumer. A consumer that ends by itself still delivers its
     /// buffered batches.
     stop_requested: AtomicBool,
     /// Cancelled when the consumer is asked to stop.
-    pub stopping: Arc<CancelToken>,
+    pub stopping: CancelToken,
     /// Cancelled when the consumer stops waiting for handlers.
     pub given_up: CancelToken,
 }
@@ -31,10 +30,10 @@ impl Default for HandlerTracker {
         HandlerTracker {
             runs: watch::Sender::new(0),
             calls: watch::Sender::new(0),
-            working: AtomicU64::new(0),
+            working: AtomicI64::new(0),
             unfinished: AtomicU64::new(0),
             stop_requested: AtomicBool::new(false),
-            stopping: Arc::default(),
+            stopping: CancelToken::new(),
             given_up: CancelToken::new(),
         }
     }
@@ -70,17 +69,14 @@ impl HandlerTracker {
         let _ = self.calls.subscribe().wait_for(|calls| *calls == 0).await;
     }
 
-    /// Counts a handler until the guard is dropped.
-    pub fn begin_work(&self) -> impl Drop + '_ {
-        self.working.fetch_add(1, Ordering::Relaxed);
-        Guard(|| {
-            self.working.fetch_sub(1, Ordering::Relaxed);
-        })
+    /// Changes the number of running handlers.
+    pub fn add_working(&self, change: i64) {
+        self.working.fetch_add(change, Ordering::Relaxed);
     }
 
     /// Returns the number of running handlers.
     pub fn working(&self) -> u64 {
-        self.working.load(Ordering::Relaxed)
+        u64::try_from(self.working.load(Ordering::Relaxed)).unwrap_or(0)
     }
 
     /// Returns the number of abandoned handlers.
@@ -141,7 +137,8 @@ mod tests {
         handlers.settle(until).now_or_never().unwrap();
         assert!(!handlers.given_up.is_cancelled());
 
-        let (_run, _work) = (handlers.begin_run(), handlers.begin_work());
+        let _run = handlers.begin_run();
+        handlers.add_working(1);
         handlers.settle(until).await;
         assert!(Instant::now() >= until && handlers.settled());
         assert_eq!((handlers.unfinished(), handlers.working()), (1, 1));

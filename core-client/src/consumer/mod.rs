@@ -34,6 +34,7 @@ pub use batches::Batches;
 pub use builder::ConsumerBuilder;
 pub use delivery::Delivery;
 pub use event::{ConsumerEvent, ConsumerSink, ConsumerState, StopReport};
+pub use handler::contract;
 pub use handler::{
     Failure, FailureAction, FailureReason, HandlerContext, HandlerResult, OnFailure, OrderBy, RunOptions,
 };
@@ -372,6 +373,7 @@ impl Consumer {
             redelivered_acked_records: shared.redelivered_acked.load(Ordering::Relaxed),
             unreadable_batches: shared.unreadable.load(Ordering::Relaxed),
             running_handlers: shared.handlers.working(),
+            overdue_handlers: deliveries.overdue_calls() as u64,
             handler_failures: shared.handler_failures.load(Ordering::Relaxed),
             reconnects: shared.reconnects.load(Ordering::Relaxed),
             overdue_records: deliveries.overdue,
@@ -400,8 +402,10 @@ pub struct ConsumerStats {
     pub redelivered_acked_records: u64,
     /// Batches that failed to decode. Batches are decoded only when their records are accessed.
     pub unreadable_batches: u64,
-    /// Handlers that are running now.
+    /// Handler calls that have begun and not ended.
     pub running_handlers: u64,
+    /// Those of them that have exceeded their time limit.
+    pub overdue_handlers: u64,
     /// Failed handler attempts, plus records and batches that were rejected before reaching a handler.
     pub handler_failures: u64,
     /// Lost sessions and failed attempts to attach.

@@ -119,7 +119,7 @@ impl ConsumerShared {
         extended.map_err(|refusal| self.refused("extend", refusal))
     }
 
-    fn delay_ms(&self, operation: &'static str, delay: Duration) -> Result<u64> {
+    pub(super) fn delay_ms(&self, operation: &'static str, delay: Duration) -> Result<u64> {
         // Round up, so that a short delay does not become none.
         u64::try_from(delay.as_nanos().div_ceil(1_000_000))
             .ok()

@@ -431,6 +431,7 @@ impl Session {
                 awaited = awaited.filter(|until| *until > now && deliveries.expects_redelivery(None));
                 // The server treats all records that are unreported at the end as undelivered.
                 if settled {
+                    deliveries.give_up_calls();
                     deliveries.flush_reports();
                 }
                 let is_sent = deliveries.pending_acks.unsent() == 0 && !deliveries.has_unsent_reports();

@@ -11,9 +11,10 @@ use crate::lock::Mutex;
 use crate::metrics::Metrics;
 use crate::record::{DecodeWatch, RecordId};
 use crate::telemetry::Origin;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
@@ -76,8 +77,8 @@ pub(super) struct ConsumerShared {
     pub redelivered_acked: AtomicU64,
     pub unreadable: AtomicU64,
     pub handler_failures: AtomicU64,
-    /// Whether the consumer has warned that the default `on_error` waits for the ack timeout.
-    pub has_warned_of_skip: AtomicBool,
+    /// The warnings about its options that the consumer has logged.
+    pub warnings: Mutex<BTreeSet<&'static str>>,
     pub reconnects: AtomicU64,
     /// This consumer's contribution to the gauge of pending acknowledgements.
     pending_gauge_share: Mutex<i64>,
@@ -128,7 +129,7 @@ impl ConsumerShared {
             redelivered_acked: AtomicU64::new(0),
             unreadable: AtomicU64::new(0),
             handler_failures: AtomicU64::new(0),
-            has_warned_of_skip: AtomicBool::new(false),
+            warnings: Mutex::default(),
             reconnects: AtomicU64::new(0),
             pending_gauge_share: Mutex::new(0),
             name: Mutex::new(name),

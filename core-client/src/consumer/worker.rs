@@ -338,6 +338,9 @@ async fn leave_now(shared: &ConsumerShared, mut control: watch::Receiver<Control
             shared.set_state(ConsumerState::Stopping);
             let settled = shared.handlers.settled();
             let nothing_left = shared.with(|deliveries| {
+                if settled {
+                    deliveries.give_up_calls();
+                }
                 let acks = &deliveries.pending_acks;
                 let nothing_left = settled && acks.unsent() == 0 && acks.unconfirmed() == 0;
                 deliveries.refuses_outcomes |= nothing_left;
@@ -396,8 +399,12 @@ impl Drop for Finish {
         });
         self.shared.handlers.stopping.cancel();
         self.shared.show_pending(0);
-        let unfinished_handlers = self.shared.handlers.unfinished();
-        if unfinished_handlers > 0 {
+        let unfinished_handlers = self
+            .shared
+            .handlers
+            .unfinished()
+            .max(self.shared.with(|deliveries| deliveries.detached_handlers()) as u64);
+        if self.shared.handlers.unfinished() > 0 {
             tracing::warn!(
                 subscription = %self.shared.subscription,
                 unfinished_handlers,

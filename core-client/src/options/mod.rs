@@ -264,6 +264,11 @@ static TABLE: &[OptionSpec] = &[
     spec(Handler, "expect", Choice(&["any", "raw", "hrecord"]), "", "any", "Payload kind that a per-record handler accepts. A record of another kind counts as a failure."),
     spec(Handler, "max_ack_extension_ms", integer(0, MAX_MS), "milliseconds", "3600000", "How long the consumer keeps extending the ack deadline of a batch or record while its handler runs or waits for a retry. The handler is then cancelled, and its attempt fails. 0: no extension and no limit. Requires server support."),
     spec(Handler, "cancel_overdue", Bool, "", "true", "Cancel a handler that exceeds max_ack_extension_ms. false: it keeps running, and the server redelivers its records after the ack timeout."),
+    spec(Handler, "call_timeout_ms", integer(0, MAX_MS), "milliseconds", "0", "Time limit of each call of the handler, from when its code begins. The handler is then cancelled, and retries apply as after an error. 0: no limit."),
+    spec(Handler, "max_overdue_ms", integer(0, MAX_MS), "milliseconds", "", "How long a handler that still runs after its time limit keeps its records. It is then abandoned, and its failure action applies. Default: 30000, and no limit under strict order."),
+    spec(Handler, "max_overdue_handlers", integer(0, 100_000), "handlers", "", "Number of handlers that may still run after their time limit without counting towards concurrency. Default: as many as concurrency."),
+    spec(Handler, "rerun_abandoned", Bool, "", "false", "Run a redelivered record although an abandoned handler of this consumer still has it. false: postpone it until that handler ends."),
+    spec(Handler, "stop_grace_ms", integer(0, MAX_MS), "milliseconds", "0", "How long running handlers may continue after a stop has begun, before they are signalled to give up. It does not extend the timeout of the stop."),
     spec(Handler, "stop_timeout_ms", integer(0, MAX_MS), "milliseconds", "30000", "Timeout for stopping the consumer after a failure, and for handlers that are still running when the consumer has ended."),
 
     spec(Reader, "from", Text, "", "earliest", "Start position: earliest, latest, a record id, a time, or the position of an earlier reader. A time is ISO 8601, such as 2026-01-31T13:00:00Z (local time if it has no Z or UTC offset), or milliseconds since the Unix epoch."),

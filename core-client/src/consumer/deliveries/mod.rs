@@ -6,10 +6,13 @@
 //!        └────────────────┴→ dropped with their session, or returned to the server
 //! ```
 //!
-//! `receiving`, `taking`, `outcomes` and `timers` have the transitions, and `sending` builds the messages to the server.
+//! `receiving`, `taking`, `calls`, `outcomes` and `timers` have the transitions, and `sending` builds the messages to the server.
 //! See `docs/decisions/0066-record-states-and-leases.md`.
 
 mod buffer;
+mod call_clock;
+mod call_signal;
+mod calls;
 mod credit;
 mod identity;
 mod job_key;
@@ -25,16 +28,20 @@ mod started;
 mod taking;
 mod timers;
 mod transit;
+mod unended;
 
 pub(super) use buffer::Order;
+pub use call_signal::Cancellation;
+pub(super) use call_signal::{CallLimits, CallSignal, Limit, RunSignals};
+pub(super) use calls::Begin;
 pub(super) use identity::Identity;
 pub(super) use job_key::JobKey;
 pub(super) use outcomes::{Ending, Refusal, Release};
 pub(super) use receiving::{NewestBatch, SessionTerms};
 pub(super) use released::DeliveryId;
 pub(super) use sending::Message;
-pub(super) use started::CallSignal;
-pub(super) use taking::{Begin, HandlerDemand, Take, Taken};
+pub(super) use taking::{HandlerDemand, Take, Taken};
+pub(super) use unended::Verdict;
 
 use super::settings::Settings;
 use crate::error::Error;
@@ -78,6 +85,7 @@ pub(super) struct Deliveries {
     settings: Settings,
     buffer: Buffer,
     started: StartedRecords,
+    unended: unended::UnendedCalls,
     pub pending_acks: PendingAcks,
     released: ReleasedRecords,
     reports: Reports,
@@ -125,6 +133,7 @@ impl Deliveries {
             settings,
             buffer: Buffer::default(),
             started: StartedRecords::default(),
+            unended: unended::UnendedCalls::default(),
             pending_acks: PendingAcks::new(MAX_PENDING_ACK_RANGES),
             released: ReleasedRecords::default(),
             reports: Reports::default(),
@@ -172,11 +181,6 @@ impl Deliveries {
     /// Returns the kind of the last session.
     fn kind(&self) -> SessionKind {
         self.terms.unwrap_or_default().kind
-    }
-
-    /// Whether the subscription is known to have a back-off or a dead-letter stream.
-    pub fn has_failure_policy(&self) -> bool {
-        self.terms.is_some_and(|terms| terms.has_backoff || terms.has_dead_letter_stream)
     }
 
     /// Whether the server keeps the order of keys across consumers, provided that this one respects its lease.

@@ -193,8 +193,23 @@ impl Deliveries {
         self.report(Kind::Plain(Directive::Returned), runs, None);
     }
 
-    /// Ends the job of a handler. If the acknowledgements do not fit, the job stays.
+    /// Returns the buffered records of a shard to the server.
+    pub(super) fn return_buffered(&mut self, shard: u64) {
+        for (ids, _) in self.buffer.remove(Some(shard)) {
+            self.report(Kind::Plain(Directive::Returned), runs_of(&ids), None);
+        }
+    }
+
+    /// Like [`Deliveries::finish`]. If the acknowledgements do not fit, the server redelivers the records.
+    pub fn finish_or_leave(&mut self, key: JobKey, ending: Ending) {
+        let _ = self.finish(key, ending).or_else(|_| self.finish(key, Ending::Leave));
+    }
+
+    /// Ends the job of a handler, as soon as its call has ended. If the acknowledgements do not fit, the job stays.
     pub fn finish(&mut self, key: JobKey, ending: Ending) -> Result<(), Refusal> {
+        if self.detach(key, ending) {
+            return Ok(());
+        }
         let Some(job) = self.started.handled.remove(&key) else { return Ok(()) };
         match ending {
             Ending::Acknowledge if self.refuses_outcomes => {}
@@ -216,9 +231,7 @@ impl Deliveries {
             Ending::Return => {
                 self.report(Kind::Plain(Directive::Returned), job.runs(key), None);
                 // The buffered records of its shard would overtake it.
-                for (ids, _) in self.buffer.remove(Some(key.shard)) {
-                    self.report(Kind::Plain(Directive::Returned), runs_of(&ids), None);
-                }
+                self.return_buffered(key.shard);
             }
         }
         self.retire(key, &job);

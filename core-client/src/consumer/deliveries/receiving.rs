@@ -1,6 +1,7 @@
 //! Applies what the server sends: the terms of a session, batches and directives. Also handles the loss of a session.
 
 use super::buffer::Lane;
+use super::call_clock::Handler;
 use super::pending_acks::{Delivery, runs_of};
 use super::ranges::Ranges;
 use super::redelivery::RedeliveryTracker;
@@ -173,7 +174,7 @@ impl Deliveries {
 
     /// Takes back offered records. Those whose start was announced are returned to the server, and with `returns_all`
     /// the others too.
-    fn drop_offers(&mut self, shard: Option<u64>, returns_all: bool) {
+    pub(super) fn drop_offers(&mut self, shard: Option<u64>, returns_all: bool) {
         let offered = self
             .started
             .all()
@@ -318,8 +319,10 @@ impl Deliveries {
             batch = batch.select(|id| !is_void(id));
         }
         for (key, job) in self.started.of_batch(shard_id, batch_id) {
-            // A lane keeps the two deliveries apart by itself.
-            let Some(handler) = job.handler.as_ref().filter(|handler| handler.lane == Lane::None) else {
+            // A lane keeps the two deliveries apart by itself, until its call is overdue.
+            let Some(handler) =
+                job.handler.as_ref().filter(|handler| handler.lane == Lane::None || handler.is_overdue())
+            else {
                 continue;
             };
             let is_running = |id: &RecordId| handler.span.contains(&id.batch_index);
@@ -328,6 +331,7 @@ impl Deliveries {
                 batch = batch.select(|id| !is_running(id));
             }
         }
+        let batch = self.without_barred(batch, now);
         if !batch.is_empty() {
             self.buffer.push(batch, now);
             self.wakes.one_taker = true;
@@ -340,7 +344,7 @@ impl Deliveries {
         let Some(&RecordId { shard_id, batch_id, .. }) = ids.first() else { return known };
         let (timeout, resumes) = (self.pulled_timeout(), self.kind().resumes());
         for (key, job) in self.started.of_batch(shard_id, batch_id) {
-            if job.handler.as_ref().is_some_and(|handler| handler.signal.is_timed_out()) {
+            if job.handler.as_ref().is_some_and(Handler::is_abandoned) {
                 // The handler blocks its worker. Its attempt has failed, and its late outcome must not end the next one.
                 let failed: Vec<_> =
                     ids.iter().filter(|id| job.open.contains(id.batch_index)).copied().collect();
@@ -353,7 +357,8 @@ impl Deliveries {
             for id in ids {
                 if continues && job.open.contains(id.batch_index) {
                     known.insert(id.batch_index, id.batch_index);
-                    merged.push(*id);
+                    // A queued call reports its start when it begins.
+                    merged.extend(Some(*id).filter(|_| job.is_reported || !job.is_offered));
                     job.extended_at = now;
                 }
             }

@@ -1,76 +1,13 @@
 //! The records that the application has, and that have no outcome yet.
 
-use super::buffer::Lane;
+use super::call_clock::Handler;
 use super::job_key::JobKey;
 use super::ranges::Ranges;
 use crate::record::RecordId;
-use crate::runtime::CancelToken;
-use futures::task::AtomicWaker;
 use hstreamdb_proto::id_runs::Run;
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::Waker;
 use std::time::Duration;
 use tokio::time::Instant;
-
-/// The signals to a running handler. Consecutive calls share one, until it fires.
-#[derive(Debug)]
-pub(in crate::consumer) struct CallSignal {
-    /// Asks the handler to return.
-    pub cancel: CancelToken,
-    /// The handler's records may be with another consumer, or a seek has skipped them.
-    is_lost: AtomicBool,
-    /// The handler has exceeded `max_ack_extension`.
-    is_timed_out: AtomicBool,
-    waker: AtomicWaker,
-}
-
-impl CallSignal {
-    /// Creates a signal whose token is also cancelled with `stopping`.
-    pub fn new(stopping: &CancelToken) -> Arc<Self> {
-        let (is_lost, is_timed_out, waker) = Default::default();
-        Arc::new(CallSignal { cancel: stopping.child(), is_lost, is_timed_out, waker })
-    }
-
-    pub fn is_lost(&self) -> bool {
-        self.is_lost.load(Ordering::Acquire)
-    }
-
-    pub fn is_timed_out(&self) -> bool {
-        self.is_timed_out.load(Ordering::Acquire)
-    }
-
-    /// Registers the task to wake at the timeout.
-    pub fn register(&self, waker: &Waker) {
-        self.waker.register(waker);
-    }
-
-    pub(super) fn lose(&self) {
-        self.is_lost.store(true, Ordering::Release);
-        self.cancel.cancel();
-    }
-
-    pub(super) fn time_out(&self) {
-        self.is_timed_out.store(true, Ordering::Release);
-        self.cancel.cancel();
-        self.waker.wake();
-    }
-}
-
-/// The handler of a job.
-#[derive(Debug)]
-pub(super) struct Handler {
-    pub signal: Arc<CallSignal>,
-    pub lane: Lane,
-    /// The indexes from its first to its last record.
-    pub span: RangeInclusive<u32>,
-    /// Whether its next call waits for the end of a pause.
-    pub is_paused: bool,
-    /// Whether it is cancelled when its extensions end.
-    pub is_cancelled_when_overdue: bool,
-}
 
 #[derive(Debug)]
 pub(super) struct Started {

@@ -4,11 +4,13 @@
 //! record in its last attempt runs alone, so that a crash can be attributed to it.
 
 use super::buffer::{Candidate, Lane, Order};
+use super::call_clock::Handler;
+use super::call_signal::CallSignal;
 use super::pending_acks::runs_of;
 use super::ranges::Ranges;
 use super::redelivery::RedeliveryTracker;
 use super::reports::{Kind, Receipt};
-use super::started::{CallSignal, Handler, Started};
+use super::started::Started;
 use super::{Deliveries, JobKey, Wakes};
 use crate::error::Error;
 use crate::record::{ReceivedBatch, RecordId};
@@ -55,15 +57,6 @@ pub(in crate::consumer) enum Take {
     End(Option<Error>),
 }
 
-/// Whether offered records may start.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::consumer) enum Begin {
-    Now,
-    Later,
-    /// They were taken back, or delivery has ended.
-    Never,
-}
-
 /// What a handler asks for.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::consumer) struct HandlerDemand {
@@ -71,8 +64,6 @@ pub(in crate::consumer) struct HandlerDemand {
     pub is_single: bool,
     pub order: Order,
     pub concurrency: usize,
-    pub max_extension: Duration,
-    pub cancels_overdue: bool,
 }
 
 /// A last attempt for which other records wait.
@@ -149,6 +140,10 @@ impl Deliveries {
         if std::mem::replace(&mut self.waits.handlers, demand.concurrency) != demand.concurrency {
             self.wakes.session = true;
         }
+        if self.lacks_slot(demand.concurrency, &signal.run.limits) {
+            self.waits.starved_since = None;
+            return Take::Wait;
+        }
         let taken = self.offer(Some((HandlerDemand { order, ..demand }, signal)), usize::MAX, now);
         if matches!(taken, Take::Ready(_)) && self.waits.callers > 0 {
             self.wakes.one_taker |= self.buffer.peek(order).is_some();
@@ -211,48 +206,6 @@ impl Deliveries {
         if let Some(job) = self.started.remove(key) {
             self.report(Kind::Plain(Directive::Returned), job.runs(key), None);
             self.retire(key, &job);
-        }
-    }
-
-    /// Starts a handler's job that has a receipt, if it may start.
-    pub fn begin(&mut self, key: JobKey, receipt: Receipt, now: Instant) -> Begin {
-        let must_wait = self.is_paused || self.has_lapsed(now) || !self.reports.has_received(receipt, now);
-        match self.started.get_mut(key).filter(|_| !self.is_closed) {
-            None => Begin::Never,
-            Some(_) if must_wait => Begin::Later,
-            Some(job) => {
-                (job.is_offered, job.since) = (false, now);
-                Begin::Now
-            }
-        }
-    }
-
-    /// Returns whether the handler of a job may be called now, for the first time or again.
-    pub fn admit(&mut self, key: JobKey, now: Instant) -> Begin {
-        self.signal_if_lapsed(now);
-        let is_fenced = self.is_fenced();
-        let Some(job) = self.started.get_mut(key) else { return Begin::Never };
-        // Without extensions, another consumer gets the records after the ack timeout.
-        let has_expired = self.ack_timeout.is_some_and(|timeout| match job.max_extension.is_zero() {
-            true => now >= job.since + timeout,
-            false => job.has_expired(timeout, now),
-        });
-        if (is_fenced && has_expired) || job.handler.as_ref().is_some_and(|handler| handler.signal.is_lost())
-        {
-            return Begin::Never;
-        }
-        // The time limit starts again after a pause.
-        let was_paused = job
-            .handler
-            .as_mut()
-            .is_some_and(|handler| std::mem::replace(&mut handler.is_paused, self.is_paused));
-        if was_paused && !self.is_paused && !job.max_extension.is_zero() {
-            job.since = now;
-        }
-        match (self.is_paused, self.is_closed) {
-            (false, _) => Begin::Now,
-            (true, false) => Begin::Later,
-            (true, true) => Begin::Never,
         }
     }
 
@@ -407,15 +360,10 @@ impl Deliveries {
             is_reported: false,
             since: now,
             extended_at: now,
-            max_extension: handler.map_or(self.settings.auto_extend, |(demand, _)| demand.max_extension),
+            max_extension: handler
+                .map_or(self.settings.auto_extend, |(_, signal)| signal.run.limits.max_extension),
             call: self.calls,
-            handler: handler.map(|(demand, signal)| Handler {
-                signal: Arc::clone(signal),
-                lane,
-                span,
-                is_paused: false,
-                is_cancelled_when_overdue: demand.cancels_overdue,
-            }),
+            handler: handler.map(|(_, signal)| Handler::new(signal, lane, span, now)),
         }
     }
 

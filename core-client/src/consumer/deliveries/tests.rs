@@ -117,11 +117,12 @@ impl Session {
     /// Starts handlers until no record is eligible, or `max` have started.
     fn start(&mut self, order: Order, max: usize) -> Vec<Running> {
         let max_extension = Duration::from_secs(100);
-        let demand =
-            HandlerDemand { is_single: true, order, concurrency: 8, max_extension, cancels_overdue: true };
+        let run =
+            RunSignals::new(CallLimits { max_extension, ..CallLimits::default() }, CancelToken::new(), None);
+        let demand = HandlerDemand { is_single: true, order, concurrency: 8 };
         let mut running = Vec::new();
         while running.len() < max {
-            let signal = CallSignal::new(&CancelToken::new());
+            let signal = CallSignal::new(&run);
             match self.deliveries.take(demand, &signal, self.now) {
                 Take::Ready(taken) => running.push(Running { taken, signal }),
                 Take::Decode(batch) => _ = batch.content().unwrap(),
@@ -283,7 +284,7 @@ fn a_handler_is_extended_until_it_times_out() {
     session.wait(1);
     assert!(running[0].signal.is_timed_out());
     // Every third of the ack timeout.
-    assert_eq!(session.reported(Directive::Extend), [(1, 0); 4]);
+    assert_eq!(session.reported(Directive::Extend), [(1, 0); 5]);
 }
 
 #[test]
@@ -353,10 +354,10 @@ fn a_pause_between_retries_does_not_fail_the_attempt() {
         session.receive(1, "a");
         let Running { taken, signal } = session.start(Order::None, 1).remove(0);
         session.deliveries.set_paused(true);
-        assert_eq!(session.deliveries.admit(taken.key, session.now), Begin::Later);
+        assert_eq!(session.deliveries.begin(taken.key, &signal, None, session.now), Begin::Later);
         session.wait(paused_secs);
         session.deliveries.set_paused(false);
-        assert_eq!(session.deliveries.admit(taken.key, session.now), after_the_pause);
+        assert_eq!(session.deliveries.begin(taken.key, &signal, None, session.now), after_the_pause);
         if after_the_pause == Begin::Now {
             session.wait(50);
         }

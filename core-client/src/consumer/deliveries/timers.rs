@@ -31,7 +31,7 @@ impl Deliveries {
     pub fn tick(&mut self, now: Instant) {
         self.signal_if_lapsed(now);
         self.report_starts();
-        self.extend_handlers(now);
+        self.check_calls(now);
         if self.pulled_due.is_some_and(|due| due <= now) {
             self.extend_pulled(now);
         }
@@ -63,7 +63,8 @@ impl Deliveries {
     /// Queues the starts of the running handlers.
     pub(super) fn report_starts(&mut self) {
         let reports_starts = self.kind().reports_starts();
-        for (key, job) in self.started.handled.iter_mut().filter(|_| reports_starts) {
+        for (key, job) in self.started.handled.iter_mut().filter(|(_, job)| reports_starts && !job.is_offered)
+        {
             if !std::mem::replace(&mut job.is_reported, true) {
                 self.reports.push(Kind::Plain(Directive::Started), job.runs(*key), None);
             }
@@ -71,39 +72,15 @@ impl Deliveries {
     }
 
     /// The interval between extensions of an ack deadline. If the ack timeout is unknown, it suits the shortest one.
-    fn extension_interval(&self) -> Duration {
+    pub(super) fn extension_interval(&self) -> Duration {
         self.ack_timeout.unwrap_or(Duration::from_secs(1)) / 3
     }
 
     /// Whether extensions reach the server now. A new session begins with one for all started records.
-    fn can_extend(&self) -> bool {
+    pub(super) fn can_extend(&self) -> bool {
         self.kind().extends_deadlines()
             && self.call.as_ref().is_some_and(|call| call.terms.is_some())
             && !self.reports.is_full()
-    }
-
-    fn extend_handlers(&mut self, now: Instant) {
-        let (interval, extends_deadlines, can_extend) =
-            (self.extension_interval(), self.kind().extends_deadlines(), self.can_extend());
-        for (key, job) in &mut self.started.handled {
-            if !extends_deadlines || job.max_extension.is_zero() {
-                continue;
-            }
-            if now >= job.since + job.max_extension && !job.is_offered {
-                match &job.handler {
-                    // No call is running, so the records return and the attempt does not fail.
-                    Some(handler) if handler.is_paused => {
-                        handler.signal.lose();
-                        self.wakes.all_takers = true;
-                    }
-                    Some(handler) if handler.is_cancelled_when_overdue => handler.signal.time_out(),
-                    _ => {}
-                }
-            } else if can_extend && now >= job.extended_at + interval {
-                job.extended_at = now;
-                self.reports.push(Kind::Plain(Directive::Extend), job.runs(*key), None);
-            }
-        }
     }
 
     /// How long pulled records are remembered after their last extension.

@@ -3,9 +3,10 @@
 use super::context::HandlerContext;
 use super::failure::{Failure, FailureAction, FailureReason};
 use super::options::RunOptions;
-use super::scope::{CallState, HandlerScope};
+use super::scope::HandlerScope;
+use super::warnings::{self, Usage};
 use crate::consumer::acker::Acker;
-use crate::consumer::deliveries::{Begin, CallSignal, DeliveryId, Ending, Taken};
+use crate::consumer::deliveries::{Begin, CallSignal, DeliveryId, Ending, Limit, Taken, Verdict};
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, Result};
 use crate::record::{PayloadKind, ReceivedBatch, ReceivedRecord, RecordId};
@@ -18,6 +19,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
+use tokio::time::Instant;
+
+/// The least time for which a retry waits for the end of an overdue call.
+const MIN_END_WAIT: Duration = Duration::from_secs(1);
 
 /// The outcome of a job.
 #[derive(Debug)]
@@ -25,6 +30,14 @@ pub(super) enum Outcome {
     End(Ending),
     /// Leave the records unacknowledged, and stop the consumer.
     Stop(Error),
+}
+
+/// The result of one call.
+enum Called {
+    Succeeded,
+    /// The call was queued, and could not begin.
+    Declined,
+    Failed(Box<Failure>),
 }
 
 /// The argument of a handler: a batch or a record.
@@ -73,7 +86,8 @@ pub(super) struct Job<'a> {
     pub shared: &'a Arc<ConsumerShared>,
     pub options: &'a RunOptions,
     pub taken: &'a Taken,
-    pub signal: &'a Arc<CallSignal>,
+    /// The signal of the latest call.
+    pub signal: Arc<CallSignal>,
     /// Set if the job is dropped while its attempt counts. Otherwise its records return to the server.
     pub has_failed: &'a AtomicBool,
 }
@@ -90,174 +104,207 @@ impl Job<'_> {
         }
     }
 
-    /// Passes the records to the handler, and cancels it at `max_ack_extension`.
-    pub async fn run<W, F, E>(&self, handler: &(impl Fn(W, HandlerContext) -> F + Sync)) -> Outcome
-    where
-        W: Work,
-        F: Future<Output = Result<(), E>> + Send,
-        E: Into<Box<dyn StdError + Send + Sync>> + Send,
-    {
-        if let Some(receipt) = self.taken.receipt
-            && !self.shared.when_ready(|deliveries, now| deliveries.begin(self.taken.key, receipt, now)).await
-        {
-            return Outcome::End(Ending::Return);
-        }
-        let mut count = 1;
-        let outcome = {
-            let mut tries = pin!(self.tries(handler, &mut count));
-            poll_fn(|context| {
-                if self.signal.is_timed_out() {
-                    return Poll::Ready(None);
-                }
-                let polled = tries.as_mut().poll(context).map(Some);
-                if polled.is_pending() {
-                    self.signal.register(context.waker());
-                }
-                if polled.is_pending() && self.signal.is_timed_out() { Poll::Ready(None) } else { polled }
-            })
-            .await
-        };
-        match outcome {
-            Some(outcome) => outcome,
-            // Boxed, to keep the future of every handler call small.
-            None => Box::pin(self.time_out(count)).await,
-        }
-    }
-
-    /// Fails the attempt of a handler that has exceeded `max_ack_extension`. It has no time left for a retry.
-    async fn time_out(&self, tries: u32) -> Outcome {
-        let failure =
-            Failure::of_timeout(self.shared, self.taken.ids(), tries, self.options.max_ack_extension);
-        let action = match self.decide(&failure, || None) {
-            FailureAction::Retry(_) => FailureAction::Nack(None),
-            action => action,
-        };
-        self.follow(failure, action, self.taken.ids()).await.unwrap_or(Outcome::End(Ending::Leave))
-    }
-
-    /// Calls the handler until it succeeds or no retry is left.
-    async fn tries<W, F, E>(
-        &self,
+    /// Calls the handler until it succeeds or no retry is left. Unless the job `is_queued`, it has begun.
+    ///
+    /// The rare steps are boxed, to keep the future of every call small.
+    pub async fn run<W, F, E>(
+        &mut self,
         handler: &(impl Fn(W, HandlerContext) -> F + Sync),
-        tries: &mut u32,
+        is_queued: bool,
     ) -> Outcome
     where
         W: Work,
         F: Future<Output = Result<(), E>> + Send,
         E: Into<Box<dyn StdError + Send + Sync>> + Send,
     {
-        let (shared, ids, mut backoff) = (self.shared, self.taken.ids(), None);
-        let mut is_admitted = !shared.handlers.is_stop_requested();
-        loop {
-            if !is_admitted {
-                let is_failed = *tries > 1 && !self.signal.is_lost();
-                return Outcome::End(if is_failed { Ending::Leave } else { Ending::Return });
-            }
+        let (mut tries, mut backoff, mut last_failure) = (1_u32, None, None);
+        let mut has_begun = match is_queued {
+            true => Box::pin(self.begin(&self.signal)).await,
+            false => !self.shared.handlers.is_stop_requested(),
+        };
+        while has_begun {
             let work = match W::of(self) {
                 Ok(work) => work,
                 Err(failure) => return Box::pin(self.give_up_on(*failure)).await,
             };
-            let mut running =
-                RunningCall { job: self, state: Arc::new(CallState::new(self.taken.key)), has_ended: false };
-            let scope = HandlerScope::new(shared, &running.state);
-            let context = HandlerContext {
-                acker: Acker::new(shared).for_delivery(self.taken.batch.delivery_number(), ids),
-                stopping: Arc::clone(&shared.handlers.stopping),
-                signal: Arc::clone(self.signal),
-                tries: *tries,
-                batch: self.taken.batch.clone(),
-                positions: self.taken.positions.clone(),
-                scope: scope.clone(),
-            };
-            let result = {
-                let _working = shared.handlers.begin_work();
-                // Call inside the future: the handler may panic before it returns one.
-                AssertUnwindSafe(scope.run(async { handler(work, context).await })).catch_unwind().await
-            };
-            let is_declined = running.state.is_declined.load(Ordering::Acquire);
-            let is_interrupted = matches!(result, Ok(Err(_)))
-                && scope
-                    .decide_interruption(shared.handlers.stopping.is_cancelled() || self.signal.is_lost());
-            running.has_ended = true;
-            drop(running);
-            // A declined call waited for another language's thread, and may no longer start.
-            if !is_declined {
-                let failure = match result {
-                    Ok(Ok(())) => return Outcome::End(Ending::Acknowledge),
-                    Ok(Err(error)) => Failure::of_handler(shared, ids, *tries, error.into()),
-                    Err(panic) => Failure::of_panic(shared, ids, *tries, &*panic),
-                };
-                self.has_failed.store(true, Ordering::Relaxed);
-                let next_delay = || backoff.get_or_insert_with(|| self.options.backoff()).next();
-                if let Some(outcome) = Box::pin(self.fail(failure, is_interrupted, next_delay)).await {
-                    return outcome;
+            match self.call(handler, work, tries).await {
+                Called::Succeeded => return Outcome::End(Ending::Acknowledge),
+                Called::Declined => {}
+                Called::Failed(mut failure) => {
+                    let next_delay = || backoff.get_or_insert_with(|| self.options.backoff()).next();
+                    if let Some(outcome) = Box::pin(self.fail(&mut failure, next_delay)).await {
+                        return outcome;
+                    }
+                    (tries, last_failure) = (tries.saturating_add(1), Some(failure));
                 }
-                *tries = tries.saturating_add(1);
             }
-            is_admitted =
-                Box::pin(shared.when_ready(|deliveries, now| match shared.handlers.is_stop_requested() {
-                    true => Begin::Never,
-                    false => deliveries.admit(self.taken.key, now),
-                }))
-                .await;
+            let next = CallSignal::new(&self.signal.run);
+            has_begun = Box::pin(self.begin(&next)).await;
+            if has_begun {
+                self.signal = next;
+            }
+        }
+        Box::pin(self.end_without_call(last_failure.as_deref())).await
+    }
+
+    /// Waits until the call with `signal` begins. Returns false if it never may.
+    async fn begin(&self, signal: &Arc<CallSignal>) -> bool {
+        let begun = self.shared.when_ready(|deliveries, now| {
+            match self.shared.handlers.is_stop_requested() || signal.run.is_ending() {
+                true => Begin::Never,
+                false => deliveries.begin(self.taken.key, signal, self.taken.receipt, now),
+            }
+        });
+        tokio::select! {
+            biased;
+            has_begun = begun => has_begun,
+            () = signal.run.ending.cancelled() => false,
         }
     }
 
-    /// Handles the failure of a handler call. Returns `None` to retry.
-    async fn fail(
+    async fn call<W, F, E>(
         &self,
-        mut failure: Failure,
-        is_interrupted: bool,
-        next_delay: impl FnOnce() -> Option<Duration>,
-    ) -> Option<Outcome> {
-        if self.taken.batch.is_known_unreadable() {
-            failure.reason = FailureReason::Unreadable;
+        handler: &(impl Fn(W, HandlerContext) -> F + Sync),
+        work: W,
+        tries: u32,
+    ) -> Called
+    where
+        F: Future<Output = Result<(), E>> + Send,
+        E: Into<Box<dyn StdError + Send + Sync>> + Send,
+    {
+        let (shared, ids, signal, limits) =
+            (self.shared, self.taken.ids(), &self.signal, &self.options.limits);
+        let scope = HandlerScope { consumer: Arc::downgrade(shared), signal: Arc::clone(signal) };
+        let context = HandlerContext {
+            acker: Acker::new(shared).for_delivery(self.taken.batch.delivery_number(), ids),
+            job: self.taken.key,
+            tries,
+            batch: self.taken.batch.clone(),
+            positions: self.taken.positions.clone(),
+            scope: scope.clone(),
+        };
+        let mut awaited = AwaitedCall::new(self);
+        let result = {
+            // Call inside the future: the handler may panic before it returns one.
+            let mut call =
+                pin!(AssertUnwindSafe(scope.run(async { handler(work, context).await })).catch_unwind());
+            poll_fn(|task| {
+                let is_dropped = || !limits.is_end_reported && signal.is_timed_out();
+                if is_dropped() {
+                    return Poll::Ready(None);
+                }
+                // Register first, so that a signal during this poll leads to another one.
+                signal.register(task.waker());
+                let polled = call.as_mut().poll(task).map(Some);
+                if polled.is_pending() && signal.exceeded().is_some() && !signal.is_timed_out() {
+                    shared.with(|deliveries| deliveries.time_out(self.taken.key, Instant::now()));
+                }
+                if polled.is_pending() && is_dropped() { Poll::Ready(None) } else { polled }
+            })
+            .await
+        };
+        if matches!(result, Some(Ok(Err(_)))) {
+            signal.decide_interruption(signal.run.is_stopping() || signal.is_lost());
         }
-        if is_interrupted && failure.reason == FailureReason::Error {
-            // The interruption may not be the cause, so the error is still reported.
-            self.report(&failure, FailureAction::Skip);
-            return Some(Outcome::End(Ending::Return));
+        awaited.has_result = true;
+        drop(awaited);
+        let timeout =
+            || Failure::of_timeout(shared, ids, tries, signal.exceeded().unwrap_or(Limit::Job), limits);
+        let is_late = limits.is_end_reported && signal.is_timed_out();
+        Called::Failed(Box::new(match result {
+            _ if signal.is_queued() => return Called::Declined,
+            Some(Ok(Ok(()))) if !is_late => return Called::Succeeded,
+            None | Some(Ok(Ok(()))) => timeout(),
+            Some(Ok(Err(error))) if is_late => timeout().reported_as(error.into()),
+            Some(Ok(Err(error))) => Failure::of_handler(shared, ids, tries, error.into()),
+            Some(Err(panic)) => Failure::of_panic(shared, ids, tries, &*panic),
+        }))
+    }
+
+    /// Ends a job whose next call cannot begin.
+    async fn end_without_call(&self, last_failure: Option<&Failure>) -> Outcome {
+        let Some(last) = last_failure.filter(|_| !self.signal.is_lost()) else {
+            return Outcome::End(Ending::Return);
+        };
+        if !self.is_out_of_time() {
+            return Outcome::End(Ending::Leave);
         }
-        // The handler's own nack or rejection takes precedence over the options.
-        let unreleased: Vec<RecordId> = self.shared.with(|deliveries| {
-            self.taken.ids().iter().filter(|id| deliveries.may_ack(id, self.delivery())).copied().collect()
-        });
-        let action =
-            if unreleased.is_empty() { FailureAction::Skip } else { self.decide(&failure, next_delay) };
-        self.follow(failure, action, &unreleased).await
+        let mut failure = last.out_of_time(self.shared, &self.options.limits);
+        self.fail(&mut failure, || None).await.unwrap_or(Outcome::End(Ending::Leave))
+    }
+
+    fn is_out_of_time(&self) -> bool {
+        self.signal.exceeded() == Some(Limit::Job)
     }
 
     /// Handles a permanent failure. It is retried only if the configured action says so.
-    async fn give_up_on(&self, failure: Failure) -> Outcome {
+    async fn give_up_on(&self, mut failure: Failure) -> Outcome {
+        // No call is running, so `call_timeout` does not apply.
+        self.signal.resolve();
         // A series of such records must not block the event loop that polls the worker.
         tokio::task::yield_now().await;
-        self.has_failed.store(true, Ordering::Relaxed);
         loop {
-            let action = self.decide(&failure, || None);
-            if let Some(outcome) = self.follow(failure.clone(), action, &failure.ids).await {
+            if let Some(outcome) = self.fail(&mut failure, || None).await {
                 return outcome;
+            }
+            if self.is_out_of_time() {
+                return self.end_without_call(Some(&failure)).await;
             }
         }
     }
 
+    /// Handles a failure of any kind: chooses its action, reports it and applies the action. Returns `None` to retry.
+    async fn fail(
+        &self,
+        failure: &mut Failure,
+        next_delay: impl FnOnce() -> Option<Duration>,
+    ) -> Option<Outcome> {
+        self.has_failed.store(true, Ordering::Relaxed);
+        if self.taken.batch.is_known_unreadable() && failure.reason != FailureReason::Timeout {
+            failure.reason = FailureReason::Unreadable;
+        }
+        if failure.reason == FailureReason::Error && self.signal.decide_interruption(false) {
+            // The interruption may not be the cause, so the error is still reported.
+            self.report(failure, FailureAction::Skip);
+            return Some(Outcome::End(Ending::Return));
+        }
+        // The handler's own nack or rejection takes precedence over the options.
+        let is_open = self
+            .shared
+            .with(|deliveries| self.taken.ids().iter().any(|id| deliveries.may_ack(id, self.delivery())));
+        let action = if is_open { self.decide(failure, next_delay) } else { FailureAction::Skip };
+        self.shared.metrics.consumer_handler_failures.add(1);
+        self.shared.handler_failures.fetch_add(1, Ordering::Relaxed);
+        self.report(failure, action);
+        Some(match action {
+            FailureAction::Retry(delay) => return self.wait_for_retry(failure, delay).await,
+            FailureAction::Acknowledge => Outcome::End(Ending::Acknowledge),
+            FailureAction::Stop => Outcome::Stop(failure.error.clone()),
+            FailureAction::Skip | FailureAction::Default => Outcome::End(Ending::Leave),
+            FailureAction::Nack(delay) => self.release(failure, false, delay),
+            FailureAction::Reject => self.release(failure, true, None),
+        })
+    }
+
     fn decide(&self, failure: &Failure, next_delay: impl FnOnce() -> Option<Duration>) -> FailureAction {
-        let chosen = self.options.on_failure.as_ref().map_or(FailureAction::Default, |decide| {
+        use FailureReason::{Error, Panic, Timeout};
+        let has_time = failure.reason != Timeout || !self.is_out_of_time();
+        let mut action = self.options.on_failure.as_ref().map_or(FailureAction::Default, |decide| {
             catch_unwind(AssertUnwindSafe(|| decide(failure))).unwrap_or(FailureAction::Stop)
         });
-        if chosen != FailureAction::Default {
-            return chosen;
+        if action == FailureAction::Default {
+            let delay =
+                (has_time && matches!(failure.reason, Error | Panic | Timeout)).then(next_delay).flatten();
+            if let Some(usage) = self.options.default_usage(failure.reason).filter(|_| delay.is_none()) {
+                warnings::check(self.shared, usage);
+            }
+            action = delay.map_or_else(|| self.options.last_action(failure.reason), FailureAction::Retry);
         }
-        let delay =
-            matches!(failure.reason, FailureReason::Error | FailureReason::Panic).then(next_delay).flatten();
-        if delay.is_none()
-            && failure.reason != FailureReason::Unreadable
-            && !self.options.is_on_error_set
-            && self.shared.with(|deliveries| deliveries.has_failure_policy())
-            && !self.shared.has_warned_of_skip.swap(true, Ordering::Relaxed)
-        {
-            failure.log_default_skip();
+        if matches!(action, FailureAction::Retry(_)) && !has_time {
+            FailureAction::Nack(None)
+        } else {
+            action
         }
-        delay.map_or_else(|| self.options.last_action(failure.reason), FailureAction::Retry)
     }
 
     fn report(&self, failure: &Failure, action: FailureAction) {
@@ -267,50 +314,78 @@ impl Job<'_> {
         }
     }
 
-    /// Reports a failure and applies its action to `ids`. Returns `None` to retry.
-    async fn follow(&self, failure: Failure, action: FailureAction, ids: &[RecordId]) -> Option<Outcome> {
-        self.shared.metrics.consumer_handler_failures.add(1);
-        self.shared.handler_failures.fetch_add(1, Ordering::Relaxed);
-        self.report(&failure, action);
-        let applied = match action {
-            FailureAction::Retry(delay) => {
-                // Always yield, even with a zero delay.
-                tokio::task::yield_now().await;
-                return tokio::select! {
-                    biased;
-                    () = self.signal.cancel.cancelled() => {
-                        Some(Outcome::End(if self.signal.is_lost() { Ending::Return } else { Ending::Leave }))
-                    }
-                    () = tokio::time::sleep(delay) => None,
-                };
-            }
-            FailureAction::Acknowledge => return Some(Outcome::End(Ending::Acknowledge)),
-            FailureAction::Stop => return Some(Outcome::Stop(failure.error)),
-            FailureAction::Skip | FailureAction::Default => Ok(()),
-            FailureAction::Nack(delay) => self.shared.nack(ids, self.delivery(), delay, &failure.cause()),
-            FailureAction::Reject => self.shared.reject(ids, self.delivery(), &failure.cause()),
+    /// Waits for `delay`, and for the end of an overdue call. Returns the job's outcome if no retry follows.
+    async fn wait_for_retry(&self, failure: &Failure, delay: Duration) -> Option<Outcome> {
+        // Always yield, even with a zero delay.
+        tokio::task::yield_now().await;
+        let waited = async {
+            tokio::time::sleep(delay).await;
+            let ended =
+                self.shared.when_ready(|_, _| if self.signal.is_kept() { Begin::Later } else { Begin::Now });
+            let _ = tokio::time::timeout(MIN_END_WAIT.saturating_sub(delay), ended).await;
         };
-        if let Err(refusal) = applied {
+        let signalled = poll_fn(|task| {
+            self.signal.register(task.waker());
+            if self.signal.is_lost() || self.is_out_of_time() { Poll::Ready(()) } else { Poll::Pending }
+        });
+        let is_ending = tokio::select! {
+            biased;
+            () = self.shared.handlers.stopping.cancelled() => true,
+            () = self.signal.run.ending.cancelled() => true,
+            () = signalled => false,
+            () = waited => false,
+        };
+        match (self.signal.is_lost(), is_ending) {
+            (true, _) => Some(Outcome::End(Ending::Return)),
+            (false, true) => Some(Outcome::End(Ending::Leave)),
+            // The worker cannot wait for a call that may never end, so the server schedules the retry.
+            (false, false) => self.signal.is_kept().then(|| self.release(failure, false, None)),
+        }
+    }
+
+    /// Nacks or rejects the records that have no outcome.
+    fn release(&self, failure: &Failure, is_rejection: bool, delay: Option<Duration>) -> Outcome {
+        let (shared, operation) = (self.shared, if is_rejection { "reject" } else { "nack" });
+        if !is_rejection && delay.is_none() && failure.reason != FailureReason::Timeout {
+            warnings::check(shared, Usage::Nack);
+        }
+        let apply = || {
+            is_rejection.then(|| shared.check_reject()).transpose()?;
+            let delay_ms = delay.map(|delay| shared.delay_ms(operation, delay)).transpose()?;
+            let verdict =
+                Verdict { is_rejection, delay_ms, reason: failure.cause(), delivery: self.delivery() };
+            let failed = shared.with(|deliveries| deliveries.fail(self.taken.key, self.taken.ids(), verdict));
+            failed.map_err(|refusal| shared.refused(operation, refusal))
+        };
+        if let Err(refusal) = apply() {
             failure.log_refusal(&refusal);
         }
-        Some(Outcome::End(Ending::Leave))
+        Outcome::End(Ending::Leave)
     }
 }
 
-/// A handler call in progress. If it is dropped with its run, its records return to the server.
-struct RunningCall<'a> {
+/// A call for which its worker waits. If it is dropped with its run, its records return to the server.
+struct AwaitedCall<'a> {
     job: &'a Job<'a>,
-    state: Arc<CallState>,
-    has_ended: bool,
+    has_result: bool,
 }
 
-impl Drop for RunningCall<'_> {
+impl<'a> AwaitedCall<'a> {
+    fn new(job: &'a Job<'a>) -> Self {
+        job.shared.handlers.add_working(1);
+        AwaitedCall { job, has_result: false }
+    }
+}
+
+impl Drop for AwaitedCall<'_> {
     fn drop(&mut self) {
-        if !self.has_ended {
-            // A handler that outlasts the timeout of a stop may hang on its record, so its attempt counts.
-            let is_interrupted = !self.job.shared.handlers.given_up.is_cancelled()
-                && *self.state.is_interrupted.get_or_init(|| true);
-            self.job.has_failed.store(!is_interrupted, Ordering::Relaxed);
+        let Job { shared, signal, has_failed, .. } = self.job;
+        if !self.has_result && !signal.is_queued() {
+            // A handler that outlasts its limit or the timeout of a stop may hang on its record, so its attempt counts.
+            let is_late = shared.handlers.given_up.is_cancelled() || signal.is_timed_out();
+            has_failed.store(is_late || !signal.decide_interruption(true), Ordering::Relaxed);
+            signal.cancel();
         }
+        shared.handlers.add_working(signal.resolve());
     }
 }

@@ -2,11 +2,10 @@
 
 use super::scope::HandlerScope;
 use crate::consumer::acker::Acker;
-use crate::consumer::deliveries::CallSignal;
+use crate::consumer::deliveries::{CallSignal, JobKey};
 use crate::record::{ReceivedBatch, RecordId};
 use crate::runtime::CancelToken;
 use std::ops::Range;
-use std::sync::Arc;
 
 /// The context of one handler call: stop signal, outcomes and attempt number. Cheap to clone.
 ///
@@ -47,8 +46,7 @@ use std::sync::Arc;
 #[derive(Debug, Clone)]
 pub struct HandlerContext {
     pub(super) acker: Acker,
-    pub(super) stopping: Arc<CancelToken>,
-    pub(super) signal: Arc<CallSignal>,
+    pub(super) job: JobKey,
     pub(super) tries: u32,
     pub(super) batch: ReceivedBatch,
     /// The positions of the handler's records in `batch`.
@@ -57,22 +55,22 @@ pub struct HandlerContext {
 }
 
 impl HandlerContext {
-    /// Waits until the consumer is asked to stop.
+    /// Waits until the consumer is asked to stop, and the [grace period](crate::RunOptions::stop_grace) is over.
     ///
     /// A handler should then return an error, which leaves its work to the next consumer: no failure action
     /// applies, and the attempt does not count. A handler that keeps running is dropped when the stop times out.
     pub async fn stopping(&self) {
-        self.stopping.cancelled().await;
+        self.signal().run.stopping.cancelled().await;
     }
 
-    /// Whether the consumer was asked to stop.
+    /// Whether the consumer is [stopping](Self::stopping).
     pub fn is_stopping(&self) -> bool {
-        self.stopping.is_cancelled()
+        self.signal().run.is_stopping()
     }
 
     /// Returns the token behind [`stopping`](Self::stopping), to pass to other tasks.
     pub fn cancel_token(&self) -> CancelToken {
-        CancelToken::clone(&self.stopping)
+        self.signal().run.stopping.clone()
     }
 
     /// Waits until the handler should give up its work, for any of these reasons:
@@ -80,27 +78,34 @@ impl HandlerContext {
     /// - The consumer is [stopping](Self::stopping).
     /// - The records may go to another consumer, because this one has lost its lease.
     /// - The subscription was moved by a seek or recreated.
-    /// - The handler has exceeded [`max_ack_extension`](crate::RunOptions::max_ack_extension). It is then dropped.
+    /// - The handler has exceeded [`call_timeout`](crate::RunOptions::call_timeout) or
+    ///   [`max_ack_extension`](crate::RunOptions::max_ack_extension). It is then dropped.
     ///
-    /// In the first three cases an error is no failure: no failure action applies, and the attempt does not count. Do not
-    /// wait for this after the handler has returned, because later calls share the signal.
+    /// In the first three cases an error is no failure: no failure action applies, and the attempt does not count. Each call
+    /// has its own signal, which never fires after the call has ended.
     pub async fn cancelled(&self) {
-        self.signal.cancel.cancelled().await;
+        self.signal().token().cancelled().await;
     }
 
     /// Whether the handler should give up its work; see [`cancelled`](Self::cancelled).
     pub fn is_cancelled(&self) -> bool {
-        self.signal.cancel.is_cancelled()
+        // The call may block the thread that would otherwise notice its time limit.
+        self.signal().time_out_if_due();
+        self.signal().cancellation().is_some()
+    }
+
+    fn signal(&self) -> &CallSignal {
+        &self.scope.signal
     }
 
     /// See [`call_token`](crate::bindings::call_token).
     pub(crate) fn call_token(&self) -> &CancelToken {
-        &self.signal.cancel
+        self.signal().token()
     }
 
     /// See [`is_timed_out`](crate::bindings::is_timed_out).
     pub(crate) fn is_timed_out(&self) -> bool {
-        self.signal.is_timed_out()
+        self.signal().is_timed_out()
     }
 
     /// Returns a handle for giving single records of a batch their outcome before the handler returns.
@@ -134,14 +139,10 @@ impl HandlerContext {
         self.acker.subscription()
     }
 
-    /// See [`admit_handler`](crate::bindings::admit_handler).
-    pub(crate) fn admit(&self) -> bool {
-        self.scope.admit()
-    }
-
     /// See [`decide_interruption`](crate::bindings::decide_interruption).
     pub(crate) fn decide_interruption(&self, is_interrupted: bool) -> bool {
-        self.scope.decide_interruption(is_interrupted && !self.signal.is_timed_out())
+        self.signal().is_resolved()
+            || self.signal().decide_interruption(is_interrupted && !self.is_timed_out())
     }
 
     /// Runs `calls` as part of this handler, even in another task.
@@ -157,6 +158,6 @@ impl HandlerContext {
     /// # }
     /// ```
     pub fn scope<F: Future>(&self, calls: F) -> impl Future<Output = F::Output> + use<F> {
-        self.scope.run(calls)
+        self.scope.clone().run(calls)
     }
 }

@@ -1,135 +1,208 @@
-//! Runs the workers that call a handler.
+//! Distributes jobs to the workers that call a handler.
 //!
-//! Each worker ends its last job and takes the next one in one step, so a record costs no task. Records stay in the
-//! buffer until a worker is free.
+//! A busy worker ends its job and takes the next one in one step, so a record costs no task. Only the dispatcher waits
+//! for records. It hands a job to each idle worker that can have one, without waiting for any of them to be polled.
 
 use super::attempt::{Job, Outcome, Work};
 use super::context::HandlerContext;
 use super::options::RunOptions;
-use crate::consumer::deliveries::{CallSignal, Deliveries, Ending, HandlerDemand, JobKey, Take, Taken};
-use crate::consumer::idle_probe::sleep_until;
+use crate::consumer::deliveries::{
+    CallSignal, Deliveries, Ending, HandlerDemand, JobKey, RunSignals, Take, Taken,
+};
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, Result};
-use crate::runtime::CancelToken;
+use crate::lock::Mutex;
 use futures::future::{AbortHandle, Abortable};
 use std::error::Error as StdError;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
 /// Delay before retrying acknowledgements when the pending-ack store is full.
 const ACKS_FULL_DELAY: Duration = Duration::from_millis(50);
 
-/// A message from a worker to its run. Each worker sends at most three.
-enum Notice {
-    /// The worker has taken its first job, so another one may be needed.
-    Busy,
-    /// The run must end: with the error that stops the consumer, or with the one that has ended it.
-    Ending(Result<Option<Error>>),
-    Gone,
-}
+/// The tasks of a run. `None` once they are aborted.
+pub(super) struct Tasks(Mutex<Option<Vec<AbortHandle>>>);
 
-/// What the workers of a run share.
-struct Run<H> {
-    shared: Arc<ConsumerShared>,
-    options: RunOptions,
-    handler: H,
-    /// Set when the workers must take no further job.
-    is_ending: AtomicBool,
-    /// Wakes the workers that wait for a job then.
-    ending: CancelToken,
-    notices: mpsc::UnboundedSender<Notice>,
-}
+impl Tasks {
+    fn add<T: Future<Output = ()>>(&self, task: T) -> impl Future<Output = ()> + use<T> {
+        let (handle, registration) = AbortHandle::new_pair();
+        match &mut *self.0.lock() {
+            Some(handles) => handles.push(handle),
+            None => handle.abort(),
+        }
+        async move { _ = Abortable::new(task, registration).await }
+    }
 
-/// Aborts the workers when their run is dropped.
-struct Workers(Vec<AbortHandle>);
-
-impl Drop for Workers {
-    fn drop(&mut self) {
-        self.0.iter().for_each(AbortHandle::abort);
+    pub fn abort(&self) {
+        let handles = self.0.lock().take();
+        handles.iter().flatten().for_each(AbortHandle::abort);
     }
 }
 
-/// Calls `handler` until the consumer ends or is stopped. If a failure asks to stop, returns its error as `Some`.
-///
-/// # Errors
-/// The error that ended the consumer.
-pub(super) async fn run<W, H, F, E>(
-    shared: &Arc<ConsumerShared>,
+/// A queued job on its way to a worker. If it does not arrive, its records return to the server.
+struct Assignment {
+    shared: Arc<ConsumerShared>,
+    job: Option<(Taken, Arc<CallSignal>)>,
+}
+
+impl Drop for Assignment {
+    fn drop(&mut self) {
+        if let Some((taken, _)) = &self.job {
+            self.shared.with(|deliveries| deliveries.finish_or_leave(taken.key, Ending::Return));
+        }
+    }
+}
+
+#[derive(Default)]
+struct Pool {
+    /// The last one is used first, so that spare workers stay asleep.
+    idle: Vec<oneshot::Sender<Assignment>>,
+    spawned: usize,
+    gone: usize,
+    /// Whether no further job is assigned.
+    is_closed: bool,
+}
+
+/// What the tasks of a run share. The run ends when the last of them drops it.
+pub(super) struct Dispatcher<H> {
+    shared: Arc<ConsumerShared>,
     options: RunOptions,
+    demand: HandlerDemand,
     handler: H,
-) -> Result<Option<Error>>
-where
-    W: Work,
-    H: Fn(W, HandlerContext) -> F + Send + Sync + 'static,
-    F: Future<Output = Result<(), E>> + Send + 'static,
-    E: Into<Box<dyn StdError + Send + Sync>> + Send + 'static,
-{
-    // If the run is dropped, its workers end later, and return their records then. A stop must wait for that.
-    let open = Arc::new(shared.handlers.begin_run());
-    let (notices, mut inbox) = mpsc::unbounded_channel();
-    let (is_ending, ending) = Default::default();
-    let run = Arc::new(Run { shared: Arc::clone(shared), options, handler, is_ending, ending, notices });
-    let (mut workers, mut alive) = (Workers(Vec::new()), 0);
-    let mut end: Option<Result<Option<Error>>> = None;
-    // Deadline for running handlers, set when no `stop` call provides one.
-    let mut until: Option<Instant> = None;
-    let mut notice = Notice::Busy;
-    loop {
-        match notice {
-            Notice::Busy if workers.0.len() < run.options.concurrency => {
-                let (handle, registration) = AbortHandle::new_pair();
-                let worker = Worker {
-                    run: Arc::clone(&run),
-                    job: None,
-                    has_failed: false.into(),
-                    _open: Box::new(Arc::clone(&open)),
-                };
-                let work = async move { _ = Abortable::new(worker.work(), registration).await };
+    signals: Arc<RunSignals>,
+    tasks: Arc<Tasks>,
+    pool: Mutex<Pool>,
+    pool_changed: Notify,
+    /// If the run is dropped, its workers end later, and return their records then. A stop must wait for that.
+    _open: Box<dyn Send + Sync>,
+    /// Takes the error that stops the consumer, or the one that has ended it. Each task sends at most one.
+    endings: mpsc::UnboundedSender<Result<Option<Error>>>,
+}
+
+impl<H> Dispatcher<H> {
+    pub fn start<W, F, E>(
+        shared: &Arc<ConsumerShared>,
+        options: RunOptions,
+        handler: H,
+        signals: &Arc<RunSignals>,
+        endings: mpsc::UnboundedSender<Result<Option<Error>>>,
+    ) -> Arc<Tasks>
+    where
+        W: Work,
+        H: Fn(W, HandlerContext) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Into<Box<dyn StdError + Send + Sync>> + Send + 'static,
+    {
+        let tasks = Arc::new(Tasks(Mutex::new(Some(Vec::new()))));
+        let run = Arc::new(Dispatcher {
+            shared: Arc::clone(shared),
+            demand: options.demand(W::IS_SINGLE),
+            options,
+            handler,
+            signals: Arc::clone(signals),
+            tasks: Arc::clone(&tasks),
+            pool: Mutex::new(Pool::default()),
+            pool_changed: Notify::new(),
+            _open: Box::new(shared.handlers.begin_run()),
+            endings,
+        });
+        tokio::spawn(tasks.add(async move {
+            let spawn = |first| {
+                let worker = Worker { run: Arc::clone(&run), job: None, has_failed: false.into() };
+                let work = run.tasks.add(worker.work(first));
                 match &run.options.spawner {
                     Some(spawn) => spawn(Box::pin(work)),
                     None => _ = tokio::spawn(work),
                 }
-                workers.0.push(handle);
-                alive += 1;
+            };
+            tokio::select! {
+                biased;
+                () = run.signals.ending.cancelled() => {}
+                () = run.dispatch(spawn) => {}
             }
-            Notice::Busy => {}
-            Notice::Ending(reason) => {
-                shared.handlers.stopping.cancel();
-                run.ending.cancel();
-                until.get_or_insert(Instant::now() + run.options.stop_timeout);
-                // Keep the first reason.
-                end.get_or_insert(reason);
+            let mut pool = run.pool.lock();
+            pool.is_closed = true;
+            let _idle = std::mem::take(&mut pool.idle);
+            drop(pool);
+        }));
+        tasks
+    }
+
+    /// Assigns jobs until delivery ends. `spawn` starts another worker with its first job.
+    async fn dispatch(&self, spawn: impl Fn(Assignment)) {
+        loop {
+            while self.free_workers() == 0 {
+                self.pool_changed.notified().await;
             }
-            Notice::Gone if alive == 1 => return end.unwrap_or(Ok(None)),
-            Notice::Gone => alive -= 1,
+            let signal = CallSignal::new(&self.signals);
+            let taken =
+                match self.shared.take(|deliveries, now| self.take_queued(deliveries, &signal, now)).await {
+                    Ok(Some(taken)) => taken,
+                    Ok(None) => return,
+                    Err(error) => return self.endings.send(Err(error)).unwrap_or_default(),
+                };
+            let assignment = Assignment { shared: Arc::clone(&self.shared), job: Some((taken, signal)) };
+            let idle = {
+                let mut pool = self.pool.lock();
+                pool.spawned += usize::from(pool.idle.is_empty());
+                pool.idle.pop()
+            };
+            match idle {
+                Some(worker) => _ = worker.send(assignment),
+                None => spawn(assignment),
+            }
+            tokio::task::coop::consume_budget().await;
         }
-        notice = tokio::select! {
-            biased;
-            Some(notice) = inbox.recv() => notice,
-            () = shared.handlers.given_up.cancelled() => return end.unwrap_or(Ok(None)),
-            () = sleep_until(until) => {
-                shared.handlers.give_up();
-                return end.unwrap_or(Ok(None));
-            }
-        };
+    }
+
+    fn free_workers(&self) -> usize {
+        let pool = self.pool.lock();
+        pool.idle.len() + self.options.concurrency - pool.spawned
+    }
+
+    fn take_queued(&self, deliveries: &mut Deliveries, signal: &Arc<CallSignal>, now: Instant) -> Take {
+        // The other free workers go on waiting for records.
+        let has_others = self.free_workers() > 1;
+        if has_others {
+            deliveries.set_waiting(true);
+        }
+        let take = self.take(deliveries, signal, now);
+        if has_others {
+            deliveries.set_waiting(false);
+        }
+        if let Take::Ready(taken) = &take {
+            deliveries.queue(taken.key);
+        }
+        take
+    }
+
+    fn take(&self, deliveries: &mut Deliveries, signal: &Arc<CallSignal>, now: Instant) -> Take {
+        if self.signals.is_ending() { Take::End(None) } else { deliveries.take(self.demand, signal, now) }
+    }
+
+    /// Waits as an idle worker. Returns `None` at the end of the run.
+    async fn assignment(&self) -> Option<Assignment> {
+        let (sender, assignment) = oneshot::channel();
+        Some(self.pool.lock()).filter(|pool| !pool.is_closed)?.idle.push(sender);
+        self.pool_changed.notify_one();
+        assignment.await.ok()
     }
 }
 
 /// Calls the handler for one job at a time.
 struct Worker<H> {
-    run: Arc<Run<H>>,
+    run: Arc<Dispatcher<H>>,
     /// The job that has not been finished, and its ending once that is known.
     job: Option<(JobKey, Option<Ending>)>,
     /// See [`Job::has_failed`].
     has_failed: AtomicBool,
-    _open: Box<dyn Send + Sync>,
 }
 
 impl<H> Worker<H> {
-    async fn work<W, F, E>(mut self)
+    async fn work<W, F, E>(mut self, mut first: Assignment)
     where
         W: Work,
         H: Fn(W, HandlerContext) -> F + Send + Sync,
@@ -138,73 +211,57 @@ impl<H> Worker<H> {
     {
         let run = Arc::clone(&self.run);
         let (shared, options) = (&run.shared, &run.options);
-        let (mut signal, mut is_first) = (CallSignal::new(&shared.handlers.stopping), true);
-        while let Some(mut taken) = self.next(options.demand(W::IS_SINGLE), &mut signal).await {
-            if std::mem::take(&mut is_first) {
-                let _ = run.notices.send(Notice::Busy);
-            }
+        let (mut next, mut is_assigned) = (first.job.take(), true);
+        while let Some((mut taken, signal)) = next {
             if !W::IS_SINGLE {
                 (taken.batch, taken.positions) = (taken.to_batch(), 0..taken.positions.len());
             }
             *self.has_failed.get_mut() = false;
             self.job = Some((taken.key, None));
-            let job = Job { shared, options, taken: &taken, signal: &signal, has_failed: &self.has_failed };
-            let ending = match job.run(&run.handler).await {
+            let mut job = Job { shared, options, taken: &taken, signal, has_failed: &self.has_failed };
+            let ending = match job.run(&run.handler, is_assigned || taken.receipt.is_some()).await {
                 Outcome::End(ending) => ending,
                 Outcome::Stop(error) => {
-                    self.end_run(Ok(Some(error)));
+                    run.signals.end();
+                    let _ = run.endings.send(Ok(Some(error)));
                     Ending::Leave
                 }
             };
             self.job = Some((taken.key, Some(ending)));
+            // An idle worker must not keep its last batch in memory.
+            drop(job);
+            drop(taken);
             // A handler that never waits must not starve the session.
             tokio::task::coop::consume_budget().await;
+            next = self.next().await;
+            is_assigned = next.is_none();
+            if is_assigned {
+                next = run.assignment().await.and_then(|mut assignment| assignment.job.take());
+            }
         }
     }
 
-    fn end_run(&self, reason: Result<Option<Error>>) {
-        self.run.is_ending.store(true, Ordering::Release);
-        let _ = self.run.notices.send(Notice::Ending(reason));
-    }
-
-    /// Finishes the last job, and waits for the next one. Returns `None` at the end of the run.
-    async fn next(&mut self, demand: HandlerDemand, signal: &mut Arc<CallSignal>) -> Option<Taken> {
+    /// Finishes the last job, and takes the next one if there is one now.
+    async fn next(&mut self) -> Option<(Taken, Arc<CallSignal>)> {
         let Worker { run, job, .. } = self;
-        let shared = &run.shared;
-        // Returns `None` while the acknowledgements do not fit.
-        let mut step = |deliveries: &mut Deliveries, now| {
-            if let Some((key, Some(ending))) = *job {
-                deliveries.finish(key, ending).ok()?;
-                *job = None;
-            }
-            if signal.is_lost() || signal.is_timed_out() {
-                *signal = CallSignal::new(&shared.handlers.stopping);
-            }
-            Some(if run.is_ending.load(Ordering::Acquire) {
-                Take::End(None)
-            } else {
-                deliveries.take(demand, signal, now)
-            })
-        };
-        let taken = loop {
-            match shared.with(|deliveries| step(deliveries, Instant::now())) {
-                None => Box::pin(tokio::time::sleep(ACKS_FULL_DELAY)).await,
-                Some(Take::Ready(taken)) => break Ok(Some(taken)),
-                Some(Take::Decode(batch)) => _ = batch.content(),
-                Some(Take::End(error)) => break error.map_or(Ok(None), Err),
-                Some(Take::Wait) => {
-                    break tokio::select! {
-                        biased;
-                        taken = shared.take(|deliveries, now| step(deliveries, now).unwrap_or(Take::Wait)) => taken,
-                        () = run.ending.cancelled() => Ok(None),
-                    };
+        let signal = CallSignal::new(&run.signals);
+        loop {
+            let take = run.shared.with(|deliveries| {
+                if let Some((key, Some(ending))) = *job {
+                    deliveries.finish(key, ending).ok()?;
+                    *job = None;
                 }
+                Some(run.take(deliveries, &signal, Instant::now()))
+            });
+            match take {
+                // The acknowledgements do not fit.
+                None => Box::pin(tokio::time::sleep(ACKS_FULL_DELAY)).await,
+                Some(Take::Ready(taken)) => return Some((taken, signal)),
+                Some(Take::Decode(batch)) => _ = batch.content(),
+                Some(Take::End(Some(error))) => _ = run.endings.send(Err(error)),
+                Some(Take::End(None) | Take::Wait) => return None,
             }
-        };
-        taken.unwrap_or_else(|error| {
-            self.end_run(Err(error));
-            None
-        })
+        }
     }
 }
 
@@ -212,13 +269,14 @@ impl<H> Drop for Worker<H> {
     fn drop(&mut self) {
         if let Some((key, ending)) = self.job {
             let dropped = if *self.has_failed.get_mut() { Ending::Leave } else { Ending::Return };
-            self.run.shared.with(|deliveries| {
-                // If the acknowledgements do not fit, the server redelivers the records.
-                let _ = deliveries
-                    .finish(key, ending.unwrap_or(dropped))
-                    .or_else(|_| deliveries.finish(key, Ending::Leave));
-            });
+            self.run.shared.with(|deliveries| deliveries.finish_or_leave(key, ending.unwrap_or(dropped)));
         }
-        let _ = self.run.notices.send(Notice::Gone);
+        let mut pool = self.run.pool.lock();
+        pool.gone += 1;
+        let is_last = pool.gone == pool.spawned;
+        drop(pool);
+        if is_last {
+            self.run.signals.end();
+        }
     }
 }

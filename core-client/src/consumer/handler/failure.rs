@@ -1,10 +1,10 @@
 //! Handler failures and the actions that follow them.
 
+use crate::consumer::deliveries::{CallLimits, Limit};
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, ErrorKind};
 use crate::named_enum::named_enum;
 use crate::record::{InvalidRecord, PayloadKind, RecordId};
-use crate::spelling::advice;
 use std::any::Any;
 use std::error::Error as StdError;
 use std::fmt::{self, Write as _};
@@ -31,7 +31,8 @@ named_enum! {
         UnexpectedKind = "unexpected_kind",
         /// The consumer's codec cannot decode the record, or the record fails validation.
         Invalid = "invalid",
-        /// The handler exceeded [`RunOptions::max_ack_extension`](super::RunOptions::max_ack_extension), and was cancelled.
+        /// The handler exceeded [`RunOptions::call_timeout`](super::RunOptions::call_timeout) or
+        /// [`RunOptions::max_ack_extension`](super::RunOptions::max_ack_extension), and was cancelled.
         Timeout = "timeout",
     }
 }
@@ -132,33 +133,22 @@ impl Failure {
     /// Logs the failure with its chain of causes and the action that follows: as a `tracing` warning if it is
     /// retried, otherwise as an error. If the program has no `tracing` subscriber, the line goes to stderr.
     pub fn log(&self, action: FailureAction) {
-        let text = with_causes(self.summary(), self.error.source());
+        // The source of a timeout only repeats it.
+        let text = with_causes(
+            self.summary(),
+            self.error.source().filter(|_| self.reason != FailureReason::Timeout),
+        );
         let text = format!("{text} (attempt {}, {})", self.tries, action.consequence());
-        self.write(&text, matches!(action, FailureAction::Retry(_)));
+        write_log(&self.subscription, &text, matches!(action, FailureAction::Retry(_)));
     }
 
     /// Logs that a failure action could not be applied.
     pub(super) fn log_refusal(&self, refusal: &Error) {
-        self.write(&format!("{} is left unacknowledged instead: {refusal}", name_of(&self.ids)), false);
-    }
-
-    /// Warns that the default action delays the subscription's back-off and dead letters.
-    pub(super) fn log_default_skip(&self) {
-        let text = "failed records wait for the ack timeout before the subscription's back-off or delivery limit applies, \
-                    because {on_error} is not set; set it to nack to apply them at once, or to skip to keep the wait";
-        self.write(&advice(text), true);
-    }
-
-    fn write(&self, text: &str, is_warning: bool) {
-        let subscription = &*self.subscription;
-        if tracing::dispatcher::get_default(tracing::Dispatch::is::<NoSubscriber>) {
-            // Unlike `eprintln`, this does not panic if stderr is closed.
-            let _ = writeln!(io::stderr(), "hstreamdb: subscription {subscription:?}: {text}");
-        } else if is_warning {
-            tracing::warn!(subscription, "{text}");
-        } else {
-            tracing::error!(subscription, "{text}");
-        }
+        write_log(
+            &self.subscription,
+            &format!("{} is left unacknowledged instead: {refusal}", name_of(&self.ids)),
+            false,
+        );
     }
 
     /// Returns the reason for a dead letter: the handler's own error with its causes, if there is one.
@@ -217,10 +207,27 @@ impl Failure {
         Failure::new(shared, FailureReason::Panic, error, ids, tries)
     }
 
-    pub(super) fn of_timeout(shared: &ConsumerShared, ids: &[RecordId], tries: u32, limit: Duration) -> Self {
-        let (name, ms) = (name_of(ids), limit.as_millis());
-        let text = format!("the handler of {name} exceeded max_ack_extension_ms ({ms}) and was cancelled");
+    pub(super) fn of_timeout(
+        shared: &ConsumerShared,
+        ids: &[RecordId],
+        tries: u32,
+        limit: Limit,
+        limits: &CallLimits,
+    ) -> Self {
+        let text = format!("{} and was cancelled", exceeded(ids, limit, limits));
         Failure::new(shared, FailureReason::Timeout, failed(shared, text), ids, tries)
+    }
+
+    /// Adds the error with which a binding has reported a timeout to the application.
+    pub(super) fn reported_as(self, error: Box<dyn StdError + Send + Sync>) -> Self {
+        Failure { error: self.error.with_source(HandlerError(error)), ..self }
+    }
+
+    /// Returns the timeout that ends the wait for a retry after this failure.
+    pub(super) fn out_of_time(&self, shared: &ConsumerShared, limits: &CallLimits) -> Self {
+        let text =
+            format!("{} before its next retry: {}", exceeded(&self.ids, Limit::Job, limits), self.cause());
+        Failure::new(shared, FailureReason::Timeout, failed(shared, text), &self.ids, self.tries)
     }
 
     pub(super) fn unreadable(shared: &ConsumerShared, ids: &[RecordId], error: Error) -> Self {
@@ -238,15 +245,38 @@ impl Failure {
     }
 }
 
-/// Appends the chain of causes to `text`, except for those that it already quotes.
-fn with_causes(mut text: String, first: Option<&(dyn StdError + 'static)>) -> String {
-    for cause in std::iter::successors(first, |&cause| cause.source()).take(MAX_CAUSES) {
-        let cause = cause.to_string();
+/// Logs a warning or an error. If the program has no `tracing` subscriber, the line goes to stderr.
+pub(super) fn write_log(subscription: &str, text: &str, is_warning: bool) {
+    if tracing::dispatcher::get_default(tracing::Dispatch::is::<NoSubscriber>) {
+        // Unlike `eprintln`, this does not panic if stderr is closed.
+        let _ = writeln!(io::stderr(), "hstreamdb: subscription {subscription:?}: {text}");
+    } else if is_warning {
+        tracing::warn!(subscription, "{text}");
+    } else {
+        tracing::error!(subscription, "{text}");
+    }
+}
+
+fn exceeded(ids: &[RecordId], limit: Limit, limits: &CallLimits) -> String {
+    let duration = if limit == Limit::Job { limits.max_extension } else { limits.call_timeout };
+    format!("the handler of {} exceeded {} ({})", name_of(ids), limit.option(), duration.as_millis())
+}
+
+/// Joins the texts of an error and of its causes, outermost first. It leaves out causes that are already quoted.
+pub fn cause_chain(texts: impl IntoIterator<Item = String>) -> String {
+    let mut texts = texts.into_iter();
+    let mut text = texts.next().unwrap_or_default();
+    for cause in texts.take(MAX_CAUSES) {
         if !text.contains(&cause) {
             let _ = write!(text, ": {cause}");
         }
     }
     text
+}
+
+fn with_causes(text: String, first: Option<&(dyn StdError + 'static)>) -> String {
+    let causes = std::iter::successors(first, |&cause| cause.source()).map(ToString::to_string);
+    cause_chain(std::iter::once(text).chain(causes))
 }
 
 /// The kind is `Closed`, because the consumer has stopped by the time `run` returns this error.

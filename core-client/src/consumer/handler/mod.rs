@@ -2,10 +2,13 @@
 
 mod attempt;
 mod context;
+pub mod contract;
 mod dispatch;
 mod failure;
 mod options;
+mod run;
 mod scope;
+mod warnings;
 
 pub use context::HandlerContext;
 pub use failure::{Failure, FailureAction, FailureReason};
@@ -219,9 +222,8 @@ impl Consumer {
         if options.on_error == FailureAction::Reject || options.on_unreadable == FailureAction::Reject {
             shared.check_reject()?;
         }
-        options.warn_of_ignored(&shared.subscription, W::IS_SINGLE);
         let stop_timeout = options.stop_timeout;
-        let ended = with_timers(&self.0.runtime, dispatch::run(shared, options, handler)).await;
+        let ended = with_timers(&self.0.runtime, run::run(shared, options, handler)).await;
         if let Some(deadlines) = shared.drain.get() {
             shared.request_stop(*deadlines);
         }

@@ -1,14 +1,15 @@
 //! [`RunOptions`]: concurrency, retries and failure actions for handlers.
 
 use super::failure::{Failure, FailureAction, FailureReason};
+use super::warnings::Usage;
 use crate::consumer::MAX_WAIT;
-use crate::consumer::deliveries::{HandlerDemand, Order};
+use crate::consumer::deliveries::{CallLimits, HandlerDemand, Order};
 use crate::error::Result;
 use crate::named_enum::named_enum;
 use crate::options::{OptionScope, OptionValue, Setting};
 use crate::record::PayloadKind;
 use crate::retry::RetryPolicy;
-use crate::spelling::advice;
+use crate::runtime::CancelToken;
 use futures::future::BoxFuture;
 use std::fmt;
 use std::sync::Arc;
@@ -71,6 +72,8 @@ pub struct RunOptions {
     pub(super) concurrency: usize,
     pub(super) ordered: bool,
     pub(super) order_by: OrderBy,
+    /// Whether the application has chosen `ordered` or `order_by`.
+    pub(super) is_order_set: bool,
     pub(super) retries: u32,
     pub(super) retry_base: Duration,
     pub(super) retry_max: Duration,
@@ -78,12 +81,14 @@ pub struct RunOptions {
     /// Whether the application has chosen `on_error`.
     pub(super) is_on_error_set: bool,
     pub(super) on_unreadable: FailureAction,
+    is_on_unreadable_set: bool,
     pub(super) on_failure: Option<OnFailure>,
     pub(super) report_failures: Option<ReportFailure>,
-    pub(super) max_ack_extension: Duration,
-    pub(super) cancel_overdue: bool,
+    pub(super) limits: CallLimits,
     pub(super) expect: Option<PayloadKind>,
     pub(super) stop_timeout: Duration,
+    pub(super) stop_grace: Duration,
+    pub(super) end_request: Option<CancelToken>,
     pub(crate) spawner: Option<Spawner>,
 }
 
@@ -93,18 +98,21 @@ impl Default for RunOptions {
             concurrency: 1,
             ordered: true,
             order_by: OrderBy::Shard,
+            is_order_set: false,
             retries: 0,
             retry_base: Duration::from_millis(100),
             retry_max: Duration::from_secs(5),
             on_error: FailureAction::Skip,
             is_on_error_set: false,
             on_unreadable: FailureAction::Acknowledge,
+            is_on_unreadable_set: false,
             on_failure: None,
             report_failures: None,
-            max_ack_extension: Duration::from_secs(3600),
-            cancel_overdue: true,
+            limits: CallLimits::default(),
             expect: None,
             stop_timeout: Duration::from_secs(30),
+            stop_grace: Duration::ZERO,
+            end_request: None,
             spawner: None,
         }
     }
@@ -125,15 +133,15 @@ impl RunOptions {
         let setting = Setting::new(OptionScope::Handler, name, value)?;
         match setting.name() {
             "concurrency" => self.concurrency = setting.integer()?,
-            "ordered" => self.ordered = setting.bool()?,
+            "ordered" => self = self.ordered(setting.bool()?),
             "order_by" => {
-                self.order_by = if setting.text()? == "key" { OrderBy::Key } else { OrderBy::Shard }
+                self = self.order_by(if setting.text()? == "key" { OrderBy::Key } else { OrderBy::Shard })
             }
             "retries" => self.retries = setting.integer()?,
             "retry_base_ms" => self.retry_base = setting.millis()?,
             "retry_max_ms" => self.retry_max = setting.millis()?,
             "on_error" => self = self.on_error(action(setting)?),
-            "on_unreadable" => self.on_unreadable = action(setting)?,
+            "on_unreadable" => self = self.on_unreadable(action(setting)?),
             "expect" => {
                 self.expect = match &*setting.text()? {
                     "raw" => Some(PayloadKind::Raw),
@@ -141,8 +149,13 @@ impl RunOptions {
                     _ => None,
                 }
             }
-            "max_ack_extension_ms" => self.max_ack_extension = setting.millis()?,
-            "cancel_overdue" => self.cancel_overdue = setting.bool()?,
+            "max_ack_extension_ms" => self.limits.max_extension = setting.millis()?,
+            "cancel_overdue" => self.limits.cancels_overdue = setting.bool()?,
+            "call_timeout_ms" => self.limits.call_timeout = setting.millis()?,
+            "max_overdue_ms" => self.limits.max_overdue = Some(setting.millis()?),
+            "max_overdue_handlers" => self.limits.max_overdue_handlers = Some(setting.integer()?),
+            "rerun_abandoned" => self.limits.reruns_abandoned = setting.bool()?,
+            "stop_grace_ms" => self.stop_grace = setting.millis()?,
             "stop_timeout_ms" => self.stop_timeout = setting.millis()?,
             _ => return Err(setting.refuse("this version does not use the option")),
         }
@@ -160,14 +173,14 @@ impl RunOptions {
 
     /// Sets whether the records of a shard, or [of a key](Self::order_by), are handled in order and one at a time. Default: true.
     pub fn ordered(mut self, ordered: bool) -> Self {
-        self.ordered = ordered;
+        (self.ordered, self.is_order_set) = (ordered, true);
         self
     }
 
     /// Sets which records are handled in order. Default: [`OrderBy::Shard`]. [`OrderBy::Key`] needs
     /// [`run_records_with`](crate::Consumer::run_records_with).
     pub fn order_by(mut self, order_by: OrderBy) -> Self {
-        self.order_by = order_by;
+        (self.order_by, self.is_order_set) = (order_by, true);
         self
     }
 
@@ -202,6 +215,7 @@ impl RunOptions {
     /// stay in the stream, and the event identifies them.
     pub fn on_unreadable(mut self, action: FailureAction) -> Self {
         self.on_unreadable = action.or(FailureAction::Acknowledge);
+        self.is_on_unreadable_set = action != FailureAction::Default;
         self
     }
 
@@ -243,14 +257,28 @@ impl RunOptions {
     ///
     /// Neither applies with a server that lacks the capability `work-queues`.
     pub fn max_ack_extension(mut self, limit: Duration) -> Self {
-        self.max_ack_extension = limit.min(MAX_WAIT);
+        self.limits.max_extension = limit.min(MAX_WAIT);
         self
     }
 
     /// Sets whether a handler is cancelled at [`max_ack_extension`](Self::max_ack_extension). Otherwise it keeps running,
     /// and the server redelivers its records after the ack timeout. Default: true.
     pub fn cancel_overdue(mut self, cancel: bool) -> Self {
-        self.cancel_overdue = cancel;
+        self.limits.cancels_overdue = cancel;
+        self
+    }
+
+    /// Sets the time limit of each call. The handler is then cancelled, and the call fails with
+    /// [`FailureReason::Timeout`], to which [`retries`](Self::retries) apply. Default: zero, which is no limit.
+    pub fn call_timeout(mut self, limit: Duration) -> Self {
+        self.limits.call_timeout = limit.min(MAX_WAIT);
+        self
+    }
+
+    /// Sets how long running handlers may continue after a stop has begun, before they are
+    /// [signalled](crate::HandlerContext::stopping). It does not extend the timeout of the stop. Default: zero.
+    pub fn stop_grace(mut self, grace: Duration) -> Self {
+        self.stop_grace = grace.min(MAX_WAIT);
         self
     }
 
@@ -268,21 +296,22 @@ impl RunOptions {
         self
     }
 
-    /// Logs a warning for each option that has no effect on a run.
-    pub(super) fn warn_of_ignored(&self, subscription: &str, is_single: bool) {
-        let ignored = [
-            (
-                self.expect.is_some() && !is_single,
-                "{expect} has no effect: it needs a handler for single records",
-            ),
-            (
-                self.order_by == OrderBy::Key && !self.ordered,
-                "{order_by} has no effect, because {ordered} is false",
-            ),
+    /// Returns the usages that are known when a run starts.
+    pub(super) fn usages(&self, is_single: bool) -> impl Iterator<Item = Usage> + use<> {
+        let usages = [
+            (self.expect.is_some() && !is_single).then_some(Usage::ExpectWithBatches),
+            (self.order_by == OrderBy::Key && !self.ordered).then_some(Usage::OrderByWithoutOrder),
         ];
-        for (_, text) in ignored.into_iter().filter(|(is_ignored, _)| *is_ignored) {
-            let text = advice(text);
-            tracing::warn!(subscription, "{text}");
+        usages.into_iter().flatten()
+    }
+
+    /// Returns the usage that [`last_action`](Self::last_action) amounts to, unless the application has chosen it.
+    pub(super) fn default_usage(&self, reason: FailureReason) -> Option<Usage> {
+        match reason {
+            FailureReason::Unreadable => {
+                (!self.is_on_unreadable_set).then_some(Usage::UnreadableAcknowledged)
+            }
+            _ => (!self.is_on_error_set).then_some(Usage::Skip),
         }
     }
 
@@ -293,13 +322,7 @@ impl RunOptions {
             (true, OrderBy::Shard) => Order::Shard,
             (true, OrderBy::Key) => Order::Key,
         };
-        HandlerDemand {
-            is_single,
-            order,
-            concurrency: self.concurrency,
-            max_extension: self.max_ack_extension,
-            cancels_overdue: self.cancel_overdue,
-        }
+        HandlerDemand { is_single, order, concurrency: self.concurrency }
     }
 
     /// Returns the back-off delays for one batch or record.
@@ -323,8 +346,8 @@ impl fmt::Debug for RunOptions {
             .field("on_unreadable", &self.on_unreadable)
             .field("on_failure", &self.on_failure.is_some())
             .field("report_failures", &self.report_failures.is_some())
-            .field("max_ack_extension", &self.max_ack_extension)
-            .field("cancel_overdue", &self.cancel_overdue)
+            .field("limits", &self.limits)
+            .field("stop_grace", &self.stop_grace)
             .field("expect", &self.expect)
             .field("stop_timeout", &self.stop_timeout)
             .finish_non_exhaustive()
@@ -349,11 +372,13 @@ mod tests {
             let other = match row.kind {
                 OptionKind::Integer { max, .. } => OptionValue::Integer(max),
                 OptionKind::Choice(words) => OptionValue::from(words[words.len() - 1]),
-                _ => OptionValue::Bool(false),
+                _ => OptionValue::Bool(row.default == "false"),
             };
             let changed = RunOptions::default().set(row.name, other).unwrap();
             assert_ne!(format!("{changed:?}"), plain, "{} does nothing", row.name);
-            from_table = from_table.set(row.name, row.default).unwrap();
+            if !row.default.is_empty() {
+                from_table = from_table.set(row.name, row.default).unwrap();
+            }
         }
         assert_eq!(format!("{from_table:?}"), plain);
     }

@@ -1,0 +1,177 @@
+//! Calls whose code runs on after their worker has stopped waiting for it.
+//!
+//! Such a call keeps its job. The outcome that the worker has chosen applies when the code ends, or when the call is
+//! abandoned.
+
+use super::buffer::Lane;
+use super::call_clock::Handler;
+use super::call_signal::CallLimits;
+use super::pending_acks::runs_of;
+use super::reports::Kind;
+use super::{Deliveries, DeliveryId, Ending, JobKey, Refusal, Release};
+use crate::record::{ReceivedBatch, RecordId};
+use hstreamdb_proto::directives::Directive;
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::time::Instant;
+
+/// Number of abandoned calls beyond which they count as overdue again.
+const MAX_ABANDONED_CALLS: usize = 1000;
+/// The delay of a redelivered record that an abandoned call still has.
+const ABANDONED_DELAY_MS: u64 = 1000;
+
+/// The nack or rejection that follows a failed call.
+#[derive(Debug)]
+pub(in crate::consumer) struct Verdict {
+    pub is_rejection: bool,
+    pub delay_ms: Option<u64>,
+    pub reason: String,
+    pub delivery: Option<DeliveryId>,
+}
+
+#[derive(Debug)]
+struct Kept {
+    ids: Vec<RecordId>,
+    verdict: Option<Verdict>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct UnendedCalls {
+    kept: BTreeMap<JobKey, Kept>,
+    /// The endings of those whose worker has moved on.
+    detached: BTreeMap<JobKey, Ending>,
+    /// The calls that have lost their job.
+    abandoned: BTreeSet<JobKey>,
+    /// Their records that must not start again yet.
+    barred: BTreeMap<RecordId, JobKey>,
+}
+
+impl Deliveries {
+    /// Records that the code of a job's call runs until [`Deliveries::end_call`].
+    pub fn keep_call(&mut self, key: JobKey, ids: &[RecordId]) {
+        self.unended.kept.insert(key, Kept { ids: ids.to_vec(), verdict: None });
+    }
+
+    /// Records that the code of a kept call has ended.
+    pub fn end_call(&mut self, key: JobKey) {
+        if self.unended.abandoned.remove(&key) {
+            self.unended.barred.retain(|_, call| *call != key);
+            self.buffer.resume(key);
+        }
+        self.conclude(key);
+    }
+
+    /// Nacks or rejects the records of a failed call, as soon as its code has ended.
+    pub fn fail(&mut self, key: JobKey, ids: &[RecordId], verdict: Verdict) -> Result<(), Refusal> {
+        if let Some(kept) = self.unended.kept.get_mut(&key) {
+            kept.verdict = Some(verdict);
+            return Ok(());
+        }
+        let Verdict { is_rejection, delay_ms, ref reason, delivery } = verdict;
+        let release =
+            if is_rejection { Release::Reject { reason } } else { Release::Nack { delay_ms, reason } };
+        self.release(release, ids, delivery)
+    }
+
+    /// Leaves a job to its call if that has not ended, and returns whether it did.
+    pub(super) fn detach(&mut self, key: JobKey, ending: Ending) -> bool {
+        if !self.unended.kept.contains_key(&key) {
+            return false;
+        }
+        let Some(job) = self.started.handled.get_mut(&key) else { return false };
+        let Some(handler) = &mut job.handler else { return false };
+        self.unended.detached.insert(key, ending);
+        handler.set_overdue(Instant::now());
+        // As after any failure, later records may overtake this one, unless the server holds them back.
+        if handler.signal.is_timed_out() {
+            self.buffer.release(std::mem::replace(&mut handler.lane, Lane::None));
+            self.wakes.one_taker = true;
+            // A redelivery may have waited behind the lane.
+            if job.open.is_empty() {
+                self.return_buffered(key.shard);
+            }
+        }
+        true
+    }
+
+    /// Applies the outcome that has waited for a call. If it is refused, the server redelivers the records.
+    fn conclude(&mut self, key: JobKey) {
+        if let Some(Kept { ids, verdict: Some(verdict) }) = self.unended.kept.remove(&key) {
+            let _ = self.fail(key, &ids, verdict);
+        }
+        if let Some(ending) = self.unended.detached.remove(&key) {
+            self.finish_or_leave(key, ending);
+        }
+        self.wakes.all_takers = true;
+    }
+
+    /// Stops waiting for the selected calls among those without a worker.
+    pub(super) fn abandon_calls(&mut self, is_selected: impl Fn(&Handler) -> bool) {
+        let selected = self.unended.detached.keys().filter_map(|key| {
+            let handler = self.started.handled.get(key)?.handler.as_ref()?;
+            is_selected(handler).then_some((*key, handler.signal.run.limits.reruns_abandoned))
+        });
+        for (key, may_rerun) in selected.collect::<Vec<_>>() {
+            self.unended.abandoned.insert(key);
+            if let Some(kept) = self.unended.kept.get(&key).filter(|_| !may_rerun) {
+                self.unended.barred.extend(kept.ids.iter().map(|id| (*id, key)));
+                if self.buffer.resume(key) {
+                    self.return_buffered(key.shard);
+                }
+            }
+            self.conclude(key);
+        }
+    }
+
+    /// Prepares the consumer's last message: unended calls have used their attempt, and queued ones have not.
+    pub fn give_up_calls(&mut self) {
+        self.report_starts();
+        self.abandon_calls(|_| true);
+        self.drop_offers(None, false);
+    }
+
+    /// Takes the records that abandoned calls still have out of a delivery. They use no attempt.
+    pub(super) fn without_barred(&mut self, batch: ReceivedBatch, now: Instant) -> ReceivedBatch {
+        if self.unended.barred.is_empty() {
+            return batch;
+        }
+        let mut postponed = Vec::new();
+        for (position, id) in batch.ids().iter().enumerate() {
+            match self.unended.barred.get(id) {
+                Some(_) if self.kind().can_postpone() => postponed.push(*id),
+                Some(call) => self.buffer.hold(*call, batch.slice(position..position + 1), now),
+                None => {}
+            }
+        }
+        // Another consumer may get them next.
+        for kind in [Kind::Plain(Directive::Started), Kind::Postpone(ABANDONED_DELAY_MS)] {
+            self.report(kind, runs_of(&postponed), None);
+        }
+        batch.select(|id| !self.unended.barred.contains_key(id))
+    }
+
+    /// Returns the number of jobs that occupy a worker.
+    pub fn busy_handlers(&self) -> usize {
+        self.started.handled.len().saturating_sub(self.unended.detached.len())
+    }
+
+    /// Returns the number of calls that run without a worker.
+    pub fn detached_handlers(&self) -> usize {
+        self.unended.detached.len() + self.unended.abandoned.len()
+    }
+
+    /// Returns the number of calls that run beyond their time limit.
+    pub fn overdue_calls(&self) -> usize {
+        self.handlers().filter(|handler| handler.is_overdue()).count() + self.unended.abandoned.len()
+    }
+
+    /// Returns whether the overdue calls that are not replaced occupy all free slots.
+    pub fn lacks_slot(&self, concurrency: usize, limits: &CallLimits) -> bool {
+        let overdue =
+            self.unended.detached.len() + self.unended.abandoned.len().saturating_sub(MAX_ABANDONED_CALLS);
+        let unreplaced = overdue.saturating_sub(limits.max_overdue_handlers.unwrap_or(concurrency));
+        unreplaced > 0
+            && self.busy_handlers() + unreplaced >= concurrency
+            && !self.is_closed
+            && !self.has_ended
+    }
+}

@@ -1,0 +1,133 @@
+//! The binding's side of the handler contract: it reports when the application's code begins and ends.
+//!
+//! By default, a call begins when the core invokes the handler, and ends when its future resolves. A binding reports only
+//! the exceptions: a later begin with [`queue_call`], and a later end with [`keep_call`].
+
+use super::context::HandlerContext;
+use super::options::RunOptions;
+use super::scope::HandlerScope;
+use crate::consumer::Consumer;
+use crate::consumer::deliveries::{Begin, JobKey, Limit};
+use crate::consumer::shared::Deadlines;
+use crate::error::{Error, ErrorKind};
+use crate::runtime::{CancelToken, spawn_on};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+use tokio::time::Instant;
+
+pub use super::failure::cause_chain;
+pub use super::warnings::Usage;
+pub use crate::consumer::deliveries::Cancellation;
+
+/// Makes a run wait for the future of an overdue call instead of dropping it.
+///
+/// After [`Cancellation::Timeout`], the binding resolves the future, after [`keep_call`] if the code still runs. Its error
+/// becomes the source of the failure.
+pub fn with_reported_calls(mut options: RunOptions) -> RunOptions {
+    options.limits.is_end_reported = true;
+    options
+}
+
+/// Makes `end` end the run without stopping the consumer. No further call begins, and the running ones are cancelled. The
+/// run returns when they have ended, and acknowledges those that succeed.
+pub fn with_run_end(mut options: RunOptions, end: CancelToken) -> RunOptions {
+    options.end_request = Some(end);
+    options
+}
+
+/// Reports that the application's code begins only at [`begin_call`]. Call it as soon as the core has invoked the handler.
+pub fn queue_call(context: &HandlerContext) {
+    let HandlerScope { consumer, signal } = &context.scope;
+    let Some(shared) = consumer.upgrade().filter(|_| !signal.is_resolved()) else { return };
+    shared.with(|deliveries| {
+        shared.handlers.add_working(signal.set_queued(true));
+        if context.tries == 1 {
+            deliveries.queue(context.job);
+        }
+    });
+}
+
+/// Begins a queued call, and returns whether its code may run. If not, resolve its future with any result.
+pub fn begin_call(context: &HandlerContext) -> bool {
+    let HandlerScope { consumer, signal } = &context.scope;
+    let Some(shared) = consumer.upgrade() else { return false };
+    let is_open = !shared.handlers.is_stop_requested() && !signal.run.is_ending();
+    shared.with(|deliveries| {
+        if signal.is_resolved() {
+            return false;
+        }
+        let begins = is_open && deliveries.begin(context.job, signal, None, Instant::now()) == Begin::Now;
+        shared.handlers.add_working(signal.set_queued(!begins));
+        begins
+    })
+}
+
+/// Returns why a call should give up. Each change wakes its worker; poll that first.
+pub fn cancellation(context: &HandlerContext) -> Option<Cancellation> {
+    context.scope.signal.cancellation()
+}
+
+/// Returns the name of the option whose limit an overdue call has exceeded.
+pub fn exceeded_limit(context: &HandlerContext) -> &'static str {
+    context.scope.signal.exceeded().unwrap_or(Limit::Job).option()
+}
+
+/// Returns the error with which an overdue call fails.
+pub fn timeout_error(context: &HandlerContext) -> Error {
+    Error::new(ErrorKind::Timeout, "handle records")
+        .with_resource(context.subscription())
+        .with_message(format!("the handler exceeded {} and was cancelled", exceeded_limit(context)))
+}
+
+/// Reports that the code of a call runs until the result is dropped. Call it before its future resolves or is dropped.
+pub fn keep_call(context: &HandlerContext) -> UnendedCall {
+    let HandlerScope { consumer, signal } = &context.scope;
+    UnendedCall(consumer.upgrade().and_then(|shared| {
+        shared.with(|deliveries| {
+            (signal.is_running() && !signal.is_kept()).then(|| {
+                shared.handlers.add_working(signal.set_kept(true));
+                deliveries.keep_call(context.job, context.ids());
+                (context.scope.clone(), context.job)
+            })
+        })
+    }))
+}
+
+/// A call whose code is still running. Dropping this ends the call.
+#[derive(Debug)]
+#[must_use = "the call ends when this is dropped"]
+pub struct UnendedCall(Option<(HandlerScope, JobKey)>);
+
+impl Drop for UnendedCall {
+    fn drop(&mut self) {
+        let Some((HandlerScope { consumer, signal }, job)) = &self.0 else { return };
+        let Some(shared) = consumer.upgrade() else { return };
+        shared.with(|deliveries| {
+            shared.handlers.add_working(signal.set_kept(false));
+            deliveries.end_call(*job);
+        });
+    }
+}
+
+/// Stops consumers without waiting for their handlers, because the process exits. Blocks for at most `timeout`.
+///
+/// The server redelivers their records at once. The attempt of a running call counts, because it may be the cause.
+pub fn leave_at_exit(consumers: &[Consumer], timeout: Duration) {
+    let (leaving, all_left) = mpsc::channel::<()>();
+    for Consumer(handle) in consumers {
+        let (shared, leaving) = (Arc::clone(&handle.shared), leaving.clone());
+        shared.handlers.give_up();
+        shared.request_stop(Deadlines::after(timeout.min(crate::consumer::MAX_WAIT)));
+        spawn_on(&handle.runtime, async move {
+            shared.left_if_stopping().await;
+            drop(leaving);
+        });
+    }
+    drop(leaving);
+    let _ = all_left.recv_timeout(timeout);
+}
+
+/// Warns once if a usage does not suit the consumer's subscription. A run does this itself.
+pub fn warn_of(consumer: &Consumer, usage: Usage) {
+    super::warnings::check(&consumer.0.shared, usage);
+}

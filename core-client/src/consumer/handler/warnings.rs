@@ -1,0 +1,88 @@
+//! Warns of options that do not suit each other or the subscription.
+//!
+//! A consumer logs each warning once, when the combination first has its effect.
+
+use super::failure::write_log;
+use crate::consumer::deliveries::SessionTerms;
+use crate::consumer::shared::ConsumerShared;
+use crate::spelling::advice;
+use std::time::Duration;
+
+/// Something that a consumer does, and that may need a warning.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Usage {
+    /// It nacks failed records without a delay of the application's choice.
+    Nack,
+    /// It leaves failed records to the ack timeout, by default.
+    Skip,
+    /// It acknowledges a batch that cannot be decoded, by default.
+    UnreadableAcknowledged,
+    /// It waits this long for a batch to fill.
+    BatchWait(Duration),
+    /// Handlers stay idle while records wait for their shard, by default.
+    IdleBehindShards,
+    /// An overdue call has not ended.
+    UnendedCall,
+    /// Overdue calls occupy all slots.
+    NoSlot,
+    /// A batch handler has `expect`.
+    ExpectWithBatches,
+    /// An unordered run has `order_by`.
+    OrderByWithoutOrder,
+}
+
+/// Logs the warning for `usage`, if the subscription calls for one.
+pub(in crate::consumer) fn check(shared: &ConsumerShared, usage: Usage) {
+    let Some(text) = warning(usage, shared.with(|deliveries| deliveries.terms()).unwrap_or_default()) else {
+        return;
+    };
+    if !shared.warnings.lock().insert(text) {
+        return;
+    }
+    let (subscription, text) = (&*shared.subscription, advice(text));
+    match usage {
+        // These explain a failure, and go where that is logged.
+        Usage::Nack | Usage::Skip | Usage::UnreadableAcknowledged => write_log(subscription, &text, true),
+        _ => tracing::warn!(subscription, "{text}"),
+    }
+}
+
+fn warning(usage: Usage, terms: SessionTerms) -> Option<&'static str> {
+    Some(match usage {
+        // Servers without leases do not tell whether there is a back-off.
+        Usage::Nack if terms.kind.announces_rules() && !terms.has_backoff => {
+            "nacked records return almost at once, so a short outage repeats them many times or uses up their attempts; \
+             set {backoff_base_ms} on the subscription"
+        }
+        Usage::Skip if terms.has_backoff || terms.has_dead_letter_stream => {
+            "failed records wait for the ack timeout before the subscription's back-off or delivery limit applies, \
+             because {on_error} is not set; set it to nack to apply them at once, or to skip to keep the wait"
+        }
+        Usage::UnreadableAcknowledged if terms.has_dead_letter_stream => {
+            "a batch that cannot be decoded is acknowledged and does not reach the dead-letter stream, because \
+             {on_unreadable} is not set; set it to reject to keep such batches, or to acknowledge to drop them"
+        }
+        Usage::BatchWait(wait) if terms.has_strict_order && !wait.is_zero() => {
+            "under strict order a batch has at most one record per key, so with few keys every batch waits for its \
+             whole time limit; shorten that wait, or limit a batch to the number of keys"
+        }
+        Usage::IdleBehindShards if !terms.is_shared => {
+            "handlers are idle while records wait, because each shard has one handler at a time; to use all of \
+             {concurrency}, set {order_by} to key or {ordered} to false; to keep the order, set {order_by} to shard"
+        }
+        Usage::UnendedCall if terms.has_strict_order => {
+            "a handler still runs after its time limit, and holds back its key until it ends; make it follow its \
+             cancellation signal, or set {max_overdue_ms}"
+        }
+        Usage::UnendedCall => {
+            "a handler still runs after its time limit, and keeps its records for up to {max_overdue_ms}; make it \
+             follow its cancellation signal, or set {rerun_abandoned} to retry them beside it"
+        }
+        Usage::NoSlot => {
+            "no handler can start, because more than {max_overdue_handlers} still run after their time limit"
+        }
+        Usage::ExpectWithBatches => "{expect} has no effect: it needs a handler for single records",
+        Usage::OrderByWithoutOrder => "{order_by} has no effect, because {ordered} is false",
+        _ => return None,
+    })
+}
