@@ -29,6 +29,30 @@ pub enum LeaseDirective {
     Merged,
     /// From the server: the payload is a piece of the next batch's payload, of which this many bytes follow.
     Piece(u64),
+    /// From the server: the subscription's delivery limit, or 0 if it has none.
+    #[doc(hidden)]
+    MaxDeliveries(u64),
+    /// From the consumer: the delivery of the records is void, but their call has not ended, so their keys wait.
+    #[doc(hidden)]
+    Occupied,
+    /// From the consumer: the calls of these occupied records have ended.
+    #[doc(hidden)]
+    Vacated,
+    /// From the consumer: the milliseconds that a further record would wait for a handler.
+    #[doc(hidden)]
+    HandlerWait(u64),
+    /// From the consumer: the milliseconds from sending a record until an idle handler starts it.
+    #[doc(hidden)]
+    LeadTime(u64),
+    /// From the consumer: the milliseconds that its oldest unstarted record has waited.
+    #[doc(hidden)]
+    Waited(u64),
+    /// From the server: the consumer must return all unstarted records of these shards, whose lanes are now limited.
+    #[doc(hidden)]
+    Reclaimed,
+    /// From the server: another consumer would start the records sooner that have waited in this one.
+    #[doc(hidden)]
+    Recall,
 }
 
 impl LeaseDirective {
@@ -43,6 +67,14 @@ impl LeaseDirective {
             LeaseDirective::MessageSize(bytes) => (18, bytes),
             LeaseDirective::Merged => (19, 0),
             LeaseDirective::Piece(rest) => (20, rest),
+            LeaseDirective::MaxDeliveries(attempts) => (21, attempts),
+            LeaseDirective::Occupied => (22, 0),
+            LeaseDirective::Vacated => (23, 0),
+            LeaseDirective::HandlerWait(ms) => (24, ms),
+            LeaseDirective::LeadTime(ms) => (25, ms),
+            LeaseDirective::Waited(ms) => (26, ms),
+            LeaseDirective::Reclaimed => (27, 0),
+            LeaseDirective::Recall => (28, 0),
         };
         RecordId { shard_id: 0, batch_id: argument.saturating_add(1), batch_index }
     }
@@ -58,6 +90,14 @@ impl LeaseDirective {
             18 => LeaseDirective::MessageSize(argument),
             19 => LeaseDirective::Merged,
             20 => LeaseDirective::Piece(argument),
+            21 => LeaseDirective::MaxDeliveries(argument),
+            22 => LeaseDirective::Occupied,
+            23 => LeaseDirective::Vacated,
+            24 => LeaseDirective::HandlerWait(argument),
+            25 => LeaseDirective::LeadTime(argument),
+            26 => LeaseDirective::Waited(argument),
+            27 => LeaseDirective::Reclaimed,
+            28 => LeaseDirective::Recall,
             _ => return None,
         })
     }
@@ -84,7 +124,17 @@ mod tests {
         let id = RecordId { shard_id: 7, batch_id: 1, batch_index: 0 };
         let of_consumers = [Postpone(0), ByteCredit(1 << 40), RecordCredit(3), MessageSize(4096)];
         let of_servers = [AckTimeout(100), HasDeadLetterStream(false), Merged, Piece(1)];
-        for directive in of_consumers.into_iter().chain(of_servers) {
+        let of_scheduling = [
+            MaxDeliveries(21),
+            Occupied,
+            Vacated,
+            HandlerWait(24),
+            LeadTime(25),
+            Waited(26),
+            Reclaimed,
+            Recall,
+        ];
+        for directive in of_consumers.into_iter().chain(of_servers).chain(of_scheduling) {
             let ids = [Directive::Started.entry(), id, directive.entry(), id, id];
             assert_eq!(parse(&ids).collect::<Vec<_>>(), [(directive, &[id, id][..])]);
             assert_eq!(directives::parse(&ids).collect::<Vec<_>>(), [(Directive::Started, &[id][..])]);

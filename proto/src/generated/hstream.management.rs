@@ -414,8 +414,8 @@ pub struct GetSubscriptionStatusRequest {
 /// The states of the unacknowledged records of a subscription, and what keeps them from being acknowledged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SubscriptionStatus {
-    /// The most urgent first: no_consumers, former_consumers, dead_letters_unwritable, memory_full, window_full,
-    /// key_blocked, delayed, dead_letters. Later releases may add others.
+    /// The most urgent first, such as no_consumers, window_full or consumers_busy.
+    /// docs/reference/clients/subscriptions.md lists them. Later releases may add others.
     #[prost(string, repeated, tag = "1")]
     pub reasons: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The reasons as text for people, without control characters.
