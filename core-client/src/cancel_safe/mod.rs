@@ -281,8 +281,8 @@ impl PendingDelivery {
 }
 
 fn advance(position: &mut StreamPosition, batches: &[ReceivedBatch]) {
-    for last in batches.iter().filter_map(|batch| batch.ids().last()) {
-        position.advance(*last);
+    for last in batches.iter().flat_map(ReceivedBatch::last_ids) {
+        position.advance(last);
     }
 }
 

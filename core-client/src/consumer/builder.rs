@@ -104,6 +104,29 @@ impl ConsumerBuilder {
         self
     }
 
+    /// Sets the maximum number of records in a batch. Default: 0, not set.
+    ///
+    /// Without batch limits, batches follow the appends. With any of the three, the consumer merges and splits them, also
+    /// across shards. The limits that are not set are then 5,000 records, `prefetch_bytes` and no wait.
+    pub fn batch_max_records(mut self, records: usize) -> Self {
+        self.settings.batch_limits.records = records;
+        self
+    }
+
+    /// Sets the maximum size of the keys and payloads in a batch. A larger record is a batch of its own. Default: 0, not
+    /// set. See [`batch_max_records`](Self::batch_max_records).
+    pub fn batch_max_bytes(mut self, bytes: usize) -> Self {
+        self.settings.batch_limits.bytes = bytes;
+        self
+    }
+
+    /// Sets how long the first record of a batch that is not full waits for more. Default: zero, not set. See
+    /// [`batch_max_records`](Self::batch_max_records).
+    pub fn batch_max_wait(mut self, wait: Duration) -> Self {
+        self.settings.batch_limits.wait = wait.min(MAX_WAIT);
+        self
+    }
+
     /// Sets the size of the prefetch buffer in bytes. At least 1; default 16 MiB.
     ///
     /// A consumer buffers at most this much, plus one batch, plus the HTTP/2 flow-control window. That window

@@ -49,6 +49,7 @@ use crate::runtime::spawn_on;
 use deliveries::{Deliveries, DeliveryId, JobKey, Taken};
 use demand::{Credits, pump};
 use futures::future::{BoxFuture, FutureExt as _};
+use handler::warnings;
 use settings::Settings;
 use shared::{ConsumerShared, Deadlines};
 use std::fmt;
@@ -172,7 +173,7 @@ impl Consumer {
     /// `FailedPrecondition` if the subscription was deleted, `Unauthenticated` or `InvalidArgument`. A lost
     /// connection is not an error; the consumer reconnects.
     pub async fn next_batch(&self) -> Result<Option<ReceivedBatch>> {
-        Ok(self.limited(self.0.shared.pull(|| usize::MAX)).await?.as_ref().map(Taken::to_batch))
+        self.batch_of(self.limited(self.0.shared.pull(|| usize::MAX)).await, true)
     }
 
     /// Like [`next_batch`](Self::next_batch), for one record. Returns its batch and its position.
@@ -183,7 +184,13 @@ impl Consumer {
     /// Like [`next_batch`](Self::next_batch), but the batch is only offered. The caller reports its start later.
     pub(crate) async fn next_unreported(&self) -> Result<Option<ReceivedBatch>> {
         let offered = self.0.shared.take(|deliveries, now| deliveries.pull(usize::MAX, now));
-        Ok(self.limited(offered).await?.as_ref().map(Taken::to_batch))
+        self.batch_of(self.limited(offered).await, false)
+    }
+
+    /// Completes a pull. Its timeout also ends the wait for a full batch.
+    fn batch_of(&self, pulled: Result<Option<Taken>>, starts: bool) -> Result<Option<ReceivedBatch>> {
+        let unfilled = pulled.as_ref().is_err_and(is_late).then(|| self.0.shared.pull_unfilled(starts));
+        Ok(unfilled.flatten().unwrap_or(pulled)?.as_ref().map(Taken::to_batch))
     }
 
     async fn limited(&self, next: impl Future<Output = Result<Option<Taken>>>) -> Result<Option<Taken>> {
@@ -487,6 +494,7 @@ async fn start(
     {
         return Err(error);
     }
+    warnings::check(&shared, warnings::Usage::BatchWait(shared.settings.batch_limits.wait));
     if let Some(sink) = sink {
         spawn_on(&handle.runtime, pump(Arc::clone(&shared), Arc::clone(&handle.credits), sink));
     }

@@ -3,6 +3,7 @@
 use super::deliveries::{Begin, Deliveries, Take, Taken};
 use super::shared::ConsumerShared;
 use crate::error::Result;
+use futures::FutureExt as _;
 use std::pin::pin;
 use tokio::time::Instant;
 
@@ -47,23 +48,28 @@ impl ConsumerShared {
             });
             match take {
                 Take::Ready(taken) => return Ok(Some(taken)),
-                Take::Decode(batch) => _ = batch.content(),
+                Take::Decode(batches) => batches.decode(),
                 Take::Wait => available.await,
                 Take::End(error) => return error.map_or(Ok(None), Err),
             }
         }
     }
 
-    /// Waits for up to `max` records of one batch, and starts their attempt. Cancel safe.
+    /// Waits for up to `max` records, and starts their attempt. Cancel safe.
     pub(super) async fn pull(&self, max: impl Fn() -> usize) -> Result<Option<Taken>> {
-        self.take(|deliveries, now| {
-            let take = deliveries.pull(max(), now);
-            if let Take::Ready(taken) = &take {
-                deliveries.pulled(taken.key, now);
-            }
-            take
-        })
-        .await
+        self.take(|deliveries, now| start(deliveries.pull(max(), now), deliveries, now)).await
+    }
+
+    /// Takes the records that wait for a full batch, after a pull has timed out. With `starts`, it starts their attempt.
+    pub(super) fn pull_unfilled(&self, starts: bool) -> Option<Result<Option<Taken>>> {
+        if self.settings.batch_limits.wait.is_zero() {
+            return None;
+        }
+        let take = self.take(|deliveries, now| match deliveries.pull_now(now) {
+            take if starts => start(take, deliveries, now),
+            take => take,
+        });
+        take.now_or_never()
     }
 
     /// Waits while `check` says [`Begin::Later`]. Returns whether the records may start.
@@ -76,4 +82,11 @@ impl ConsumerShared {
             }
         }
     }
+}
+
+fn start(take: Take, deliveries: &mut Deliveries, now: Instant) -> Take {
+    if let Take::Ready(taken) = &take {
+        deliveries.pulled(taken.key, now);
+    }
+    take
 }

@@ -578,7 +578,11 @@ pub(super) fn note_subscription(shared: &ConsumerShared, answer: &Response<GetSu
     let answer = answer.get_ref();
     if let Some(subscription) = &answer.subscription {
         let seconds = u64::try_from(subscription.ack_timeout_seconds).unwrap_or_default();
-        shared.with(|deliveries| deliveries.set_ack_timeout(Duration::from_secs(seconds)));
+        let window = u64::try_from(subscription.max_unacked_records).ok().filter(|records| *records > 0);
+        shared.with(|deliveries| {
+            deliveries.set_ack_timeout(Duration::from_secs(seconds));
+            deliveries.window = window.unwrap_or(u64::MAX);
+        });
         *shared.stream.lock() = Some(subscription.stream_name.as_str().into());
     }
     let time = answer.subscription.as_ref().and_then(|subscription| subscription.creation_time.as_ref());

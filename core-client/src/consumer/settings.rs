@@ -3,6 +3,7 @@
 use super::event::EventListener;
 use crate::error::Result;
 use crate::options::{OptionScope, OptionValue, Setting};
+use crate::record::BatchLimits;
 use crate::telemetry::Tracing;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ pub(super) struct Settings {
     pub name_must_be_free: bool,
     pub ack_max_records: u64,
     pub ack_max_age: Duration,
+    pub batch_limits: BatchLimits,
     pub prefetch_bytes: usize,
     /// `None` follows the pace of the application.
     pub prefetch_batches: Option<usize>,
@@ -42,6 +44,7 @@ impl Default for Settings {
             name_must_be_free: false,
             ack_max_records: 100,
             ack_max_age: Duration::ZERO,
+            batch_limits: BatchLimits::default(),
             prefetch_bytes: 16 << 20,
             prefetch_batches: None,
             reconnect_max_attempts: 0,
@@ -86,7 +89,7 @@ impl Settings {
             "lease_ms" => self.lease = setting.millis()?,
             "auto_extend_ms" => self.auto_extend = setting.millis()?,
             "subscription_span_names" => self.subscription_span_names = setting.bool()?,
-            _ => return Err(setting.refuse("this version does not use the option")),
+            _ => self.batch_limits.set(setting)?,
         }
         Ok(())
     }

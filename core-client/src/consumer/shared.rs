@@ -10,6 +10,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
 use crate::metrics::Metrics;
 use crate::record::{DecodeWatch, RecordId};
+use crate::spelling::advice;
 use crate::telemetry::Origin;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -19,6 +20,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
+
+const SMALL_BATCHES: &str = "[batches have only a few records although more are waiting; set {batch_max_records} to \
+                             receive up to that many at once, or to 1 for single records]";
 
 /// The command for the worker task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -157,6 +161,12 @@ impl ConsumerShared {
         }
         if wakes.timer {
             self.wake_timer.notify_one();
+        }
+        // A program that lacks the option gets no advice.
+        if wakes.small_batches
+            && let Some(text) = Some(advice(SMALL_BATCHES)).filter(|text| !text.is_empty())
+        {
+            tracing::warn!(subscription = %self.subscription, "{text}");
         }
         if has_overdue && !had_overdue {
             tracing::warn!(

@@ -9,12 +9,12 @@ use super::position::{ReadFrom, StreamPosition};
 use super::prefetch::Prefetch;
 use super::progress::Progress;
 use super::shard::ShardSource;
-use super::{Reader, bound::Bounds, source};
+use super::{ReadOptions, Reader, bound::Bounds, source};
 use crate::client::Client;
 use crate::cluster::BoundCall;
 use crate::error::{Error, ErrorKind, Result};
-use crate::options::{OptionScope, OptionValue, Setting};
-use crate::record::Offset;
+use crate::options::{MAX_DURATION, OptionScope, OptionValue, Setting};
+use crate::record::{BatchLimits, Offset};
 use crate::routing::ShardMap;
 use futures::{StreamExt as _, TryStreamExt as _};
 use hstreamdb_proto::api::ErrorCode;
@@ -77,6 +77,7 @@ pub struct ReaderBuilder {
     until: Option<Offset>,
     max_batches: u64,
     timeout: Option<Duration>,
+    batch_limits: BatchLimits,
     prefetch_batches: usize,
     prefetch_bytes: usize,
     probe_interval: Duration,
@@ -131,6 +132,7 @@ impl ReaderBuilder {
             until: None,
             max_batches: 0,
             timeout: None,
+            batch_limits: BatchLimits::default(),
             prefetch_batches: PREFETCH_BATCHES,
             prefetch_bytes: PREFETCH_BYTES,
             probe_interval: PROBE_INTERVAL,
@@ -154,7 +156,7 @@ impl ReaderBuilder {
             "prefetch_bytes" => self.prefetch_bytes = setting.integer()?,
             "probe_interval_ms" => self.probe_interval = setting.millis()?,
             "reader_id" => return Err(setting.refuse("only a polled reader has an id")),
-            _ => return Err(setting.refuse("this version does not use the option")),
+            _ => self.batch_limits.set(setting)?,
         }
         Ok(self)
     }
@@ -187,6 +189,29 @@ impl ReaderBuilder {
     /// Sets the maximum wait of one [`Reader::next_batch`] call. The default, zero, means no limit.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = (!timeout.is_zero()).then_some(timeout);
+        self
+    }
+
+    /// Sets the maximum number of records in a batch. Default: 0, not set.
+    ///
+    /// Without batch limits, batches follow the appends. With any of the three, the reader merges and splits them, also
+    /// across shards. The limits that are not set are then 5,000 records, `prefetch_bytes` and no wait.
+    pub fn batch_max_records(mut self, records: usize) -> Self {
+        self.batch_limits.records = records;
+        self
+    }
+
+    /// Sets the maximum size of the keys and payloads in a batch. A larger record is a batch of its own. Default: 0, not
+    /// set. See [`batch_max_records`](Self::batch_max_records).
+    pub fn batch_max_bytes(mut self, bytes: usize) -> Self {
+        self.batch_limits.bytes = bytes;
+        self
+    }
+
+    /// Sets how long the first record of a batch that is not full waits for more. Default: zero, not set. See
+    /// [`batch_max_records`](Self::batch_max_records).
+    pub fn batch_max_wait(mut self, wait: Duration) -> Self {
+        self.batch_limits.wait = wait.min(MAX_DURATION);
         self
     }
 
@@ -330,7 +355,18 @@ impl ReaderBuilder {
     }
 
     fn queue(&self, queue_count: usize) -> Arc<Prefetch> {
-        Arc::new(Prefetch::new(queue_count, self.prefetch_batches, self.prefetch_bytes, self.limit()))
+        // Each record of the next batch may have been appended alone.
+        let batches = self.read_options().batch_limits.map_or(0, |limits| limits.records);
+        Arc::new(Prefetch::new(
+            queue_count,
+            self.prefetch_batches.max(batches),
+            self.prefetch_bytes,
+            self.limit(),
+        ))
+    }
+
+    fn read_options(&self) -> ReadOptions {
+        ReadOptions { timeout: self.timeout, batch_limits: self.batch_limits.resolve(self.prefetch_bytes) }
     }
 
     fn connections(&self, gaps: &Arc<Gaps>) -> Arc<Connections> {
@@ -370,7 +406,7 @@ impl ReaderBuilder {
                     .abort_handle(),
             );
         }
-        Reader::new(&cluster, resource, queue, gaps, position, tasks, self.timeout)
+        Reader::new(&cluster, resource, queue, gaps, position, tasks, self.read_options())
     }
 
     async fn start_key(self, key: String) -> Result<Reader> {
@@ -397,9 +433,9 @@ impl ReaderBuilder {
             bounds,
             progress: Progress::new(shard, bounds.from).until(bounds.last()),
         };
-        let cluster = self.client.cluster;
+        let cluster = self.client.cluster.clone();
         let reading = source::run(source, cluster.clone(), Arc::clone(&queue), 0);
         let task = cluster.background().spawn(reading).abort_handle();
-        Reader::new(&cluster, resource, queue, gaps, position, vec![task], self.timeout)
+        Reader::new(&cluster, resource, queue, gaps, position, vec![task], self.read_options())
     }
 }

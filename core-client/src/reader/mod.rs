@@ -10,6 +10,7 @@ mod bound;
 mod builder;
 mod connections;
 mod gap;
+mod gathering;
 mod incoming;
 mod key;
 mod multiplex;
@@ -37,10 +38,11 @@ pub use result_info::{QueryWarning, ScanProgress};
 use crate::cluster::{Closable, Cluster, OutageCause, with_timers};
 use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
-use crate::record::ReceivedBatch;
+use crate::record::{BatchLimits, ReceivedBatch};
 use crate::runtime::CallLimit;
 use futures::future::BoxFuture;
 use gap::Gaps;
+use gathering::Gathering;
 use prefetch::Prefetch;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -86,9 +88,18 @@ use tokio::task::AbortHandle;
 #[derive(Clone)]
 pub struct Reader(Arc<Inner>);
 
+/// The options for the application's reads.
+#[derive(Debug, Clone, Copy, Default)]
+struct ReadOptions {
+    timeout: Option<Duration>,
+    batch_limits: Option<BatchLimits>,
+}
+
 struct Inner {
     resource: String,
     queue: Arc<Prefetch>,
+    /// Present with batch limits. One call at a time fills a batch.
+    gathering: Option<tokio::sync::Mutex<Gathering>>,
     gaps: Arc<Gaps>,
     /// The position after the last batch returned to the application.
     position: Mutex<StreamPosition>,
@@ -109,7 +120,13 @@ impl fmt::Debug for Reader {
 
 impl Inner {
     async fn next(&self) -> Result<Option<ReceivedBatch>> {
-        let batch = self.queue.next().await?;
+        let batch = match &self.gathering {
+            Some(gathering) => {
+                let next = async { gathering.lock().await.next(&self.queue).await };
+                with_timers(&self.runtime, next).await?.filter(|_| !self.is_closed.load(SeqCst))
+            }
+            None => self.queue.next().await?,
+        };
         // No await from here on, so cancellation cannot lose the batch.
         Ok(batch.inspect(|batch| self.pass(batch)))
     }
@@ -119,9 +136,8 @@ impl Inner {
     }
 
     fn pass(&self, batch: &ReceivedBatch) {
-        if let Some(last) = batch.ids().last() {
-            self.position.lock().advance(*last);
-        }
+        let mut position = self.position.lock();
+        batch.last_ids().for_each(|last| position.advance(last));
     }
 
     fn close(&self) {
@@ -154,14 +170,25 @@ impl Reader {
         gaps: Arc<Gaps>,
         position: StreamPosition,
         tasks: Vec<AbortHandle>,
-        timeout: Option<Duration>,
+        ReadOptions { timeout, batch_limits }: ReadOptions,
     ) -> Result<Self> {
+        let gathering = batch_limits.map(|limits| Gathering::new(limits).into());
         queue.repeat_error();
         let position = Mutex::new(position);
         let (runtime, outage_cause) = (cluster.background().runtime().clone(), cluster.outage_cause());
         let is_closed = AtomicBool::new(false);
-        let inner =
-            Inner { resource, queue, gaps, position, tasks, timeout, runtime, outage_cause, is_closed };
+        let inner = Inner {
+            resource,
+            queue,
+            gathering,
+            gaps,
+            position,
+            tasks,
+            timeout,
+            runtime,
+            outage_cause,
+            is_closed,
+        };
         let inner = Arc::new(inner);
         let closable: Weak<Inner> = Arc::downgrade(&inner);
         cluster.register(closable)?;
@@ -184,6 +211,14 @@ impl Reader {
     ///
     /// `Timeout` if `timeout_ms` is set and no batch arrives in time. The reader remains usable.
     pub async fn next_batch(&self) -> Result<Option<ReceivedBatch>> {
+        match self.next_in_time().await {
+            // A timeout also ends the wait for a full batch.
+            Err(error) if self.0.gathering.is_some() => self.try_next_batch().map(Some).ok_or(error),
+            next => next,
+        }
+    }
+
+    async fn next_in_time(&self) -> Result<Option<ReceivedBatch>> {
         let next = || CallLimit::keep(self.0.next(), || self.0.outage_cause.explain(self.0.timeout_error()));
         let Some(timeout) = self.0.timeout else { return next().await };
         let in_time = async { tokio::time::timeout(timeout, next()).await };
@@ -196,7 +231,11 @@ impl Reader {
     /// Returns the next batch if it is already buffered. Only [`next_batch`](Self::next_batch) reports errors
     /// and the end.
     pub fn try_next_batch(&self) -> Option<ReceivedBatch> {
-        self.0.queue.take_ready().inspect(|batch| self.0.pass(batch))
+        let batch = match &self.0.gathering {
+            Some(gathering) if !self.is_closed() => gathering.try_lock().ok()?.take_ready(&self.0.queue),
+            _ => self.0.queue.take_ready(),
+        };
+        batch.inspect(|batch| self.0.pass(batch))
     }
 
     /// Returns the remaining batches as a `futures::Stream`.

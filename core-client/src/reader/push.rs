@@ -87,7 +87,15 @@ impl PushCalls {
         };
         let task =
             cluster.background().spawn(source::run(source, cluster.clone(), queue.clone(), 0)).abort_handle();
-        Reader::new(cluster, RESOURCE.to_owned(), queue, gaps, StreamPosition::new(), vec![task], None)
+        Reader::new(
+            cluster,
+            RESOURCE.to_owned(),
+            queue,
+            gaps,
+            StreamPosition::new(),
+            vec![task],
+            Default::default(),
+        )
     }
 
     fn request(&self) -> PushQueryRequest {

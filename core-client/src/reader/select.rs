@@ -105,7 +105,7 @@ pub(crate) fn of_rows(cluster: &Cluster, rows: Vec<Bytes>) -> Result<Reader> {
 
 fn reader(cluster: &Cluster, queue: Arc<Prefetch>, tasks: Vec<AbortHandle>) -> Result<Reader> {
     let gaps = Arc::new(Gaps::new(RESOURCE.to_owned(), cluster.shared_metrics()));
-    Reader::new(cluster, RESOURCE.to_owned(), queue, gaps, StreamPosition::new(), tasks, None)
+    Reader::new(cluster, RESOURCE.to_owned(), queue, gaps, StreamPosition::new(), tasks, Default::default())
 }
 
 fn ended_early() -> Error {

@@ -6,9 +6,12 @@ mod content;
 mod hrecord;
 mod id;
 mod invalid;
+mod limits;
 mod offset;
 mod received;
 mod row;
+#[cfg(test)]
+pub(crate) mod samples;
 pub(crate) mod structured;
 
 pub(crate) use batch::Records;
@@ -17,6 +20,7 @@ pub use content::{BatchContent, RecordLocation};
 pub use hrecord::HRecord;
 pub use id::{Appended, RecordId};
 pub use invalid::InvalidRecord;
+pub(crate) use limits::{BatchLimits, BatchSpace, Undecoded};
 pub use offset::Offset;
 pub(crate) use received::DecodeWatch;
 pub use received::{ReceivedBatch, ReceivedRecord};

@@ -102,7 +102,9 @@ impl ProcessSpan {
 
     fn of_batch(origin: Origin, batch: &ReceivedBatch) -> Self {
         let mut attributes = tracer::of_batch(batch.len());
-        attributes.push(tracer::of_shard(batch.shard_id()));
+        if batch.ids().last().is_none_or(|last| last.shard_id == batch.shard_id()) {
+            attributes.push(tracer::of_shard(batch.shard_id()));
+        }
         // The handler gets the error of an undecodable batch when it reads the records.
         let records = batch.decoded().unwrap_or_default();
         let links = propagation::links(records.iter().map(|record| record.attributes.as_slice()));

@@ -6,7 +6,7 @@ use super::job_key::JobKey;
 use super::ranges::Ranges;
 use crate::record::{ReceivedBatch, RecordId};
 use std::collections::hash_map::Entry as MapEntry;
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
 use std::ops::Range;
 use tokio::time::Instant;
@@ -24,6 +24,8 @@ pub(in crate::consumer) enum Order {
 pub(super) enum Lane {
     None,
     Shard(u64),
+    /// Several shards, named by the first.
+    Shards(u64),
     Key(u64),
 }
 
@@ -52,15 +54,35 @@ pub(super) struct Candidate {
     parked_key: Option<u64>,
 }
 
+impl Candidate {
+    /// Returns the position of the first record in its batch.
+    pub fn position(self) -> usize {
+        self.first as usize
+    }
+
+    pub fn is_parked(self) -> bool {
+        self.parked_key.is_some()
+    }
+}
+
+/// The entries of a shard that have unscanned records.
+#[derive(Debug, Default)]
+struct ShardQueue {
+    arrivals: VecDeque<u64>,
+    /// The records of these entries, scanned or not, and their encoded size.
+    records: usize,
+    bytes: usize,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Buffer {
     /// By arrival number.
     entries: BTreeMap<u64, Entry>,
-    /// The entries of each shard that have unscanned records.
-    queues: HashMap<u64, VecDeque<u64>>,
+    queues: HashMap<u64, ShardQueue>,
     /// The shards by the first entry of their queue.
     oldest: BTreeMap<u64, u64>,
-    busy_shards: BTreeSet<u64>,
+    /// Each shard that has a running handler, and the shard that names its lane.
+    busy_shards: BTreeMap<u64, u64>,
     /// The parked records of each key that has a running handler or a record in `unparked`.
     busy_keys: HashMap<u64, VecDeque<Place>>,
     /// Parked records whose turn has come.
@@ -88,6 +110,11 @@ impl Buffer {
         self.records
     }
 
+    /// Returns when the batch was delivered that has been buffered longest.
+    pub fn oldest_since(&self) -> Option<Instant> {
+        self.entries.first_key_value().map(|(_, entry)| entry.since)
+    }
+
     /// Adds a batch that has at least one record.
     pub fn push(&mut self, batch: ReceivedBatch, now: Instant) {
         let (shard, arrival, mut waiting) = (batch.shard_id(), self.arrivals, Ranges::default());
@@ -96,10 +123,11 @@ impl Buffer {
         self.bytes += batch.buffered_bytes();
         self.records += waiting.insert(0, batch.len() as u32 - 1);
         let queue = self.queues.entry(shard).or_default();
-        if queue.is_empty() {
+        if queue.arrivals.is_empty() {
             self.oldest.insert(arrival, shard);
         }
-        queue.push_back(arrival);
+        queue.arrivals.push_back(arrival);
+        (queue.records, queue.bytes) = (queue.records + batch.len(), queue.bytes + batch.encoded_bytes());
         self.entries.insert(arrival, Entry { batch, waiting, scanned: 0, since: now, is_begun: false });
     }
 
@@ -122,7 +150,8 @@ impl Buffer {
             return Some(Candidate { arrival, first, parked_key: Some(key) });
         }
         loop {
-            let (&arrival, _) = self.oldest.iter().find(|(_, shard)| !self.busy_shards.contains(shard))?;
+            let (&arrival, _) =
+                self.oldest.iter().find(|(_, shard)| !self.busy_shards.contains_key(shard))?;
             let entry = self.entries.get(&arrival)?;
             let first = entry.scanned;
             let key = (order == Order::Key).then(|| self.key_at(entry, first)).flatten();
@@ -132,6 +161,28 @@ impl Buffer {
             }
             self.scan(arrival, 1);
         }
+    }
+
+    /// Returns the shards that have unscanned records and no running handler, beginning with the oldest record's.
+    pub fn free_shards(&self) -> Vec<u64> {
+        self.oldest.values().copied().filter(|shard| !self.busy_shards.contains_key(shard)).collect()
+    }
+
+    /// Returns the unscanned records of a shard in order: a candidate for each batch, and when that was delivered.
+    pub fn queued(&self, shard: u64) -> impl Iterator<Item = (Candidate, &ReceivedBatch, Instant)> {
+        self.queues.get(&shard).into_iter().flat_map(|queue| &queue.arrivals).filter_map(|&arrival| {
+            let entry = self.entries.get(&arrival)?;
+            Some((Candidate { arrival, first: entry.scanned, parked_key: None }, &entry.batch, entry.since))
+        })
+    }
+
+    /// Returns upper bounds for the number and the encoded size of the unscanned records of some shards.
+    pub fn queued_size(&self, shards: &[u64]) -> (usize, usize) {
+        let queues = shards.iter().filter_map(|shard| self.queues.get(shard));
+        queues.fold((0, 0), |(records, bytes), queue| {
+            let first = queue.arrivals.front().and_then(|arrival| self.entries.get(arrival));
+            (records + queue.records - first.map_or(0, |entry| entry.scanned as usize), bytes + queue.bytes)
+        })
     }
 
     fn key_at(&self, entry: &Entry, position: u32) -> Option<u64> {
@@ -179,7 +230,7 @@ impl Buffer {
         Some((batch, first as usize..(first + count) as usize, lane))
     }
 
-    /// Advances over records of the first entry of a shard.
+    /// Advances over records of an entry.
     fn scan(&mut self, arrival: u64, records: u32) {
         let Some(entry) = self.entries.get_mut(&arrival) else { return };
         self.batches -= usize::from(!std::mem::replace(&mut entry.is_begun, true));
@@ -190,8 +241,11 @@ impl Buffer {
         let shard = entry.batch.shard_id();
         self.oldest.remove(&arrival);
         if let MapEntry::Occupied(mut queue) = self.queues.entry(shard) {
-            queue.get_mut().pop_front();
-            match queue.get().front() {
+            let ShardQueue { arrivals, records, bytes } = queue.get_mut();
+            // It is the first, unless a merged batch has passed over records in another attempt.
+            arrivals.iter().position(|other| *other == arrival).and_then(|index| arrivals.remove(index));
+            (*records, *bytes) = (*records - entry.batch.len(), *bytes - entry.batch.encoded_bytes());
+            match arrivals.front() {
                 Some(next) => _ = self.oldest.insert(*next, shard),
                 None => _ = queue.remove(),
             }
@@ -201,15 +255,23 @@ impl Buffer {
     fn occupy(&mut self, lane: Lane) {
         match lane {
             Lane::None => {}
-            Lane::Shard(shard) => _ = self.busy_shards.insert(shard),
+            Lane::Shard(shard) | Lane::Shards(shard) => _ = self.busy_shards.insert(shard, shard),
             Lane::Key(key) => _ = self.busy_keys.entry(key).or_default(),
         }
+    }
+
+    /// Occupies the shards of a merged batch.
+    pub fn occupy_shards(&mut self, shards: impl Iterator<Item = u64>) -> Lane {
+        let mut first = None;
+        self.busy_shards.extend(shards.map(|shard| (shard, *first.get_or_insert(shard))));
+        first.map_or(Lane::None, Lane::Shards)
     }
 
     pub fn release(&mut self, lane: Lane) {
         match lane {
             Lane::None => {}
             Lane::Shard(shard) => _ = self.busy_shards.remove(&shard),
+            Lane::Shards(first) => self.busy_shards.retain(|_, lane| *lane != first),
             Lane::Key(key) => match self.busy_keys.get_mut(&key).and_then(VecDeque::pop_front) {
                 Some(next) => self.unparked.push_back((key, next)),
                 None => _ = self.busy_keys.remove(&key),

@@ -2,7 +2,6 @@
 
 use super::buffer::Lane;
 use super::call_signal::{CallSignal, Limit};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -16,8 +15,6 @@ pub(super) struct Handler {
     /// The signal of its latest call.
     pub signal: Arc<CallSignal>,
     pub lane: Lane,
-    /// The indexes from its first to its last record.
-    pub span: RangeInclusive<u32>,
     /// Whether its next call waits for the end of a pause.
     pub is_paused: bool,
     pub clock: Clock,
@@ -43,14 +40,8 @@ pub(super) enum Clock {
 }
 
 impl Handler {
-    pub fn new(signal: &Arc<CallSignal>, lane: Lane, span: RangeInclusive<u32>, now: Instant) -> Self {
-        Handler {
-            signal: Arc::clone(signal),
-            lane,
-            span,
-            is_paused: false,
-            clock: Clock::Running { since: now },
-        }
+    pub fn new(signal: &Arc<CallSignal>, lane: Lane, now: Instant) -> Self {
+        Handler { signal: Arc::clone(signal), lane, is_paused: false, clock: Clock::Running { since: now } }
     }
 
     pub fn is_overdue(&self) -> bool {

@@ -109,7 +109,7 @@ impl Deliveries {
         let (interval, extends_deadlines, can_extend) =
             (self.extension_interval(), self.kind().extends_deadlines(), self.can_extend());
         let has_strict_order = self.terms.is_some_and(|terms| terms.has_strict_order);
-        for (key, job) in &mut self.started.handled {
+        for job in self.started.handled.values_mut() {
             let Some(handler) = &mut job.handler else { continue };
             let is_extended = extends_deadlines && !job.max_extension.is_zero();
             let is_job_over = is_extended && !job.is_offered && now >= job.since + job.max_extension;
@@ -130,7 +130,7 @@ impl Deliveries {
             let is_due = is_extended && keeps_records && job.is_reported && now >= job.extended_at + interval;
             if can_extend && is_due {
                 job.extended_at = now;
-                self.reports.push(Kind::Plain(Directive::Extend), job.runs(*key), None);
+                self.reports.push(Kind::Plain(Directive::Extend), job.open.runs(), None);
             }
         }
         self.abandon_calls(Handler::is_abandoned);

@@ -21,6 +21,14 @@ pub(super) struct Space {
     pub limit: u64,
 }
 
+impl Space {
+    /// Returns the least increase of the credit. A smaller step would make the server read in small pieces, and a
+    /// larger one would make it wait for a round trip.
+    pub fn step(self) -> u64 {
+        (self.limit / 4).max(1)
+    }
+}
+
 impl Credit {
     pub fn new(allowed: u64) -> Self {
         Credit { allowed, received: 0 }
@@ -39,16 +47,15 @@ impl Credit {
         space.free.saturating_sub(self.allowed.saturating_sub(self.received))
     }
 
-    /// Whether an increase is worth a message: a quarter of the limit. A smaller step would make the server read in
-    /// small pieces, and a larger one would make it wait for a round trip.
+    /// Whether an increase is worth a message.
     pub fn is_due(&self, space: Space) -> bool {
-        self.increase(space) >= (space.limit / 4).max(1)
+        self.increase(space) >= space.step()
     }
 
     /// Raises the credit to match the free space, and returns the new total if it has grown.
     pub fn raise(&mut self, space: Space) -> Option<u64> {
         (self.increase(space) > 0).then(|| {
-            self.allowed = self.received + space.free;
+            self.allowed = self.received.saturating_add(space.free);
             self.allowed
         })
     }

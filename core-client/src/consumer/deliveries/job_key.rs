@@ -3,11 +3,11 @@
 use crate::record::{ReceivedBatch, RecordId};
 use std::ops::RangeInclusive;
 
-/// Identifies a job: records of one batch that go to the application together.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// Identifies a job: records that go to the application together. It names the first of them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::consumer) struct JobKey {
-    pub(super) shard: u64,
-    pub(super) batch: u64,
+    shard: u64,
+    batch: u64,
     pub(super) delivery: u64,
     first: u32,
 }

@@ -14,8 +14,10 @@ mod call_clock;
 mod call_signal;
 mod calls;
 mod credit;
+mod gathering;
 mod identity;
 mod job_key;
+mod open_records;
 mod outcomes;
 mod pending_acks;
 mod ranges;
@@ -24,6 +26,7 @@ mod redelivery;
 mod released;
 mod reports;
 mod sending;
+mod small_batches;
 mod started;
 mod taking;
 mod timers;
@@ -70,6 +73,8 @@ pub(super) struct Wakes {
     pub all_takers: bool,
     pub session: bool,
     pub timer: bool,
+    /// The log: the application would be faster with batch limits.
+    pub small_batches: bool,
 }
 
 /// The consumer's permission to start records, from a server with leases.
@@ -98,6 +103,10 @@ pub(super) struct Deliveries {
     lease: Option<Lease>,
     /// The subscription's ack timeout, if it is known.
     ack_timeout: Option<Duration>,
+    /// The subscription's delivery limit, if this session's server has announced it. 0 means no limit.
+    max_deliveries: Option<u64>,
+    /// The subscription's `max_unacked_records`, as last seen.
+    pub window: u64,
     /// The last observed identity of the subscription.
     pub identity: Identity,
     /// Batches delivered in any session.
@@ -130,6 +139,7 @@ pub(super) struct Deliveries {
 impl Deliveries {
     pub fn new(settings: Settings) -> Self {
         Deliveries {
+            waits: taking::Waits::new(settings.batch_limits.resolve(settings.prefetch_bytes)),
             settings,
             buffer: Buffer::default(),
             started: StartedRecords::default(),
@@ -142,12 +152,13 @@ impl Deliveries {
             terms: None,
             lease: None,
             ack_timeout: None,
+            max_deliveries: None,
+            window: u64::MAX,
             identity: Identity::default(),
             seen: RedeliveryTracker::default(),
             handed: None,
             newest: None,
             lost_at: None,
-            waits: taking::Waits::default(),
             is_paused: false,
             is_closed: false,
             has_ended: false,

@@ -102,7 +102,7 @@ impl Deliveries {
     fn close_runs(&mut self, runs: &[Run]) {
         for run in runs {
             for (_, job) in self.started.of_batch(run.shard_id, run.batch_id) {
-                job.open.remove_range(run.first, run.last);
+                job.open.remove(*run);
             }
             for key in self.started.remove_finished(run.shard_id, run.batch_id) {
                 self.waits.retire(key, &mut self.wakes);
@@ -114,11 +114,11 @@ impl Deliveries {
     fn report_starts_of(&mut self, runs: &[Run]) {
         let reports_starts = self.kind().reports_starts();
         for run in runs.iter().filter(|_| reports_starts) {
-            for (key, job) in
+            for (_, job) in
                 self.started.of_batch(run.shard_id, run.batch_id).filter(|(_, job)| !job.is_offered)
             {
                 if !std::mem::replace(&mut job.is_reported, true) {
-                    self.reports.push(Kind::Plain(Directive::Started), job.runs(*key), None);
+                    self.reports.push(Kind::Plain(Directive::Started), job.open.runs(), None);
                 }
             }
         }
@@ -193,10 +193,12 @@ impl Deliveries {
         self.report(Kind::Plain(Directive::Returned), runs, None);
     }
 
-    /// Returns the buffered records of a shard to the server.
-    pub(super) fn return_buffered(&mut self, shard: u64) {
-        for (ids, _) in self.buffer.remove(Some(shard)) {
-            self.report(Kind::Plain(Directive::Returned), runs_of(&ids), None);
+    /// Returns the buffered records of some shards to the server.
+    pub(super) fn return_buffered(&mut self, shards: impl IntoIterator<Item = u64>) {
+        for shard in shards {
+            for (ids, _) in self.buffer.remove(Some(shard)) {
+                self.report(Kind::Plain(Directive::Returned), runs_of(&ids), None);
+            }
         }
     }
 
@@ -210,12 +212,12 @@ impl Deliveries {
         if self.detach(key, ending) {
             return Ok(());
         }
-        let Some(job) = self.started.handled.remove(&key) else { return Ok(()) };
+        let Some(job) = self.started.remove(key) else { return Ok(()) };
         match ending {
             Ending::Acknowledge if self.refuses_outcomes => {}
             Ending::Acknowledge => {
                 let (before, max) = (self.pending_acks.unsent(), self.settings.ack_max_records);
-                if let Err(refusal) = self.settle(job.runs(key), job.open.count()) {
+                if let Err(refusal) = self.settle(job.open.runs(), job.open.count()) {
                     self.started.insert(key, job);
                     return Err(refusal);
                 }
@@ -224,14 +226,14 @@ impl Deliveries {
                 self.wakes.session |= before == 0 || is_full || job.open.total() >= max;
             }
             Ending::Leave if !job.is_reported => {
-                self.report(Kind::Plain(Directive::Started), job.runs(key), None)
+                self.report(Kind::Plain(Directive::Started), job.open.runs(), None)
             }
             Ending::Leave => {}
             Ending::Return if job.open.is_empty() || !self.kind().reports_starts() => {}
             Ending::Return => {
-                self.report(Kind::Plain(Directive::Returned), job.runs(key), None);
-                // The buffered records of its shard would overtake it.
-                self.return_buffered(key.shard);
+                self.report(Kind::Plain(Directive::Returned), job.open.runs(), None);
+                // The buffered records of its shards would overtake it.
+                self.return_buffered(job.open.shards());
             }
         }
         self.retire(key, &job);

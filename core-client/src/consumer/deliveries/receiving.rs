@@ -6,6 +6,7 @@ use super::pending_acks::{Delivery, runs_of};
 use super::ranges::Ranges;
 use super::redelivery::RedeliveryTracker;
 use super::reports::Kind;
+use super::started::Started;
 use super::{Deliveries, DeliveryId, Identity, JobKey, Lease};
 use crate::record::{DecodeWatch, ReceivedBatch, RecordId};
 use hstreamdb_proto::api;
@@ -15,6 +16,9 @@ use hstreamdb_proto::sessions::SessionKind;
 use std::sync::Weak;
 use std::time::Duration;
 use tokio::time::Instant;
+
+/// Offered records start within this time, unless the application is blocked.
+const MAX_START_DELAY: Duration = Duration::from_millis(250);
 
 /// The result of a session's negotiation.
 #[derive(Debug, Clone, Copy, Default)]
@@ -102,11 +106,11 @@ impl Deliveries {
     /// Tells a new session's server which records the application still has.
     fn claim_started(&mut self, now: Instant) {
         let kind = self.kind();
-        for (key, job) in self.started.all().filter(|(_, job)| kind.extends_deadlines() && !job.is_offered) {
+        for (_, job) in self.started.all().filter(|(_, job)| kind.extends_deadlines() && !job.is_offered) {
             if !std::mem::replace(&mut job.is_reported, true) {
-                self.reports.push(Kind::Plain(Directive::Started), job.runs(*key), None);
+                self.reports.push(Kind::Plain(Directive::Started), job.open.runs(), None);
             } else if kind.resumes() || now < job.since + job.max_extension {
-                self.reports.push(Kind::Plain(Directive::Extend), job.runs(*key), None);
+                self.reports.push(Kind::Plain(Directive::Extend), job.open.runs(), None);
             }
         }
         self.reports.is_due = true;
@@ -156,7 +160,7 @@ impl Deliveries {
             job.open.clear();
             job.handler.iter().for_each(|handler| handler.signal.lose());
         }
-        for (key, job) in std::mem::take(&mut self.started.pulled) {
+        for (key, job) in self.started.remove_pulled(|_| true) {
             self.retire(key, &job);
         }
         self.pending_acks.clear();
@@ -175,14 +179,21 @@ impl Deliveries {
     /// Takes back offered records. Those whose start was announced are returned to the server, and with `returns_all`
     /// the others too.
     pub(super) fn drop_offers(&mut self, shard: Option<u64>, returns_all: bool) {
-        let offered = self
-            .started
-            .all()
-            .filter(|(key, job)| job.is_offered && shard.is_none_or(|shard| shard == key.shard));
+        let is_ordered =
+            !self.is_closed && !self.is_paused && !self.terms.is_some_and(|terms| terms.is_shared);
+        let is_selected = |job: &Started| match (shard, &job.open.shards()[..]) {
+            (None, _) => true,
+            // A merged batch that is about to start keeps its place in its other shards.
+            (_, [_, _, ..]) if is_ordered && job.since.elapsed() < MAX_START_DELAY => false,
+            (Some(shard), shards) => shards.contains(&shard),
+        };
+        let offered = self.started.all().filter(|(_, job)| job.is_offered && is_selected(job));
         for key in offered.map(|(key, _)| *key).collect::<Vec<JobKey>>() {
             let Some(job) = self.started.remove(key) else { continue };
-            if job.is_reported || returns_all {
-                self.report(Kind::Plain(Directive::Returned), job.runs(key), None);
+            let is_other = |other: &u64| shard.is_some_and(|shard| shard != *other);
+            if job.is_reported || returns_all || job.open.shards().iter().any(is_other) {
+                self.report(Kind::Plain(Directive::Returned), job.open.runs(), None);
+                self.return_buffered(job.open.shards().into_iter().filter(is_other));
             }
             self.retire(key, &job);
             self.wakes.all_takers = true;
@@ -192,6 +203,11 @@ impl Deliveries {
     /// Gives up the unstarted records of a shard. With a lease they are returned; otherwise the server has taken them.
     fn revoke(&mut self, shard: u64, now: Instant) {
         let must_return = self.kind().returns_revoked();
+        // Servers before 0.8 recall records for any idle consumer, where their wait for a full batch would begin again.
+        let is_optional = self.max_deliveries.is_none() && self.terms.is_some_and(|terms| terms.is_shared);
+        if must_return && is_optional && self.is_filling() {
+            return;
+        }
         // Credit for the free space would bring the records back to this consumer.
         self.call.iter_mut().for_each(|call| call.is_recalled = true);
         self.drop_offers(Some(shard), must_return);
@@ -225,6 +241,7 @@ impl Deliveries {
                 (LeaseDirective::AckTimeout(ms), _) => {
                     self.set_ack_timeout(Duration::from_millis(ms.min(u64::from(u32::MAX) * 1000)))
                 }
+                (LeaseDirective::MaxDeliveries(limit), _) => self.max_deliveries = Some(limit),
                 (LeaseDirective::HasDeadLetterStream(has_dead_letter_stream), Some(terms)) => {
                     terms.has_dead_letter_stream = has_dead_letter_stream;
                 }
@@ -320,12 +337,11 @@ impl Deliveries {
         }
         for (key, job) in self.started.of_batch(shard_id, batch_id) {
             // A lane keeps the two deliveries apart by itself, until its call is overdue.
-            let Some(handler) =
-                job.handler.as_ref().filter(|handler| handler.lane == Lane::None || handler.is_overdue())
-            else {
+            if !job.handler.as_ref().is_some_and(|handler| handler.lane == Lane::None || handler.is_overdue())
+            {
                 continue;
-            };
-            let is_running = |id: &RecordId| handler.span.contains(&id.batch_index);
+            }
+            let is_running = |id: &RecordId| job.open.spans(id);
             if batch.ids().iter().any(is_running) {
                 self.buffer.hold(*key, batch.select(is_running), now);
                 batch = batch.select(|id| !is_running(id));
@@ -346,8 +362,7 @@ impl Deliveries {
         for (key, job) in self.started.of_batch(shard_id, batch_id) {
             if job.handler.as_ref().is_some_and(Handler::is_abandoned) {
                 // The handler blocks its worker. Its attempt has failed, and its late outcome must not end the next one.
-                let failed: Vec<_> =
-                    ids.iter().filter(|id| job.open.contains(id.batch_index)).copied().collect();
+                let failed: Vec<_> = ids.iter().filter(|id| job.open.contains(id)).copied().collect();
                 self.released.release(&failed, DeliveryId::new(key.delivery, ids), true);
                 continue;
             }
@@ -355,15 +370,15 @@ impl Deliveries {
             let continues = job.handler.is_some()
                 || (resumes && job.call != self.calls && !job.has_expired(timeout, now));
             for id in ids {
-                if continues && job.open.contains(id.batch_index) {
+                if continues && job.open.contains(id) {
                     known.insert(id.batch_index, id.batch_index);
                     // A queued call reports its start when it begins.
                     merged.extend(Some(*id).filter(|_| job.is_reported || !job.is_offered));
-                    job.extended_at = now;
+                    (job.extended_at, job.redelivered) = (now, job.redelivered + 1);
                 }
             }
-            if job.open.iter().all(|(first, last)| known.end_of(first).is_some_and(|end| end >= last)) {
-                job.call = self.calls;
+            if job.redelivered >= job.open.total() {
+                (job.call, job.redelivered) = (self.calls, 0);
             }
         }
         if !merged.is_empty() {

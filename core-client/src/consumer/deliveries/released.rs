@@ -3,6 +3,7 @@
 //! A batch gets an increasing number when it leaves the buffer for the application. A call on a batch or record
 //! refers to that delivery, and a call with bare ids refers to the latest one.
 
+use super::open_records::{BatchKey, batch_of};
 use crate::record::{ReceivedBatch, RecordId};
 use hstreamdb_proto::id_runs::Run;
 use std::collections::BTreeMap;
@@ -19,14 +20,15 @@ static LAST_DELIVERY: AtomicU64 = AtomicU64::new(0);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::consumer) struct DeliveryId {
     pub number: u64,
-    /// The shard and the id of the batch.
-    batch: (u64, u64),
+    /// `None` if the delivery has merged several batches.
+    batch: Option<BatchKey>,
 }
 
 impl DeliveryId {
     /// Identifies the delivery `number` of the batch that holds `ids`. Returns `None` for 0, which is no delivery.
     pub fn new(number: u64, ids: &[RecordId]) -> Option<Self> {
-        ids.first().filter(|_| number > 0).map(|id| DeliveryId { number, batch: batch_of(id) })
+        let (first, last) = (batch_of(ids.first()?), batch_of(ids.last()?));
+        (number > 0).then_some(DeliveryId { number, batch: (first == last).then_some(first) })
     }
 
     pub fn of(batch: &ReceivedBatch) -> Option<Self> {
@@ -59,13 +61,11 @@ pub(super) struct ReleasedRecords {
 }
 
 impl ReleasedRecords {
-    /// Starts a new delivery of `ids`, which are the records of one batch. Returns its number.
+    /// Starts a new delivery of `ids`. Returns its number.
     pub fn deliver(&mut self, ids: &[RecordId]) -> u64 {
-        if let Some(first) = ids.first() {
-            for (id, release) in self.records.range_mut(whole_batch(first)) {
-                if ids.binary_search(id).is_ok() {
-                    release.stage = Stage::Redelivered;
-                }
+        if self.concerns(ids) {
+            for id in ids {
+                self.records.entry(*id).and_modify(|release| release.stage = Stage::Redelivered);
             }
         }
         LAST_DELIVERY.fetch_add(1, Ordering::Relaxed) + 1
@@ -84,9 +84,11 @@ impl ReleasedRecords {
     pub fn may_ack(&self, id: &RecordId, delivery: Option<DeliveryId>) -> bool {
         let number = number_for(id, delivery);
         number.is_none_or(|number| number > self.ended)
-            && self.records.get(id).is_none_or(|release| match number {
-                Some(number) => number > release.delivery,
-                None => release.stage == Stage::Redelivered,
+            && self.records.get(id).is_none_or(|release| {
+                // A merged delivery cannot tell its own records from others.
+                let is_own = delivery.is_some_and(|delivery| delivery.batch == Some(batch_of(id)));
+                number.is_none_or(|number| number > release.delivery)
+                    && (is_own || release.stage == Stage::Redelivered)
             })
     }
 
@@ -126,13 +128,11 @@ impl ReleasedRecords {
     }
 }
 
-/// Returns the number of `delivery` if it is a delivery of the record's batch.
+/// Returns the number of `delivery` if it may be a delivery of the record's batch.
 fn number_for(id: &RecordId, delivery: Option<DeliveryId>) -> Option<u64> {
-    delivery.filter(|delivery| delivery.batch == batch_of(id)).map(|delivery| delivery.number)
-}
-
-fn batch_of(id: &RecordId) -> (u64, u64) {
-    (id.shard_id, id.batch_id)
+    delivery
+        .filter(|delivery| delivery.batch.is_none_or(|batch| batch == batch_of(id)))
+        .map(|delivery| delivery.number)
 }
 
 fn whole_batch(id: &RecordId) -> RangeInclusive<RecordId> {

@@ -90,7 +90,7 @@ impl Deliveries {
     pub fn begin_call(&mut self, now: Instant) -> (Message, u64) {
         // A credit of 0 would mean no limit.
         let batches = self.batch_space().free.max(1);
-        self.calls += 1;
+        (self.calls, self.max_deliveries) = (self.calls + 1, None);
         self.call = Some(Call {
             terms: None,
             began: now,
@@ -127,9 +127,19 @@ impl Deliveries {
 
     fn batch_space(&self) -> Space {
         let (least, paced) = (self.settings.min_prefetch_batches() as u64, self.paced_batches());
+        // Each demanded record may have been appended alone.
+        let demanded = self.waits.limits.map_or(0, |_| self.demanded_records());
+        let least = least.max(demanded.min((self.settings.prefetch_bytes / BATCH_OVERHEAD_BYTES) as u64));
         let wanted = least.saturating_mul(self.waits.reach as u64).max(paced);
         let free = wanted.saturating_sub(self.buffer.batches() as u64);
         Space { free: if self.is_closed { 0 } else { free }, limit: least.max(paced) }
+    }
+
+    /// Returns whether the buffer has enough space left for the credit to grow.
+    pub(super) fn has_prefetch_space(&self) -> bool {
+        let limit = self.settings.prefetch_bytes as u64;
+        let bytes = Space { free: limit.saturating_sub(self.buffer.bytes() as u64), limit };
+        [bytes, self.batch_space()].iter().all(|space| space.free >= space.step())
     }
 
     fn byte_space(&self, call: &Call) -> Space {
@@ -141,7 +151,7 @@ impl Deliveries {
     }
 
     fn record_space(&self, call: &Call) -> Space {
-        let limit = self.waits.handlers as u64 + call.taken_records.per_period;
+        let limit = self.demanded_records().saturating_add(call.taken_records.per_period);
         // Records behind a busy key do not feed idle handlers.
         let free = limit.saturating_mul(self.waits.reach as u64).saturating_sub(self.buffer.records());
         Space { free: if self.is_closed || call.is_recalled { 0 } else { free.min(limit) }, limit }

@@ -2,17 +2,16 @@
 
 use super::call_clock::Handler;
 use super::job_key::JobKey;
-use super::ranges::Ranges;
+use super::open_records::{BatchKey, OpenRecords, batch_of};
 use crate::record::RecordId;
-use hstreamdb_proto::id_runs::Run;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 use tokio::time::Instant;
 
 #[derive(Debug)]
 pub(super) struct Started {
-    /// The indexes of the records without an outcome.
-    pub open: Ranges,
+    pub open: OpenRecords,
     /// Whether the records are still on their way to the application. They can then be taken back.
     pub is_offered: bool,
     /// Whether their start is reported.
@@ -24,6 +23,8 @@ pub(super) struct Started {
     pub max_extension: Duration,
     /// The number of the session that last delivered them.
     pub call: u64,
+    /// How many of them a later session has delivered again.
+    pub redelivered: u64,
     /// `None` for pulled records.
     pub handler: Option<Handler>,
 }
@@ -33,15 +34,6 @@ impl Started {
     pub fn has_expired(&self, ack_timeout: Duration, now: Instant) -> bool {
         !self.is_offered && now >= self.since + self.max_extension && now >= self.extended_at + ack_timeout
     }
-
-    pub fn runs(&self, key: JobKey) -> impl Iterator<Item = Run> + Clone {
-        self.open.iter().map(move |(first, last)| Run {
-            shard_id: key.shard,
-            batch_id: key.batch,
-            first,
-            last,
-        })
-    }
 }
 
 /// The jobs. Those with a handler are separate, because they are few and are checked often.
@@ -49,6 +41,8 @@ impl Started {
 pub(super) struct StartedRecords {
     pub handled: BTreeMap<JobKey, Started>,
     pub pulled: BTreeMap<JobKey, Started>,
+    /// The merged jobs under each batch that their key does not name. Only the methods here add and remove jobs.
+    merged: BTreeSet<(BatchKey, JobKey)>,
     /// Pulled records whose delivery a crash of the server has made void, and when their ack timeout ends. They cannot
     /// be signalled, so their redelivery waits for that time or for their outcome.
     pub void: BTreeMap<JobKey, Instant>,
@@ -60,6 +54,7 @@ impl StartedRecords {
     }
 
     pub fn insert(&mut self, key: JobKey, job: Started) {
+        self.merged.extend(job.open.further_batches().map(|batch| (batch, key)));
         let jobs = if job.handler.is_some() { &mut self.handled } else { &mut self.pulled };
         jobs.insert(key, job);
     }
@@ -69,31 +64,58 @@ impl StartedRecords {
     }
 
     pub fn remove(&mut self, key: JobKey) -> Option<Started> {
-        self.handled.remove(&key).or_else(|| self.pulled.remove(&key))
+        let job = self.handled.remove(&key).or_else(|| self.pulled.remove(&key))?;
+        unlist(&mut self.merged, key, &job);
+        Some(job)
+    }
+
+    /// Removes the pulled jobs that `is_removed` selects.
+    pub fn remove_pulled(
+        &mut self,
+        mut is_removed: impl FnMut(&mut Started) -> bool,
+    ) -> Vec<(JobKey, Started)> {
+        let removed = self.pulled.extract_if(.., |_, job| is_removed(job));
+        removed.inspect(|(key, job)| unlist(&mut self.merged, *key, job)).collect()
     }
 
     pub fn all(&mut self) -> impl Iterator<Item = (&JobKey, &mut Started)> {
         self.handled.iter_mut().chain(&mut self.pulled)
     }
 
+    /// Returns a narrow range of keys that includes all jobs with records of a batch.
+    fn keys_of(&self, batch: BatchKey) -> RangeInclusive<JobKey> {
+        let own = JobKey::of_batch(batch.0, batch.1);
+        // The key of a merged job precedes its further batches.
+        let mut merged = self.merged.range((batch, JobKey::default())..=(batch, *own.start()));
+        let Some(&(_, first)) = merged.next() else { return own };
+        match self.handled.range(own.clone()).chain(self.pulled.range(own.clone())).next() {
+            Some(_) => first..=*own.end(),
+            None => first..=merged.next_back().map_or(first, |(_, last)| *last),
+        }
+    }
+
     pub fn of_batch(&mut self, shard: u64, batch: u64) -> impl Iterator<Item = (&JobKey, &mut Started)> {
-        let keys = JobKey::of_batch(shard, batch);
-        self.handled.range_mut(keys.clone()).chain(self.pulled.range_mut(keys))
+        let keys = self.keys_of((shard, batch));
+        let jobs = self.handled.range_mut(keys.clone()).chain(self.pulled.range_mut(keys));
+        jobs.filter(move |(_, job)| job.open.has_batch((shard, batch)))
     }
 
     /// Removes the pulled jobs of a batch whose records all have an outcome, and returns their keys.
     pub fn remove_finished(&mut self, shard: u64, batch: u64) -> impl Iterator<Item = JobKey> {
-        self.pulled
-            .extract_if(JobKey::of_batch(shard, batch), |_, job| job.open.is_empty())
-            .map(|(key, _)| key)
+        let keys = self.keys_of((shard, batch));
+        self.pulled.extract_if(keys, |_, job| job.open.is_empty()).map(|(key, job)| {
+            unlist(&mut self.merged, key, &job);
+            key
+        })
     }
 
     /// Returns whether the application has a record.
     pub fn contains(&self, id: &RecordId) -> bool {
-        let keys = JobKey::of_batch(id.shard_id, id.batch_id);
-        self.handled
-            .range(keys.clone())
-            .chain(self.pulled.range(keys))
-            .any(|(_, job)| job.open.contains(id.batch_index))
+        let keys = self.keys_of(batch_of(id));
+        self.handled.range(keys.clone()).chain(self.pulled.range(keys)).any(|(_, job)| job.open.contains(id))
     }
+}
+
+fn unlist(merged: &mut BTreeSet<(BatchKey, JobKey)>, key: JobKey, job: &Started) {
+    job.open.further_batches().for_each(|batch| _ = merged.remove(&(batch, key)));
 }

@@ -6,14 +6,15 @@
 use super::buffer::{Candidate, Lane, Order};
 use super::call_clock::Handler;
 use super::call_signal::CallSignal;
-use super::pending_acks::runs_of;
-use super::ranges::Ranges;
+use super::gathering::{Gathered, is_mergeable};
+use super::open_records::OpenRecords;
 use super::redelivery::RedeliveryTracker;
 use super::reports::{Kind, Receipt};
+use super::small_batches::SmallBatches;
 use super::started::Started;
 use super::{Deliveries, JobKey, Wakes};
 use crate::error::Error;
-use crate::record::{ReceivedBatch, RecordId};
+use crate::record::{BatchLimits, ReceivedBatch, RecordId, Undecoded};
 use hstreamdb_proto::directives::Directive;
 use std::ops::Range;
 use std::sync::Arc;
@@ -50,8 +51,8 @@ impl Taken {
 #[derive(Debug)]
 pub(in crate::consumer) enum Take {
     Ready(Taken),
-    /// Decode this batch outside the lock, and ask again.
-    Decode(ReceivedBatch),
+    /// Decode these batches outside the lock, and ask again.
+    Decode(Undecoded),
     Wait,
     /// Delivery has ended. The error is returned once.
     End(Option<Error>),
@@ -64,6 +65,8 @@ pub(in crate::consumer) struct HandlerDemand {
     pub is_single: bool,
     pub order: Order,
     pub concurrency: usize,
+    /// They replace those of the consumer.
+    pub limits: BatchLimits,
 }
 
 /// A last attempt for which other records wait.
@@ -81,8 +84,18 @@ pub(super) struct Isolation {
 pub(super) struct Waits {
     /// The number of waiting callers.
     pub callers: usize,
-    /// The number of records that the application can process at once.
+    /// The number of calls that the application can run at once.
     pub handlers: usize,
+    /// The order and the batch limits of the latest caller.
+    pub order: Order,
+    pub limits: Option<BatchLimits>,
+    /// How long a record waits for a full batch.
+    pub fill_wait: Duration,
+    /// The maximum number of records per call, or 0 if batches follow the appends.
+    pub call_records: u64,
+    /// The number of records to prefetch per call.
+    pub batch_records: usize,
+    small_batches: SmallBatches,
     /// The factor for the prefetch limits. It is raised while an idle handler can use none of the buffered records.
     pub reach: usize,
     /// Since when a caller has found no record.
@@ -98,12 +111,18 @@ pub(super) struct Waits {
     pub taken: RedeliveryTracker,
 }
 
-impl Default for Waits {
-    fn default() -> Self {
+impl Waits {
+    pub fn new(limits: Option<BatchLimits>) -> Self {
         let (starved_since, owes_ready, offer, isolation, collects, taken) = Default::default();
         Waits {
             callers: 0,
             handlers: 1,
+            order: Order::None,
+            limits,
+            fill_wait: Duration::ZERO,
+            call_records: 0,
+            batch_records: limits.map_or(1, |limits| limits.records),
+            small_batches: SmallBatches::default(),
             reach: 1,
             starved_since,
             owes_ready,
@@ -113,9 +132,7 @@ impl Default for Waits {
             taken,
         }
     }
-}
 
-impl Waits {
     /// Records that a job has ended.
     pub fn retire(&mut self, key: JobKey, wakes: &mut Wakes) {
         self.offer.take_if(|(offer, _)| offer.key == key);
@@ -140,6 +157,7 @@ impl Deliveries {
         if std::mem::replace(&mut self.waits.handlers, demand.concurrency) != demand.concurrency {
             self.wakes.session = true;
         }
+        self.state_limits((!demand.is_single).then_some(demand.limits));
         if self.lacks_slot(demand.concurrency, &signal.run.limits) {
             self.waits.starved_since = None;
             return Take::Wait;
@@ -153,6 +171,20 @@ impl Deliveries {
 
     /// Takes up to `max` records for an application that pulls them. They stay offered until [`Deliveries::pulled`].
     pub fn pull(&mut self, max: usize, now: Instant) -> Take {
+        self.state_limits(Some(BatchLimits::default()));
+        self.pull_offer(max, now)
+    }
+
+    /// Like [`Deliveries::pull`], for a caller whose time is up. The batch need not be full.
+    pub fn pull_now(&mut self, now: Instant) -> Take {
+        self.state_limits(Some(BatchLimits::default()));
+        let wait = std::mem::take(&mut self.waits.fill_wait);
+        let take = self.pull_offer(usize::MAX, now);
+        self.waits.fill_wait = wait;
+        take
+    }
+
+    fn pull_offer(&mut self, max: usize, now: Instant) -> Take {
         if self.is_paused || self.waits.offer.as_ref().is_some_and(|(offer, _)| offer.positions.len() > max) {
             self.return_offer();
         }
@@ -189,7 +221,7 @@ impl Deliveries {
         let Some(job) = self.started.get_mut(key).filter(|job| job.is_offered) else { return };
         (job.is_offered, job.since, job.extended_at) = (false, now, now);
         if !std::mem::replace(&mut job.is_reported, true) && reports_starts {
-            self.reports.push(Kind::Plain(Directive::Started), job.runs(key), None);
+            self.reports.push(Kind::Plain(Directive::Started), job.open.runs(), None);
         }
         self.pulled_due = self.pulled_due.or(Some(now));
         self.tick_soon(now);
@@ -204,7 +236,7 @@ impl Deliveries {
 
     fn return_job(&mut self, key: JobKey) {
         if let Some(job) = self.started.remove(key) {
-            self.report(Kind::Plain(Directive::Returned), job.runs(key), None);
+            self.report(Kind::Plain(Directive::Returned), job.open.runs(), None);
             self.retire(key, &job);
         }
     }
@@ -229,6 +261,7 @@ impl Deliveries {
         }
         let demand = handler.map(|(demand, _)| demand);
         let (order, was_unread) = (demand.map_or(Order::None, |demand| demand.order), !self.may_read());
+        self.waits.order = order;
         let taken = loop {
             let has_lapsed = self.has_lapsed(now);
             let Some(candidate) = self.buffer.peek(order).filter(|_| !has_lapsed) else {
@@ -263,6 +296,8 @@ impl Deliveries {
         self.waits.starved_since.get_or_insert(now);
         if self.buffer.records() > 0 {
             self.waits.reach = self.waits.reach.max(concurrency);
+        } else {
+            self.waits.small_batches.caught_up();
         }
         if self.waits.owes_ready {
             self.tick_soon(now);
@@ -279,7 +314,7 @@ impl Deliveries {
         now: Instant,
     ) -> Option<Take> {
         let (batch, since) = self.buffer.batch_of(candidate)?;
-        let (warning, demand) = (batch.warning(), handler.map(|(demand, _)| demand));
+        let (order, demand) = (self.waits.order, handler.map(|(demand, _)| demand));
         if self.is_overdue(since, now) {
             let (_, positions, _) = self.buffer.take(candidate, usize::MAX, Order::None)?;
             self.overdue += positions.len() as u64;
@@ -289,27 +324,80 @@ impl Deliveries {
             match batch.content_if_decoded() {
                 Some(_) => max = 1,
                 None if batch.is_known_unreadable() => {}
-                None => return Some(Take::Decode(batch.clone())),
+                None => return Some(Take::Decode(Undecoded::new(batch.clone(), 0))),
             }
         }
-        let is_last = warning == Some(Directive::LastAttempt);
+        if let Some(limits) = self.waits.limits.filter(|_| is_mergeable(batch) && !candidate.is_parked()) {
+            let records = limits.records.min(max.max(1));
+            return match self.gather(
+                BatchLimits { records, wait: self.waits.fill_wait, ..limits },
+                order,
+                now,
+            ) {
+                Gathered::Parts(parts) => {
+                    let (batch, lane) = self.take_parts(parts, order, now)?;
+                    let positions = 0..batch.len();
+                    self.offer_records(batch, positions, lane, handler, now)
+                }
+                Gathered::Decode(batches) => Some(Take::Decode(batches)),
+                Gathered::Wait(due) => {
+                    self.fill_until(due);
+                    Some(Take::Wait)
+                }
+            };
+        }
+        let is_last = batch.warning() == Some(Directive::LastAttempt);
         if is_last && handler.is_some() && !self.started.handled.is_empty() {
             let waiting = Isolation { key: None, until: now + self.isolation_limit(), asked_at: None };
             if now < self.waits.isolation.get_or_insert(waiting).until {
                 return Some(Take::Wait);
             }
         }
-        let (mut batch, mut positions, lane) =
-            self.buffer.take(candidate, max, demand.map_or(Order::None, |demand| demand.order))?;
+        let (batch, positions, lane) = self.buffer.take(candidate, max, order)?;
         if batch.delivery_number() == 0 {
             batch.set_delivery_number(self.released.deliver(batch.ids()));
         }
+        if max == usize::MAX && self.waits.call_records == 0 && !batch.is_redelivered() {
+            self.wakes.small_batches |= self.waits.small_batches.count(positions.len(), now);
+        }
+        let (batch, positions) = self.admit_records(batch, positions, now);
+        self.offer_records(batch, positions, lane, handler, now)
+    }
+
+    /// Notes that records of one batch have left the buffer. Returns those that the application must receive.
+    pub(super) fn admit_records(
+        &mut self,
+        mut batch: ReceivedBatch,
+        mut positions: Range<usize>,
+        now: Instant,
+    ) -> (ReceivedBatch, Range<usize>) {
         // An earlier delivery may have been acknowledged while this one waited.
         if batch.is_redelivered() && batch.ids()[positions.clone()].iter().any(|id| self.pending_acks.has(id))
         {
             batch = batch.slice(positions).select(|id| !self.pending_acks.has(id));
             positions = 0..batch.len();
         }
+        let ids = batch.ids().get(positions.clone()).unwrap_or_default();
+        self.waits.taken.note(ids);
+        self.handed.iter_mut().for_each(|handed| _ = handed.note(ids));
+        if let Some(call) = &mut self.call {
+            let period = call.prefetch_period();
+            call.taken_records.count(ids.len() as u64, period, now);
+            call.taken_batches.count(u64::from(positions.start == 0), period, now);
+        }
+        (batch, positions)
+    }
+
+    /// Makes a job of records that have left the buffer. Returns `None` if there are none.
+    fn offer_records(
+        &mut self,
+        batch: ReceivedBatch,
+        positions: Range<usize>,
+        lane: Lane,
+        handler: Option<(HandlerDemand, &Arc<CallSignal>)>,
+        now: Instant,
+    ) -> Option<Take> {
+        let warning = batch.warning();
         let Some(key) = JobKey::of(&batch, positions.start) else {
             self.buffer.release(lane);
             return None;
@@ -318,7 +406,7 @@ impl Deliveries {
         let mut job = self.job_of(&taken, handler, lane, now);
         self.waits.isolation = None;
         if warning.is_some() {
-            let is_alone = is_last
+            let is_alone = warning == Some(Directive::LastAttempt)
                 && if handler.is_some() { self.started.handled.is_empty() } else { !self.waits.collects };
             if is_alone {
                 // An application that collects pulled records must still be able to acknowledge them in time.
@@ -327,7 +415,7 @@ impl Deliveries {
             }
             self.report(
                 Kind::Plain(if is_alone { Directive::StartedAlone } else { Directive::Started }),
-                job.runs(key),
+                job.open.runs(),
                 None,
             );
             job.is_reported = true;
@@ -337,7 +425,7 @@ impl Deliveries {
             }
         }
         self.started.insert(key, job);
-        self.note_taken(&taken, now);
+        self.note_taken(now);
         Some(Take::Ready(taken))
     }
 
@@ -348,14 +436,8 @@ impl Deliveries {
         lane: Lane,
         now: Instant,
     ) -> Started {
-        let (ids, mut open) = (taken.ids(), Ranges::default());
-        match ids {
-            [id] => _ = open.insert(id.batch_index, id.batch_index),
-            _ => runs_of(ids).into_iter().for_each(|run| _ = open.insert(run.first, run.last)),
-        }
-        let span = ids.first().map_or(0, |id| id.batch_index)..=ids.last().map_or(0, |id| id.batch_index);
         Started {
-            open,
+            open: OpenRecords::new(taken.ids()),
             is_offered: handler.is_none(),
             is_reported: false,
             since: now,
@@ -363,22 +445,15 @@ impl Deliveries {
             max_extension: handler
                 .map_or(self.settings.auto_extend, |(_, signal)| signal.run.limits.max_extension),
             call: self.calls,
-            handler: handler.map(|(_, signal)| Handler::new(signal, lane, span, now)),
+            redelivered: 0,
+            handler: handler.map(|(_, signal)| Handler::new(signal, lane, now)),
         }
     }
 
-    fn note_taken(&mut self, taken: &Taken, now: Instant) {
-        let ids = taken.ids();
+    fn note_taken(&mut self, now: Instant) {
         self.waits.reach = 1;
-        self.waits.taken.note(ids);
-        self.handed.iter_mut().for_each(|handed| _ = handed.note(ids));
         if self.waits.callers == 0 {
             self.waits.starved_since = None;
-        }
-        if let Some(call) = &mut self.call {
-            let period = call.prefetch_period();
-            call.taken_records.count(ids.len() as u64, period, now);
-            call.taken_batches.count(u64::from(taken.positions.start == 0), period, now);
         }
         self.tick_soon(now);
     }

@@ -119,13 +119,13 @@ impl Session {
         let max_extension = Duration::from_secs(100);
         let run =
             RunSignals::new(CallLimits { max_extension, ..CallLimits::default() }, CancelToken::new(), None);
-        let demand = HandlerDemand { is_single: true, order, concurrency: 8 };
+        let demand = HandlerDemand { is_single: true, order, concurrency: 8, limits: Default::default() };
         let mut running = Vec::new();
         while running.len() < max {
             let signal = CallSignal::new(&run);
             match self.deliveries.take(demand, &signal, self.now) {
                 Take::Ready(taken) => running.push(Running { taken, signal }),
-                Take::Decode(batch) => _ = batch.content().unwrap(),
+                Take::Decode(batches) => batches.decode(),
                 Take::Wait | Take::End(_) => break,
             }
         }

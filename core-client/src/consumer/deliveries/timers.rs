@@ -4,7 +4,6 @@
 
 use super::reports::Kind;
 use super::{Deliveries, JobKey};
-use crate::record::RecordId;
 use hstreamdb_proto::directives::Directive;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -23,8 +22,12 @@ impl Deliveries {
     }
 
     pub(super) fn tick_soon(&mut self, now: Instant) {
-        if self.tick_at.is_none_or(|at| at > now + TICK) {
-            (self.tick_at, self.wakes.timer) = (Some(now + TICK), true);
+        self.tick_by(now + TICK);
+    }
+
+    pub(super) fn tick_by(&mut self, latest: Instant) {
+        if self.tick_at.is_none_or(|at| at > latest) {
+            (self.tick_at, self.wakes.timer) = (Some(latest), true);
         }
     }
 
@@ -53,7 +56,7 @@ impl Deliveries {
         let has_timed_waits =
             self.waits.offer.is_some() || self.waits.isolation.is_some() || self.reports.awaits_receipt();
         self.wakes.all_takers |= has_timed_waits;
-        // Callers with different orders share one queue of wake-ups.
+        // Callers with different orders share one queue of wake-ups. One that fills a batch sets the timer again.
         self.wakes.one_taker |= self.waits.callers > 0 && self.buffer.records() > 0;
         let is_busy =
             has_timed_waits || !self.started.handled.is_empty() || idle_at.is_some_and(|at| at > now);
@@ -63,10 +66,9 @@ impl Deliveries {
     /// Queues the starts of the running handlers.
     pub(super) fn report_starts(&mut self) {
         let reports_starts = self.kind().reports_starts();
-        for (key, job) in self.started.handled.iter_mut().filter(|(_, job)| reports_starts && !job.is_offered)
-        {
+        for job in self.started.handled.values_mut().filter(|job| reports_starts && !job.is_offered) {
             if !std::mem::replace(&mut job.is_reported, true) {
-                self.reports.push(Kind::Plain(Directive::Started), job.runs(*key), None);
+                self.reports.push(Kind::Plain(Directive::Started), job.open.runs(), None);
             }
         }
     }
@@ -92,13 +94,13 @@ impl Deliveries {
     fn extend_pulled(&mut self, now: Instant) {
         let (interval, can_extend) = (self.extension_interval(), self.can_extend());
         let timeout = self.pulled_timeout();
-        self.started.pulled.retain(|key, job| {
+        self.started.remove_pulled(|job| {
             let is_extended = now < job.since + job.max_extension;
             if is_extended && can_extend && !job.is_offered && now >= job.extended_at + interval {
                 job.extended_at = now;
-                self.reports.push(Kind::Plain(Directive::Extend), job.runs(*key), None);
+                self.reports.push(Kind::Plain(Directive::Extend), job.open.runs(), None);
             }
-            !job.has_expired(timeout, now)
+            job.has_expired(timeout, now)
         });
         for (key, _) in self.started.void.extract_if(.., |_, until| *until <= now) {
             self.wakes.all_takers |= self.buffer.resume(key);
@@ -110,10 +112,9 @@ impl Deliveries {
     /// Notes which pulled records the application has, before their deliveries become void.
     pub(super) fn remember_pulled(&mut self) {
         let timeout = self.pulled_timeout();
-        for (key, job) in self.started.pulled.iter().filter(|(_, job)| !job.is_offered) {
+        for job in self.started.pulled.values().filter(|job| !job.is_offered) {
             let until = (job.extended_at + timeout).max(job.since + job.max_extension);
-            for batch_index in job.open.iter().flat_map(|(first, last)| first..=last) {
-                let id = RecordId { shard_id: key.shard, batch_id: key.batch, batch_index };
+            for id in job.open.ids() {
                 self.started.void.insert(JobKey::of_record(&id), until);
             }
         }

@@ -87,7 +87,8 @@ impl Deliveries {
             self.wakes.one_taker = true;
             // A redelivery may have waited behind the lane.
             if job.open.is_empty() {
-                self.return_buffered(key.shard);
+                let shards = job.open.shards();
+                self.return_buffered(shards);
             }
         }
         true
@@ -115,7 +116,8 @@ impl Deliveries {
             if let Some(kept) = self.unended.kept.get(&key).filter(|_| !may_rerun) {
                 self.unended.barred.extend(kept.ids.iter().map(|id| (*id, key)));
                 if self.buffer.resume(key) {
-                    self.return_buffered(key.shard);
+                    let shards: BTreeSet<u64> = kept.ids.iter().map(|id| id.shard_id).collect();
+                    self.return_buffered(shards);
                 }
             }
             self.conclude(key);

@@ -4,6 +4,7 @@
 //! the exceptions: a later begin with [`queue_call`], and a later end with [`keep_call`].
 
 use super::context::HandlerContext;
+use super::failure::timeout_text;
 use super::options::RunOptions;
 use super::scope::HandlerScope;
 use crate::consumer::Consumer;
@@ -74,9 +75,10 @@ pub fn exceeded_limit(context: &HandlerContext) -> &'static str {
 
 /// Returns the error with which an overdue call fails.
 pub fn timeout_error(context: &HandlerContext) -> Error {
-    Error::new(ErrorKind::Timeout, "handle records")
-        .with_resource(context.subscription())
-        .with_message(format!("the handler exceeded {} and was cancelled", exceeded_limit(context)))
+    let signal = &context.scope.signal;
+    Error::new(ErrorKind::Timeout, "handle records").with_resource(context.subscription()).with_message(
+        timeout_text(context.ids(), signal.exceeded().unwrap_or(Limit::Job), &signal.run.limits),
+    )
 }
 
 /// Reports that the code of a call runs until the result is dropped. Call it before its future resolves or is dropped.

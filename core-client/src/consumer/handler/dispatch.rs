@@ -257,7 +257,7 @@ impl<H> Worker<H> {
                 // The acknowledgements do not fit.
                 None => Box::pin(tokio::time::sleep(ACKS_FULL_DELAY)).await,
                 Some(Take::Ready(taken)) => return Some((taken, signal)),
-                Some(Take::Decode(batch)) => _ = batch.content(),
+                Some(Take::Decode(batches)) => batches.decode(),
                 Some(Take::End(Some(error))) => _ = run.endings.send(Err(error)),
                 Some(Take::End(None) | Take::Wait) => return None,
             }

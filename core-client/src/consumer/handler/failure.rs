@@ -214,7 +214,7 @@ impl Failure {
         limit: Limit,
         limits: &CallLimits,
     ) -> Self {
-        let text = format!("{} and was cancelled", exceeded(ids, limit, limits));
+        let text = timeout_text(ids, limit, limits);
         Failure::new(shared, FailureReason::Timeout, failed(shared, text), ids, tries)
     }
 
@@ -255,6 +255,10 @@ pub(super) fn write_log(subscription: &str, text: &str, is_warning: bool) {
     } else {
         tracing::error!(subscription, "{text}");
     }
+}
+
+pub(super) fn timeout_text(ids: &[RecordId], limit: Limit, limits: &CallLimits) -> String {
+    format!("{} and was cancelled", exceeded(ids, limit, limits))
 }
 
 fn exceeded(ids: &[RecordId], limit: Limit, limits: &CallLimits) -> String {

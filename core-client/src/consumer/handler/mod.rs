@@ -8,7 +8,7 @@ mod failure;
 mod options;
 mod run;
 mod scope;
-mod warnings;
+pub(super) mod warnings;
 
 pub use context::HandlerContext;
 pub use failure::{Failure, FailureAction, FailureReason};
@@ -53,7 +53,8 @@ impl Consumer {
     /// consumer ends.
     ///
     /// Prefer [`run_records`](Self::run_records), which retries and acknowledges each record on its own. Use
-    /// `run` if the handler works on whole batches, as a bulk insert does.
+    /// `run` if the handler works on whole batches, as a bulk insert does, and set
+    /// [`batch_max_records`](RunOptions::batch_max_records).
     ///
     /// `run` uses the default [`RunOptions`]: one handler runs at a time, and a failed batch is left
     /// unacknowledged for redelivery. A batch that cannot be decoded also reaches the handler, where

@@ -7,7 +7,7 @@ use crate::consumer::deliveries::{CallLimits, HandlerDemand, Order};
 use crate::error::Result;
 use crate::named_enum::named_enum;
 use crate::options::{OptionScope, OptionValue, Setting};
-use crate::record::PayloadKind;
+use crate::record::{BatchLimits, PayloadKind};
 use crate::retry::RetryPolicy;
 use crate::runtime::CancelToken;
 use futures::future::BoxFuture;
@@ -74,6 +74,7 @@ pub struct RunOptions {
     pub(super) order_by: OrderBy,
     /// Whether the application has chosen `ordered` or `order_by`.
     pub(super) is_order_set: bool,
+    pub(super) batch_limits: BatchLimits,
     pub(super) retries: u32,
     pub(super) retry_base: Duration,
     pub(super) retry_max: Duration,
@@ -99,6 +100,7 @@ impl Default for RunOptions {
             ordered: true,
             order_by: OrderBy::Shard,
             is_order_set: false,
+            batch_limits: BatchLimits::default(),
             retries: 0,
             retry_base: Duration::from_millis(100),
             retry_max: Duration::from_secs(5),
@@ -157,7 +159,7 @@ impl RunOptions {
             "rerun_abandoned" => self.limits.reruns_abandoned = setting.bool()?,
             "stop_grace_ms" => self.stop_grace = setting.millis()?,
             "stop_timeout_ms" => self.stop_timeout = setting.millis()?,
-            _ => return Err(setting.refuse("this version does not use the option")),
+            _ => self.batch_limits.set(setting)?,
         }
         Ok(self)
     }
@@ -181,6 +183,28 @@ impl RunOptions {
     /// [`run_records_with`](crate::Consumer::run_records_with).
     pub fn order_by(mut self, order_by: OrderBy) -> Self {
         (self.order_by, self.is_order_set) = (order_by, true);
+        self
+    }
+
+    /// Sets the maximum number of records in a batch. Default: 0, not set.
+    ///
+    /// Each of the three batch limits replaces [that of the consumer](crate::ConsumerBuilder::batch_max_records) for this run.
+    pub fn batch_max_records(mut self, records: usize) -> Self {
+        self.batch_limits.records = records;
+        self
+    }
+
+    /// Sets the maximum size of the keys and payloads in a batch. A larger record is a batch of its own. Default: 0, not
+    /// set. See [`batch_max_records`](Self::batch_max_records).
+    pub fn batch_max_bytes(mut self, bytes: usize) -> Self {
+        self.batch_limits.bytes = bytes;
+        self
+    }
+
+    /// Sets how long the first record of a batch that is not full waits for more. Default: zero, not set. See
+    /// [`batch_max_records`](Self::batch_max_records).
+    pub fn batch_max_wait(mut self, wait: Duration) -> Self {
+        self.batch_limits.wait = wait.min(MAX_WAIT);
         self
     }
 
@@ -298,7 +322,10 @@ impl RunOptions {
 
     /// Returns the usages that are known when a run starts.
     pub(super) fn usages(&self, is_single: bool) -> impl Iterator<Item = Usage> + use<> {
+        let limits =
+            if is_single { Usage::LimitsWithRecords } else { Usage::BatchWait(self.batch_limits.wait) };
         let usages = [
+            self.batch_limits.is_set().then_some(limits),
             (self.expect.is_some() && !is_single).then_some(Usage::ExpectWithBatches),
             (self.order_by == OrderBy::Key && !self.ordered).then_some(Usage::OrderByWithoutOrder),
         ];
@@ -322,7 +349,7 @@ impl RunOptions {
             (true, OrderBy::Shard) => Order::Shard,
             (true, OrderBy::Key) => Order::Key,
         };
-        HandlerDemand { is_single, order, concurrency: self.concurrency }
+        HandlerDemand { is_single, order, concurrency: self.concurrency, limits: self.batch_limits }
     }
 
     /// Returns the back-off delays for one batch or record.
@@ -339,6 +366,7 @@ impl fmt::Debug for RunOptions {
             .field("concurrency", &self.concurrency)
             .field("ordered", &self.ordered)
             .field("order_by", &self.order_by)
+            .field("batch_limits", &self.batch_limits)
             .field("retries", &self.retries)
             .field("retry_base", &self.retry_base)
             .field("retry_max", &self.retry_max)

@@ -27,6 +27,8 @@ pub enum Usage {
     NoSlot,
     /// A batch handler has `expect`.
     ExpectWithBatches,
+    /// A handler for single records has batch limits.
+    LimitsWithRecords,
     /// An unordered run has `order_by`.
     OrderByWithoutOrder,
 }
@@ -82,6 +84,7 @@ fn warning(usage: Usage, terms: SessionTerms) -> Option<&'static str> {
             "no handler can start, because more than {max_overdue_handlers} still run after their time limit"
         }
         Usage::ExpectWithBatches => "{expect} has no effect: it needs a handler for single records",
+        Usage::LimitsWithRecords => "batch limits have no effect: they need a handler for batches",
         Usage::OrderByWithoutOrder => "{order_by} has no effect, because {ordered} is false",
         _ => return None,
     })

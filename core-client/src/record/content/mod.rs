@@ -1,9 +1,13 @@
 //! Zero-copy access to a received batch: one buffer, and the location of each record in it.
 
+mod segments;
+
 use super::{PayloadKind, ReceivedRecord, RecordId, codec};
 use bytes::Bytes;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use segments::Segments;
 use std::ops::Range;
+use std::sync::Arc;
 
 /// The records of a received batch in a single buffer.
 ///
@@ -22,6 +26,8 @@ use std::ops::Range;
 #[derive(Debug, Clone)]
 pub struct BatchContent {
     bytes: Bytes,
+    /// Replaces `bytes` in a merged batch.
+    segments: Option<Arc<Segments>>,
     records: Vec<RecordLocation>,
     /// Name-value pairs. Those of one record are contiguous.
     attributes: Vec<[Part; 2]>,
@@ -74,8 +80,45 @@ impl RecordLocation {
 
 impl BatchContent {
     /// Returns the whole decompressed batch, including the protobuf framing between the records' parts.
+    ///
+    /// If batch limits have merged several batches, the first call copies them. [`payload_of`](Self::payload_of) never
+    /// copies.
     pub fn bytes(&self) -> &Bytes {
-        &self.bytes
+        self.segments.as_ref().map_or(&self.bytes, |segments| segments.contiguous())
+    }
+
+    /// Returns the length of [`bytes`](Self::bytes).
+    #[doc(hidden)]
+    pub fn size(&self) -> usize {
+        self.segments.as_ref().map_or(self.bytes.len(), |segments| segments.size())
+    }
+
+    /// Returns [`bytes`](Self::bytes) in pieces, without copying them.
+    #[doc(hidden)]
+    pub fn buffers(&self) -> impl Iterator<Item = &Bytes> {
+        std::iter::once(&self.bytes).chain(self.segments.iter().flat_map(|segments| segments.buffers()))
+    }
+
+    /// Returns the payload of a record.
+    #[inline]
+    pub fn payload_of(&self, record: &RecordLocation) -> &[u8] {
+        self.slice(record.payload())
+    }
+
+    /// Returns the key or the payload at `range`.
+    #[doc(hidden)]
+    #[inline]
+    pub fn slice(&self, range: Range<usize>) -> &[u8] {
+        let (buffer, range) = self.find(range);
+        buffer.get(range).unwrap_or_default()
+    }
+
+    #[inline]
+    fn find(&self, range: Range<usize>) -> (&Bytes, Range<usize>) {
+        match &self.segments {
+            None => (&self.bytes, range),
+            Some(segments) => segments.find(range).unwrap_or((&self.bytes, 0..0)),
+        }
     }
 
     /// Returns one location for each id of the batch, in the order of the ids.
@@ -90,8 +133,11 @@ impl BatchContent {
 
     /// Returns the attributes of a record, ordered by name.
     pub fn attributes_of(&self, record: &RecordLocation) -> impl ExactSizeIterator<Item = (&str, &str)> {
-        let attributes = self.attributes.get(record.attributes.range()).unwrap_or_default();
-        attributes.iter().map(|[name, value]| (self.text(*name), self.text(*value)))
+        self.pairs_of(record).iter().map(|[name, value]| (self.text(*name), self.text(*value)))
+    }
+
+    fn pairs_of(&self, record: &RecordLocation) -> &[[Part; 2]] {
+        self.attributes.get(record.attributes.range()).unwrap_or_default()
     }
 
     #[inline]
@@ -100,7 +146,7 @@ impl BatchContent {
             return "";
         }
         // The UTF-8 was validated during parsing.
-        self.bytes.get(part.range()).and_then(|text| std::str::from_utf8(text).ok()).unwrap_or_default()
+        std::str::from_utf8(self.slice(part.range())).unwrap_or_default()
     }
 
     /// Creates owned records whose payloads share the buffer.
@@ -118,6 +164,7 @@ impl BatchContent {
         location: &RecordLocation,
         publish_time_ms: i64,
     ) -> ReceivedRecord {
+        let (buffer, payload) = self.find(location.payload());
         ReceivedRecord {
             id,
             key: self.key_of(location).to_owned(),
@@ -130,14 +177,19 @@ impl BatchContent {
             },
             publish_time_ms,
             kind: location.kind,
-            payload: self.bytes.slice(location.payload()),
+            payload: buffer.slice(payload),
         }
     }
 
     /// Returns the content of the records at `positions`, in the same buffer.
     pub(super) fn at(&self, positions: &[usize]) -> Self {
         let records = positions.iter().filter_map(|position| self.records.get(*position).copied()).collect();
-        BatchContent { bytes: self.bytes.clone(), records, attributes: self.attributes.clone() }
+        BatchContent {
+            bytes: self.bytes.clone(),
+            segments: self.segments.clone(),
+            records,
+            attributes: self.attributes.clone(),
+        }
     }
 
     /// Finds the records in decompressed content: an encoded `BatchHStreamRecords` with about `expected` records.
@@ -148,7 +200,8 @@ impl BatchContent {
         let end = u32::try_from(bytes.len()).map_err(|_| "it is larger than 4 GiB".to_owned())?;
         // A record takes at least two bytes.
         let records = Vec::with_capacity(expected.min(bytes.len() / 2));
-        let mut content = BatchContent { bytes: Bytes::new(), records, attributes: Vec::new() };
+        let mut content =
+            BatchContent { bytes: Bytes::new(), segments: None, records, attributes: Vec::new() };
         let mut fields = Fields { bytes: &bytes, rest: Part { start: 0, end } };
         loop {
             while let Some(record) = fields.next_plain_record() {

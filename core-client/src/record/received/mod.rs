@@ -1,9 +1,12 @@
 //! Received batches and records. A batch is decoded lazily, once, without copying payloads.
 
+mod merged;
+
 use super::{BatchContent, HRecord, PayloadKind, RecordId, codec, row, structured};
 use crate::error::{Error, ErrorKind, Result};
 use bytes::Bytes;
 use hstreamdb_proto::{api, directives::Directive, label::TypedRow, leases};
+use merged::MergedPart;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value as Json};
 use std::{
@@ -22,6 +25,8 @@ use std::{
 /// Cloning is cheap, and clones share the decoded records. [`records`](Self::records) returns owned records, and
 /// [`decoded`](Self::decoded) borrows them. The outcomes, such as [`ack`](Self::ack), fail with `FailedPrecondition`
 /// for a reader's batch.
+///
+/// With [batch limits](crate::ConsumerBuilder::batch_max_records), it can have records of several appends and shards.
 ///
 /// ```
 /// # #[tokio::main]
@@ -62,6 +67,8 @@ struct Inner {
     watch: Option<Weak<dyn DecodeWatch>>,
     /// For some records of another batch: that batch, and their positions in it.
     source: Option<(ReceivedBatch, Vec<usize>)>,
+    /// For a batch that was formed by batch limits: the origins of its records.
+    parts: Vec<MergedPart>,
     content: OnceLock<Result<BatchContent>>,
     decoded: OnceLock<Vec<ReceivedRecord>>,
 }
@@ -207,6 +214,7 @@ impl ReceivedBatch {
             warning: None,
             watch: None,
             source: None,
+            parts: Vec::new(),
             content: OnceLock::new(),
             decoded: OnceLock::new(),
         })))
@@ -231,6 +239,7 @@ impl ReceivedBatch {
             warning: None,
             watch: None,
             source: None,
+            parts: Vec::new(),
             content: OnceLock::new(),
             decoded: OnceLock::new(),
         }));
@@ -275,19 +284,31 @@ impl ReceivedBatch {
     fn at(&self, positions: Vec<usize>) -> Self {
         ReceivedBatch(Arc::new(Inner {
             ids: positions.iter().filter_map(|position| self.0.ids.get(*position).copied()).collect(),
-            encoded: api::BatchedRecord::default(),
             delivery_number: AtomicU64::new(self.delivery_number()),
-            watch: None,
             source: Some((self.clone(), positions)),
+            ..self.derive()
+        }))
+    }
+
+    /// Returns the details of this batch without its records.
+    fn derive(&self) -> Inner {
+        Inner {
+            ids: Vec::new(),
+            encoded: api::BatchedRecord::default(),
+            delivery_number: AtomicU64::new(0),
+            watch: None,
+            source: None,
+            parts: Vec::new(),
             content: OnceLock::new(),
             decoded: OnceLock::new(),
             ..*self.0
-        }))
+        }
     }
 
     /// Returns the consumer that has received the records, or `None` for a reader's batch.
     pub(crate) fn watch(&self) -> Option<&Weak<dyn DecodeWatch>> {
-        self.0.source.as_ref().map_or(self.0.watch.as_ref(), |(source, _)| source.watch())
+        let source = self.0.source.as_ref().map(|(source, _)| source);
+        source.or(self.0.parts.first().map(|part| &part.batch)).map_or(self.0.watch.as_ref(), Self::watch)
     }
 
     /// Distinguishes this delivery from other deliveries of the same records. It is 0 for a reader's batch.
@@ -335,17 +356,17 @@ impl ReceivedBatch {
         self.0.delivery_count
     }
 
-    /// Returns the shard that the records come from.
+    /// Returns the shard of the first record. Without batch limits, all records have the same one.
     pub fn shard_id(&self) -> u64 {
         self.0.shard_id
     }
 
-    /// Returns the time of the append in milliseconds since the Unix epoch, set by the server.
+    /// Returns the time of the first record's append in milliseconds since the Unix epoch, set by the server.
     pub fn publish_time_ms(&self) -> i64 {
         self.0.publish_time_ms
     }
 
-    /// Returns the time of the append, set by the server.
+    /// Returns the time of the first record's append, set by the server.
     pub fn publish_time(&self) -> SystemTime {
         system_time(self.0.publish_time_ms)
     }
@@ -374,6 +395,9 @@ impl ReceivedBatch {
             if let Some((source, positions)) = source {
                 return Ok(source?.at(positions));
             }
+            if !self.0.parts.is_empty() {
+                return merged::content_of(&self.0.parts);
+            }
             is_decoded_here = true;
             codec::decode_batch(&self.0.encoded, &self.0.ids, self.0.limit)
                 .map_err(|error| error.with_resource(self.describe()))
@@ -393,7 +417,7 @@ impl ReceivedBatch {
     /// Those of [`content`](Self::content).
     pub fn decoded(&self) -> Result<&[ReceivedRecord]> {
         let content = self.content()?;
-        Ok(self.0.decoded.get_or_init(|| content.to_records(&self.0.ids, self.0.publish_time_ms)))
+        Ok(self.0.decoded.get_or_init(|| self.to_records(content)))
     }
 
     /// Returns the content if it has been decoded successfully.
@@ -411,7 +435,7 @@ impl ReceivedBatch {
             self.0.ids.get(position).zip(content.records().get(position)).ok_or_else(|| {
                 Error::new(ErrorKind::Internal, "read a record").with_resource(self.describe())
             })?;
-        Ok(content.to_record(*id, location, self.0.publish_time_ms))
+        Ok(content.to_record(*id, location, self.publish_time_ms_at(position)))
     }
 
     /// Whether decoding has been attempted and has failed.
@@ -427,7 +451,7 @@ impl ReceivedBatch {
         let content = self.content()?;
         Ok(match self.0.decoded.get() {
             Some(decoded) => decoded.clone(),
-            None => content.to_records(&self.0.ids, self.0.publish_time_ms),
+            None => self.to_records(content),
         })
     }
 

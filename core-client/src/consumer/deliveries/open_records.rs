@@ -1,0 +1,136 @@
+//! The records of one job that have no outcome yet. With batch limits, they can be from several stored batches.
+
+use super::pending_acks::runs_of;
+use super::ranges::Ranges;
+use crate::record::RecordId;
+use hstreamdb_proto::id_runs::Run;
+
+/// The ids of a shard and of a stored batch.
+pub(super) type BatchKey = (u64, u64);
+
+pub(super) fn batch_of(id: &RecordId) -> BatchKey {
+    (id.shard_id, id.batch_id)
+}
+
+/// A job's records in one stored batch.
+#[derive(Debug, Clone, Default)]
+struct OfBatch {
+    batch: BatchKey,
+    open: Ranges,
+    /// The lowest and the highest index that the job began with.
+    span: (u32, u32),
+}
+
+impl OfBatch {
+    fn new(ids: &[RecordId]) -> Self {
+        let mut open = Ranges::default();
+        match ids {
+            [id] => _ = open.insert(id.batch_index, id.batch_index),
+            _ => runs_of(ids).into_iter().for_each(|run| _ = open.insert(run.first, run.last)),
+        }
+        let span = open.iter().reduce(|(first, _), (_, last)| (first, last)).unwrap_or_default();
+        OfBatch { batch: ids.first().map(batch_of).unwrap_or_default(), open, span }
+    }
+
+    fn run(&self, (first, last): (u32, u32)) -> Run {
+        Run { shard_id: self.batch.0, batch_id: self.batch.1, first, last }
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct OpenRecords {
+    first: OfBatch,
+    /// In the order of their keys.
+    further: Box<[OfBatch]>,
+    total: u64,
+}
+
+impl OpenRecords {
+    /// Takes ids that are ordered by shard and batch.
+    pub fn new(ids: &[RecordId]) -> Self {
+        let mut batches = ids.chunk_by(|one, next| batch_of(one) == batch_of(next)).map(OfBatch::new);
+        let first = batches.next().unwrap_or_default();
+        let further: Box<[_]> = batches.collect();
+        let total = further.iter().fold(first.open.total(), |total, part| total + part.open.total());
+        OpenRecords { first, further, total }
+    }
+
+    fn parts(&self) -> impl Iterator<Item = &OfBatch> + Clone {
+        std::iter::once(&self.first).chain(&self.further)
+    }
+
+    fn find_further(&self, batch: BatchKey) -> Option<usize> {
+        self.further.binary_search_by_key(&batch, |part| part.batch).ok()
+    }
+
+    fn part(&self, batch: BatchKey) -> Option<&OfBatch> {
+        if self.first.batch == batch {
+            Some(&self.first)
+        } else {
+            self.further.get(self.find_further(batch)?)
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.total == 0
+    }
+
+    /// Returns the number of records.
+    pub fn total(&self) -> u64 {
+        self.total
+    }
+
+    /// Returns the number of runs.
+    pub fn count(&self) -> usize {
+        self.parts().map(|part| part.open.count()).sum()
+    }
+
+    pub fn runs(&self) -> impl Iterator<Item = Run> + Clone {
+        self.parts().flat_map(|part| part.open.iter().map(|range| part.run(range)))
+    }
+
+    pub fn ids(&self) -> impl Iterator<Item = RecordId> {
+        self.runs().flat_map(|Run { shard_id, batch_id, first, last }| {
+            (first..=last).map(move |batch_index| RecordId { shard_id, batch_id, batch_index })
+        })
+    }
+
+    pub fn contains(&self, id: &RecordId) -> bool {
+        self.part(batch_of(id)).is_some_and(|part| part.open.contains(id.batch_index))
+    }
+
+    /// Whether a record lies among those that the job began with.
+    pub fn spans(&self, id: &RecordId) -> bool {
+        self.part(batch_of(id)).is_some_and(|part| (part.span.0..=part.span.1).contains(&id.batch_index))
+    }
+
+    /// Whether the job began with records of this batch.
+    pub fn has_batch(&self, batch: BatchKey) -> bool {
+        self.part(batch).is_some()
+    }
+
+    /// Returns the batches that the job's key does not name.
+    pub fn further_batches(&self) -> impl Iterator<Item = BatchKey> {
+        self.further.iter().map(|part| part.batch)
+    }
+
+    pub fn shards(&self) -> Vec<u64> {
+        let mut shards: Vec<u64> = self.parts().map(|part| part.batch.0).collect();
+        shards.dedup();
+        shards
+    }
+
+    pub fn remove(&mut self, run: Run) {
+        let batch = (run.shard_id, run.batch_id);
+        let part = match self.find_further(batch) {
+            Some(index) => self.further.get_mut(index),
+            None => Some(&mut self.first).filter(|first| first.batch == batch),
+        };
+        self.total -= part.map_or(0, |part| part.open.remove_range(run.first, run.last));
+    }
+
+    pub fn clear(&mut self) {
+        std::iter::once(&mut self.first).chain(&mut self.further).for_each(|part| part.open.clear());
+        self.total = 0;
+    }
+}
