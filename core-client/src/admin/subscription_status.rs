@@ -15,8 +15,8 @@ described! {
     #[derive(Debug, Clone, PartialEq, Eq)]
     #[non_exhaustive]
     pub struct SubscriptionStatus {
-        /// The reasons, the most urgent first: "no_consumers", "former_consumers", "dead_letters_unwritable",
-        /// "memory_full", "window_full", "key_blocked", "delayed", "dead_letters". Later servers may add others.
+        /// The reasons, the most urgent first, such as "no_consumers", "window_full" or "consumers_busy".
+        /// `docs/reference/clients/subscriptions.md` lists them. Later servers may add others.
         pub reasons: Vec<String>,
         /// The reasons as text for people.
         pub summary: String,

@@ -14,12 +14,16 @@ mod call_clock;
 mod call_signal;
 mod calls;
 mod credit;
+mod failure_cost;
 mod gathering;
 mod identity;
 mod job_key;
+mod occupied;
 mod open_records;
 mod outcomes;
+mod outlook;
 mod pending_acks;
+mod queued;
 mod ranges;
 mod receiving;
 mod redelivery;
@@ -32,6 +36,7 @@ mod taking;
 mod timers;
 mod transit;
 mod unended;
+mod workload;
 
 pub(super) use buffer::Order;
 pub use call_signal::Cancellation;
@@ -90,6 +95,7 @@ pub(super) struct Deliveries {
     settings: Settings,
     buffer: Buffer,
     started: StartedRecords,
+    occupied: occupied::Occupied,
     unended: unended::UnendedCalls,
     pub pending_acks: PendingAcks,
     released: ReleasedRecords,
@@ -118,6 +124,7 @@ pub(super) struct Deliveries {
     /// When the last session with delivery reports was lost. The server's ack timeout for buffered batches began then.
     lost_at: Option<Instant>,
     waits: taking::Waits,
+    workload: workload::WorkloadMeter,
     is_paused: bool,
     /// Whether delivery to the application has ended.
     is_closed: bool,
@@ -143,6 +150,7 @@ impl Deliveries {
             settings,
             buffer: Buffer::default(),
             started: StartedRecords::default(),
+            occupied: occupied::Occupied::default(),
             unended: unended::UnendedCalls::default(),
             pending_acks: PendingAcks::new(MAX_PENDING_ACK_RANGES),
             released: ReleasedRecords::default(),
@@ -159,6 +167,7 @@ impl Deliveries {
             handed: None,
             newest: None,
             lost_at: None,
+            workload: workload::WorkloadMeter::default(),
             is_paused: false,
             is_closed: false,
             has_ended: false,
@@ -214,6 +223,7 @@ impl Deliveries {
 
     pub fn set_paused(&mut self, is_paused: bool) {
         self.is_paused = is_paused;
+        self.note_activity();
         self.waits.starved_since = None;
         self.wakes.all_takers = true;
     }
@@ -221,6 +231,7 @@ impl Deliveries {
     /// Ends delivery. The buffer stays, so that the server can still recall its records.
     pub fn close(&mut self) {
         self.is_closed = true;
+        self.sample_workload(Instant::now());
         self.return_offer();
         self.wakes.all_takers = true;
         if self.has_ended {
@@ -264,6 +275,7 @@ impl Deliveries {
         if let Some(handler) = &job.handler {
             self.buffer.release(handler.lane);
             self.wakes.all_takers |= self.buffer.resume(key);
+            self.vacate_call(key);
         }
         self.waits.retire(key, &mut self.wakes);
     }

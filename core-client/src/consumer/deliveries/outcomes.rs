@@ -70,7 +70,7 @@ impl Deliveries {
         if self.refuses_outcomes {
             return Err(Refusal::Closed);
         }
-        self.end_void(ids);
+        self.vacate_pulled(ids);
         let runs = match self.handed.is_some() || self.released.concerns(ids) {
             true => runs_of(&ids.iter().filter(|id| self.may_ack(id, delivery)).copied().collect::<Vec<_>>()),
             false => runs_of(ids),
@@ -78,18 +78,8 @@ impl Deliveries {
         let before = self.pending_acks.unsent();
         self.settle(runs.iter().copied(), runs.len())?;
         self.wakes.session |= before == 0 || self.pending_acks.unsent() >= self.settings.ack_max_records;
-        self.close_runs(&runs);
+        self.close_runs(&runs, Some(false));
         Ok(())
-    }
-
-    /// Lets the redeliveries of pulled records start, whose void delivery has got its outcome.
-    fn end_void(&mut self, ids: &[RecordId]) {
-        if self.started.void.is_empty() {
-            return;
-        }
-        for key in ids.iter().map(JobKey::of_record) {
-            self.wakes.all_takers |= self.started.void.remove(&key).is_some() && self.buffer.resume(key);
-        }
     }
 
     fn settle(&mut self, runs: impl Iterator<Item = Run> + Clone, count: usize) -> Result<(), Refusal> {
@@ -98,16 +88,28 @@ impl Deliveries {
         Ok(())
     }
 
-    /// Records that records have an outcome.
-    fn close_runs(&mut self, runs: &[Run]) {
+    /// Records that records have an outcome. `has_failed` is set if it is a success, or causes a retry.
+    fn close_runs(&mut self, runs: &[Run], has_failed: Option<bool>) {
         for run in runs {
             for (_, job) in self.started.of_batch(run.shard_id, run.batch_id) {
+                let open = job.open.total();
                 job.open.remove(*run);
+                if let Some(has_failed) = has_failed {
+                    self.workload
+                        .failure_cost
+                        .count(has_failed, open - job.open.total(), open, || job.since.elapsed());
+                }
             }
             for key in self.started.remove_finished(run.shard_id, run.batch_id) {
                 self.waits.retire(key, &mut self.wakes);
             }
         }
+        self.wakes.all_takers |= self.is_closed && !self.has_pulled();
+    }
+
+    /// Returns whether the application has pulled records without an outcome.
+    pub fn has_pulled(&self) -> bool {
+        !self.started.pulled.is_empty()
     }
 
     /// Queues the starts of running handlers of these batches, which must precede other reports about their records.
@@ -135,7 +137,7 @@ impl Deliveries {
         if self.refuses_outcomes {
             return Err(Refusal::Closed);
         }
-        self.end_void(ids);
+        self.vacate_pulled(ids);
         let applies = |id: &&RecordId| {
             self.is_current(id) && self.released.may_release(id, delivery) && !self.pending_acks.has(id)
         };
@@ -143,7 +145,7 @@ impl Deliveries {
         let (runs, is_full) = (runs_of(&ids), self.reports.is_full());
         self.report_starts_of(&runs);
         self.released.release(&ids, delivery, !is_full);
-        self.close_runs(&runs);
+        self.close_runs(&runs, (!matches!(release, Release::Reject { .. })).then_some(true));
         if is_full {
             return Err(Refusal::Full);
         }
@@ -188,8 +190,8 @@ impl Deliveries {
     /// Returns pulled records that never reached the application.
     pub fn return_unseen(&mut self, ids: &[RecordId]) {
         let runs = runs_of(ids);
-        self.end_void(ids);
-        self.close_runs(&runs);
+        self.vacate_pulled(ids);
+        self.close_runs(&runs, None);
         self.report(Kind::Plain(Directive::Returned), runs, None);
     }
 
@@ -235,6 +237,12 @@ impl Deliveries {
                 // The buffered records of its shards would overtake it.
                 self.return_buffered(job.open.shards());
             }
+        }
+        let open = if ending == Ending::Return { 0 } else { job.open.total() };
+        self.workload.failure_cost.count(ending == Ending::Leave, open, open, || job.since.elapsed());
+        if ending == Ending::Leave && open > 0 {
+            self.workload.skipped_until =
+                self.workload.skipped_until.max(Some(job.extended_at + self.pulled_timeout()));
         }
         self.retire(key, &job);
         Ok(())

@@ -2,6 +2,7 @@
 
 use super::buffer::Lane;
 use super::call_clock::Handler;
+use super::occupied::Occupied;
 use super::pending_acks::{Delivery, runs_of};
 use super::ranges::Ranges;
 use super::redelivery::RedeliveryTracker;
@@ -19,6 +20,9 @@ use tokio::time::Instant;
 
 /// Offered records start within this time, unless the application is blocked.
 const MAX_START_DELAY: Duration = Duration::from_millis(250);
+
+/// Half of the longest time that a new owner waits for a consumer without strict order.
+const MAX_RECONNECT_DELAY: Duration = Duration::from_millis(2500);
 
 /// The result of a session's negotiation.
 #[derive(Debug, Clone, Copy, Default)]
@@ -77,6 +81,8 @@ impl Deliveries {
         self.wakes.all_takers = true;
         self.reports.retain(|kind| match kind {
             Kind::Postpone(_) => terms.kind.can_postpone(),
+            // Each session begins with the whole list.
+            Kind::Occupied | Kind::Vacated => false,
             Kind::Plain(Directive::Nack(_) | Directive::Reject) => terms.kind.reports_failures(),
             Kind::Plain(Directive::Extend) => terms.kind.extends_deadlines(),
             // Without a lease, the server redelivers at once, and a start from an earlier session would race with that.
@@ -88,7 +94,7 @@ impl Deliveries {
         let had_work =
             !self.started.is_empty() || self.pending_acks.unsent() + self.pending_acks.unconfirmed() > 0;
         if is_void {
-            self.remember_pulled();
+            self.occupy_started();
             self.void_deliveries();
         }
         if terms.kind.drops_unstarted_with_session() {
@@ -98,6 +104,7 @@ impl Deliveries {
             self.reports.forget_sent();
         }
         self.claim_started(now);
+        self.claim_occupied();
         // The other consumers may have prefetched every record.
         self.waits.owes_ready |= terms.is_shared;
         is_void && had_work
@@ -130,6 +137,12 @@ impl Deliveries {
         self.wakes.all_takers = true;
     }
 
+    /// Returns the longest delay before a reconnect, while the application has records. A new owner waits for one lease.
+    pub fn max_reconnect_delay(&self) -> Option<Duration> {
+        let has_records = !self.started.is_empty() || self.occupied.has_pulled();
+        self.kind().lease().filter(|_| has_records).map(|lease| (lease / 2).min(MAX_RECONNECT_DELAY))
+    }
+
     /// Returns when the session counts as lost because the lease has lapsed, given when data last arrived.
     pub fn lapses_at(&self, heard_at: Instant) -> Option<Instant> {
         self.call.as_ref()?.terms?.kind.lease()?;
@@ -148,7 +161,7 @@ impl Deliveries {
     /// Forgets everything about a subscription that was recreated, moved by a seek, or restored to an earlier state.
     pub fn start_over(&mut self) {
         self.void_deliveries();
-        self.started.void.clear();
+        self.occupied = Occupied::default();
         self.seen.clear();
         self.waits.taken.clear();
     }
@@ -236,8 +249,16 @@ impl Deliveries {
                 _ => {}
             }
         }
-        for (directive, _) in leases::parse(entries) {
+        for (directive, ids) in leases::parse(entries) {
             match (directive, &mut self.terms) {
+                (LeaseDirective::Recall, _) => self.recall(now),
+                (LeaseDirective::Reclaimed, _) => {
+                    self.workload.was_limited = true;
+                    // These records have not waited for a stalled application.
+                    let overdue = self.overdue;
+                    ids.iter().for_each(|id| self.revoke(id.shard_id, now));
+                    self.overdue = overdue;
+                }
                 (LeaseDirective::AckTimeout(ms), _) => {
                     self.set_ack_timeout(Duration::from_millis(ms.min(u64::from(u32::MAX) * 1000)))
                 }
@@ -271,6 +292,7 @@ impl Deliveries {
         let Some(call) = &mut self.call else { return };
         (call.piece_bytes, call.awaited_bytes) = (call.piece_bytes + bytes, rest);
         call.count_bytes(bytes, now);
+        call.outlook.piece_arrived(now);
     }
 
     /// Adds the records of a batch to the buffer, except those that the consumer already has or has acknowledged.
@@ -286,6 +308,7 @@ impl Deliveries {
         let (call, ids) = (self.call.as_mut()?, batch.ids());
         let &RecordId { shard_id, batch_id, .. } = ids.first()?;
         call.batches.count(1);
+        call.outlook.batch_arrived(now);
         call.count_bytes((batch.buffered_bytes() as u64).saturating_sub(call.piece_bytes), now);
         (call.piece_bytes, call.awaited_bytes) = (0, 0);
         call.records.count(ids.len() as u64);
@@ -303,6 +326,7 @@ impl Deliveries {
         let was_handed = !keeps_buffer
             && !terms.has_strict_order
             && !terms.is_shared
+            && !self.workload.was_limited
             && self.waits.taken.covers(shard_id, batch_id, ids[0].batch_index);
         let again =
             is_repeated || was_handed || acked > 0 || arrival.delivery_count.is_some_and(|count| count > 1);
@@ -319,7 +343,7 @@ impl Deliveries {
             self.buffer_batch(batch, now);
         }
         self.waits.owes_ready |= terms.kind.returns_revoked() && (terms.is_shared || terms.has_strict_order);
-        if self.waits.owes_ready && self.waits.starved_since.is_some() {
+        if self.waits.owes_ready && (terms.is_shared || self.waits.starved_since.is_some()) {
             self.tick_soon(now);
         }
         again.then_some(acked)
@@ -328,13 +352,7 @@ impl Deliveries {
     /// Buffers records. Those whose earlier delivery has ended while its handler still runs wait for that handler.
     fn buffer_batch(&mut self, mut batch: ReceivedBatch, now: Instant) {
         let Some(&RecordId { shard_id, batch_id, .. }) = batch.ids().first() else { return };
-        if !self.started.void.is_empty() {
-            let is_void = |id: &RecordId| self.started.void.contains_key(&JobKey::of_record(id));
-            for (position, id) in batch.ids().iter().enumerate().filter(|(_, id)| is_void(id)) {
-                self.buffer.hold(JobKey::of_record(id), batch.slice(position..position + 1), now);
-            }
-            batch = batch.select(|id| !is_void(id));
-        }
+        batch = self.without_occupied(batch, now);
         for (key, job) in self.started.of_batch(shard_id, batch_id) {
             // A lane keeps the two deliveries apart by itself, until its call is overdue.
             if !job.handler.as_ref().is_some_and(|handler| handler.lane == Lane::None || handler.is_overdue())

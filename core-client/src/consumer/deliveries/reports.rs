@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 /// Number of queued and unconfirmed reports at which further outcomes are refused.
 const MAX_REPORTS: usize = 20_000;
-/// Maximum number of reports per message. Each takes at most three entries, and the receipt and the credit follow.
-const MAX_REPORTS_PER_MESSAGE: usize = directives::MAX_ENTRIES / 3 - 1;
+/// Maximum number of reports per message. Each takes at most three entries, and up to 32 directives without ids follow.
+const MAX_REPORTS_PER_MESSAGE: usize = (directives::MAX_ENTRIES - 32) / 3;
 /// Maximum wait for a receipt. After that, the application receives the records anyway.
 const MAX_RECEIPT_WAIT: Duration = Duration::from_secs(2);
 
@@ -23,8 +23,10 @@ const MAX_RECEIPT_WAIT: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Plain(Directive),
-    /// Needs a lease.
+    /// This and the following kinds need a lease.
     Postpone(u64),
+    Occupied,
+    Vacated,
 }
 
 impl Kind {
@@ -32,6 +34,8 @@ impl Kind {
         match self {
             Kind::Plain(directive) => directive.entry(),
             Kind::Postpone(delay_ms) => LeaseDirective::Postpone(delay_ms).entry(),
+            Kind::Occupied => LeaseDirective::Occupied.entry(),
+            Kind::Vacated => LeaseDirective::Vacated.entry(),
         }
     }
 }

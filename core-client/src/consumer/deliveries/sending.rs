@@ -1,6 +1,7 @@
 //! Builds the messages of a session: acknowledgements, reports, heartbeats and credit.
 
 use super::credit::{Credit, Pace, Space};
+use super::outlook::Outlook;
 use super::redelivery::RedeliveryTracker;
 use super::reports::Bundle;
 use super::transit::Transit;
@@ -8,6 +9,7 @@ use super::{Deliveries, SessionTerms};
 use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::id_runs::{self, Run};
 use hstreamdb_proto::leases::{LEASE_MS, LeaseDirective};
+use hstreamdb_proto::workload::Workload;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -47,6 +49,7 @@ pub(super) struct Call {
     pub bytes: Credit,
     pub records: Credit,
     pub transit: Transit,
+    pub outlook: Outlook,
     /// The bytes of the next batch that have arrived in pieces, and those that follow.
     pub piece_bytes: u64,
     pub awaited_bytes: u64,
@@ -55,6 +58,9 @@ pub(super) struct Call {
     pub taken_batches: Pace,
     pub taken_records: Pace,
     pub round_trip: Duration,
+    /// The workload that the server was last told, and when.
+    pub workload: Workload,
+    pub workload_at: Option<Instant>,
     /// When the pending acknowledgements are due, and when the last ones were sent.
     acks_due: Option<Instant>,
     acked_at: Option<Instant>,
@@ -101,12 +107,15 @@ impl Deliveries {
             bytes: Credit::default(),
             records: Credit::default(),
             transit: Transit::new(self.settings.lease.max(Duration::from_millis(*LEASE_MS.start()))),
+            outlook: Outlook::default(),
             piece_bytes: 0,
             awaited_bytes: 0,
             message_size: 0,
             taken_batches: Pace::new(now),
             taken_records: Pace::new(now),
             round_trip: Duration::ZERO,
+            workload: Workload::default(),
+            workload_at: None,
             acks_due: None,
             acked_at: None,
             heartbeat_at: now,
@@ -142,15 +151,31 @@ impl Deliveries {
         [bytes, self.batch_space()].iter().all(|space| space.free >= space.step())
     }
 
+    /// Returns whether the buffered records have used up any kind of credit.
+    pub(super) fn is_buffer_full(&self) -> bool {
+        let shared = self.call.as_ref().filter(|call| call.terms.is_some_and(|terms| terms.is_shared));
+        !self.has_prefetch_space()
+            || shared.map(|call| self.record_space(call)).is_some_and(|space| space.free < space.step())
+    }
+
     fn byte_space(&self, call: &Call) -> Space {
         let limit = self.settings.prefetch_bytes as u64;
         let free = limit.saturating_sub(self.buffer.bytes() as u64 + call.piece_bytes);
         // A batch that has begun to arrive may exceed the buffer.
         let within_window = |bytes: u64| bytes.max(call.awaited_bytes).min(call.transit.window());
-        Space { free: within_window(free), limit: within_window(limit) }
+        // Credit for its rest is due however small that is.
+        let limit = if call.awaited_bytes > call.bytes.left() {
+            limit.min(call.awaited_bytes - call.bytes.left())
+        } else {
+            limit
+        };
+        Space { free: within_window(free), limit: limit.min(call.transit.window()) }
     }
 
     fn record_space(&self, call: &Call) -> Space {
+        if let Some(free) = self.unprefetched_demand(call).filter(|_| !self.is_closed) {
+            return Space { free, limit: 0 };
+        }
         let limit = self.demanded_records().saturating_add(call.taken_records.per_period);
         // Records behind a busy key do not feed idle handlers.
         let free = limit.saturating_mul(self.waits.reach as u64).saturating_sub(self.buffer.records());
@@ -221,8 +246,11 @@ impl Deliveries {
 
     /// Returns when the next message is due. `is_urgent` skips the batching of acknowledgements.
     pub fn next_message_at(&mut self, is_urgent: bool, now: Instant) -> Option<Instant> {
-        let credit = self.is_credit_due().then_some(now);
-        [self.acks_due(is_urgent, now), self.reports_due(now), credit].into_iter().flatten().min()
+        let credit = (self.is_credit_due() || self.changed_outlook(now).is_some()).then_some(now);
+        [self.acks_due(is_urgent, now), self.reports_due(now), self.workload_due(now), credit]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Makes the queued reports due.
@@ -268,7 +296,9 @@ impl Deliveries {
         }
         if terms.kind.grants_credit() && is_complete && !(is_resuming && self.reports.has_unsent()) {
             self.add_lease_credit(&mut message, terms, now);
+            self.add_outlook(&mut message, now);
         }
+        self.add_workload(&mut message, now);
         message
     }
 

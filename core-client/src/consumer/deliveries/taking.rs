@@ -147,6 +147,7 @@ impl Deliveries {
     /// Counts a caller that begins or ends its wait for records.
     pub fn set_waiting(&mut self, is_waiting: bool) {
         self.waits.callers = if is_waiting { self.waits.callers + 1 } else { self.waits.callers - 1 };
+        self.note_activity();
     }
 
     /// Takes the next job for a handler. It has begun, unless it has a receipt.
@@ -271,6 +272,9 @@ impl Deliveries {
                 break taken;
             }
         };
+        if !matches!(taken, Take::Decode(_)) {
+            self.note_asked(matches!(taken, Take::Ready(_)), now);
+        }
         self.wakes.session |= self.is_credit_due() || (was_unread && self.may_read());
         taken
     }
@@ -443,9 +447,10 @@ impl Deliveries {
             since: now,
             extended_at: now,
             max_extension: handler
-                .map_or(self.settings.auto_extend, |(_, signal)| signal.run.limits.max_extension),
+                .map_or(self.pulled_extension(), |(_, signal)| signal.run.limits.max_extension),
             call: self.calls,
             redelivered: 0,
+            begun: Vec::new(),
             handler: handler.map(|(_, signal)| Handler::new(signal, lane, now)),
         }
     }

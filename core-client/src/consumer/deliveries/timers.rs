@@ -2,8 +2,8 @@
 //!
 //! One coarse timer samples all jobs, so that a record that is handled quickly costs neither a timer nor a report.
 
+use super::Deliveries;
 use super::reports::Kind;
-use super::{Deliveries, JobKey};
 use hstreamdb_proto::directives::Directive;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -35,6 +35,7 @@ impl Deliveries {
         self.signal_if_lapsed(now);
         self.report_starts();
         self.check_calls(now);
+        self.vacate_expired(now);
         if self.pulled_due.is_some_and(|due| due <= now) {
             self.extend_pulled(now);
         }
@@ -44,12 +45,18 @@ impl Deliveries {
         if self.waits.offer.as_ref().is_some_and(is_unclaimed) {
             self.return_offer();
         }
-        let idle_at =
-            self.waits.starved_since.filter(|_| self.waits.owes_ready).map(|since| since + IDLE_DELAY);
+        // A handler that waits for the rest of a batch is not idle.
+        let is_receiving = self.call.as_ref().is_some_and(|call| call.awaited_bytes > 0);
+        let idle_at = self
+            .waits
+            .starved_since
+            .filter(|_| self.waits.owes_ready && !is_receiving)
+            .map(|since| since + IDLE_DELAY);
         if idle_at.is_some_and(|at| at <= now) && self.kind().reports_starts() && !self.is_closed {
             self.reports.push_ready();
             (self.waits.owes_ready, self.waits.starved_since) = (false, Some(now));
         }
+        self.sample_workload(now);
         // The session also adapts its heartbeat to the started records.
         self.reports.is_due |= !self.reports.is_empty();
         self.wakes.session |= self.reports.is_due || self.is_fenced();
@@ -61,6 +68,7 @@ impl Deliveries {
         let is_busy =
             has_timed_waits || !self.started.handled.is_empty() || idle_at.is_some_and(|at| at > now);
         self.tick_at = if is_busy { Some(now + TICK) } else { self.pulled_due };
+        self.sample_outlook(now);
     }
 
     /// Queues the starts of the running handlers.
@@ -94,30 +102,18 @@ impl Deliveries {
     fn extend_pulled(&mut self, now: Instant) {
         let (interval, can_extend) = (self.extension_interval(), self.can_extend());
         let timeout = self.pulled_timeout();
+        self.expire_queued(now);
         self.started.remove_pulled(|job| {
             let is_extended = now < job.since + job.max_extension;
             if is_extended && can_extend && !job.is_offered && now >= job.extended_at + interval {
+                let extended = job.extended(self.settings.auto_extend);
                 job.extended_at = now;
-                self.reports.push(Kind::Plain(Directive::Extend), job.open.runs(), None);
+                self.reports.push(Kind::Plain(Directive::Extend), extended.runs(), None);
             }
             job.has_expired(timeout, now)
         });
-        for (key, _) in self.started.void.extract_if(.., |_, until| *until <= now) {
-            self.wakes.all_takers |= self.buffer.resume(key);
-        }
-        let has_pulled = !self.started.pulled.is_empty() || !self.started.void.is_empty();
+        let has_pulled = !self.started.pulled.is_empty() || self.occupied.has_pulled();
         self.pulled_due = has_pulled.then(|| now + (interval / 2).max(TICK));
-    }
-
-    /// Notes which pulled records the application has, before their deliveries become void.
-    pub(super) fn remember_pulled(&mut self) {
-        let timeout = self.pulled_timeout();
-        for job in self.started.pulled.values().filter(|job| !job.is_offered) {
-            let until = (job.extended_at + timeout).max(job.since + job.max_extension);
-            for id in job.open.ids() {
-                self.started.void.insert(JobKey::of_record(&id), until);
-            }
-        }
     }
 
     /// Signals the running handlers if another consumer may receive their records: under strict order when the lease

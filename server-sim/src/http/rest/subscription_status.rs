@@ -19,8 +19,8 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
 /// The states of the unacknowledged records of a subscription, and what holds them up.
 #[derive(Debug, Serialize, ToSchema)]
 struct SubscriptionStatus {
-    /// The most urgent first: `no_consumers`, `former_consumers`, `dead_letters_unwritable`, `memory_full`,
-    /// `window_full`, `key_blocked`, `delayed`, `dead_letters`. Later releases may add others.
+    /// The most urgent first, such as `no_consumers`, `window_full` or `consumers_busy`.
+    /// `docs/reference/clients/subscriptions.md` lists them. Later releases may add others.
     reasons: Vec<String>,
     /// The reasons as text for people.
     summary: String,

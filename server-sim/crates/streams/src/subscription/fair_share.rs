@@ -14,6 +14,9 @@ pub(super) struct FairShares {
     /// The records that consumers hold, including departed ones.
     unacked: u64,
     held: HashMap<ConsumerId, ConsumerLoad>,
+    /// Those of them whose consumers' leases have expired, and their sum.
+    expired: HashMap<ConsumerId, u64>,
+    expired_records: u64,
     /// The reservation per consumer: half of an even share.
     part: u64,
     /// A quarter of an even share, at least one record.
@@ -42,7 +45,16 @@ impl ConsumerLoad {
 
 impl FairShares {
     pub(super) fn new(max: u64) -> Self {
-        FairShares { max, unacked: 0, held: HashMap::new(), part: 0, step: 1, lacking: 0 }
+        FairShares {
+            max,
+            unacked: 0,
+            held: HashMap::new(),
+            expired: HashMap::new(),
+            expired_records: 0,
+            part: 0,
+            step: 1,
+            lacking: 0,
+        }
     }
 
     /// Changes the capacity. Call [`FairShares::share_among`] afterwards.
@@ -57,7 +69,15 @@ impl FairShares {
 
     /// Returns the free capacity of the whole window.
     pub(super) fn free(&self) -> u64 {
-        self.max.saturating_sub(self.unacked)
+        self.max.saturating_sub(self.unacked - self.expired_records)
+    }
+
+    /// Frees the capacity of the `records` that a consumer holds after its lease has expired.
+    pub(super) fn expire(&mut self, consumer: ConsumerId, records: u64) {
+        if records > 0 {
+            self.expired_records += records;
+            self.expired_records -= self.expired.insert(consumer, records).unwrap_or(0);
+        }
     }
 
     /// Returns whether a consumer holds no record.
@@ -109,6 +129,12 @@ impl FairShares {
     /// Counts records that a consumer no longer holds.
     pub(super) fn give_back(&mut self, consumer: ConsumerId, records: u64) {
         self.unacked -= records;
+        if self.expired_records > 0
+            && let Some(expired) = self.expired.remove(&consumer)
+        {
+            self.expired_records -= expired;
+            self.expire(consumer, expired.saturating_sub(records));
+        }
         self.change(consumer, |held| held - records);
     }
 

@@ -1,4 +1,5 @@
-//! The order of the unacknowledged records of each key, for one shard of a subscription with strict order.
+//! The order of the unacknowledged records of each key, for one shard of a subscription with strict order,
+//! or whose keys are paced.
 //!
 //! Keys are compared by hash. A collision makes two keys wait for each other, which never breaks their order.
 
@@ -43,17 +44,34 @@ pub(super) fn keys(batch: &Unpacked, indexes: &Range<u32>) -> Option<Vec<KeyHash
     Some(records.iter().map(hash).collect())
 }
 
-/// A queue of records per key. Only the first record of a queue may be delivered.
+#[derive(Debug, Default)]
+struct KeyQueue {
+    /// The number of its records that may be delivered.
+    heads: u64,
+    blocked: VecDeque<Part>,
+}
+
+/// A queue of records per key. Under strict order, only its first record may be delivered, and leaves it when it is
+/// settled. If the keys are paced, several may, and each leaves it when it starts.
 #[derive(Debug, Default)]
 pub(super) struct KeyOrder {
-    /// The first record of each key.
+    /// The records that may be delivered.
     heads: BTreeMap<Part, KeyHash>,
-    /// The other records of each key in `heads`.
-    blocked: HashMap<KeyHash, VecDeque<Part>>,
+    queues: HashMap<KeyHash, KeyQueue>,
+    /// The number of heads per key, if the keys are paced.
+    pace: Option<u64>,
     records: usize,
 }
 
 impl KeyOrder {
+    pub(super) fn with_pace(pace: Option<u64>) -> Self {
+        KeyOrder { pace, ..KeyOrder::default() }
+    }
+
+    pub(super) fn is_paced(&self) -> bool {
+        self.pace.is_some()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.heads.is_empty()
     }
@@ -66,39 +84,44 @@ impl KeyOrder {
     /// Returns the oldest of the records that hold back the most others, and the number of those. Only the first
     /// records of the `keys` oldest keys are compared.
     pub(super) fn most_blocking(&self, keys: usize) -> Option<(Part, u64)> {
-        let behind = |key| self.blocked.get(key).map_or(0, VecDeque::len) as u64;
+        let behind = |key| self.queues.get(key).map_or(0, |queue| queue.blocked.len()) as u64;
         let heads = self.heads.iter().take(keys).map(|(head, key)| (*head, behind(key)));
         heads.min_by_key(|(_, behind)| std::cmp::Reverse(*behind))
     }
 
-    /// Adds the next record of the shard. Returns whether it is the first of its key.
-    pub(super) fn push(&mut self, record: Part, key: KeyHash) -> bool {
-        self.records += 1;
-        match self.blocked.entry(key) {
-            Entry::Occupied(queue) => {
-                queue.into_mut().push_back(record);
-                false
-            }
-            Entry::Vacant(queue) => {
-                queue.insert(VecDeque::new());
-                self.heads.insert(record, key);
-                true
-            }
-        }
+    pub(super) fn key_of_head(&self, record: Part) -> Option<KeyHash> {
+        self.heads.get(&record).copied()
     }
 
-    /// Removes acknowledged records, and passes the next record of each of their keys to `unblock`.
+    /// Adds the next record of the shard. Returns whether it may be delivered.
+    pub(super) fn push(&mut self, record: Part, key: KeyHash) -> bool {
+        self.records += 1;
+        let queue = self.queues.entry(key).or_default();
+        let is_head = queue.heads < self.pace.unwrap_or(1);
+        if is_head {
+            queue.heads += 1;
+            self.heads.insert(record, key);
+        } else {
+            queue.blocked.push_back(record);
+        }
+        is_head
+    }
+
+    /// Removes records, and passes the next record of each of their keys to `unblock`.
     ///
-    /// `unblock` returns false if that record is acknowledged too.
+    /// `unblock` returns false if that record has to leave too.
     pub(super) fn finish(&mut self, lsn: Lsn, indexes: Range<u32>, mut unblock: impl FnMut(Part) -> bool) {
         let records = Part { lsn, first: indexes.start }..Part { lsn, first: indexes.end };
         let finished: Vec<_> = self.heads.extract_if(records, |_, _| true).collect();
         for (_, key) in finished {
             self.records -= 1;
-            let Entry::Occupied(mut queue) = self.blocked.entry(key) else { continue };
+            let Entry::Occupied(mut queue) = self.queues.entry(key) else { continue };
             loop {
-                let Some(next) = queue.get_mut().pop_front() else {
-                    queue.remove();
+                let Some(next) = queue.get_mut().blocked.pop_front() else {
+                    queue.get_mut().heads -= 1;
+                    if queue.get().heads == 0 {
+                        queue.remove();
+                    }
                     break;
                 };
                 if unblock(next) {
@@ -109,7 +132,7 @@ impl KeyOrder {
             }
         }
         if self.heads.is_empty() {
-            self.blocked.shrink_to(1024);
+            self.queues.shrink_to(1024);
         }
     }
 }

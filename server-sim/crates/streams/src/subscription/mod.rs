@@ -56,6 +56,7 @@ mod fetch;
 mod holding;
 mod key_order;
 mod lag;
+mod lane_limit;
 mod leases;
 mod live;
 mod outbox;

@@ -51,6 +51,10 @@ struct Inner {
     receipt: Option<u64>,
     /// Shards with revoked prefetched records, and the number of the message that the notice precedes.
     revoked: BTreeMap<ShardId, u64>,
+    /// The same for shards whose lanes are now limited.
+    reclaimed: BTreeMap<ShardId, u64>,
+    /// Whether the consumer has to be told of a recall.
+    is_recalled: bool,
     /// The subscription's settings, if they have changed since the consumer was told.
     settings: Vec<LeaseDirective>,
     /// The credit of a consumer with a lease.
@@ -107,8 +111,9 @@ impl Inner {
     fn has_notice(&self) -> bool {
         !self.confirmed.is_empty()
             || self.receipt.is_some()
+            || self.is_recalled
             || !self.settings.is_empty()
-            || self.revoked.values().any(|message| *message <= self.taken)
+            || self.revoked.values().chain(self.reclaimed.values()).any(|message| *message <= self.taken)
     }
 
     fn max_messages(&self) -> usize {
@@ -304,6 +309,21 @@ impl Outbox {
         wake(inner);
     }
 
+    /// Like [`Outbox::revoke`] for a consumer with a lease, but the records are going to come back to it.
+    pub(super) fn reclaim(&self, shard: ShardId) {
+        let mut inner = self.inner.lock();
+        let message = inner.taken + inner.queue.len() as u64;
+        inner.reclaimed.insert(shard, message);
+        wake(inner);
+    }
+
+    /// Tells the consumer, before any batch, that another one would start its waiting records sooner.
+    pub(super) fn recall(&self) {
+        let mut inner = self.inner.lock();
+        inner.is_recalled = true;
+        wake(inner);
+    }
+
     /// Returns the number of queued records.
     pub(super) fn records(&self) -> usize {
         self.inner.lock().queue.iter().map(|(message, ..)| records(message)).sum()
@@ -389,11 +409,15 @@ fn notice(inner: &mut Inner) -> StreamingFetchResponse {
     let id = |(shard_id, batch_id)| RecordId { shard_id, batch_id, batch_index: 0 };
     let mut record_ids: Vec<_> = std::mem::take(&mut inner.confirmed).into_iter().map(id).collect();
     let taken = inner.taken;
-    let revoked: Vec<_> = inner.revoked.extract_if(.., |_, message| *message <= taken).collect();
-    if !revoked.is_empty() {
-        record_ids.push(Directive::Revoked.entry());
-        record_ids.extend(revoked.into_iter().map(|(shard, _)| id((shard, 0))));
+    for (entry, shards) in [
+        (Directive::Revoked.entry(), &mut inner.revoked),
+        (LeaseDirective::Reclaimed.entry(), &mut inner.reclaimed),
+    ] {
+        let mut due = shards.extract_if(.., |_, message| *message <= taken).peekable();
+        record_ids.extend(due.peek().map(|_| entry));
+        record_ids.extend(due.map(|(shard, _)| id((shard, 0))));
     }
+    record_ids.extend(std::mem::take(&mut inner.is_recalled).then(|| LeaseDirective::Recall.entry()));
     record_ids.extend(inner.settings.drain(..).map(LeaseDirective::entry));
     record_ids.extend(inner.receipt.take().map(|number| Directive::Receipt(number).entry()));
     StreamingFetchResponse { received_records: Some(ReceivedRecord { record_ids, record: None }) }

@@ -43,6 +43,11 @@ impl Stage {
     pub(super) fn is_held(self) -> bool {
         matches!(self, Stage::Sent | Stage::Started)
     }
+
+    /// Whether the record is on its way to an application.
+    pub(super) fn is_queued(self) -> bool {
+        matches!(self, Stage::Blocked | Stage::Waiting | Stage::Sent)
+    }
 }
 
 /// A message to a consumer.
@@ -81,6 +86,8 @@ pub(super) struct RecordState {
     pub(super) attempts: u32,
     /// How often this node has sent the records, up to 255.
     pub(super) deliveries: u8,
+    /// Their consumer has failed or postponed them, and they have not been sent since.
+    pub(super) is_retry: bool,
     /// The most records that are redelivered in one message.
     portion: u32,
     /// They have failed since `portion` was last reduced.
@@ -105,6 +112,7 @@ impl RecordState {
             deadline,
             attempts,
             deliveries: 0,
+            is_retry: stage == Stage::Delayed,
             portion: u32::MAX,
             has_failed: attempts > 0,
             is_suspect: false,
@@ -124,6 +132,11 @@ impl RecordState {
         self.unheld(Stage::Waiting, None)
     }
 
+    /// Holds the records back behind earlier ones of their keys.
+    pub(super) fn blocked(self) -> Self {
+        self.unheld(Stage::Blocked, None)
+    }
+
     /// Limits the attempts so that one is left. A restart may have cut the last one short, or the limit was lowered.
     pub(super) fn with_attempt_left(self, max_deliveries: u32) -> Self {
         RecordState { attempts: self.attempts.min(max_deliveries.checked_sub(1).unwrap_or(u32::MAX)), ..self }
@@ -137,6 +150,7 @@ impl RecordState {
             deadline: Some(to.deadline),
             attempts: self.attempts.saturating_add(u32::from(!to.reports)),
             deliveries: self.deliveries.saturating_add(1),
+            is_retry: false,
             ..self
         }
     }
@@ -151,7 +165,12 @@ impl RecordState {
     /// already be counted, so it is not counted again.
     pub(super) fn running(self, holder: ConsumerId, deadline: Instant) -> Self {
         let attempts = self.attempts.saturating_add(u32::from(self.stage == Stage::Sent)).max(1);
-        RecordState { stage: Stage::Started, attempts, ..self.held_by(holder).until(deadline) }
+        RecordState {
+            stage: Stage::Started,
+            attempts,
+            is_retry: false,
+            ..self.held_by(holder).until(deadline)
+        }
     }
 
     /// Moves held records to another call.
@@ -168,7 +187,7 @@ impl RecordState {
     pub(super) fn withdrawn(self, until: Option<Instant>) -> Self {
         let attempts = self.attempts.saturating_sub(u32::from(self.stage == Stage::Started));
         let stage = if until.is_some() { Stage::Delayed } else { Stage::Waiting };
-        RecordState { attempts, ..self.unheld(stage, until) }
+        RecordState { attempts, is_retry: until.is_some(), ..self.unheld(stage, until) }
     }
 
     /// Ends a failed attempt. Records that failed without ending their consumer are no longer suspect.
@@ -176,7 +195,7 @@ impl RecordState {
         let failed = RecordState { has_failed: true, ..self.unheld(stage, deadline) };
         match self.is_abandoned || self.stage != Stage::Started {
             true => failed,
-            false => RecordState { is_suspect: false, unreported_losses: 0, ..failed },
+            false => RecordState { is_retry: true, is_suspect: false, unreported_losses: 0, ..failed },
         }
     }
 

@@ -1,6 +1,8 @@
 //! The read, delivery and acknowledgement positions of one shard of a subscription.
 
-use super::ack_window::AckWindow;
+use super::ConsumerId;
+use super::ack_window::{AckWindow, Queue};
+use super::lane_limit::LaneLimit;
 use super::part::Part;
 use super::record_state::Stage;
 use crate::stream::holds::removals::Reads;
@@ -39,13 +41,18 @@ pub(super) struct Shard {
     pub(super) yields_until: Option<Instant>,
     /// After a failure, the shard is skipped until this time.
     pub(super) retry_at: Option<Instant>,
+    pub(super) lane_limit: Option<LaneLimit>,
+    /// The records whose retries come before any other record's next one.
+    pub(super) retry_sweep: Range<Part>,
+    /// Whether the subscription lists the shard as having due retries.
+    pub(super) is_retrying: bool,
     /// The last checkpoint known to be durable; `None` before the first.
     pub(super) persisted: Option<Lsn>,
     /// The position at which delivery started. A checkpoint is only written beyond it.
     started_after: Lsn,
     /// The record at which a restored snapshot ends, until its batch is read.
     resumes_at: Option<Part>,
-    /// With strict order, the first batch of a restored window whose keys have not been read.
+    /// The first batch of the window whose keys are needed and have not been read.
     pub(super) unkeyed: Option<Lsn>,
     /// Whether the previous owner's consumers may hold records of this shard.
     pub(super) has_former_holders: bool,
@@ -70,6 +77,9 @@ impl Shard {
             ahead_bytes: 0,
             yields_until: None,
             retry_at: None,
+            lane_limit: None,
+            retry_sweep: Range::default(),
+            is_retrying: false,
             persisted: checkpoint,
             started_after: done,
             resumes_at: None,
@@ -96,6 +106,23 @@ impl Shard {
 
     pub(super) fn has_new_records(&self) -> bool {
         self.rest.is_some() || !self.ahead.is_empty() || self.next <= self.tail
+    }
+
+    /// Returns the retry whose turn it is. A sweep has a fixed end, so that new failures cannot prolong it.
+    pub(super) fn next_retry(&mut self) -> Option<Part> {
+        let retries = self.window.queue(Queue::Retries);
+        let next =
+            retries.range(self.retry_sweep.start..).next().filter(|next| **next < self.retry_sweep.end);
+        if next.is_none() {
+            let (lsn, indexes, _) = self.window.parts_from(*retries.last()?).next()?;
+            self.retry_sweep = Part::default()..Part { lsn, first: indexes.end };
+        }
+        next.or(retries.first()).copied()
+    }
+
+    /// Returns the number of records that the lane limit lets a consumer receive.
+    pub(super) fn lane_room(&self, to: ConsumerId) -> u64 {
+        self.lane_limit.as_ref().map_or(u64::MAX, |limit| limit.room(self.window.load_of(to).sent))
     }
 
     /// Returns when the shard next needs attention if no new data arrives.

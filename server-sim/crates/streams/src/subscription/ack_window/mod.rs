@@ -3,12 +3,15 @@
 //! Consecutive records of a batch with the same state are one part, so a batch that is sent and acknowledged whole
 //! costs one entry. All changes go through [`AckWindow::change`], which keeps the indexes and counters in step.
 
+mod occupied_keys;
+
 use super::ConsumerId;
 use super::key_order::{KeyHash, KeyOrder};
 use super::part::Part;
 use super::record_state::{RecordState, Stage};
 use hstream_store::Lsn;
-use std::collections::{BTreeMap, BTreeSet};
+use occupied_keys::OccupiedKey;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use tokio::time::Instant;
 
@@ -32,6 +35,14 @@ struct Slot {
     state: RecordState,
 }
 
+/// The two queues of waiting records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Queue {
+    Retries,
+    /// Records that were returned, unblocked or restored, and those of departed consumers.
+    Others,
+}
+
 /// The records that one consumer holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Load {
@@ -49,7 +60,11 @@ impl Load {
 #[derive(Debug)]
 pub(super) struct AckWindow {
     slots: BTreeMap<Part, Slot>,
+    /// The waiting parts of each [`Queue`].
     waiting: BTreeSet<Part>,
+    retries: BTreeSet<Part>,
+    /// The number of records in `retries`.
+    due_retries: u64,
     /// The parts that consumers hold, by the end of their ack timeout.
     timeouts: BTreeSet<(Instant, Part)>,
     /// The delayed parts, by the end of their delay.
@@ -58,8 +73,9 @@ pub(super) struct AckWindow {
     /// The changes of the consumers' loads that the subscription has not accounted for yet.
     load_changes: Vec<(ConsumerId, i64)>,
     records: [u64; Stage::COUNT],
-    /// The queues of the keys. Empty without strict order.
+    /// The queues of the keys. Empty unless the order is strict or the keys are paced.
     order: KeyOrder,
+    occupied: HashMap<KeyHash, OccupiedKey>,
     /// Last LSN that has entered the window completely, or was skipped.
     position: Lsn,
     /// The last batch with a settled record, a failed attempt or a delay.
@@ -74,12 +90,15 @@ impl AckWindow {
         AckWindow {
             slots: BTreeMap::new(),
             waiting: BTreeSet::new(),
+            retries: BTreeSet::new(),
+            due_retries: 0,
             timeouts: BTreeSet::new(),
             delays: BTreeSet::new(),
             loads: BTreeMap::new(),
             load_changes: Vec::new(),
             records: [0; Stage::COUNT],
             order: KeyOrder::default(),
+            occupied: HashMap::new(),
             position: done,
             last_with_history: 0,
             version: 0,
@@ -144,7 +163,25 @@ impl AckWindow {
         self.slots.range(from..).map(|(part, slot)| (part.lsn, part.first..slot.end, slot.state))
     }
 
-    /// Returns the waiting parts in record order.
+    pub(super) fn due_retries(&self) -> u64 {
+        self.due_retries
+    }
+
+    pub(super) fn queue(&self, queue: Queue) -> &BTreeSet<Part> {
+        if queue == Queue::Retries { &self.retries } else { &self.waiting }
+    }
+
+    /// Returns the parts of a queue in record order, from the one that has the record `from`.
+    pub(super) fn queued(
+        &self,
+        queue: Queue,
+        from: Part,
+    ) -> impl Iterator<Item = (Lsn, Range<u32>, RecordState)> {
+        let from = self.first_among(from.lsn, &(from.first..u32::MAX)).map_or(from, |(part, _)| part);
+        self.queue(queue).range(from..).filter_map(|part| self.part_at(*part))
+    }
+
+    /// Returns the waiting parts in record order, except retries.
     pub(super) fn waiting(&self) -> impl Iterator<Item = (Lsn, Range<u32>, RecordState)> {
         self.waiting.iter().filter_map(|part| self.part_at(*part))
     }
@@ -222,11 +259,28 @@ impl AckWindow {
         self.count(lsn, state, indexes.len() as u64, true);
         self.version += 1;
         self.put(Part { lsn, first: indexes.start }, Slot { end: indexes.end, before: self.position, state });
+        self.block_occupied(lsn, indexes);
     }
 
-    /// Adds the next record of the shard to the queue of its key. Returns whether it is the first of that queue.
+    /// Adds the next record of the shard to the queue of its key. Returns whether it may be delivered.
     pub(super) fn enqueue(&mut self, record: Part, key: KeyHash) -> bool {
-        self.order.push(record, key)
+        let is_head = self.order.push(record, key);
+        self.block_occupied(record.lsn, record.first..record.first + 1);
+        is_head
+    }
+
+    /// Limits the due and sent records of each key, or ends that limit. The order must not be strict.
+    ///
+    /// Returns the first batch whose records are held back until they are [enqueued](AckWindow::enqueue) again.
+    pub(super) fn pace_keys(&mut self, records: Option<u64>) -> Option<Lsn> {
+        self.order = KeyOrder::with_pace(records);
+        let is_unsent =
+            |state: RecordState| matches!(state.stage, Stage::Blocked | Stage::Waiting) && !state.is_retry;
+        let next = if records.is_some() { RecordState::blocked } else { RecordState::waiting };
+        self.change_all(Lsn::MAX, is_unsent, |state| Change::To(next(state)));
+        self.parts_from(Part::default())
+            .find(|(.., state)| state.stage == Stage::Blocked)
+            .map(|(lsn, ..)| lsn)
     }
 
     /// Applies `change` to the records of the window among `indexes` of a batch. Returns the number of changed records.
@@ -284,6 +338,10 @@ impl AckWindow {
         if stage.is_held() { &mut self.timeouts } else { &mut self.delays }
     }
 
+    fn queue_of(&mut self, state: RecordState) -> &mut BTreeSet<Part> {
+        if state.is_retry { &mut self.retries } else { &mut self.waiting }
+    }
+
     fn part_at(&self, part: Part) -> Option<(Lsn, Range<u32>, RecordState)> {
         self.slots.get(&part).map(|slot| (part.lsn, part.first..slot.end, slot.state))
     }
@@ -317,27 +375,36 @@ impl AckWindow {
             self.put(Part { lsn, first: among.start }, Slot { end: among.end, state, ..slot });
             self.version +=
                 u64::from(state.stage != slot.state.stage || state.attempts != slot.state.attempts);
+            if state.stage == Stage::Waiting {
+                self.block_occupied(lsn, among);
+            } else if self.order.is_paced() && !state.stage.is_queued() {
+                self.unblock_after(lsn, among);
+            }
         } else {
             self.note_history(lsn);
             self.unblock_after(lsn, among);
         }
     }
 
-    /// Makes the next record of each key due, after these records were settled.
+    /// Makes the next record of each key due, after these records have left their queues.
     fn unblock_after(&mut self, lsn: Lsn, indexes: Range<u32>) {
         if self.order.is_empty() {
             return;
         }
         let mut order = std::mem::take(&mut self.order);
+        let is_paced = order.is_paced();
+        let mut unchecked = Vec::new();
         order.finish(lsn, indexes, |next| {
+            unchecked.extend(Some(next).filter(|_| !self.occupied.is_empty()));
             let mut is_open = false;
             self.change(next.lsn, next.first..next.first + 1, |_, state| {
-                is_open = true;
+                is_open = !is_paced || state.stage.is_queued();
                 if state.stage == Stage::Blocked { Change::To(state.waiting()) } else { Change::Keep }
             });
             is_open
         });
         self.order = order;
+        unchecked.into_iter().for_each(|next| self.block_occupied(next.lsn, next.first..next.first + 1));
     }
 
     /// Stores a part, merged with the preceding one if they have the same state.
@@ -350,7 +417,7 @@ impl AckWindow {
             return;
         }
         if slot.state.stage == Stage::Waiting {
-            self.waiting.insert(part);
+            self.queue_of(slot.state).insert(part);
         }
         self.deadlines_of(slot.state.stage).extend(slot.state.deadline.map(|deadline| (deadline, part)));
         self.slots.insert(part, slot);
@@ -359,7 +426,7 @@ impl AckWindow {
     fn take(&mut self, part: Part) {
         let Some(Slot { state, .. }) = self.slots.remove(&part) else { return };
         if state.stage == Stage::Waiting {
-            self.waiting.remove(&part);
+            self.queue_of(state).remove(&part);
         }
         if let Some(deadline) = state.deadline {
             self.deadlines_of(state.stage).remove(&(deadline, part));
@@ -371,6 +438,9 @@ impl AckWindow {
         let change = if enters { records.cast_signed() } else { -records.cast_signed() };
         let in_stage = &mut self.records[state.stage as usize];
         *in_stage = in_stage.saturating_add_signed(change);
+        if state.stage == Stage::Waiting && state.is_retry {
+            self.due_retries = self.due_retries.saturating_add_signed(change);
+        }
         if enters && state.has_history() {
             self.note_history(lsn);
         }

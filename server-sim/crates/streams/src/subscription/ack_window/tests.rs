@@ -70,7 +70,10 @@ proptest::proptest! {
             proptest::prop_assert_eq!(&records.collect::<BTreeMap<_, _>>(), &model);
             let count = |selects: fn(&RecordState) -> bool| model.values().filter(|state| selects(state)).count();
             let waiting: usize = window.waiting().map(|(_, indexes, _)| indexes.len()).sum();
-            proptest::prop_assert_eq!(waiting, count(|state| state.stage == Stage::Waiting));
+            proptest::prop_assert_eq!(waiting, count(|state| state.stage == Stage::Waiting && !state.is_retry));
+            let retries = window.queued(Queue::Retries, Part::default()).flat_map(|(_, indexes, _)| indexes).count();
+            proptest::prop_assert_eq!(waiting + retries, count(|state| state.stage == Stage::Waiting));
+            proptest::prop_assert_eq!(window.due_retries() as usize, retries);
             held += window.take_load_changes().map(|(_, change)| change).sum::<i64>();
             proptest::prop_assert_eq!(held as usize, count(|state| state.stage.is_held()));
             proptest::prop_assert_eq!(window.unacked() as usize, model.len());

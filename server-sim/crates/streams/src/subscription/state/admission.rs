@@ -1,8 +1,7 @@
-//! Under strict order, adds records to the ack window before they are sent, because their key decides when they are due.
+//! Adds records to the ack window before they are sent, if their key decides when they are due.
 
 use super::{Job, State};
 use crate::subscription::ConsumerId;
-use crate::subscription::ack_window::Change;
 use crate::subscription::key_order::KeyHash;
 use crate::subscription::part::{Part, WHOLE_BATCH};
 use crate::subscription::record_state::{RecordState, Stage};
@@ -16,15 +15,23 @@ const MAX_ROUTINELY_BLOCKED: u64 = 100_000;
 /// A shard stops searching for unblocked keys when it holds back this many records.
 const MAX_BLOCKED: u64 = 1_250_000;
 /// Maximum number of restored batches whose keys one step reads.
-const MAX_RESTORED_BATCHES: u64 = 100;
+pub(super) const MAX_RESTORED_BATCHES: u64 = 100;
 
 impl State {
+    /// Returns whether the order is strict, or the keys of a shard are paced.
+    pub(super) fn reads_keys(&self, id: ShardId) -> bool {
+        self.queue.strict_order
+            || self.shards.get(&id).is_some_and(|shard| shard.window.key_order().is_paced())
+    }
+
     /// Returns whether a shard may read further records for a consumer, although it holds others back.
     pub(super) fn may_admit(&self, id: ShardId, to: ConsumerId) -> bool {
         let blocked = self.shards.get(&id).map_or(0, |shard| shard.window.records_in(Stage::Blocked));
         let share = self.rules.max_unacked.min(MAX_ROUTINELY_BLOCKED) / self.shards.len().max(1) as u64;
         let is_idle = self.idle.contains(&to) || self.shares.holds_nothing(to);
-        blocked < share.max(1) || (is_idle && blocked < MAX_BLOCKED && self.memory.has_room_to_search())
+        // Neither paced keys nor retries ever leave a consumer without records.
+        let searches = is_idle || !self.queue.strict_order || self.retry_allowance(to) == 0;
+        blocked < share.max(1) || (searches && blocked < MAX_BLOCKED && self.memory.has_room_to_search())
     }
 
     /// Plans the admission of a shard's next records.
@@ -49,7 +56,7 @@ impl State {
 
     /// Takes the result of a [`Job::Keys`]. Records without an entry in `keys` wait for no other record.
     pub(in crate::subscription) fn admit(&mut self, id: ShardId, records: &NewRecords, keys: &[KeyHash]) {
-        let lsn = records.lsn;
+        let (lsn, keys) = (records.lsn, if self.reads_keys(id) { keys } else { &[] });
         let Some(shard) = self.shards.get_mut(&id).filter(|shard| shard.continues(lsn)) else { return };
         let mut acked = self.early.among(id, lsn, &records.indexes).into_iter().flatten().peekable();
         for (offset, first) in records.indexes.clone().enumerate() {
@@ -64,6 +71,7 @@ impl State {
         }
         shard.went_up_to(records.indexes.end);
         self.early.forget(id, lsn, records.indexes.end);
+        self.adopt_claims(id, records);
         self.note(id);
     }
 
@@ -90,20 +98,22 @@ impl State {
 
     /// Takes a result of a [`Job::RestoreKeys`]: the keys of all records of a batch, or none if it cannot be unpacked.
     pub(in crate::subscription) fn restore_keys(&mut self, id: ShardId, lsn: Lsn, keys: &[KeyHash]) {
+        self.occupy_claimed_keys(id, lsn, keys);
         let Some(shard) = self.shards.get_mut(&id) else { return };
         let is_next =
             |from| shard.window.parts_from(Part::start_of(from)).next().is_some_and(|(next, ..)| next == lsn);
         if !shard.unkeyed.is_some_and(is_next) {
             return;
         }
-        let records: Vec<u32> =
-            shard.window.among(lsn, WHOLE_BATCH).flat_map(|(indexes, _)| indexes).collect();
+        let is_strict = self.queue.strict_order;
+        let parts = shard
+            .window
+            .among(lsn, WHOLE_BATCH)
+            .filter(|(_, state)| is_strict || state.stage == Stage::Blocked);
+        let records: Vec<u32> = parts.flat_map(|(indexes, _)| indexes).collect();
         for first in records {
             if keys.get(first as usize).is_none_or(|key| shard.window.enqueue(Part { lsn, first }, *key)) {
-                shard.window.change(lsn, first..first + 1, |_, state| match state.stage {
-                    Stage::Blocked => Change::To(state.waiting()),
-                    _ => Change::Keep,
-                });
+                shard.window.unblock(Part { lsn, first });
             }
         }
         shard.unkeyed = Some(lsn.saturating_add(1));

@@ -1,9 +1,11 @@
 //! The settings and state of one attached consumer.
 
+use super::outlook::Outlook;
 use crate::limits::Budget;
 use crate::subscription::outbox::Outbox;
 use hstream_store::ShardId;
 use hstreamdb_proto::sessions::SessionKind;
+use hstreamdb_proto::workload::{Activity, Workload};
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -40,8 +42,26 @@ pub(super) struct Attached {
     pub(super) departing: bool,
     /// When it last acknowledged or started a record, if it reports.
     pub(super) active_at: Instant,
-    /// It has stalled, and owns no shards until it reports that it is ready.
+    /// It owns no shards: it is stopping, or it has stalled and not reported that it is ready.
     pub(super) suspended: bool,
+    pub(super) workload: Workload,
+    /// `None` unless it reports its waiting times.
+    pub(super) outlook: Option<Outlook>,
+    /// The number of retries that it has received beyond their share. It is negative while they are owed a turn.
+    pub(super) retry_debt: f64,
+    /// When its lanes may next be limited.
+    pub(super) limits_lanes_at: Instant,
     /// It has a lease, and is still reporting what remains of its earlier calls.
     pub(super) is_resuming: bool,
+}
+
+impl Attached {
+    /// Whether it can take over the work of another consumer. One with a record limit is too short-lived.
+    pub(super) fn can_take_over(&self) -> bool {
+        !self.suspended && !self.departing && self.settings.record_limit.is_none()
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.workload.activity == Activity::Stopping
+    }
 }

@@ -20,10 +20,17 @@ impl State {
         if self.is_held_up(id, now) {
             return None;
         }
-        match self.queue.shared {
-            true => self.next_sharing_consumer(),
-            false => self.with_room(self.owner(id)?),
-        }
+        let (to, room) = match self.queue.shared {
+            true => self.next_sharing_consumer()?,
+            false => self.with_room(self.owner(id)?)?,
+        };
+        let records = room.records.min(self.shards.get(&id)?.lane_room(to));
+        (records > 0).then_some((to, Room { records, ..room }))
+    }
+
+    /// Returns whether the records of a shard go to this consumer, perhaps among others.
+    pub(super) fn is_receiver(&self, id: ShardId, consumer: ConsumerId) -> bool {
+        self.queue.shared || self.owner(id) == Some(consumer)
     }
 
     /// Returns the idle consumers that hold no record.
@@ -36,7 +43,11 @@ impl State {
     pub(super) fn next_sharing_consumer(&self) -> Option<(ConsumerId, Room)> {
         let later = self.consumers.range((Bound::Excluded(self.last_served), Bound::Unbounded));
         let in_turn = later.chain(self.consumers.range(..=self.last_served)).map(|(id, _)| id);
-        self.idle_without_records().chain(&self.idle).chain(in_turn).find_map(|id| self.with_room(*id))
+        self.idle_without_records()
+            .chain(&self.idle)
+            .chain(in_turn)
+            .filter(|id| !self.is_outrun(**id))
+            .find_map(|id| self.with_room(*id))
     }
 
     /// Returns a consumer and its capacity, limited by its share of the window.
@@ -48,7 +59,11 @@ impl State {
 
     /// Returns the number of new records that fit into the window.
     pub(super) fn room_for_new(&self) -> u64 {
-        self.shares.free().saturating_sub(if self.rules.counts_delayed { self.delayed } else { 0 })
+        self.shares.free().saturating_sub(if self.rules.counts_delayed {
+            self.delayed + self.due_retries()
+        } else {
+            0
+        })
     }
 
     /// Returns the capacity of a consumer, ignoring the window.
@@ -62,16 +77,21 @@ impl State {
     /// Returns whether a shard must wait: after a failure, or while another consumer may run earlier records of it.
     pub(super) fn is_held_up(&self, id: ShardId, now: Instant) -> bool {
         let Some(shard) = self.shards.get(&id) else { return true };
-        let is_reconnecting = |holder| {
+        let will_return = |holder| {
             self.leases.is_running(holder)
-                && self.consumers.get(&holder).is_none_or(|consumer| consumer.is_resuming)
+                && self
+                    .consumers
+                    .get(&holder)
+                    .is_none_or(|consumer| consumer.is_resuming || consumer.is_stopping())
         };
         shard.retry_at.is_some()
+            || self.awaits_claimed_keys(id)
+            || shard.lane_limit.as_ref().is_some_and(|limit| !limit.returning.is_empty())
             || (shard.has_former_holders && self.leases.awaits_former())
             || (shard.yields_until.is_some_and(|until| now < until) && self.is_held_by_others(id))
             || (!self.queue.shared
                 && shard.window.loads().any(|(holder, load)| {
-                    load.sent > 0 && Some(holder) != self.owner(id) && is_reconnecting(holder)
+                    load.sent > 0 && Some(holder) != self.owner(id) && will_return(holder)
                 }))
     }
 
@@ -88,8 +108,8 @@ impl State {
 
     /// Returns whether a consumer for which a message was prepared may still receive records of the shard.
     pub(super) fn may_receive(&self, id: ShardId, to: ConsumerId, now: Instant) -> bool {
-        (self.queue.shared || self.owner(id) == Some(to))
-            && self.consumers.contains_key(&to)
+        self.is_receiver(id, to)
+            && self.consumers.get(&to).is_some_and(|consumer| !consumer.suspended)
             && !self.is_held_up(id, now)
     }
 }

@@ -11,6 +11,7 @@ use hstream_store::ShardId;
 use hstreamdb_proto::api::Consumer;
 use hstreamdb_proto::leases::LeaseDirective;
 use hstreamdb_proto::sessions::SessionKind;
+use hstreamdb_proto::workload::Workload;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -64,12 +65,17 @@ impl State {
             departing: false,
             active_at: now,
             suspended: false,
+            outlook: None,
+            workload: Workload::default(),
+            retry_debt: 0.0,
+            limits_lanes_at: now,
             is_resuming: kind.resumes(),
         };
         self.announce_rules(&attached);
         if let Some(earlier) = earlier {
             self.end_call(earlier, REPLACED, now);
             self.change_held(earlier, |state| Change::To(state.held_by(id)));
+            self.claims.pass_on(earlier, id);
         }
         if let Some((instance, duration)) = lease {
             self.leases.grant(id, instance, duration, now);
@@ -92,6 +98,7 @@ impl State {
             consumer.outbox.announce(vec![
                 LeaseDirective::AckTimeout(self.rules.ack_timeout.as_millis() as u64),
                 LeaseDirective::HasDeadLetterStream(self.has_dead_letter_stream()),
+                LeaseDirective::MaxDeliveries(self.rules.max_deliveries.into()),
             ]);
         }
     }
@@ -106,6 +113,7 @@ impl State {
     pub(super) fn resume(&mut self, id: ConsumerId, now: Instant) {
         if self.consumers.get_mut(&id).is_some_and(|consumer| std::mem::take(&mut consumer.is_resuming)) {
             self.leases.resume(id);
+            self.end_stale_claims(id);
             self.change_held(id, |state| {
                 if state.stage == Stage::Sent { Change::To(state.waiting()) } else { Change::Keep }
             });
@@ -151,6 +159,7 @@ impl State {
             first_unsent,
             (at_once || self.rules.redeliver_on_disconnect).then_some(now),
         );
+        self.end_claims_of(id);
         self.leases.remove(id);
     }
 
@@ -163,7 +172,7 @@ impl State {
     }
 
     /// Frees the unstarted records of a consumer whose call is over. The others wait for the ack timeout, because
-    /// their handlers may still be running.
+    /// their handlers may still be running, but leave the window.
     fn end_lease(&mut self, id: ConsumerId, now: Instant) {
         let (departure, at_once) = (self.departure(id, false), self.rules.redeliver_on_disconnect);
         self.change_held(id, |state| {
@@ -177,9 +186,15 @@ impl State {
                 _ => departed,
             })
         });
+        // A window of 1 keeps the order of a shard.
+        if self.rules.max_unacked != 1 && !self.rules.counts_delayed {
+            self.shares.expire(id, self.started_by(id));
+        }
+        let heard_at = self.leases.get(id).map_or(now, |lease| lease.heard_at);
+        self.claims.end_at(id, if at_once { now } else { heard_at + self.rules.ack_timeout });
         self.leases.expire(id);
         for expired in self.leases.expired() {
-            if self.shards_held_by(expired).is_empty() {
+            if self.shards_held_by(expired).is_empty() && !self.claims.outlast(expired) {
                 self.leases.remove(expired);
             }
         }
@@ -202,18 +217,29 @@ impl State {
         self.shares.detach(id);
         self.idle.remove(&id);
         self.reassigned(moved, now);
-        // Shards need an owner, even a stalled one.
-        if self.consumers.values().all(|other| other.suspended)
-            && let Some(&first) = self.consumers.keys().next()
-        {
-            self.reinstate(first, now);
-        }
+        self.ensure_owner(now);
         Some((consumer.settings, first_unsent))
     }
 
+    /// Reinstates a stalled consumer if no other one can own the shards.
+    pub(super) fn ensure_owner(&mut self, now: Instant) {
+        if self.consumers.values().all(|other| other.suspended)
+            && let Some((&first, _)) = self.consumers.iter().find(|(_, other)| !other.is_stopping())
+        {
+            self.reinstate(first, now);
+        }
+    }
+
+    fn started_by(&self, id: ConsumerId) -> u64 {
+        self.shards.values().map(|shard| shard.window.load_of(id).started).sum()
+    }
+
     fn departure(&self, id: ConsumerId, orderly: bool) -> Departure {
-        let started: u64 = self.shards.values().map(|shard| shard.window.load_of(id).started).sum();
-        Departure { orderly, single_record: started == 1, max_deliveries: self.rules.max_deliveries }
+        Departure {
+            orderly,
+            single_record: self.started_by(id) == 1,
+            max_deliveries: self.rules.max_deliveries,
+        }
     }
 
     /// Gives up the records of a departed consumer. They are `due` then, or else after their ack timeout.

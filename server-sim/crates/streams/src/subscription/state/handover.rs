@@ -26,7 +26,8 @@ impl State {
     }
 
     pub(super) fn share_window(&mut self) {
-        self.shares.share_among(|consumer| self.queue.shared || self.assignment.owns(consumer));
+        let is_active = |id| self.consumers.get(&id).is_some_and(|consumer| !consumer.suspended);
+        self.shares.share_among(|id| (self.queue.shared && is_active(id)) || self.assignment.owns(id));
     }
 
     /// Holds shards back while consumers other than their owners have records of them, and recalls the unstarted ones.
@@ -60,8 +61,8 @@ impl State {
         }
     }
 
-    /// Recalls the unstarted records of a shared subscription while a consumer is idle. Call this when there is nothing
-    /// to send. Returns when to call it again.
+    /// While a consumer of a shared subscription is idle, recalls the unstarted records of clients before 0.8, which
+    /// report no [waiting times](super::outlook). Call this when there is nothing to send. Returns when to call it again.
     pub(super) fn recall_for_idle(&mut self, now: Instant) -> Option<Instant> {
         if !self.queue.shared || self.idle.is_empty() || self.shares.unacked() == 0 {
             return None;
@@ -71,7 +72,8 @@ impl State {
             // The unstarted records of an idle consumer wait for their keys. Only a consumer without records is sure to
             // start them; between others they would move back and forth.
             let recalls_all = self.idle_without_records().next().is_some();
-            let selects = |holder| recalls_all || !self.idle.contains(&holder);
+            let is_old = |holder| self.consumers.get(&holder).is_some_and(|held| held.outlook.is_none());
+            let selects = |holder| is_old(holder) && (recalls_all || !self.idle.contains(&holder));
             self.shards.keys().for_each(|id| self.recall(*id, selects));
         }
         Some(self.recall_at)
@@ -94,11 +96,9 @@ impl State {
         now + self.rules.ack_timeout
     }
 
-    /// Returns whether another consumer could take over. Those with a record limit are too short-lived.
+    /// Returns whether another consumer could take over.
     pub(super) fn has_substitute(&self, stalled: ConsumerId) -> bool {
-        self.consumers.iter().any(|(id, other)| {
-            *id != stalled && !other.suspended && !other.departing && other.settings.record_limit.is_none()
-        })
+        self.consumers.iter().any(|(id, other)| *id != stalled && other.can_take_over())
     }
 
     fn revoke(&mut self, holder: ConsumerId, id: ShardId) {
@@ -119,8 +119,8 @@ impl State {
         }
     }
 
-    /// Gives the shards and the prefetched records of a stalled consumer to the others, until it reports that it is ready.
-    fn suspend(&mut self, id: ConsumerId, now: Instant) {
+    /// Gives the shards and the prefetched records of a stalled or stopping consumer to the others.
+    pub(super) fn suspend(&mut self, id: ConsumerId, now: Instant) {
         let Some(consumer) = self.consumers.get_mut(&id) else { return };
         if !std::mem::replace(&mut consumer.suspended, true) {
             tracing::info!(
@@ -137,7 +137,11 @@ impl State {
 
     /// Lets a suspended consumer receive records again.
     pub(super) fn reinstate(&mut self, id: ConsumerId, now: Instant) {
-        if self.consumers.get_mut(&id).is_some_and(|consumer| std::mem::take(&mut consumer.suspended)) {
+        if self
+            .consumers
+            .get_mut(&id)
+            .is_some_and(|consumer| !consumer.is_stopping() && std::mem::take(&mut consumer.suspended))
+        {
             let moved = self.assignment.attach(id);
             self.reassigned(moved, now);
         }

@@ -3,18 +3,24 @@
 mod admission;
 mod attached;
 mod capacity;
+mod claims;
 mod consumers;
 mod failures;
 mod handover;
+mod lanes;
 mod new_records;
+mod outlook;
 mod redelivery;
 mod rejections;
 mod reports;
+mod retries;
 mod settling;
 mod status;
 mod storage;
 mod temporary_shards;
 mod turns;
+mod waits;
+mod workloads;
 
 pub(super) use attached::ConsumerSettings;
 pub(super) use redelivery::Redelivery;
@@ -37,9 +43,11 @@ use crate::error::ServerError;
 use crate::stats::SubscriptionStats;
 use crate::stream::holds::ReadCursor;
 use attached::Attached;
-use rejections::Rejections;
+use claims::Claims;
 use hstream_store::{Lsn, ReadLimits, ShardId, StoredBatch};
-use std::collections::{BTreeMap, BTreeSet};
+use outlook::Comparison;
+use rejections::Rejections;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,7 +95,7 @@ pub(super) struct Rules {
     pub(super) ack_timeout: Duration,
     /// Maximum number of records that consumers hold. 0 delivers nothing.
     pub(super) max_unacked: u64,
-    /// Whether delayed records also keep new ones out of the window.
+    /// Whether delayed records, and those of expired leases, also keep new ones out of the window.
     pub(super) counts_delayed: bool,
     /// Whether a departed consumer's records are redelivered immediately.
     pub(super) redeliver_on_disconnect: bool,
@@ -157,7 +165,11 @@ pub(super) struct State {
     idle: BTreeSet<ConsumerId>,
     /// When unstarted records may next be recalled for idle consumers.
     recall_at: Instant,
+    comparison: Comparison,
+    claims: Claims,
     ready_shards: ReadyShards,
+    /// The shards with due retries, in the order of their turns.
+    retrying: VecDeque<ShardId>,
     shares: FairShares,
     /// The number of parts in all ack windows.
     parts: usize,
@@ -204,7 +216,10 @@ impl State {
             last_served: ConsumerId::NONE,
             idle: BTreeSet::new(),
             recall_at: clock.instant,
+            comparison: Comparison::default(),
+            claims: Claims::default(),
             ready_shards: ReadyShards::default(),
+            retrying: VecDeque::new(),
             parts: 0,
             delayed: 0,
             memory: WindowMemory::of(memory),
@@ -318,6 +333,15 @@ impl State {
                 false => self.shares.give_back(consumer, change.unsigned_abs()),
             }
         }
+        let is_retrying = shard.window.due_retries() > 0;
+        match (std::mem::replace(&mut shard.is_retrying, is_retrying), is_retrying) {
+            (false, true) => self.retrying.push_back(id),
+            (true, false) => {
+                self.retrying.retain(|other| *other != id);
+                shard.retry_sweep = Range::default();
+            }
+            _ => {}
+        }
         let now = (shard.window.parts(), shard.window.bytes(), shard.window.records_in(Stage::Delayed));
         let (parts, bytes, delayed) = std::mem::replace(&mut shard.accounted, now);
         self.parts = self.parts + now.0 - parts;
@@ -346,6 +370,8 @@ impl State {
 
     fn decide(&mut self, now: Instant) -> Job {
         self.expire_leases(now);
+        self.expire_claims(now);
+        self.compare_consumers(now);
         loop {
             if let Some(job) = self.next_rejections(now) {
                 return job;
@@ -356,7 +382,14 @@ impl State {
             let Job::Wait(until) = job else { return job };
             if !self.sent {
                 let lease_end = self.leases.first_end().map(|(end, _)| end);
-                let timers = [until, self.rejections.timer(now), lease_end, self.recall_for_idle(now)];
+                let timers = [
+                    until,
+                    self.rejections.timer(now),
+                    lease_end,
+                    self.recall_for_idle(now),
+                    self.comparison.timer(),
+                    self.claims.first_end(),
+                ];
                 return self.rest(timers.into_iter().flatten().min(), now);
             }
         }
@@ -375,8 +408,12 @@ impl State {
                 continue;
             }
             let sent = std::mem::take(&mut self.sent);
-            let job = self.job_of(id, now);
+            let mut job = self.job_of(id, now);
             self.note(id);
+            // Retries have their own turns.
+            if let Some(retry) = job.take_if(|job| matches!(job, Job::Redeliver(plan) if plan.is_retry())) {
+                return retry;
+            }
             if self.sent || job.is_some() {
                 self.ready_shards.served(id);
             } else if let Some(owner) = owner.filter(|owner| self.is_full(*owner, now)) {
@@ -394,8 +431,14 @@ impl State {
                 return job;
             }
         }
+        if self.sent {
+            return Job::Wait(None);
+        }
+        if let Some(job) = self.spare_retry(now) {
+            return job;
+        }
         let window_deadline = self.window_wait_deadline(now);
-        let timers = [self.ready_shards.next_timer(now), window_deadline];
+        let timers = [self.ready_shards.next_timer(now), window_deadline, self.limit_lanes(now)];
         Job::Wait(timers.into_iter().flatten().min())
     }
 

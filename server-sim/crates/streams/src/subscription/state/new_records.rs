@@ -36,12 +36,12 @@ impl State {
             return None;
         }
         let (to, Room { messages, bytes, records }) = self.may_send(id, now)?;
-        if self.queue.strict_order && !self.may_admit(id, to) {
+        if self.reads_keys(id) && !self.may_admit(id, to) {
             return None;
         }
         let shard = self.shards.get(&id)?;
         if let Some(next) = shard.upcoming() {
-            if self.queue.strict_order {
+            if self.reads_keys(id) || self.claims.has_batch(id, next.lsn) {
                 return self.begin_admission(id, next);
             }
             let fits = u64::from(next.count()) <= records;
@@ -75,8 +75,9 @@ impl State {
 
     /// Returns the consumer for a shard's new records and its capacity, if any can be sent now.
     fn may_send(&self, id: ShardId, now: Instant) -> Option<(ConsumerId, Room)> {
-        let has_waiting = self.shards.get(&id)?.window.records_in(Stage::Waiting) > 0;
-        let (to, room) = self.capacity(id, now).filter(|_| !has_waiting && self.memory.has_room())?;
+        let (to, room) = self
+            .capacity(id, now)
+            .filter(|(to, _)| !self.has_earlier_records(id, *to) && self.memory.has_room())?;
         let room = Some(Room { records: room.records.min(self.room_for_new()), ..room })
             .filter(|room| room.records > 0)?;
         let first = self.consumers.get(&to)?.waiting.map(|(first, _)| first);
@@ -101,10 +102,11 @@ impl State {
     /// Returns how many of the `records` of an oversized batch to send now, or `None` to wait for more `room`.
     fn grant(&mut self, id: ShardId, to: ConsumerId, room: u64, records: u32, now: Instant) -> Option<u32> {
         let step = self.shares.step().min(self.shares.wants(to));
+        // On a shared subscription, and under a lane limit, the room is small on purpose.
+        let may_wait = !self.queue.shared && self.shards.get(&id)?.lane_limit.is_none();
         let consumer = self.consumers.get_mut(&to)?;
         let since = consumer.waiting.filter(|(waiting, _)| *waiting == id).map_or(now, |(_, since)| since);
-        // The consumers of a shared subscription ask for few records on purpose.
-        if !self.queue.shared && room < step.min(u64::from(records)) && now < since + MAX_WINDOW_WAIT {
+        if may_wait && room < step.min(u64::from(records)) && now < since + MAX_WINDOW_WAIT {
             consumer.waiting = Some((id, since));
             return None;
         }
@@ -135,8 +137,9 @@ impl State {
 
     /// Takes a shard's next batch if it can be sent whole to a consumer with this `room`.
     fn take_whole(&mut self, id: ShardId, room: u64) -> Option<StoredBatch> {
-        let shard = self.shards.get_mut(&id).filter(|shard| !shard.is_in_parts())?;
-        let next = shard.upcoming().filter(|_| !self.queue.strict_order)?;
+        let reads_keys = self.reads_keys(id);
+        let shard = self.shards.get_mut(&id).filter(|shard| !reads_keys && !shard.is_in_parts())?;
+        let next = shard.upcoming().filter(|next| !self.claims.has_batch(id, next.lsn))?;
         if u64::from(next.count()) > room || !self.early.among(id, next.lsn, &next.indexes).is_empty() {
             return None;
         }
@@ -184,6 +187,7 @@ impl State {
         }
         self.early.forget(id, records.lsn, records.indexes.end);
         self.account(id);
+        self.count_others(state.holder, records.count() as usize);
     }
 
     /// Plans the next part of a batch: its first `count` new records, minus early acknowledgements.
@@ -215,8 +219,7 @@ impl State {
         now: Instant,
     ) {
         // Records may have been returned meanwhile, and they come first.
-        let is_next =
-            |shard: &Shard| shard.continues(records.lsn) && shard.window.records_in(Stage::Waiting) == 0;
+        let is_next = |shard: &Shard| shard.continues(records.lsn) && !self.has_earlier_records(id, to);
         let Some(first) = self.shards.get(&id).filter(|shard| is_next(shard)).map(Shard::begun) else {
             return;
         };

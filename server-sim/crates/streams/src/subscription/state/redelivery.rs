@@ -3,9 +3,9 @@
 use super::failures::Failure;
 use super::{Job, State};
 use crate::subscription::ConsumerId;
-use crate::subscription::ack_window::Change;
+use crate::subscription::ack_window::{Change, Queue};
 use crate::subscription::delivery::Outgoing;
-use crate::subscription::part::{WHOLE_BATCH, count};
+use crate::subscription::part::{Part, WHOLE_BATCH, count};
 use crate::subscription::record_state::{NO_MESSAGE, RecordState, Stage};
 use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::directives::Directive;
@@ -30,8 +30,14 @@ pub(in crate::subscription) struct Redelivery {
     state: RecordState,
 }
 
+impl Redelivery {
+    pub(super) fn is_retry(&self) -> bool {
+        self.state.is_retry
+    }
+}
+
 impl State {
-    /// Returns the next job of a shard. Waiting records precede new ones.
+    /// Returns the next job of a shard. Waiting records precede new ones, but retries only in their turn.
     pub(super) fn job_of(&mut self, id: ShardId, now: Instant) -> Option<Job> {
         let shard = self.shards.get_mut(&id)?;
         if shard.retry_at.is_some_and(|at| at > now) {
@@ -42,14 +48,13 @@ impl State {
         while let Some((lsn, indexes, state)) = self.shards.get(&id)?.window.first_due(now) {
             self.deadline_passed(id, lsn, indexes, state, now);
         }
-        let has_waiting = self.shards.get(&id)?.window.records_in(Stage::Waiting) > 0;
-        if has_waiting && let Some(plan) = self.plan_redelivery(id, now) {
-            return Some(Job::Redeliver(plan));
-        }
-        if let Some(job) = self.next_unkeyed(id) {
-            return Some(job);
-        }
-        if has_waiting { None } else { self.send_new(id, now) }
+        self.update_lane_limit(id);
+        let first_waiting = self.shards.get(&id)?.window.queue(Queue::Others).first().copied();
+        self.retry_in_turn(id, now)
+            .or_else(|| self.plan_redelivery(id, Queue::Others, first_waiting?, u64::MAX, now))
+            .or_else(|| self.next_claimed_keys(id))
+            .or_else(|| self.next_unkeyed(id))
+            .or_else(|| self.send_new(id, now))
     }
 
     fn deadline_passed(
@@ -102,8 +107,15 @@ impl State {
         if self.queue.shared { !self.has_substitute(holder) } else { self.owner(id) == Some(holder) }
     }
 
-    /// Selects the first waiting records that fit in one message.
-    fn plan_redelivery(&mut self, id: ShardId, now: Instant) -> Option<Redelivery> {
+    /// Selects up to `max` records of a queue that fit in one message, beginning at `from`.
+    pub(super) fn plan_redelivery(
+        &mut self,
+        id: ShardId,
+        queue: Queue,
+        from: Part,
+        max: u64,
+        now: Instant,
+    ) -> Option<Job> {
         let (to, room) = self.capacity(id, now)?;
         self.turns.begin_job()?;
         let max_deliveries = if self.consumers.get(&to)?.settings.kind.reports_starts() {
@@ -112,21 +124,25 @@ impl State {
             0
         };
         let window = &mut self.shards.get_mut(&id)?.window;
-        let (lsn, _, first) = window.waiting().next()?;
+        let (lsn, _, first) = window.queued(queue, from).next()?;
         let goes_with_first = |(of, _, state): &(Lsn, _, RecordState)| *of == lsn && state.goes_with(first);
         if first.divided(1, max_deliveries) != first {
-            let failed: Vec<_> =
-                window.waiting().take_while(goes_with_first).map(|(_, indexes, _)| indexes).collect();
+            let failed: Vec<_> = window
+                .queued(queue, from)
+                .take_while(goes_with_first)
+                .map(|(_, indexes, _)| indexes)
+                .collect();
             let records = count(&failed);
             for indexes in failed {
                 window.change(lsn, indexes, |_, state| Change::To(state.divided(records, max_deliveries)));
             }
         }
-        let (_, _, state) = window.waiting().next()?;
-        let mut left = state.portion(max_deliveries).min(u32::try_from(room.records).unwrap_or(u32::MAX));
+        let (_, _, state) = window.queued(queue, from).next()?;
+        let mut left =
+            state.portion(max_deliveries).min(u32::try_from(room.records.min(max)).unwrap_or(u32::MAX));
         let mut open: Vec<Range<u32>> = Vec::new();
         for (_, indexes, _) in
-            window.waiting().take_while(|(of, _, other)| *of == lsn && other.goes_with(state))
+            window.queued(queue, from).take_while(|(of, _, other)| *of == lsn && other.goes_with(state))
         {
             let end = indexes.end.min(indexes.start.saturating_add(left));
             left -= end - indexes.start;
@@ -138,7 +154,7 @@ impl State {
                 break;
             }
         }
-        Some(Redelivery { shard: id, lsn, open, to, state })
+        Some(Job::Redeliver(Redelivery { shard: id, lsn, open, to, state }))
     }
 
     /// Returns the first batches with waiting records, as far as they are close together and the consumer has room.
@@ -146,9 +162,11 @@ impl State {
         let (Some(shard), Some((_, room))) = (self.shards.get(&plan.shard), self.with_room(plan.to)) else {
             return Vec::new();
         };
-        let parts = usize::try_from(room.records).unwrap_or(usize::MAX).min(MAX_READ_AHEAD_PARTS);
+        let records = room.records.min(shard.lane_room(plan.to));
+        let parts = usize::try_from(records).unwrap_or(usize::MAX).min(MAX_READ_AHEAD_PARTS);
         let near = plan.lsn..plan.lsn.saturating_add(MAX_READ_AHEAD_BATCHES);
-        let waiting = shard.window.waiting().take(parts).map(|(lsn, ..)| lsn);
+        let queue = if plan.is_retry() { Queue::Retries } else { Queue::Others };
+        let waiting = shard.window.queued(queue, Part::start_of(plan.lsn)).take(parts).map(|(lsn, ..)| lsn);
         let mut batches: Vec<Lsn> = waiting.take_while(|lsn| near.contains(lsn)).collect();
         batches.dedup();
         batches.truncate(room.messages);
@@ -157,12 +175,18 @@ impl State {
 
     /// Returns the unsettled records of a batch, or nothing while part of it has yet to enter the window.
     pub(in crate::subscription) fn remainder(&self, id: ShardId, lsn: Lsn) -> Vec<Range<u32>> {
-        let window = self.shards.get(&id).map(|shard| &shard.window).filter(|window| window.position() >= lsn);
-        window.into_iter().flat_map(|window| window.among(lsn, WHOLE_BATCH)).map(|(indexes, _)| indexes).collect()
+        let window =
+            self.shards.get(&id).map(|shard| &shard.window).filter(|window| window.position() >= lsn);
+        window
+            .into_iter()
+            .flat_map(|window| window.among(lsn, WHOLE_BATCH))
+            .map(|(indexes, _)| indexes)
+            .collect()
     }
 
     pub(in crate::subscription) fn has_delayed_records(&self, id: ShardId, lsn: Lsn) -> bool {
-        let mut parts = self.shards.get(&id).into_iter().flat_map(|shard| shard.window.among(lsn, WHOLE_BATCH));
+        let mut parts =
+            self.shards.get(&id).into_iter().flat_map(|shard| shard.window.among(lsn, WHOLE_BATCH));
         parts.any(|(_, state)| state.stage == Stage::Delayed)
     }
 
@@ -189,6 +213,10 @@ impl State {
             outgoing.add(Directive::Deliveries(state.attempts.saturating_add(1)));
         }
         let Some(delivery) = self.push(to, outgoing, now) else { return self.stats.not_resent(records) };
+        match plan.open.last().filter(|_| plan.is_retry()) {
+            Some(last) => self.count_retries(id, to, records, Part { lsn, first: last.end }),
+            None => self.count_others(to, records),
+        }
         if state.deliveries > 0 || state.attempts > 0 {
             self.stats.resent(records);
         }

@@ -39,6 +39,7 @@ impl State {
             receipt.is_none_or(|number| number > lease.applied)
                 && (lease.is_continued || !self.queue.strict_order)
         });
+        self.note_claims(id, entries);
         let is_active = applies && self.apply_reports(id, entries, reason, now);
         if (is_active || acknowledged)
             && let Some(consumer) = self.consumers.get_mut(&id)
@@ -49,8 +50,10 @@ impl State {
             if matches!(directive, LeaseDirective::ByteCredit(_)) {
                 self.resume(id, now);
             }
+            self.note_outlook(id, directive, now);
             outbox.grant(directive);
         }
+        self.update_workload(id, entries, now);
         self.leases.renew(id, receipt.unwrap_or(0), now);
         if let Some(number) = receipt {
             outbox.receipt(number);
@@ -73,6 +76,9 @@ impl State {
         };
         for (directive, ids) in directives::parse(entries) {
             is_active |= !matches!(directive, Directive::Returned | Directive::Receipt(_));
+            if matches!(directive, Directive::Started | Directive::StartedAlone | Directive::Extend) {
+                self.must_save |= self.leases.note_long_call(id);
+            }
             if directive == Directive::Ready {
                 self.reinstate(id, now);
                 self.idle.extend(self.kind_of(id).returns_revoked().then_some(id));

@@ -33,6 +33,7 @@ impl State {
             consumers: self.consumer_count(),
             awaits_former: self.leases.awaits_former()
                 && self.shards.values().any(|shard| shard.has_former_holders),
+            waits: self.waits_at(now),
             ..WindowStatus::default()
         };
         let open = self.shards.iter().filter(|(_, shard)| shard.window.parts() > 0);

@@ -43,6 +43,10 @@ impl Turns {
         memory.try_turn(read_bytes()).then(|| self.spent_bytes += JOB_BYTES)
     }
 
+    pub(super) fn is_queued(&self) -> bool {
+        self.memory.as_ref().is_some_and(|(_, memory)| memory.is_queued())
+    }
+
     pub(super) fn spend(&mut self, bytes: usize) {
         self.spent_bytes = self.spent_bytes.saturating_add(bytes);
     }

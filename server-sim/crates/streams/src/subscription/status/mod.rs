@@ -4,13 +4,16 @@
 //! | --- | --- |
 //! | `stored` | the status of a subscription that is not running, from its snapshots |
 //! | `reasons` | the reasons and their sentences |
+//! | `waits` | the reasons that only a running subscription has |
 //! | `read_budget` | the limit on the records that a status reads |
 
 mod read_budget;
 mod reasons;
 mod stored;
+mod waits;
 
 pub(super) use read_budget::ReadBudget;
+pub(super) use waits::{Cause, Waits};
 
 use super::definition::Definition;
 use super::part::Part;
@@ -62,6 +65,7 @@ pub(super) struct WindowStatus {
     pub(super) counts: WindowCounts,
     pub(super) consumers: usize,
     pub(super) awaits_former: bool,
+    pub(super) waits: Waits,
     pub(super) next_due_ms: Option<u64>,
     /// At most one for each shard.
     pub(super) blockers: Vec<Blocker>,
@@ -126,7 +130,8 @@ impl Subscriptions {
             Some(window) => window,
             None => self.stored_status(&definition).await?,
         };
-        let WindowStatus { counts, consumers, awaits_former, next_due_ms, blockers, is_estimate } = window;
+        let WindowStatus { counts, consumers, awaits_former, waits, next_due_ms, blockers, is_estimate } =
+            window;
         let rank = |blocker: &Blocker| {
             let lag = lags.iter().find(|lag| lag.value.shard == blocker.shard);
             (Reverse(blocker.held_back), lag.and_then(|lag| lag.value.lag.oldest_ms).unwrap_or(u64::MAX))
@@ -163,8 +168,13 @@ impl Subscriptions {
             removed_unread_records: removed.records,
             is_removed_unread_lower_bound: removed.is_lower_bound,
         };
-        (status.reasons, status.summary) =
-            reasons::explain(&status, definition.max_unacked(), request.is_owner_missing, signed(now_ms()));
+        (status.reasons, status.summary) = reasons::explain(
+            &status,
+            &waits,
+            definition.max_unacked(),
+            request.is_owner_missing,
+            signed(now_ms()),
+        );
         if removed.records > 0 {
             status.summary =
                 format!("{} Retention or a trim has removed {removed} before delivery.", status.summary);

@@ -1,10 +1,12 @@
 //! Derives the reasons of a status, and a sentence for each.
 
+use super::waits::{Waits, counted};
 use hstreamdb_proto::management::{BlockingRecord, SubscriptionStatus};
 
 /// Returns the reasons, the most urgent first, and the summary. `window` is `maxUnackedRecords`.
 pub(super) fn explain(
     status: &SubscriptionStatus,
+    waits: &Waits,
     window: u64,
     is_owner_missing: bool,
     now_ms: i64,
@@ -42,6 +44,11 @@ pub(super) fn explain(
     if let Some(record) = status.blocking_record.as_ref().filter(|record| record.held_back_records > 0) {
         reasons.push(("key_blocked", blocked_key(record, now_ms)));
     }
+    let names_oldest = reasons.is_empty() && status.delayed_records + status.dead_letters == 0;
+    reasons.extend(waits.reasons());
+    if reasons.is_empty() && waits.has_due_records && status.waiting_records > 0 {
+        reasons.push(("reading", "The server is reading further records from the store.".to_owned()));
+    }
     if status.delayed_records > 0 {
         let verb = if status.delayed_records == 1 { "is" } else { "are" };
         let next = status.next_due_ms.map(|due| format!("; the next is due in {}", time_until(due, now_ms)));
@@ -58,10 +65,10 @@ pub(super) fn explain(
         reasons.into_iter().map(|(name, sentence)| (name.to_owned(), sentence)).unzip();
     if is_owner_missing {
         sentences.insert(0, "The owner did not report a status, so this is the stored state.".to_owned());
-    } else if sentences.is_empty() {
+    } else if names_oldest {
         let text =
             if lag == 0 { "All records are acknowledged." } else { "The server holds no records back." };
-        sentences.push(text.to_owned());
+        sentences.extend(names.is_empty().then(|| text.to_owned()));
         sentences.extend(status.blocking_record.as_ref().map(|record| {
             let id = record.record_id.unwrap_or_default();
             format!("The oldest unacknowledged record, {id}, {}.", state_of(record, now_ms))
@@ -92,10 +99,6 @@ fn state_of(record: &BlockingRecord, now_ms: i64) -> String {
         ("rejected", _) => "waits for the dead-letter stream".to_owned(),
         _ => "waits for delivery".to_owned(),
     }
-}
-
-fn counted(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 fn time_until(due_ms: i64, now_ms: i64) -> String {

@@ -1,10 +1,13 @@
 //! Tests of the delivery state machine, with an in-memory log and a manual clock.
 
+mod claims;
 mod consumers;
 mod early_acks;
+mod fairness;
 mod flow_control;
 mod large_windows;
 mod leases;
+mod outlook;
 mod reading;
 mod reports;
 mod restarts;

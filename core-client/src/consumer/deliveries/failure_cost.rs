@@ -1,0 +1,74 @@
+//! Compares the handler time of failed records with that of successful ones. The server spaces retries by it.
+
+use std::time::Duration;
+
+/// The weight that the earlier outcomes keep at each further one.
+const DECAY: f64 = 0.95;
+/// The least time that a record counts, in seconds.
+const MIN_RECORD_SECS: f64 = 1e-6;
+/// The cost halves whenever successes have taken this multiple of the last failed call. After an outage, retries succeed.
+const HALF_LIFE_CALLS: f64 = 64.0;
+
+#[derive(Debug, Default)]
+struct Mean {
+    secs: f64,
+    records: f64,
+}
+
+impl Mean {
+    fn per_record(&self) -> Option<f64> {
+        (self.records > 0.0).then(|| (self.secs / self.records).max(MIN_RECORD_SECS))
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct FailureCost {
+    failed: Mean,
+    succeeded: Mean,
+    /// The duration of the last failed call, and that of all successes since.
+    last_failure_secs: f64,
+    secs_since_failure: f64,
+}
+
+impl FailureCost {
+    /// Counts the outcome of `records` of a call's `open` ones. The clock is not read before the first failure.
+    pub fn count(&mut self, has_failed: bool, records: u64, open: u64, elapsed: impl FnOnce() -> Duration) {
+        if records == 0 || (!has_failed && self.failed.records == 0.0) {
+            return;
+        }
+        let call_secs = elapsed().as_secs_f64();
+        let secs = call_secs * records as f64 / open as f64;
+        let mean = if has_failed { &mut self.failed } else { &mut self.succeeded };
+        *mean = Mean { secs: mean.secs * DECAY + secs, records: mean.records * DECAY + records as f64 };
+        match has_failed {
+            true => (self.last_failure_secs, self.secs_since_failure) = (call_secs.max(MIN_RECORD_SECS), 0.0),
+            false => self.secs_since_failure += secs,
+        }
+    }
+
+    /// Returns the time of a failed record as a multiple of that of a successful one, or 0 if it is unknown.
+    pub fn ratio(&self) -> u64 {
+        self.failed.per_record().zip(self.succeeded.per_record()).map_or(0, |(failed, succeeded)| {
+            let half_lives = (self.secs_since_failure / self.last_failure_secs / HALF_LIFE_CALLS).floor();
+            (failed / succeeded / half_lives.exp2()).round() as u64
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cost_is_per_record_and_fades_when_the_failures_end() {
+        let mut cost = FailureCost::default();
+        cost.count(false, 1, 1, || unreachable!());
+        cost.count(true, 1, 1, || Duration::from_millis(200));
+        assert_eq!(cost.ratio(), 0);
+        let mut after_successes = |records| {
+            cost.count(false, records, records, || Duration::from_millis(5 * records));
+            cost.ratio()
+        };
+        assert_eq!([100, 3000, 30_000].map(&mut after_successes), [40, 20, 0]);
+    }
+}
