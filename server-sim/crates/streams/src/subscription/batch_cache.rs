@@ -50,7 +50,8 @@ impl Entry {
     }
 
     fn positions(&self, range: &Range<u32>) -> Option<Range<u32>> {
-        let [start, end] = [range.start, range.end].map(|at| self.indexes.partition_point(|index| *index < at));
+        let [start, end] =
+            [range.start, range.end].map(|at| self.indexes.partition_point(|index| *index < at));
         (end - start == range.len()).then_some(start as u32..end as u32)
     }
 }
@@ -103,7 +104,13 @@ impl BatchCache {
     }
 
     /// Like [`BatchCache::get`] for some records, which may also be in the subscription's remainder of the batch.
-    pub(super) fn select(&self, incarnation: u64, shard: ShardId, lsn: Lsn, indexes: &[Range<u32>]) -> Option<Selection> {
+    pub(super) fn select(
+        &self,
+        incarnation: u64,
+        shard: ShardId,
+        lsn: Lsn,
+        indexes: &[Range<u32>],
+    ) -> Option<Selection> {
         let mut kept = self.kept.lock();
         if let Some(whole) = kept.get((shard, lsn, None)) {
             return Some(Selection { batch: whole.batch.clone(), positions: indexes.to_vec() });
@@ -119,7 +126,14 @@ impl BatchCache {
     }
 
     /// Keeps the records that a subscription may still need: as a copy if they are few, or else with their batch.
-    pub(super) fn keep_remainder(&self, incarnation: u64, shard: ShardId, lsn: Lsn, batch: &Arc<Unpacked>, needed: &[Range<u32>]) {
+    pub(super) fn keep_remainder(
+        &self,
+        incarnation: u64,
+        shard: ShardId,
+        lsn: Lsn,
+        batch: &Arc<Unpacked>,
+        needed: &[Range<u32>],
+    ) {
         let is_few = (1..=batch.records().len() / 2).contains(&(count(needed) as usize));
         match is_few.then(|| Unpacked::of(batch.pick(needed)?, count(needed))) {
             Some(Ok(copy)) => {

@@ -101,13 +101,20 @@ impl DeadLetters {
     pub(super) fn add(&mut self, rejected: &RejectedBatch, stored: &StoredBatch) -> Result<(), String> {
         let &RejectedBatch { shard, lsn, ref parts } = rejected;
         let records = || parts.iter().flat_map(|part| part.indexes.clone().map(move |index| (part, index)));
-        let unpacked = Unpacked::open(stored)
-            .and_then(|batch| records().try_for_each(|(_, index)| decode(&batch, index).map(drop)).map(|()| batch));
+        let unpacked = Unpacked::open(stored).and_then(|batch| {
+            records().try_for_each(|(_, index)| decode(&batch, index).map(drop)).map(|()| batch)
+        });
         let batch = match unpacked {
             Ok(batch) => batch,
             Err(reason) => {
                 let subscription = &self.subscription;
-                tracing::warn!(subscription, shard, lsn, reason, "cannot unpack a batch; copying it whole to the dead-letter stream");
+                tracing::warn!(
+                    subscription,
+                    shard,
+                    lsn,
+                    reason,
+                    "cannot unpack a batch; copying it whole to the dead-letter stream"
+                );
                 let batch = NewBatch { bytes: stored.bytes.clone(), records: stored.records, producer: None };
                 let origins = parts.iter().map(|part| (shard, lsn, part.indexes.clone())).collect();
                 self.bytes += stored.bytes.len();
@@ -118,7 +125,11 @@ impl DeadLetters {
         for (part, batch_index) in records() {
             let mut record = decode(&batch, batch_index)?;
             let id = RecordId { shard_id: shard, batch_id: lsn, batch_index };
-            mark(&mut record, &id, [(SUBSCRIPTION, self.subscription.clone()), (DELIVERIES, part.deliveries.to_string())]);
+            mark(
+                &mut record,
+                &id,
+                [(SUBSCRIPTION, self.subscription.clone()), (DELIVERIES, part.deliveries.to_string())],
+            );
             if let Some(header) = &mut record.header {
                 match &part.reason {
                     Some(reason) => header.attributes.insert(REASON.to_owned(), reason.to_string()),
@@ -132,7 +143,8 @@ impl DeadLetters {
     }
 
     fn push(&mut self, record: &HStreamRecord, id: RecordId, kind: CompressionType) -> Result<(), String> {
-        let (shard, bytes) = (self.shard_of(record.header.as_ref().map_or("", |header| &header.key))?, added_len(record));
+        let (shard, bytes) =
+            (self.shard_of(record.header.as_ref().map_or("", |header| &header.key))?, added_len(record));
         let open = self.open.entry(shard).or_default();
         if open.batch.records() > 0 && (open.kind != kind || !open.batch.has_room(bytes, BATCH_BYTES)) {
             self.finished.push(std::mem::take(open).finish(shard)?);
@@ -141,7 +153,9 @@ impl DeadLetters {
         open.batch.push(record);
         let RecordId { shard_id, batch_id, batch_index } = id;
         match open.origins.last_mut() {
-            Some((of, lsn, last)) if (*of, *lsn, last.end) == (shard_id, batch_id, batch_index) => last.end += 1,
+            Some((of, lsn, last)) if (*of, *lsn, last.end) == (shard_id, batch_id, batch_index) => {
+                last.end += 1
+            }
             _ => open.origins.push((shard_id, batch_id, batch_index..batch_index + 1)),
         }
         self.bytes += bytes;
@@ -206,8 +220,11 @@ mod tests {
         let mut letters = DeadLetters::new("s".to_owned(), Arc::new(target.clone()));
         letters.add(&RejectedBatch { shard: 5, lsn: batch.lsn, parts }, batch).unwrap();
         let outputs = letters.take().unwrap();
-        let origins = outputs.iter().flat_map(|output| output.origins.iter().flat_map(|(.., indexes)| indexes.clone()));
-        assert!(std::collections::BTreeSet::from_iter(origins).into_iter().eq(open.iter().cloned().flatten()));
+        let origins =
+            outputs.iter().flat_map(|output| output.origins.iter().flat_map(|(.., indexes)| indexes.clone()));
+        assert!(
+            std::collections::BTreeSet::from_iter(origins).into_iter().eq(open.iter().cloned().flatten())
+        );
         outputs.into_iter().map(|output| (output.shard, output.batch)).collect()
     }
 

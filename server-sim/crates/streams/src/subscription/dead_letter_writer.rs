@@ -66,7 +66,11 @@ impl LiveSubscription {
     }
 
     /// Continues after the failure of one shard, so that it does not hold back the records of others.
-    async fn write_batches(&self, mut unread: VecDeque<RejectedBatch>, written: &mut Written) -> Result<(), String> {
+    async fn write_batches(
+        &self,
+        mut unread: VecDeque<RejectedBatch>,
+        written: &mut Written,
+    ) -> Result<(), String> {
         let mut letters = DeadLetters::new(self.definition.id.clone(), self.dead_letter()?);
         let pool = self.state().memory_pool();
         let _memory = OptionFuture::from(pool.map(|pool| pool.reserve(2 * read_bytes()))).await;
@@ -116,7 +120,10 @@ impl LiveSubscription {
         // A store may skip LSNs, so their distance is only an upper bound.
         let distance = unread.get(later).map_or(0, |last| last.lsn - first);
         let max_batches = 1 + distance.min(later as u64 * READ_PER_REJECTED) as usize;
-        let stored = match self.read_again(shard, first, ReadLimits { max_batches, max_bytes: MAX_REREAD_BYTES }).await {
+        let stored = match self
+            .read_again(shard, first, ReadLimits { max_batches, max_bytes: MAX_REREAD_BYTES })
+            .await
+        {
             Err(StoreError::ShardNotFound(_)) => Vec::new(),
             chunk => chunk?.batches,
         };

@@ -228,10 +228,13 @@ impl LiveSubscription {
         };
         let unpacked = self.batch_cache.clone();
         let is_cheap = match (&kept, &stored) {
-            (Some(Selection { batch, .. }), _) => batch.kind() == CompressionType::None || batch.bytes() <= MAX_INLINE_BYTES,
+            (Some(Selection { batch, .. }), _) => {
+                batch.kind() == CompressionType::None || batch.bytes() <= MAX_INLINE_BYTES
+            }
             (None, stored) => stored.as_ref().is_none_or(|stored| open.iter().eq([&(0..stored.records)])),
         };
-        let needed = if kept.is_none() && !is_cheap { self.state().remainder(shard, lsn) } else { Vec::new() };
+        let needed =
+            if kept.is_none() && !is_cheap { self.state().remainder(shard, lsn) } else { Vec::new() };
         let extract = move || {
             let Selection { batch, positions } = match (kept, stored) {
                 (Some(kept), _) => kept,
@@ -297,7 +300,10 @@ impl LiveSubscription {
         {
             let needed = self.state().remainder(shard, lsn);
             let (cache, incarnation) = (self.batch_cache.clone(), self.incarnation());
-            let _ = tokio::task::spawn_blocking(move || cache.keep_remainder(incarnation, shard, lsn, &batch, &needed)).await;
+            let _ = tokio::task::spawn_blocking(move || {
+                cache.keep_remainder(incarnation, shard, lsn, &batch, &needed)
+            })
+            .await;
         }
         Ok(())
     }
@@ -358,7 +364,9 @@ impl LiveSubscription {
         if let Some(batch) = waiting.take(shard, lsn) {
             return Ok((self.log.trim_point(shard)? <= lsn).then_some(batch));
         }
-        if !waiting.has_room() || self.batch_cache.select(self.incarnation(), shard, lsn, &plan.open).is_some() {
+        if !waiting.has_room()
+            || self.batch_cache.select(self.incarnation(), shard, lsn, &plan.open).is_some()
+        {
             return Ok(None);
         }
         let due = self.state().batches_due_with(plan);

@@ -33,7 +33,7 @@
 //! | `delivery` | conversion of batches to messages |
 //! | `batch_cache` | the cache of decompressed batches |
 //! | `waiting_batches` | the batches that are read ahead for redeliveries |
-//! | `dead_letter` | batches for the dead-letter stream |
+//! | `dead_letter`, `dead_letter_writer` | batches for the dead-letter stream, and their appends |
 //! | `dead_letter_target` | whether that stream exists and may be written |
 //! | `redrive` | the return of dead letters to their subscription |
 //! | `fetch` | one consumer's call |

@@ -73,7 +73,10 @@ impl State {
 
     /// Returns the job for the oldest rejections, unless one is running.
     pub(super) fn next_rejections(&mut self, now: Instant) -> Option<Job> {
-        if self.rejections.queue.is_empty() || self.rejections.taken > 0 || self.rejections.timer(now).is_some() {
+        if self.rejections.queue.is_empty()
+            || self.rejections.taken > 0
+            || self.rejections.timer(now).is_some()
+        {
             return None;
         }
         if !self.has_dead_letter_stream() {

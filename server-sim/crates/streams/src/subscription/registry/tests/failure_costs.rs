@@ -61,7 +61,8 @@ impl Worker {
         });
         futures::future::try_join_all(appends).await.unwrap();
         let ownership = side.subscriptions.ownership.clone();
-        let subscriptions = Subscriptions::open(log.clone(), store.meta(), side.streams, ownership).await.unwrap();
+        let subscriptions =
+            Subscriptions::open(log.clone(), store.meta(), side.streams, ownership).await.unwrap();
         let (max_deliveries, dead_letter_stream) = (Some(9), Some("dead".to_owned()));
         let policy = PolicyChange { max_deliveries, dead_letter_stream, ..PolicyChange::default() };
         let (id, stream_name) = ("sub".into(), "s".into());
@@ -102,7 +103,8 @@ async fn dead_letters_are_appended_in_bulk_while_delivery_continues() {
     worker.receive().await;
     drop(closed);
     let dead = worker.dead;
-    eventually("all are dead letters", HANG_TIMEOUT, || async { log.lag(dead, 0).unwrap().records == 100 }).await;
+    eventually("all are dead letters", HANG_TIMEOUT, || async { log.lag(dead, 0).unwrap().records == 100 })
+        .await;
     assert_eq!(log.0.appends.load(Ordering::SeqCst), 2, "the first, and all that have waited for it");
 }
 

@@ -1,8 +1,8 @@
 //! A subscription without its tasks: its log, its dispatcher and its store.
 
-use crate::subscription::dead_letter::DeadPart;
 use super::*;
 use crate::stream::StreamId;
+use crate::subscription::dead_letter::DeadPart;
 use crate::subscription::delivery::{self, Outgoing};
 use crate::subscription::leases::StoredLeases;
 use crate::subscription::outbox::Outbox;
@@ -167,11 +167,12 @@ impl Sim {
                 }
                 Job::Reject(batches) => {
                     for RejectedBatch { shard, lsn, parts } in batches {
-                    for DeadPart { indexes, deliveries, reason } in parts {
-                        self.dead_lettered.push((shard, lsn, indexes.clone().collect(), deliveries));
-                        self.reasons.extend(reason.as_deref().map(str::to_owned));
-                        self.state.gone(shard, lsn, indexes);
-                    }}
+                        for DeadPart { indexes, deliveries, reason } in parts {
+                            self.dead_lettered.push((shard, lsn, indexes.clone().collect(), deliveries));
+                            self.reasons.extend(reason.as_deref().map(str::to_owned));
+                            self.state.gone(shard, lsn, indexes);
+                        }
+                    }
                     self.state.end_rejections(self.now);
                 }
                 Job::Keys { shard, records, .. } => {
@@ -219,7 +220,9 @@ impl Sim {
     }
 
     fn cut(&self, shard: ShardId, lsn: Lsn, open: &[Range<u32>]) -> Option<Outgoing> {
-        Some(delivery::part(shard, lsn, &Unpacked::open(self.find(shard, lsn)?).unwrap(), open, open).unwrap())
+        Some(
+            delivery::part(shard, lsn, &Unpacked::open(self.find(shard, lsn)?).unwrap(), open, open).unwrap(),
+        )
     }
 
     /// Returns the number of records in each of these stages.
