@@ -16,6 +16,7 @@ use tokio::time::Instant;
 pub enum Outcome {
     Acked,
     Nacked(Option<Duration>),
+    Postponed(Duration),
     Rejected,
     /// The handler returned an error, or the application left a pulled record unacknowledged.
     Failed,
@@ -40,11 +41,21 @@ pub enum WorkerEvent {
         clean: bool,
     },
     Crashed,
+    /// Bytes have reached the worker over a link with a limited rate.
+    Received(usize),
+    /// The last byte of a record has reached the worker's machine.
+    Arrived {
+        record: usize,
+    },
     /// The records of one handler call or pulled batch share `call`.
     Started {
         record: usize,
         call: usize,
         delivery_count: u32,
+    },
+    /// A call has exceeded its time limit, and runs on.
+    Overdue {
+        call: usize,
     },
     Ended {
         record: usize,
@@ -73,6 +84,10 @@ pub enum Event {
         records: Vec<usize>,
     },
     FaultsEnded,
+    Status {
+        reasons: Vec<String>,
+        summary: String,
+    },
     /// The record was in the dead-letter stream at the end of the round.
     DeadLetter {
         record: usize,
@@ -101,6 +116,7 @@ impl fmt::Display for Entry {
             Event::Worker(worker, WorkerEvent::Ended { record, outcome, .. }) => {
                 write!(f, "w{worker} ends r{record}: {outcome:?}")
             }
+            Event::Status { reasons, summary } => write!(f, "status {reasons:?}: {summary}"),
             Event::Worker(worker, event) => write!(f, "w{worker} {event:?}"),
             event => write!(f, "{event:?}"),
         }

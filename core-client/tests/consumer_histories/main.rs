@@ -1,9 +1,12 @@
 //! Consumer histories: real consumers and a real server run under seeded faults, and `check` compares the recorded
-//! history with the rules of `docs/reference/clients/delivery.md`. `CONTRIBUTING.md` describes the variables.
+//! history with the rules of `docs/reference/clients/delivery.md`. `docs/development/testing.md` describes the
+//! variables.
 
+mod cases;
 mod check;
 mod history;
 mod network;
+mod payload;
 mod plan;
 mod report;
 mod round;
@@ -12,6 +15,7 @@ mod server;
 #[path = "../simulation/mod.rs"]
 mod simulation;
 mod system;
+mod tap;
 mod worker;
 
 use hstream_testkit::sample;
@@ -30,7 +34,7 @@ fn simulated_histories_hold() {
 #[cfg(target_os = "linux")]
 #[test]
 fn a_simulated_seed_gives_the_same_history_twice() {
-    let [(_, first), (_, second)] = [sample::seed(); 2].map(seeds::run_child);
+    let [(_, first), (_, second)] = [sample::seed(); 2].map(|seed| seeds::run_child(&seed.to_string()));
     assert!(first.contains("Finished"), "{first}");
     assert_eq!(first, second);
 }

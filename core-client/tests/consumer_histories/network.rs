@@ -1,13 +1,22 @@
 //! The machines of a round, each behind its own link. They work on simulated and on real time.
 
-use crate::plan::LinkFault;
+use crate::{
+    plan::{LinkFault, LinkRate},
+    tap::Tap,
+};
 use hstream_testkit::{
     Ending, Flow, Link, Way,
     net::{Stream, local},
 };
 use hstreamdb::{Client, ClientBuilder};
 use parking_lot::Mutex;
-use std::{collections::BTreeMap, future::pending, io, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    future::pending,
+    io,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 use tokio::{io::DuplexStream, sync::watch, time::sleep};
 
 /// The current faults of a machine's link.
@@ -25,11 +34,20 @@ pub struct Machine {
     /// One-way latency of the healthy link.
     latency: Duration,
     faults: watch::Sender<Faults>,
+    /// A further link on the path, which limits the rate. Machines may share it.
+    bottleneck: Option<Arc<Link>>,
+    tap: Option<Tap>,
 }
 
 impl Machine {
     pub fn new(latency: Duration) -> Machine {
-        let machine = Machine { link: Arc::new(Link::unbound()), latency, faults: watch::Sender::default() };
+        let machine = Machine {
+            link: Arc::new(Link::unbound()),
+            latency,
+            faults: watch::Sender::default(),
+            bottleneck: None,
+            tap: None,
+        };
         machine.heal();
         machine
     }
@@ -89,11 +107,24 @@ pub struct Network {
     /// The ports that clients are given.
     ports: [u16; 2],
     servers: Arc<Mutex<BTreeMap<u16, Machine>>>,
+    shared_bottleneck: Arc<OnceLock<Arc<Link>>>,
 }
 
 impl Network {
     pub fn new(ports: [u16; 2]) -> Network {
-        Network { ports, servers: Arc::default() }
+        Network { ports, servers: Arc::default(), shared_bottleneck: Arc::default() }
+    }
+
+    pub fn worker_machine(&self, latency: Duration, rate: Option<LinkRate>, tap: Option<Tap>) -> Machine {
+        let bottleneck = rate.map(|LinkRate { bytes_per_second, is_shared }| {
+            let new = || Arc::new(Link::unbound());
+            let link = if is_shared { self.shared_bottleneck.get_or_init(new).clone() } else { new() };
+            for way in [Way::ToServer, Way::ToClient] {
+                link.set(way, Flow { bytes_per_second: Some(bytes_per_second), ..Flow::default() });
+            }
+            link
+        });
+        Machine { bottleneck, tap, ..Machine::new(latency) }
     }
 
     /// Routes new connections to a port through the link of `server`.
@@ -122,7 +153,13 @@ impl Network {
         if server.faults().is_destroyed {
             pending::<()>().await;
         }
-        let stream = server.link.attach(Stream::connect(local(port)).await?);
-        Ok(client.link.attach(Stream::Memory(stream)))
+        let mut stream = server.link.attach(Stream::connect(local(port)).await?);
+        for link in client.bottleneck.iter().chain([&client.link]) {
+            stream = link.attach(Stream::Memory(stream));
+        }
+        Ok(match client.tap {
+            Some(tap) => tap.attach(stream),
+            None => stream,
+        })
     }
 }

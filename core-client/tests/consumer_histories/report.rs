@@ -61,18 +61,28 @@ fn record_of(entry: &Entry) -> Option<usize> {
     match entry.event {
         Event::Appended { record, .. }
         | Event::DeadLetter { record }
-        | Event::Worker(_, WorkerEvent::Started { record, .. } | WorkerEvent::Ended { record, .. }) => {
-            Some(record)
-        }
+        | Event::Worker(
+            _,
+            WorkerEvent::Started { record, .. }
+            | WorkerEvent::Ended { record, .. }
+            | WorkerEvent::Arrived { record },
+        ) => Some(record),
         _ => None,
     }
 }
 
 fn is_relevant(plan: &Plan, violation: &Violation, entry: &Entry) -> bool {
-    let Some(record) = record_of(entry) else { return true };
+    let is_near = entry.at.abs_diff(violation.at) <= check::IDLE_LIMIT;
+    let Some(record) = record_of(entry) else {
+        return match entry.event {
+            Event::Worker(_, WorkerEvent::Received(_)) => false,
+            Event::Status { .. } => is_near,
+            _ => true,
+        };
+    };
     let Some(concerned) = violation.record else { return false };
     let shows_key = plan.subscription.strict_order && plan.records[record].key == plan.records[concerned].key;
-    let shows_load = violation.rule == Rule::Idleness && entry.at.abs_diff(violation.at) <= check::IDLE_LIMIT;
+    let shows_load = matches!(violation.rule, Rule::Idleness | Rule::Fairness) && is_near;
     record == concerned || (shows_key || shows_load) && !matches!(entry.event, Event::Appended { .. })
 }
 

@@ -4,12 +4,13 @@ use crate::{
     check::{LEASE, RECOVERY},
     history::{Entry, Event, History, WorkerEvent},
     network::{Machine, Network},
+    payload::{self, number_of},
     plan::{DEAD_LETTERS, Plan, Position, STREAM, SUBSCRIPTION, Step, ms},
     server::Server,
-    worker::{Worker, number_of},
+    worker::Worker,
 };
 use hstreamdb::{Client, Offset, RecordBatch, RecordId, Result, StreamOptions};
-use std::time::Duration;
+use std::{convert::Infallible, time::Duration};
 use tokio::{
     sync::Mutex,
     task::JoinSet,
@@ -18,8 +19,7 @@ use tokio::{
 
 /// Ends a round whose records repeat endlessly.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(900);
-/// A new session receives a record of this size in pieces.
-const LARGE_RECORD_BYTES: usize = 140_000;
+const STATUS_INTERVAL: Duration = Duration::from_secs(2);
 
 struct Round<'a> {
     plan: &'a Plan,
@@ -47,7 +47,7 @@ async fn play(plan: &Plan, mut server: Server, history: &History, workers: &mut 
     let network = Network::new(server.ports);
     server.start(&network, false).await;
     let admin = network
-        .client(&Machine::new(plan.latency))
+        .client(&Machine::new(if plan.is_observed { ms(1) } else { plan.latency }))
         .retry_max_attempts(100)?
         .retry_backoff(ms(100), ms(500))?;
     let admin = admin.connect().await?;
@@ -57,33 +57,49 @@ async fn play(plan: &Plan, mut server: Server, history: &History, workers: &mut 
     }
     admin.create_subscription(SUBSCRIPTION, STREAM, plan.subscription.options()).await?;
     let round = Round { plan, history, network, admin, ids: Mutex::default() };
-
-    let appending = async {
-        for (pause, records) in &plan.appends {
-            sleep(*pause).await;
-            round.append(*records).await?;
-        }
-        Ok(())
+    let lag = tokio::select! {
+        biased;
+        lag = round.follow_plan(&mut server, workers) => lag?,
+        never = round.poll_status(), if plan.is_observed => match never {},
     };
-    tokio::try_join!(appending, round.inject_faults(&mut server, workers))?;
-    sleep(RECOVERY).await;
-    while round.ids.lock().await.len() < plan.records.len() {
-        round.append(plan.last_batch_size).await?;
-    }
-    let lag = round.drain().await?;
     round.read_dead_letters().await?;
     history.note(Event::Finished { lag });
     Ok(())
 }
 
 impl Round<'_> {
+    /// Returns the final lag.
+    async fn follow_plan(&self, server: &mut Server, workers: &mut Vec<Worker>) -> Result<u64> {
+        let appending = async {
+            for (pause, records) in &self.plan.appends {
+                sleep(*pause).await;
+                self.append(*records).await?;
+            }
+            Ok(())
+        };
+        tokio::try_join!(appending, self.inject_faults(server, workers))?;
+        sleep(RECOVERY).await;
+        while self.ids.lock().await.len() < self.plan.records.len() {
+            self.append(self.plan.last_batch_size).await?;
+        }
+        self.drain().await
+    }
+
+    async fn poll_status(&self) -> Infallible {
+        loop {
+            sleep(STATUS_INTERVAL).await;
+            self.history.note(match self.admin.subscription_status(SUBSCRIPTION).await {
+                Ok(status) => Event::Status { reasons: status.reasons, summary: status.summary },
+                Err(error) => Event::Unexpected(error.to_string()),
+            });
+        }
+    }
+
     async fn append(&self, count: usize) -> Result<()> {
         let mut ids = self.ids.lock().await;
         let mut batch = RecordBatch::with_capacity(count, 0);
         for (number, record) in self.plan.records.iter().enumerate().skip(ids.len()).take(count) {
-            let is_large = self.plan.seed.is_multiple_of(4) && number.is_multiple_of(25);
-            let padding = " ".repeat(if is_large { LARGE_RECORD_BYTES } else { 0 });
-            batch.push(&format!("k{}", record.key), format!("{number}{padding}").as_bytes());
+            batch.push(&format!("k{}", record.key), payload::of(self.plan, number).as_bytes());
         }
         let outcome = self.admin.append_batch(STREAM, batch).await?;
         if let Some((_, error)) = outcome.errors.first() {

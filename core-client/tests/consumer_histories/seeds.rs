@@ -2,7 +2,7 @@
 //!
 //! A new process makes a run independent of earlier seeds: tokio derives its randomness from a global counter.
 
-use crate::{plan::Plan, report, round, server::Server, simulation};
+use crate::{cases, plan::Plan, report, round, server::Server, simulation};
 use hstream_testkit::sample;
 use std::{
     env,
@@ -12,7 +12,7 @@ use std::{
 
 /// One seed (`17`) or a range (`0..500`).
 pub const SEEDS: &str = "HSTREAM_CONSUMER_SEEDS";
-/// Passes the seed to `simulate_one_seed`.
+/// Passes the seed, or the name of a case, to `simulate_one_seed`.
 const CHILD_SEED: &str = "HSTREAM_CONSUMER_CHILD_SEED";
 /// Separates the report, the history and the output of the test harness.
 const MARKER: &str = "<report>";
@@ -33,7 +33,8 @@ pub fn simulate(seeds: Vec<u64>) {
     // The few seeds of a sample run beside other tests. All seeds take much longer than those, and need every core.
     let workers = sample::some_or_all(1, thread::available_parallelism().map_or(1, usize::from));
     let reports = thread::scope(|scope| {
-        let run = |seeds: &[u64]| Vec::from_iter(seeds.iter().map(|&seed| (seed, run_child(seed).0)));
+        let run =
+            |seeds: &[u64]| Vec::from_iter(seeds.iter().map(|&seed| (seed, run_child(&seed.to_string()).0)));
         let parts = seeds.chunks(seeds.len().div_ceil(workers).max(1));
         let running = Vec::from_iter(parts.map(|part| scope.spawn(move || run(part))));
         running.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
@@ -41,18 +42,22 @@ pub fn simulate(seeds: Vec<u64>) {
     report::conclude(reports);
 }
 
-/// Simulates a seed, and returns its report and its history.
-pub fn run_child(seed: u64) -> (String, String) {
+fn plan_of(seed_or_case: &str) -> Plan {
+    seed_or_case.parse().map_or_else(|_| cases::plan(seed_or_case), Plan::new)
+}
+
+/// Simulates a plan, and returns its report and its history.
+pub fn run_child(seed_or_case: &str) -> (String, String) {
     let output = Command::new(env::current_exe().unwrap())
         .args(["seeds::helper::simulate_one_seed", "--exact", "--ignored", "--nocapture"])
-        .env(CHILD_SEED, seed.to_string())
+        .env(CHILD_SEED, seed_or_case)
         .stderr(Stdio::inherit())
         .output()
         .unwrap();
     match String::from_utf8_lossy(&output.stdout).split(MARKER).collect::<Vec<_>>()[..] {
         [_, report, history, ..] => (report.to_owned(), history.to_owned()),
         _ => (
-            report::describe_abort(&Plan::new(seed), &format!("see stderr; {}", output.status)),
+            report::describe_abort(&plan_of(seed_or_case), &format!("see stderr; {}", output.status)),
             String::new(),
         ),
     }
@@ -64,20 +69,20 @@ mod helper {
     #[test]
     #[ignore = "the child process of a simulated seed"]
     fn simulate_one_seed() {
-        let seed: u64 = env::var(CHILD_SEED).expect("the parent passes a seed").parse().unwrap();
+        let plan = || plan_of(&env::var(CHILD_SEED).expect("the parent passes a seed"));
         // tokio would hide the panic of a background task.
         let print_panic = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             print_panic(panic);
-            finish(&report::describe_abort(&Plan::new(seed), &panic.to_string()), "");
+            finish(&report::describe_abort(&plan(), &panic.to_string()), "");
         }));
-        let entries = simulation::run_seed(seed, move || async move {
-            let plan = Plan::new(seed);
+        let entries = simulation::run_seed(plan().seed, move || async move {
+            let plan = plan();
             report::start_tracing();
             round::run(&plan, Server::simulated(&plan)).await
         });
         let history = Vec::from_iter(entries.iter().map(ToString::to_string)).join("\n");
-        finish(&report::describe(&Plan::new(seed), &entries), &history);
+        finish(&report::describe(&plan(), &entries), &history);
     }
 
     fn finish(report: &str, history: &str) -> ! {

@@ -3,16 +3,20 @@
 use crate::{
     history::{Event, History, Outcome, WorkerEvent},
     network::{Machine, Network},
+    payload::number_of,
     plan::{Api, Plan, RecordPlan, SUBSCRIPTION, WorkerPlan, ms},
+    tap::Tap,
 };
 use futures::future::try_join_all;
-use hstreamdb::{Acker, Consumer, ConsumerEvent, ReceivedRecord, Result};
-use std::{sync::Arc, time::Duration};
-use tokio::{task::JoinHandle, time::sleep};
+use hstreamdb::bindings::handlers::{Cancellation, cancellation, keep_call, with_reported_calls};
+use hstreamdb::{Acker, Consumer, ConsumerEvent, HandlerContext, ReceivedRecord, RecordId, Result};
+use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep, sleep_until},
+};
 use tokio_util::sync::CancellationToken;
 
-/// Longer than any handler.
-const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The deadline of pulled records is not extended, so they are held for less than the shortest ack timeout.
 const MAX_PULL_TIME: Duration = Duration::from_secs(1);
 
@@ -28,11 +32,8 @@ struct Application {
     records: Vec<RecordPlan>,
     history: History,
     stop: CancellationToken,
-}
-
-/// Returns the number of a record, which is its payload without the padding.
-pub fn number_of(record: &ReceivedRecord) -> usize {
-    std::str::from_utf8(&record.payload).unwrap().split(' ').next().unwrap().parse().unwrap()
+    /// Long enough for any handler.
+    stop_timeout: Duration,
 }
 
 impl Worker {
@@ -43,9 +44,11 @@ impl Worker {
             records: plan.records.clone(),
             history: history.clone(),
             stop: CancellationToken::new(),
+            stop_timeout: if plan.is_observed { plan.longest_wait() } else { ms(20_000) },
         });
         application.note(WorkerEvent::Joined);
-        let machine = Machine::new(plan.latency);
+        let tap = plan.is_observed.then(|| Tap::new(number, history, plan.rate.is_some()));
+        let machine = network.worker_machine(plan.latency, plan.rate, tap);
         let task = tokio::spawn(application.clone().main(network.clone(), machine.clone()));
         Worker { machine, application, task }
     }
@@ -93,7 +96,7 @@ impl Application {
         } else if !self.stop.is_cancelled() {
             self.history.note(Event::Unexpected(format!("w{} ended without a stop", self.number)));
         }
-        let report = consumer.stop(STOP_TIMEOUT).await;
+        let report = consumer.stop(self.stop_timeout).await;
         self.note(WorkerEvent::Stopped {
             clean: report.is_ok_and(|report| report.clean && report.unsent_acks == 0),
         });
@@ -101,10 +104,18 @@ impl Application {
 
     async fn attach(self: Arc<Self>, network: &Network, machine: &Machine) -> Result<Consumer> {
         let client = network.client(machine).connect().await?;
-        let builder = client.consumer(SUBSCRIPTION).name(format!("w{}", self.number));
-        // The default is at least 100, and grows with the worker's pace.
-        let is_default = self.plan.prefetch_batches == 100 && self.number.is_multiple_of(2);
-        let builder = if is_default { builder } else { builder.prefetch_batches(self.plan.prefetch_batches) };
+        let mut builder = client.consumer(SUBSCRIPTION).name(format!("w{}", self.number));
+        if let Some(batches) = self.plan.prefetch_batches {
+            builder = builder.prefetch_batches(batches);
+        }
+        if let Some(bytes) = self.plan.prefetch_bytes {
+            builder = builder.prefetch_bytes(bytes);
+        }
+        if let Some(batch) = self.plan.batch {
+            builder = builder.set("batch_max_records", batch.records as i64).unwrap();
+            builder = builder.set("batch_max_bytes", batch.bytes as i64).unwrap();
+            builder = builder.set("batch_max_wait_ms", batch.wait.as_millis() as i64).unwrap();
+        }
         let builder = builder.on_event(move |event| {
             self.note(match event {
                 ConsumerEvent::Connected { node, .. } => WorkerEvent::Connected(node.clone()),
@@ -122,27 +133,23 @@ impl Application {
             self.stop.cancelled().await;
             match self.plan.api {
                 Api::Pull => consumer.stop_delivery(),
-                Api::Run | Api::RunRecords => _ = consumer.stop(STOP_TIMEOUT).await,
+                Api::Run | Api::RunRecords => _ = consumer.stop(self.stop_timeout).await,
             }
             std::future::pending().await
         };
         let (this, options) = (self.clone(), self.plan.options());
+        let options = if self.plan.outlasts_time_limit() { with_reported_calls(options) } else { options };
         let running = async {
             match self.plan.api {
                 Api::Run => {
                     let handler = consumer.run_with(options, move |batch, context| {
-                        this.handle(
-                            batch.decoded().unwrap(),
-                            context.delivery_count(),
-                            context.acker().clone(),
-                        )
+                        this.handle(batch.decoded().unwrap(), context)
                     });
                     handler.await
                 }
                 Api::RunRecords => {
-                    let handler = consumer.run_records_with(options, move |record, context| {
-                        this.handle(&[record], context.delivery_count(), context.acker().clone())
-                    });
+                    let handler = consumer
+                        .run_records_with(options, move |record, context| this.handle(&[record], context));
                     handler.await
                 }
                 Api::Pull => {
@@ -159,52 +166,58 @@ impl Application {
     async fn pull(self: &Arc<Self>, consumer: &Consumer) -> Result<()> {
         while let Some(batch) = consumer.next_batch().await? {
             let acker = consumer.acker().for_batch(&batch);
-            if self.handle(batch.decoded()?, batch.delivery_count(), acker).await.is_ok() {
+            let call = self.begin(batch.decoded()?, batch.delivery_count());
+            sleep_until(call.ends.min(Instant::now() + MAX_PULL_TIME)).await;
+            if call.finish(&acker).is_ok() {
                 consumer.ack_batch(&batch)?;
             }
         }
         Ok(())
     }
 
-    /// Notes the start of the records immediately. The future does their work, and nacks or rejects as planned.
+    /// Begins a call immediately. The future does its work.
     fn handle(
         self: &Arc<Self>,
         records: &[ReceivedRecord],
-        delivery_count: Option<u32>,
-        acker: Acker,
+        context: HandlerContext,
     ) -> impl Future<Output = Result<(), &'static str>> + Send + use<> {
-        let mut call = Call { application: self.clone(), number: self.history.next_call(), open: Vec::new() };
-        let (mut time, mut outcomes) = (Duration::ZERO, Vec::new());
+        let (call, plan) = (self.begin(records, context.delivery_count()), self.plan);
+        async move {
+            let time_limit = poll_fn(|_| match cancellation(&context) {
+                Some(Cancellation::Timeout) => Poll::Ready(()),
+                // The consumer polls a call again when it cancels it.
+                _ => Poll::Pending,
+            });
+            tokio::select! {
+                biased;
+                () = sleep_until(call.ends) => call.finish(context.acker()),
+                () = context.cancelled(), if plan.heeds_signal => Err("signalled"),
+                () = time_limit, if plan.outlasts_time_limit() => {
+                    call.continue_overdue(&context);
+                    Err("overdue")
+                }
+            }
+        }
+    }
+
+    fn begin(self: &Arc<Self>, records: &[ReceivedRecord], delivery_count: Option<u32>) -> Call {
+        let (number, now, delivery_count) =
+            (self.history.next_call(), Instant::now(), delivery_count.unwrap_or(0));
+        let mut call = Call { application: self.clone(), number, ends: now, open: Vec::new() };
         for received in records {
             let record = number_of(received);
-            let plan = &self.records[record];
-            let outcome =
-                if self.history.starts(record) < plan.failures { plan.failure } else { Outcome::Acked };
-            let delivery_count = delivery_count.unwrap_or(0);
-            self.note(WorkerEvent::Started { record, call: call.number, delivery_count });
-            time = time.max(plan.handler_time * self.plan.slowness);
-            call.open.push(record);
-            outcomes.push((received.id, outcome));
+            let (plan, starts) = (&self.records[record], self.history.starts(record));
+            self.note(WorkerEvent::Started { record, call: number, delivery_count });
+            let time =
+                plan.first_time.filter(|_| starts == 0).unwrap_or(plan.handler_time * self.plan.slowness);
+            call.ends = call.ends.max(now + time);
+            call.open.push((
+                record,
+                received.id,
+                if starts < plan.failures { plan.failure } else { Outcome::Acked },
+            ));
         }
-        if self.plan.api == Api::Pull {
-            time = time.min(MAX_PULL_TIME);
-        }
-        async move {
-            sleep(time).await;
-            let fails = outcomes.iter().any(|(_, outcome)| *outcome == Outcome::Failed);
-            for (record, (id, outcome)) in std::mem::take(&mut call.open).into_iter().zip(outcomes) {
-                let outcome = match outcome {
-                    Outcome::Nacked(delay) => acker.nack(&[id], delay).map_or(Outcome::Dropped, |()| outcome),
-                    Outcome::Rejected => {
-                        acker.reject(&[id], "planned").map_or(Outcome::Dropped, |()| outcome)
-                    }
-                    _ if fails => Outcome::Failed,
-                    _ => outcome,
-                };
-                call.end(record, outcome);
-            }
-            if fails { Err("planned failure") } else { Ok(()) }
-        }
+        call
     }
 }
 
@@ -212,10 +225,40 @@ impl Application {
 struct Call {
     application: Arc<Application>,
     number: usize,
-    open: Vec<usize>,
+    ends: Instant,
+    /// The records, with their planned outcomes.
+    open: Vec<(usize, RecordId, Outcome)>,
 }
 
 impl Call {
+    /// Nacks, postpones or rejects records as planned, and returns the handler's result.
+    fn finish(mut self, acker: &Acker) -> Result<(), &'static str> {
+        let fails = self.open.iter().any(|(.., outcome)| *outcome == Outcome::Failed);
+        for (record, id, outcome) in std::mem::take(&mut self.open) {
+            let applied = match outcome {
+                Outcome::Nacked(delay) => acker.nack(&[id], delay).map(|()| outcome),
+                Outcome::Postponed(delay) => acker.postpone(&[id], delay).map(|()| outcome),
+                Outcome::Rejected => acker.reject(&[id], "planned").map(|()| outcome),
+                _ => Ok(if fails { Outcome::Failed } else { outcome }),
+            };
+            self.end(record, applied.unwrap_or(Outcome::Dropped));
+        }
+        if fails { Err("planned failure") } else { Ok(()) }
+    }
+
+    /// Continues like a binding's thread that cannot be stopped. The attempt has failed, whatever its result.
+    fn continue_overdue(mut self, context: &HandlerContext) {
+        self.application.note(WorkerEvent::Overdue { call: self.number });
+        let unended = keep_call(context);
+        tokio::spawn(async move {
+            sleep_until(self.ends).await;
+            for (record, ..) in std::mem::take(&mut self.open) {
+                self.end(record, Outcome::Failed);
+            }
+            drop(unended);
+        });
+    }
+
     fn end(&self, record: usize, outcome: Outcome) {
         self.application.note(WorkerEvent::Ended { record, call: self.number, outcome });
     }
@@ -223,6 +266,6 @@ impl Call {
 
 impl Drop for Call {
     fn drop(&mut self) {
-        self.open.iter().for_each(|record| self.end(*record, Outcome::Dropped));
+        self.open.iter().for_each(|(record, ..)| self.end(*record, Outcome::Dropped));
     }
 }

@@ -1,46 +1,32 @@
-//! Rule 5: when the faults stop, no handler stays idle for more than a few seconds while a record is eligible for it.
+//! Rule 5: apart from faults, no handler stays idle for more than a few seconds while a record is eligible for it.
 //!
-//! The check uses hindsight: a record waited from when it became eligible until it started, and the worker that
-//! started it owned its shard. A record that never starts is a matter for rule 1.
+//! A handler may wait for a link that is in use. Rule 7 limits what that link carries. Up to `concurrency` overdue
+//! calls occupy no handler.
 
 use super::{
-    IDLE_LIMIT, LEASE, RECOVERY, Rule, Violation,
-    timeline::{NEVER, Period, Run, Timeline},
+    IDLE_LIMIT, LEASE, Rule, Violation,
+    timeline::{Period, Run, Timeline},
+    waits::{SAMPLE_INTERVAL, Wait, moving_time, released, waits_for_timeout},
 };
-use crate::{
-    history::Outcome,
-    plan::{Ordering, ms},
-};
+use crate::{history::Outcome, plan::Ordering};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-const SAMPLE_INTERVAL: Duration = ms(100);
+/// A window or a buffer below this size is too small to be divided among workers, shards and keys.
+const MIN_DIVISIBLE: usize = 16;
 
-/// The time before a run.
-struct Wait<'a> {
-    run: &'a Run,
-    eligible: Duration,
-}
-
-pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
-    let recovered = timeline.faults_ended + RECOVERY;
-    let late = timeline.starts().filter(|(run, _)| run.start > recovered);
-    let waits: Vec<Wait<'_>> =
-        late.map(|(run, before)| Wait { run, eligible: eligible(timeline, run, before) }).collect();
-    let live: Vec<usize> =
-        (0..timeline.workers.len()).filter(|at| timeline.workers[*at].left == NEVER).collect();
-    let limit = if timeline.plan.real_time { 2 * IDLE_LIMIT } else { IDLE_LIMIT };
+pub fn check(timeline: &Timeline<'_>, waits: &[Wait<'_>], found: &mut Vec<Violation>) {
+    let mut limit = if timeline.plan.real_time { 2 * IDLE_LIMIT } else { IDLE_LIMIT };
+    if timeline.plan.subscription.shared {
+        limit += moving_time(timeline);
+    }
     let mut idle_since: BTreeMap<usize, Duration> = BTreeMap::new();
-    let mut at = recovered;
+    let mut at = Duration::ZERO;
     while at < timeline.finished {
         at += SAMPLE_INTERVAL;
-        let waiting: Vec<&Run> = waits
-            .iter()
-            .filter(|wait| wait.eligible + timeline.transit <= at && at < wait.run.start)
-            .map(|wait| wait.run)
-            .collect();
+        let waiting = Vec::from_iter(waits.iter().filter(|wait| wait.includes(at)).map(|wait| wait.run));
         if waiting.is_empty() {
             idle_since.clear();
             continue;
@@ -49,7 +35,11 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
         let sample = Period(at - SAMPLE_INTERVAL, at);
         let running: Vec<&Run> =
             timeline.runs.iter().filter(|run| Period(run.start, run.end).overlaps(sample)).collect();
-        let is_limited = may_be_limited(timeline, at, &running, &waiting);
+        let is_limited = may_be_limited(timeline, at, &running, &waiting) || is_link_busy(timeline, sample);
+        let is_live = |worker: &usize| {
+            (timeline.workers[*worker].joined()..timeline.workers[*worker].left).contains(&at)
+        };
+        let live = Vec::from_iter((0..timeline.workers.len()).filter(is_live));
         for &worker in &live {
             let missed = missed_record(timeline, at, worker, live.len(), &running, &waiting);
             let Some(run) = missed.filter(|_| !is_limited) else {
@@ -74,46 +64,14 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
     }
 }
 
-/// Returns when the record of `run` became eligible at the latest.
-fn eligible(timeline: &Timeline<'_>, run: &Run, before: &[Run]) -> Duration {
-    let record = &timeline.records[run.record];
-    let holds_back = |other: usize| {
-        timeline.plan.subscription.strict_order
-            && other < run.record
-            && timeline.records[other].key == record.key
-    };
-    let mut last_runs = BTreeMap::new();
-    for other in before.iter().filter(|other| other.record == run.record || holds_back(other.record)) {
-        last_runs.insert(other.record, other);
-    }
-    last_runs.values().map(|other| released(timeline, other)).fold(record.appended, Duration::max)
-}
-
-/// Returns when a run no longer holds back its record or its key.
-fn released(timeline: &Timeline<'_>, run: &Run) -> Duration {
-    let subscription = &timeline.plan.subscription;
-    let backoff = subscription.backoff.map_or(Duration::ZERO, |(_, max)| max.mul_f64(1.25));
-    let delay = if let Outcome::Nacked(Some(delay)) = run.outcome { delay } else { Duration::ZERO };
-    if !waits_for_timeout(timeline, run) {
-        return match run.outcome {
-            Outcome::Nacked(Some(delay)) => run.end + delay,
-            Outcome::Nacked(None) => run.end + backoff,
-            _ => run.end,
-        };
-    }
-    let returns_with_lease = subscription.redeliver_on_disconnect
-        && timeline.workers[run.worker].has_crashed
-        && run.outcome == Outcome::Dropped;
-    let timeout = if returns_with_lease { LEASE } else { subscription.ack_timeout };
-    // A new owner, or a worker that reconnects, may start the timeout again.
-    run.end.max(timeline.faults_ended + LEASE) + timeout.max(delay) + backoff
-}
-
-/// Returns whether the server may lack the outcome of a run.
-fn waits_for_timeout(timeline: &Timeline<'_>, run: &Run) -> bool {
-    matches!(run.outcome, Outcome::Failed | Outcome::Dropped)
-        || !timeline.is_reported(run)
-        || timeline.server_crashed_in(Period(run.start, run.end + LEASE))
+/// Returns whether the workers received at least half of what one link carries.
+fn is_link_busy(timeline: &Timeline<'_>, period: Period) -> bool {
+    let reads = timeline.workers.iter().flat_map(|worker| {
+        let position = |at| worker.reads.partition_point(|read| read.0 < at);
+        &worker.reads[position(period.0)..position(period.1)]
+    });
+    let received = reads.map(|read| read.1).sum::<usize>() as f64 / (period.1 - period.0).as_secs_f64();
+    timeline.plan.rate.is_some_and(|rate| 2.0 * received >= rate.bytes_per_second as f64)
 }
 
 /// Returns whether a small window, or the last attempt of a suspect, may keep handlers idle.
@@ -121,18 +79,30 @@ fn may_be_limited(timeline: &Timeline<'_>, at: Duration, running: &[&Run], waiti
     let subscription = &timeline.plan.subscription;
     let is_last_attempt =
         |run: &&Run| subscription.max_deliveries.is_some_and(|max| run.delivery_count >= max);
-    let awaits_timeout = |record| {
+    let awaits_timeout = |&record: &usize| {
         let last = timeline.runs_of(record).rfind(|run| run.start <= at);
         last.is_some_and(|run| {
             // An acknowledgement that was lost shows as another run.
             let is_settled =
                 run.outcome == Outcome::Acked && timeline.runs_of(record).all(|run| run.start <= at);
-            !is_settled && waits_for_timeout(timeline, run) && at < released(timeline, run)
+            // The records of an expired lease leave the window.
+            let worker = &timeline.workers[run.worker];
+            let has_expired = worker.has_crashed && worker.left + LEASE < at;
+            run.end <= at
+                && !is_settled
+                && !has_expired
+                && waits_for_timeout(timeline, run)
+                && at < released(timeline, run)
         })
     };
-    let has_small_window = (subscription.window as usize) < timeline.records.len();
-    (!running.is_empty() && (has_small_window || running.iter().chain(waiting).any(is_last_attempt)))
-        || (has_small_window && (0..timeline.records.len()).any(awaits_timeout))
+    let window = subscription.window as usize;
+    let may_fill_window = || {
+        let held = running.len() + (0..timeline.records.len()).filter(awaits_timeout).count();
+        // Each worker is guaranteed half of an equal share.
+        held > 0 && (window < MIN_DIVISIBLE || held >= window / (2 * timeline.workers.len()))
+    };
+    (!running.is_empty() && running.iter().chain(waiting).any(is_last_attempt))
+        || (window < timeline.records.len() && may_fill_window())
 }
 
 /// Returns a waiting run that an idle handler of the worker could have taken.
@@ -146,10 +116,13 @@ fn missed_record<'a>(
 ) -> Option<&'a Run> {
     let (plan, shared) = (&timeline.plan.workers[worker], timeline.plan.subscription.shared);
     let own = running.iter().filter(|run| run.worker == worker);
-    let calls: BTreeSet<usize> = own.clone().filter(|run| run.end > at).map(|run| run.call).collect();
+    let calls =
+        BTreeSet::from_iter(own.clone().filter(|run| run.end > at).map(|run| (run.call, run.overdue < at)));
+    let replaced = calls.iter().filter(|(_, is_overdue)| *is_overdue).count().min(plan.concurrency);
     // A short buffer may be full of records that the ordering holds back.
-    let may_be_blocked = plan.ordering != Ordering::None && plan.prefetch_batches < timeline.records.len();
-    if calls.len() >= plan.concurrency || (may_be_blocked && own.count() > 0) {
+    let may_be_blocked = plan.ordering != Ordering::None
+        && plan.prefetch_batches.is_some_and(|batches| batches < MIN_DIVISIBLE);
+    if calls.len() - replaced >= plan.concurrency || (may_be_blocked && own.count() > 0) {
         return None;
     }
     let shard = |run: &Run| timeline.records[run.record].id.shard_id;

@@ -1,11 +1,16 @@
-//! Checks a history against the five rules for consumers. Each rule has a module, which states its tolerances.
+//! Checks a history against the rules for consumers. Each rule has a module, which states its tolerances.
 
+mod batches;
 mod exclusion;
+mod fairness;
 mod idleness;
 mod order;
 mod outcomes;
 mod settlement;
+mod status;
 mod timeline;
+mod transfers;
+mod waits;
 
 use crate::{
     history::{Entry, Event},
@@ -16,20 +21,24 @@ use timeline::{Run, Timeline};
 
 /// The lease of a session.
 pub const LEASE: Duration = Duration::from_secs(5);
-/// Time after the last fault until rule 5 applies: the longest reconnect back-off, a lease and one second.
+/// Time after a fault until the rules for waits apply: the longest reconnect back-off, a lease and one second.
 pub const RECOVERY: Duration = Duration::from_secs(11);
 /// How long a handler may be idle while a record is eligible for it.
 pub const IDLE_LIMIT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
-    /// The round ends without a panic, and without a failure of a call that must succeed.
+    /// The round ends without a panic, without a failure of a call that must succeed, and within its target.
     Completion,
     Settlement,
     Order,
     Outcomes,
     Exclusion,
     Idleness,
+    Fairness,
+    Transfers,
+    Batches,
+    Status,
 }
 
 impl fmt::Display for Rule {
@@ -41,6 +50,10 @@ impl fmt::Display for Rule {
             Rule::Outcomes => "rule 3, outcomes are kept",
             Rule::Exclusion => "rule 4, no double or skipped run",
             Rule::Idleness => "rule 5, no idle handler",
+            Rule::Fairness => "rule 6, no record starves",
+            Rule::Transfers => "rule 7, bytes are sent about once",
+            Rule::Batches => "rule 8, batches follow their limits",
+            Rule::Status => "rule 9, the status explains a wait",
         })
     }
 }
@@ -71,9 +84,31 @@ pub fn violations(plan: &Plan, entries: &[Entry]) -> Vec<Violation> {
     }
     // The rules need the dead letters and the ids of all records.
     if let Some(timeline) = Timeline::of_finished(plan, entries) {
-        for check in [settlement::check, order::check, outcomes::check, exclusion::check, idleness::check] {
+        for check in [
+            settlement::check,
+            order::check,
+            outcomes::check,
+            exclusion::check,
+            transfers::check,
+            check_target,
+        ] {
             check(&timeline, &mut found);
+        }
+        let waits = waits::of(&timeline);
+        for check in [idleness::check, fairness::check, batches::check, status::check] {
+            check(&timeline, &waits, &mut found);
         }
     }
     found
+}
+
+fn check_target(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
+    let Some((target, at)) = timeline.plan.target.zip(timeline.runs.iter().map(|run| run.end).max()) else {
+        return;
+    };
+    let taken = at - timeline.workers[0].joined();
+    if taken > target {
+        let detail = format!("the work takes {taken:.3?} instead of {target:.3?}");
+        found.push(Violation { rule: Rule::Completion, kind: "too slow", at, record: None, detail });
+    }
 }

@@ -1,14 +1,17 @@
 //! Rule 2: under strict order, no record of a key starts after a later one has started, unless a seek or a crash of
 //! the server lost its acknowledgement. A key always ends on its newest record.
 //!
+//! No record starts while a handler still runs its key, if that handler's worker has kept its session or has reconnected
+//! within a lease of a new owner's start.
+//!
 //! Order is judged by starts. A trimmed record may start late, because a consumer may have buffered it. So may a
 //! record of a session that predates a seek.
 
 use super::{
-    Rule, Violation,
+    LEASE, Rule, Violation,
     timeline::{NEVER, Period, Run, Timeline},
 };
-use crate::history::Outcome;
+use crate::{history::Outcome, plan::Api};
 
 pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
     if !timeline.plan.subscription.strict_order {
@@ -18,6 +21,10 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
         if let Some(later) = later_start(timeline, run, before) {
             let reason = format!("after w{} started r{} at {:.3?}", later.worker, later.record, later.start);
             found.push(Violation::of_start(Rule::Order, "a record starts after a later one", run, reason));
+        }
+        if let Some(other) = before.iter().find(|other| holds_key(timeline, other, run)) {
+            let reason = format!("while w{} runs r{} until {:.3?}", other.worker, other.record, other.end);
+            found.push(Violation::of_start(Rule::Order, "a key runs twice at once", run, reason));
         }
         if let Some(open) = open_predecessor(timeline, run, before) {
             let reason = format!("before r{open} is settled");
@@ -38,6 +45,23 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
             found.push(Violation::of_start(Rule::Order, "a key ends on an old record", last, reason));
         }
     }
+}
+
+/// Returns whether `holder` should have kept `run` from starting.
+fn holds_key(timeline: &Timeline<'_>, holder: &Run, run: &Run) -> bool {
+    let (worker, period) = (&timeline.workers[holder.worker], Period(holder.session, run.start));
+    let reconnects = |outage: Period| {
+        worker.gaps.iter().any(|gap| outage.0 < gap.1 && gap.1 + timeline.transit <= outage.1 + LEASE)
+    };
+    holder.end > run.start
+        && timeline.records[holder.record].key == timeline.records[run.record].key
+        && timeline.plan.workers[holder.worker].api != Api::Pull
+        && timeline.records[holder.record.min(run.record)].trimmed > run.start
+        // A stop does not wait for an overdue call.
+ && holder.overdue.max(worker.left) > run.start
+ && !timeline.has_seek_in(Period(holder.session.min(run.session), run.start))
+        && !worker.faults.iter().any(|fault| fault.overlaps(period))
+        && timeline.outages.iter().all(|(_, outage)| !outage.overlaps(period) || reconnects(*outage))
 }
 
 /// Returns a start of a later record of the key since the previous start of this one, if nothing excuses it.

@@ -23,25 +23,28 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
             violated("an acknowledged record repeats", reason);
         }
         // A handler that fails during a stop has not failed.
-        let has_failed = matches!(previous.outcome, Outcome::Nacked(_) | Outcome::Failed)
-            && timeline.is_reported(previous)
-            && timeline.workers[previous.worker].left > previous.end;
+        let has_failed =
+            matches!(previous.outcome, Outcome::Nacked(_) | Outcome::Postponed(_) | Outcome::Failed)
+                && timeline.is_reported(previous)
+                && timeline.workers[previous.worker].left > previous.end;
         // The late outcome of an overlapping run may have ended the attempt instead.
         if !has_failed || earlier.any(|other| other.end > previous.start) {
             continue;
         }
-        if let Outcome::Nacked(delay) = previous.outcome {
-            let delay =
-                delay.or(timeline.plan.subscription.backoff.map(|(base, _)| base)).unwrap_or_default();
-            // Stored delays are rounded to milliseconds.
-            if run.start + ms(10) < previous.end + delay {
-                violated(
-                    "a delay is cut short",
-                    format!("despite a delay of {delay:?} from {:.3?}", previous.end),
-                );
-            }
+        let delay = match previous.outcome {
+            Outcome::Nacked(Some(delay)) | Outcome::Postponed(delay) => delay,
+            Outcome::Nacked(None) => timeline.plan.subscription.backoff.map_or(ms(0), |(base, _)| base),
+            _ => ms(0),
+        };
+        // Stored delays are rounded to milliseconds.
+        if run.start + ms(10) < previous.end + delay {
+            violated(
+                "a delay is cut short",
+                format!("despite a delay of {delay:?} from {:.3?}", previous.end),
+            );
         }
-        if run.delivery_count <= previous.delivery_count {
+        let counted = u32::from(!matches!(previous.outcome, Outcome::Postponed(_)));
+        if run.delivery_count < previous.delivery_count + counted {
             let reason = format!(
                 "as delivery {} after delivery {} failed",
                 run.delivery_count, previous.delivery_count

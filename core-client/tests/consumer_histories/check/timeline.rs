@@ -30,6 +30,13 @@ pub struct Record {
     pub is_dead_letter: bool,
 }
 
+/// One transfer of a record to a worker.
+#[derive(Clone, Copy)]
+pub struct Arrival {
+    pub worker: usize,
+    pub at: Duration,
+}
+
 /// One record in one handler call.
 pub struct Run {
     pub record: usize,
@@ -39,6 +46,7 @@ pub struct Run {
     /// When the worker's latest session began.
     pub session: Duration,
     pub start: Duration,
+    pub overdue: Duration,
     pub end: Duration,
     /// A failure under `on_error` = `nack` appears as a nack.
     pub outcome: Outcome,
@@ -68,6 +76,15 @@ pub struct WorkerTimeline {
     pub gaps: Vec<Period>,
     /// The times of `SubscriptionReplaced`.
     pub replacements: Vec<Duration>,
+    /// The times and sizes of its reads from a link with a limited rate.
+    pub reads: Vec<(Duration, usize)>,
+}
+
+impl WorkerTimeline {
+    /// Returns when its first session began.
+    pub fn joined(&self) -> Duration {
+        self.gaps.first().map_or(NEVER, |gap| gap.1)
+    }
 }
 
 pub struct Timeline<'a> {
@@ -75,6 +92,12 @@ pub struct Timeline<'a> {
     pub records: Vec<Record>,
     /// In the order of their starts.
     pub runs: Vec<Run>,
+    /// The positions in `runs`, by record.
+    runs_by_record: Vec<Vec<usize>>,
+    /// By record.
+    pub arrivals: Vec<Vec<Arrival>>,
+    /// The times and reasons of the statuses.
+    pub statuses: Vec<(Duration, Vec<String>)>,
     pub workers: Vec<WorkerTimeline>,
     pub seeks: Vec<Seek>,
     /// From the beginning of a server's exit until the next server is ready.
@@ -95,11 +118,15 @@ impl<'a> Timeline<'a> {
             faults: Vec::new(),
             gaps: Vec::new(),
             replacements: Vec::new(),
+            reads: Vec::new(),
         };
         let mut timeline = Timeline {
             plan,
             records: Vec::new(),
             runs: Vec::new(),
+            runs_by_record: vec![Vec::new(); plan.records.len()],
+            arrivals: vec![Vec::new(); plan.records.len()],
+            statuses: Vec::new(),
             workers: vec![worker; plan.workers.len()],
             seeks: Vec::new(),
             outages: Vec::new(),
@@ -135,6 +162,7 @@ impl<'a> Timeline<'a> {
                     self.records[*record].trimmed = self.records[*record].trimmed.min(*began);
                 }
             }
+            Event::Status { reasons, .. } => self.statuses.push((at, reasons.clone())),
             Event::FaultsEnded => self.faults_ended = at,
             Event::DeadLetter { record } => self.records[*record].is_dead_letter = true,
             Event::Finished { lag } => (self.finished, self.lag) = (at, *lag),
@@ -155,6 +183,8 @@ impl<'a> Timeline<'a> {
             WorkerEvent::LinkFault { fault, lasting } => {
                 worker.faults.push(Period(at, at + lasting + fault.aftermath()))
             }
+            WorkerEvent::Received(bytes) => worker.reads.push((at, bytes)),
+            WorkerEvent::Arrived { record } => self.arrivals[record].push(Arrival { worker: number, at }),
             WorkerEvent::Stopping => worker.left = at,
             WorkerEvent::Stopped { clean: false } => worker.faults.push(Period(worker.left.min(at), NEVER)),
             WorkerEvent::Crashed => {
@@ -169,6 +199,7 @@ impl<'a> Timeline<'a> {
                 let session =
                     worker.gaps.iter().rfind(|gap| gap.1 != NEVER).map_or(Duration::ZERO, |gap| gap.1);
                 let (start, end, outcome) = (at, NEVER, Outcome::Dropped);
+                self.runs_by_record[record].push(self.runs.len());
                 self.runs.push(Run {
                     record,
                     worker: number,
@@ -176,9 +207,13 @@ impl<'a> Timeline<'a> {
                     delivery_count,
                     session,
                     start,
+                    overdue: NEVER,
                     end,
                     outcome,
                 });
+            }
+            WorkerEvent::Overdue { call } => {
+                self.runs.iter_mut().filter(|run| run.call == call).for_each(|run| run.overdue = at)
             }
             WorkerEvent::Ended { record, call, outcome } => {
                 let is_nack = outcome == Outcome::Failed && self.plan.workers[number].nack_on_error;
@@ -190,7 +225,30 @@ impl<'a> Timeline<'a> {
     }
 
     pub fn runs_of(&self, record: usize) -> impl DoubleEndedIterator<Item = &Run> {
-        self.runs.iter().filter(move |run| run.record == record)
+        self.runs_by_record[record].iter().map(|index| &self.runs[*index])
+    }
+
+    /// Returns the periods of all faults, seeks and trims. An orderly stop of a worker is no fault.
+    pub fn disruptions(&self) -> Vec<Period> {
+        let of_workers = self.workers.iter().flat_map(|worker| {
+            let end = if worker.has_crashed { worker.left } else { self.faults_ended };
+            worker
+                .faults
+                .iter()
+                .map(move |fault| if fault.1 == NEVER { Period(fault.0, end) } else { *fault })
+        });
+        let trims = self.records.iter().map(|record| Period(record.trimmed, record.trimmed));
+        of_workers
+            .chain(self.outages.iter().map(|(_, outage)| *outage))
+            .chain(self.seeks.iter().map(|seek| seek.period))
+            .chain(trims.filter(|trim| trim.0 != NEVER))
+            .collect()
+    }
+
+    /// Returns the times at which shards may move, because a worker joins or leaves.
+    pub fn reassignments(&self) -> impl Iterator<Item = Duration> {
+        let changes = self.workers.iter().flat_map(|worker| [worker.joined(), worker.left]);
+        changes.filter(|at| *at != NEVER && !self.plan.subscription.shared)
     }
 
     /// Returns each run with the runs that started before it.

@@ -36,7 +36,8 @@ impl Focus {
                 for (number, worker) in plan.workers.iter_mut().enumerate() {
                     worker.slowness = if number % 2 == 0 { 30 } else { 1 };
                     if number == 0 {
-                        (worker.api, worker.concurrency, worker.prefetch_batches) = (Api::RunRecords, 1, 100);
+                        (worker.api, worker.concurrency, worker.prefetch_batches) =
+                            (Api::RunRecords, 1, None);
                     }
                 }
             }

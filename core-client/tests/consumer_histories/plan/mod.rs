@@ -1,16 +1,20 @@
 //! The settings, workload and faults of a round, derived from its seed.
 
+mod faults;
 mod focus;
+mod workload;
 
 use crate::history::Outcome;
 use focus::Focus;
 use hstreamdb::{FailureAction, OrderBy, RunOptions, StartFrom, SubscriptionOptions};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{rngs::StdRng, seq::IndexedRandom as _};
 use std::{fmt, time::Duration};
 
 pub const STREAM: &str = "jobs";
 pub const DEAD_LETTERS: &str = "dead";
 pub const SUBSCRIPTION: &str = "work";
+/// Lower seeds combine many faults with a few small jobs. The others combine demanding workloads with one fault.
+pub const FIRST_WORKLOAD_SEED: u64 = 10_000;
 
 pub const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -26,6 +30,11 @@ pub struct Plan {
     pub store_latency: Duration,
     /// One-way latency of a healthy link.
     pub latency: Duration,
+    pub rate: Option<LinkRate>,
+    /// Whether the history includes the traffic and the status.
+    pub is_observed: bool,
+    /// The longest time from the first worker's connection to the end of the last run.
+    pub target: Option<Duration>,
     pub shards: u32,
     pub keys: usize,
     pub subscription: SubscriptionPlan,
@@ -38,6 +47,14 @@ pub struct Plan {
     pub last_batch_size: usize,
     /// The pause before each step, and the step.
     pub steps: Vec<(Duration, Step)>,
+}
+
+/// The rate of the workers' links.
+#[derive(Debug, Clone, Copy)]
+pub struct LinkRate {
+    pub bytes_per_second: u64,
+    /// Whether all workers are behind one link.
+    pub is_shared: bool,
 }
 
 #[derive(Debug)]
@@ -73,17 +90,34 @@ pub struct WorkerPlan {
     /// The number of handlers, or of loops that pull.
     pub concurrency: usize,
     pub ordering: Ordering,
-    pub prefetch_batches: usize,
+    pub prefetch_batches: Option<usize>,
+    pub prefetch_bytes: Option<usize>,
+    pub batch: Option<BatchLimits>,
+    /// The time after which a call is overdue.
+    pub time_limit: Option<Duration>,
+    /// Whether a handler gives up when it is signalled. Otherwise it runs on, even if it is overdue.
+    pub heeds_signal: bool,
     /// Whether `on_error` is `nack` instead of `skip`.
     pub nack_on_error: bool,
     /// A factor on the handler times.
     pub slowness: u32,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Copy)]
+pub struct BatchLimits {
+    pub records: usize,
+    pub bytes: usize,
+    pub wait: Duration,
+}
+
+#[derive(Debug, Clone, Copy)]
 pub struct RecordPlan {
     pub key: usize,
+    /// The size of the payload, apart from the record's number.
+    pub bytes: usize,
     pub handler_time: Duration,
+    /// The handler time of the first run, if it differs.
+    pub first_time: Option<Duration>,
     /// The outcome of the first `failures` starts. Later starts are acknowledged.
     pub failure: Outcome,
     pub failures: usize,
@@ -158,18 +192,6 @@ fn pick<T: Copy>(random: &mut StdRng, choices: &[T]) -> T {
 }
 
 impl SubscriptionPlan {
-    fn new(random: &mut StdRng) -> Self {
-        SubscriptionPlan {
-            strict_order: random.random(),
-            shared: pick(random, &[false, false, true]),
-            window: pick(random, &[3, 12, 10_000, 10_000, 10_000]),
-            ack_timeout: ms(pick(random, &[2000, 5000, 30_000, 30_000])),
-            backoff: pick(random, &[None, None, Some((ms(100), ms(400))), Some((ms(1000), ms(2000)))]),
-            max_deliveries: pick(random, &[None, None, Some(2), Some(4)]),
-            redeliver_on_disconnect: random.random_ratio(1, 3),
-        }
-    }
-
     pub fn options(&self) -> SubscriptionOptions {
         let mut options = SubscriptionOptions::new()
             .offset(StartFrom::Earliest)
@@ -189,27 +211,31 @@ impl SubscriptionPlan {
 }
 
 impl WorkerPlan {
-    fn new(random: &mut StdRng) -> Self {
-        let api = pick(random, &[Api::Run, Api::RunRecords, Api::RunRecords, Api::Pull]);
-        let orderings: &[Ordering] = match api {
-            Api::Run => &[Ordering::Shard, Ordering::None],
-            Api::RunRecords => &[Ordering::Shard, Ordering::None, Ordering::Key],
-            Api::Pull => &[Ordering::None],
-        };
+    /// Returns a worker with the default limits.
+    pub fn new(api: Api, concurrency: usize, ordering: Ordering) -> Self {
         WorkerPlan {
             api,
-            concurrency: pick(random, &[1, 2, 8]),
-            ordering: pick(random, orderings),
-            prefetch_batches: pick(random, &[1, 4, 100, 100, 100]),
-            nack_on_error: random.random::<bool>() && api != Api::Pull,
-            slowness: pick(random, &[1, 1, 3]),
+            concurrency,
+            ordering,
+            prefetch_batches: None,
+            prefetch_bytes: None,
+            batch: None,
+            time_limit: None,
+            heeds_signal: false,
+            nack_on_error: api != Api::Pull,
+            slowness: 1,
         }
+    }
+
+    pub fn outlasts_time_limit(&self) -> bool {
+        self.time_limit.is_some() && !self.heeds_signal
     }
 
     pub fn options(&self) -> RunOptions {
         let on_error = if self.nack_on_error { FailureAction::Nack(None) } else { FailureAction::Skip };
         let options =
             RunOptions::new().concurrency(self.concurrency).on_error(on_error).report_failures(|_, _| {});
+        let options = self.time_limit.into_iter().fold(options, RunOptions::max_ack_extension);
         match self.ordering {
             Ordering::None => options.ordered(false),
             Ordering::Shard => options.ordered(true),
@@ -218,29 +244,47 @@ impl WorkerPlan {
     }
 }
 
+impl RecordPlan {
+    /// Returns a small record that succeeds.
+    pub fn new(key: usize, handler_time: Duration) -> Self {
+        RecordPlan { key, bytes: 0, handler_time, first_time: None, failure: Outcome::Acked, failures: 0 }
+    }
+}
+
 impl Plan {
     pub fn new(seed: u64) -> Plan {
-        let random = &mut StdRng::seed_from_u64(seed);
-        let mut plan = Plan {
+        if seed < FIRST_WORKLOAD_SEED { Plan::with_faults(seed) } else { workload::plan(seed) }
+    }
+
+    /// Returns a plan without records, workers and steps.
+    pub fn empty(seed: u64) -> Plan {
+        Plan {
             seed,
-            focus: Focus::new(random),
+            focus: Focus::None,
             real_time: false,
-            exclusive_store: random.random(),
-            store_latency: ms(pick(random, &[0, 2, 20])),
-            latency: ms(pick(random, &[1, 1, 10])),
-            shards: pick(random, &[1, 1, 2, 4]),
-            keys: pick(random, &[1, 3, 8, 30]),
-            subscription: SubscriptionPlan::new(random),
+            exclusive_store: true,
+            store_latency: ms(2),
+            latency: ms(1),
+            rate: None,
+            is_observed: true,
+            target: None,
+            shards: 1,
+            keys: 1,
+            subscription: SubscriptionPlan {
+                strict_order: false,
+                shared: false,
+                window: 10_000,
+                ack_timeout: ms(30_000),
+                backoff: None,
+                max_deliveries: None,
+                redeliver_on_disconnect: false,
+            },
             workers: Vec::new(),
             records: Vec::new(),
             appends: Vec::new(),
-            last_batch_size: pick(random, &[4, 100]),
+            last_batch_size: 100,
             steps: Vec::new(),
-        };
-        plan.add_steps(random);
-        plan.add_records(random);
-        plan.focus.apply(&mut plan, random);
-        plan
+        }
     }
 
     /// Like `new`, with short waits and at least one restart.
@@ -258,95 +302,38 @@ impl Plan {
         plan
     }
 
-    /// Returns a time that exceeds every handler, nack delay and back-off.
+    /// Returns a time that exceeds every handler, transfer, nack delay and back-off.
     pub fn longest_wait(&self) -> Duration {
-        ms(if self.focus == Focus::Window && !self.real_time { 45_000 } else { 15_000 })
+        let long_job = self.records.iter().filter_map(|record| record.first_time).max().unwrap_or_default();
+        long_job
+            + self.transfer_time(1 << 20)
+            + ms(if self.focus == Focus::Window && !self.real_time { 45_000 } else { 15_000 })
     }
 
-    fn add_records(&mut self, random: &mut StdRng) {
-        let (early, batch_size) = (random.random_range(4..16), pick(random, &[1, 4, 16]));
-        let mut left = early;
-        while left > 0 {
-            let size = random.random_range(1..=batch_size).min(left);
-            self.appends.push((ms(random.random_range(0..200 * size as u64)), size));
-            left -= size;
-        }
-        let (longest, failing_percent) = (pick(random, &[20, 400, 1000, 1000]), pick(random, &[0, 10, 25]));
-        let has_dead_letters = self.subscription.max_deliveries.is_some();
-        // Each failure can cost an ack timeout, which makes a round long.
-        let mut errors_left = 2;
-        let in_steps =
-            self.steps.iter().map(|(_, step)| if let Step::Append(size) = step { *size } else { 0 });
-        for _ in 0..early + in_steps.sum::<usize>() + pick(random, &[2, 12]) {
-            let failure = match random.random_range(0..6) {
-                0 | 1 if errors_left > 0 => Outcome::Failed,
-                2 if has_dead_letters => Outcome::Rejected,
-                3 | 4 => Outcome::Nacked(Some(ms(pick(random, &[200, 3000, 8000, 14_000])))),
-                _ => Outcome::Nacked(None),
-            };
-            let most = if has_dead_letters && failure == Outcome::Nacked(None) { usize::MAX } else { 2 };
-            let failures =
-                if random.random_ratio(failing_percent, 100) { pick(random, &[1, 1, most]) } else { 0 };
-            errors_left -= u32::from(failures > 0 && failure == Outcome::Failed);
-            // A few handlers outlast the shortest ack timeout.
-            let time = if random.random_ratio(1, 60) { 2500 } else { random.random_range(0..=longest) };
-            let key = random.random_range(0..self.keys);
-            self.records.push(RecordPlan { key, handler_time: ms(time), failure, failures });
-        }
+    /// Returns the time that a worker's link needs for `bytes` while all workers receive.
+    pub fn transfer_time(&self, bytes: usize) -> Duration {
+        self.rate.map_or(Duration::ZERO, |rate| {
+            let sharers = if rate.is_shared { self.workers.len() } else { 1 };
+            ms((1000 * bytes * sharers) as u64 / rate.bytes_per_second)
+        })
     }
 
-    fn add_steps(&mut self, random: &mut StdRng) {
-        let mut live = Vec::new();
-        for _ in 0..random.random_range(1..=3) {
-            self.join(random, &mut live, 300);
-        }
-        for _ in 0..random.random_range(1..=4) {
-            let worker = pick(random, &live);
-            let record = Position::Record(random.random_range(0..100));
-            let step = match random.random_range(0..16) {
-                0..=4 => {
-                    let hole =
-                        LinkFault::BlackHole { both_ways: random.random(), half_open: random.random() };
-                    let delay = LinkFault::Delay(ms(pick(random, &[100, 700, 3000])));
-                    let fault = pick(random, &[LinkFault::Cut, LinkFault::Stall, delay, hole, hole]);
-                    let lasting = if fault == LinkFault::Cut { 0 } else { pick(random, &[300, 2000, 8000]) };
-                    Step::Link { worker, fault, lasting: ms(lasting) }
-                }
-                5..=8 => Step::Restart {
-                    exit: pick(random, &[Exit::Orderly, Exit::Orderly, Exit::Crash, Exit::PowerLoss]),
-                    down: ms(pick(random, &[0, 500, 4000])),
-                    new_owner: random.random_ratio(1, 3),
-                },
-                9 | 10 => Step::Crash { worker, silent: random.random() },
-                11 => Step::Stop(worker),
-                12 | 13 => Step::Seek(pick(random, &[Position::Earliest, Position::Latest, record])),
-                14 => Step::Trim(pick(random, &[Position::Latest, record])),
-                _ => {
-                    self.join(random, &mut live, 2000);
-                    continue;
-                }
-            };
-            let append = Step::Append(random.random_range(2..12));
-            let (pause, longest_pause) = (ms(random.random_range(0..1500)), pick(random, &[30, 1000, 2000]));
-            self.steps.extend(if matches!(step, Step::Link { fault, .. } if fault != LinkFault::Cut) {
-                // These records are in transit during the fault.
-                [(pause, step), (ms(0), append)]
-            } else {
-                [(pause, append), (ms(random.random_range(0..longest_pause)), step)]
-            });
-            if matches!(step, Step::Crash { .. } | Step::Stop(_)) {
-                live.retain(|other| *other != worker);
-                if live.is_empty() || random.random() {
-                    self.join(random, &mut live, 2000);
-                }
-            }
-        }
+    /// Adds the record that `record` returns for each of the next `count` record numbers.
+    pub fn add_records(&mut self, count: usize, record: impl FnMut(usize) -> RecordPlan) {
+        self.records.extend((self.records.len()..).take(count).map(record));
+        self.keys = self.records.iter().map(|record| record.key + 1).max().unwrap_or(1);
     }
 
-    fn join(&mut self, random: &mut StdRng, live: &mut Vec<usize>, longest_pause: u64) {
-        live.push(self.workers.len());
-        self.steps.push((ms(random.random_range(0..longest_pause)), Step::Join(self.workers.len())));
-        self.workers.push(WorkerPlan::new(random));
+    /// Adds steps that append `count` records without a pause.
+    pub fn append_backlog(&mut self, count: usize, batch_size: usize) {
+        let sizes = (0..count).step_by(batch_size).map(|done| batch_size.min(count - done));
+        self.steps.extend(sizes.map(|size| (ms(0), Step::Append(size))));
+    }
+
+    /// Adds the step with which a worker joins.
+    pub fn add_worker(&mut self, pause: Duration, worker: WorkerPlan) {
+        self.steps.push((pause, Step::Join(self.workers.len())));
+        self.workers.push(worker);
     }
 }
 
@@ -359,10 +346,22 @@ impl fmt::Display for Plan {
             writeln!(f, "  store: exclusive {exclusive_store}, latency {store_latency:?}")?;
         }
         writeln!(f, "  focus {:?}, {:?}", self.focus, self.subscription)?;
-        writeln!(f, "  appends: {appends:?}, then batches of {last_batch_size}")?;
+        writeln!(f, "  appends: {}, then batches of {last_batch_size}", counted(appends).join(", "))?;
+        let bytes = self.records.iter().map(|record| record.bytes).max().unwrap_or(0);
+        writeln!(f, "  records of up to {bytes} bytes, rate {:?}", self.rate)?;
         for (number, worker) in self.workers.iter().enumerate() {
             writeln!(f, "  w{number}: {worker:?}")?;
         }
-        self.steps.iter().try_for_each(|(pause, step)| writeln!(f, "  after {pause:?}: {step:?}"))
+        counted(&self.steps).iter().try_for_each(|step| writeln!(f, "  {step}"))
     }
+}
+
+/// Describes each series of equal items once.
+fn counted<T: fmt::Debug>(items: &[(Duration, T)]) -> Vec<String> {
+    let texts = Vec::from_iter(items.iter().map(|(pause, item)| format!("after {pause:?}: {item:?}")));
+    let describe = |series: &[String]| match series {
+        [text] => text.clone(),
+        _ => format!("{} ({} times)", series[0], series.len()),
+    };
+    texts.chunk_by(String::eq).map(describe).collect()
 }

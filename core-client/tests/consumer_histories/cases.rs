@@ -1,0 +1,162 @@
+//! Small fixed plans, each for one way in which scheduling can stall. All rules apply to each.
+
+use crate::{
+    history::Outcome,
+    plan::{Api, BatchLimits, Exit, LinkRate, Ordering, Plan, RecordPlan, Step, WorkerPlan, ms},
+    seeds,
+};
+use hstream_testkit::sample;
+
+/// Defines a test for each plan, and the lookup for its child process.
+macro_rules! cases {
+    ($($name:ident: $plan:expr,)*) => {
+        pub fn plan(name: &str) -> Plan {
+            match name {
+                $(stringify!($name) => $plan,)*
+                _ => panic!("no case is named {name}"),
+            }
+        }
+
+        $(#[test]
+        fn $name() {
+            let (report, _) = seeds::run_child(stringify!($name));
+            assert!(report.is_empty(), "{report}");
+        })*
+    };
+}
+
+cases! {
+    slow_link_carries_large_records_once: slow_link(2_500_000, 40, 500_000),
+    slow_link_carries_small_records_once: slow_link(250_000, 200, 10_000),
+    batches_are_full_on_a_shared_subscription: bulk_inserts(shared(), Api::Run, 400),
+    batches_are_full_after_single_appends: bulk_inserts(by_shard(1), Api::Run, 1),
+    batches_are_full_for_pulls: bulk_inserts(shared(), Api::Pull, 4),
+    retries_of_postponed_records_leave_a_share: failing_records(Outcome::Postponed(ms(200))),
+    retries_of_failed_records_leave_a_share: failing_records(Outcome::Failed),
+    crash_keeps_keys_with_their_handlers: server_crash(false),
+    crash_and_failover_keep_keys_with_their_handlers: server_crash(true),
+    stopping_worker_gives_up_its_shards: stop_during_a_long_job(),
+    killed_worker_frees_the_window: killed_batch_worker(),
+    hot_shard_leaves_room_in_the_buffer: hot_key(4, Ordering::Shard, 10_000, Some(64 << 10)),
+    hot_shard_leaves_room_in_the_window: hot_key(4, Ordering::Shard, 40, None),
+    hot_key_leaves_room_in_the_buffer: hot_key(1, Ordering::Key, 10_000, Some(64 << 10)),
+    long_job_holds_up_no_record_of_a_flow: long_job(false),
+    long_job_holds_up_no_record_of_a_backlog: long_job(true),
+}
+
+fn by_shard(shards: u32) -> Plan {
+    let mut plan = Plan::empty(sample::seed());
+    plan.shards = shards;
+    plan
+}
+
+fn shared() -> Plan {
+    let mut plan = by_shard(1);
+    plan.subscription.shared = true;
+    plan
+}
+
+fn add_workers(plan: &mut Plan, count: usize, concurrency: usize) {
+    for _ in 0..count {
+        plan.add_worker(ms(0), WorkerPlan::new(Api::RunRecords, concurrency, Ordering::None));
+    }
+}
+
+/// Four workers share one link.
+fn slow_link(bytes_per_second: u64, records: usize, bytes: usize) -> Plan {
+    let mut plan = shared();
+    (plan.rate, plan.latency) = (Some(LinkRate { bytes_per_second, is_shared: true }), ms(20));
+    plan.add_records(records, |key| RecordPlan { bytes, ..RecordPlan::new(key, ms(20)) });
+    plan.append_backlog(records, records);
+    add_workers(&mut plan, 4, 8);
+    // A record in a message of its own has about 150 bytes of framing and receipts.
+    plan.target = Some(ms((records * (bytes + 150)) as u64 * 1000 / bytes_per_second).div_f64(0.9));
+    plan
+}
+
+/// A call takes 100 ms, whatever the size of its batch.
+fn bulk_inserts(mut plan: Plan, api: Api, appended_together: usize) -> Plan {
+    plan.add_records(400, |key| RecordPlan::new(key, ms(100)));
+    plan.append_backlog(400, appended_together);
+    let batch = Some(BatchLimits { records: 40, bytes: 1 << 20, wait: ms(100) });
+    plan.add_worker(ms(0), WorkerPlan { batch, ..WorkerPlan::new(api, 1, Ordering::None) });
+    plan.target = Some(ms(1000).div_f64(0.9));
+    plan
+}
+
+/// Every twentieth record fails repeatedly, and takes much longer than the others.
+fn failing_records(failure: Outcome) -> Plan {
+    let mut plan = shared();
+    plan.add_records(300, |key| match key % 20 {
+        0 => RecordPlan { failure, failures: 12, ..RecordPlan::new(key, ms(200)) },
+        _ => RecordPlan::new(key, ms(5)),
+    });
+    plan.append_backlog(300, 300);
+    add_workers(&mut plan, 1, 2);
+    plan
+}
+
+/// Nine keys have two records each. The server crashes while the first ones run, and their handlers ignore the signal.
+fn server_crash(new_owner: bool) -> Plan {
+    let mut plan = shared();
+    (plan.subscription.strict_order, plan.exclusive_store) = (true, !new_owner);
+    plan.add_records(18, |number| RecordPlan {
+        first_time: (number < 9).then_some(ms(20_000)),
+        ..RecordPlan::new(number % 9, ms(10))
+    });
+    add_workers(&mut plan, 3, 8);
+    plan.steps.extend([(ms(50), Step::Append(1)); 18]);
+    plan.steps.push((ms(2000), Step::Restart { exit: Exit::Crash, down: ms(0), new_owner }));
+    plan
+}
+
+fn stop_during_a_long_job() -> Plan {
+    let mut plan = by_shard(4);
+    plan.add_records(120, |key| RecordPlan::new(key, ms(10)));
+    plan.records[0].first_time = Some(ms(15_000));
+    plan.appends = vec![(ms(250), 4); 30];
+    let worker = WorkerPlan::new(Api::RunRecords, 8, Ordering::Key);
+    plan.add_worker(ms(0), worker);
+    plan.add_worker(ms(1000), worker);
+    plan.steps.push((ms(2000), Step::Stop(0)));
+    plan
+}
+
+/// The worker's running batches fill the window.
+fn killed_batch_worker() -> Plan {
+    let mut plan = by_shard(4);
+    plan.subscription.window = 40;
+    plan.add_records(200, |key| RecordPlan::new(key, ms(1000)));
+    plan.append_backlog(200, 200);
+    let worker = WorkerPlan::new(Api::Run, 8, Ordering::None);
+    plan.add_worker(ms(0), worker);
+    plan.steps.push((ms(700), Step::Crash { worker: 0, silent: false }));
+    plan.add_worker(ms(0), worker);
+    plan
+}
+
+/// Other keys follow a backlog of one key.
+fn hot_key(shards: u32, ordering: Ordering, window: u32, prefetch_bytes: Option<usize>) -> Plan {
+    let mut plan = by_shard(shards);
+    plan.subscription.window = window;
+    plan.add_records(100, |_| RecordPlan { bytes: 2000, ..RecordPlan::new(0, ms(1000)) });
+    plan.add_records(48, |key| RecordPlan { bytes: 2000, ..RecordPlan::new(key, ms(100)) });
+    plan.append_backlog(100, 10);
+    plan.add_worker(ms(0), WorkerPlan { prefetch_bytes, ..WorkerPlan::new(Api::RunRecords, 8, ordering) });
+    plan.steps.push((ms(1000), Step::Append(48)));
+    plan
+}
+
+/// One of two workers meets a long job among short ones. The other one is never idle for long.
+fn long_job(has_backlog: bool) -> Plan {
+    let mut plan = shared();
+    plan.add_records(160, |key| RecordPlan::new(key, ms(if has_backlog { 50 } else { 1 })));
+    plan.records[20].first_time = Some(ms(15_000));
+    if has_backlog {
+        plan.append_backlog(160, 160);
+    } else {
+        plan.appends = vec![(ms(50), 1); 160];
+    }
+    add_workers(&mut plan, 2, 1);
+    plan
+}

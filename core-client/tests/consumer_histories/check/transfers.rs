@@ -1,0 +1,86 @@
+//! Rule 7: the server sends a record about once per run, and moves it only to a worker that starts it sooner.
+//!
+//! A transfer is unused if the record arrives again before it starts. That is expected at a fault, when its worker
+//! stops or loses the shard, and once for a record that an ordered worker returns to make room for other keys. Any other
+//! unused transfer is a move. The server cannot know when a job will end, so a tenth of the bytes may move in vain.
+
+use super::{
+    RECOVERY, Rule, Violation,
+    timeline::{Arrival, Period, Timeline},
+};
+use crate::plan::Ordering;
+use std::collections::BTreeSet;
+
+/// About what a record takes on the wire apart from its padding.
+const OVERHEAD_BYTES: usize = 30;
+
+pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
+    let plan = timeline.plan;
+    let faults = timeline.disruptions().into_iter().map(|fault| Period(fault.0, fault.1 + RECOVERY));
+    let reassignments =
+        timeline.reassignments().map(|at| Period(at, at + plan.transfer_time(1 << 20) + timeline.transit));
+    let excuses = Vec::from_iter(faults.chain(reassignments));
+    let bytes = |record: usize| plan.records[record].bytes + OVERHEAD_BYTES;
+    let mut vain = Vec::new();
+    for (record, arrivals) in timeline.arrivals.iter().enumerate() {
+        let (mut moves, mut has_made_room) = (0, BTreeSet::new());
+        for (first, next) in arrivals.iter().zip(arrivals.iter().skip(1)) {
+            let between = Period(first.at, next.at);
+            if timeline.runs_of(record).any(|run| (first.at..next.at).contains(&run.start)) {
+                moves = 0;
+                continue;
+            }
+            if timeline.workers[first.worker].left <= next.at
+                || excuses.iter().any(|excuse| excuse.overlaps(between))
+                || (is_ordered(timeline, first.worker) && has_made_room.insert(first.worker))
+            {
+                continue;
+            }
+            moves += 1;
+            if !is_occupied(timeline, record, *first, *next) {
+                vain.push((next.at, record));
+            }
+            // Each worker may have begun a long job just before the record's turn.
+            if moves == plan.workers.len() + 2 {
+                let (kind, detail) =
+                    ("a record is passed around", format!("r{record} has moved {moves} times"));
+                found.push(Violation {
+                    rule: Rule::Transfers,
+                    kind,
+                    at: next.at,
+                    record: Some(record),
+                    detail,
+                });
+            }
+        }
+    }
+    let needed = timeline.runs.iter().map(|run| bytes(run.record));
+    let (largest, needed) = (needed.clone().max().unwrap_or(0), needed.sum::<usize>());
+    let wasted: usize = vain.iter().map(|(_, record)| bytes(*record)).sum();
+    if let Some(&(at, record)) = vain.iter().min().filter(|_| wasted > largest.max(needed / 10)) {
+        let detail = format!("{} moves of {wasted} bytes gain nothing; the runs need {needed}", vain.len());
+        let kind = "records move in vain";
+        found.push(Violation { rule: Rule::Transfers, kind, at, record: Some(record), detail });
+    }
+}
+
+fn is_ordered(timeline: &Timeline<'_>, worker: usize) -> bool {
+    let ordering = timeline.plan.workers[worker].ordering;
+    ordering == Ordering::Key || (ordering == Ordering::Shard && !timeline.plan.subscription.shared)
+}
+
+/// Returns whether the first worker could not have started a record before it arrived at another one: its handlers or
+/// the record's key were still busy with work that came earlier.
+fn is_occupied(timeline: &Timeline<'_>, record: usize, first: Arrival, next: Arrival) -> bool {
+    let plan = &timeline.plan.workers[first.worker];
+    let mut running = timeline.runs.iter().filter(|run| {
+        run.worker == first.worker
+            && (run.start..run.end).contains(&next.at)
+            && (run.record < record
+                || timeline.arrivals[run.record].iter().any(|arrival| arrival.at <= first.at))
+    });
+    let key = |record: usize| timeline.records[record].key;
+    first.worker != next.worker
+        && (BTreeSet::from_iter(running.clone().map(|run| run.call)).len() >= plan.concurrency
+            || (plan.ordering == Ordering::Key && running.any(|run| key(run.record) == key(record))))
+}
