@@ -29,12 +29,13 @@ def main(shard_id: int, checkpoint: str) -> None:
             start, sequence = json.load(file)
     with hstreamdb.sync.connect(os.environ.get("HSTREAM_URL", "hstream://127.0.0.1:6570")) as client:
         producer = client.producer(ITEMS, name=f"split-{shard_id}")
-        with producer, client.shard_reader(BASKETS, shard_id, from_=start) as reader:
+        # One checkpoint covers up to 1,000 baskets, even if they were appended singly.
+        with producer, client.shard_reader(BASKETS, shard_id, from_=start, batch_max_records=1000) as reader:
             for number, batch in enumerate(reader):
                 first = str(batch.ids[0])
                 if reader.gaps or (number == 0 and start not in ("earliest", first)):
                     sys.exit("baskets are missing, so their items would get other sequence numbers")
-                # All earlier items are stored. A restart repeats this batch with the same numbers.
+                # All earlier items are stored. A restart repeats these baskets with the same numbers.
                 save(checkpoint, first, sequence)
                 baskets: List[Any] = batch.values()
                 items = [{"basket": basket["id"], "item": item} for basket in baskets for item in basket["items"]]

@@ -80,6 +80,7 @@ pub const BROKEN: &[(Fault, &str)] = &[
         Fault::DropReports,
         "records of a killed consumer come again one by one, and only the one that fails alone is a dead letter",
     ),
+    (Fault::DropReports, "batch limits merge single appends and split bulk appends"),
     (Fault::DropReports, "a nacked record comes again after its delay, with a higher delivery count"),
     (
         Fault::DropReports,
@@ -155,6 +156,37 @@ pub const BROKEN: &[(Fault, &str)] = &[
     (Fault::ForgetAppends, "typed values keep their digits and their SQL types through a codec"),
     (Fault::DropAcks, "a record that a codec refuses follows the error policy and never reaches the handler"),
     (Fault::DropAcks, "a handler's append continues the trace of its record"),
+    (Fault::DropPolicies, "handlers: the clock of a call starts when its code begins"),
+    (
+        Fault::DropPolicies,
+        "handlers: an exception or a failed task costs one attempt, keeps its cause and ends no consumer",
+    ),
+    (
+        Fault::DropPolicies,
+        "handlers: a batch call has the size that the run asks for, and its failure ends no consumer",
+    ),
+    (Fault::ForgetAppends, "handlers: a failure ends the consumer if the program asks for that"),
+    (Fault::DropPolicies, "handlers: a timeout is retried and counted like any other failure"),
+    (Fault::DropPolicies, "handlers: the failure callback decides about a timeout"),
+    (
+        Fault::DropPolicies,
+        "handlers: an overdue call keeps its record and its key, and the status reports it",
+    ),
+    (
+        Fault::ForgetAppends,
+        "handlers: the slots of overdue calls are replaced up to a bound, and a stop reports the calls",
+    ),
+    (Fault::DropPolicies, "handlers: a running call keeps its key after a crash of the server"),
+    (
+        Fault::DropAcks,
+        "handlers: each call has its own context and signal, and a stop returns unstarted records uncounted",
+    ),
+    (
+        Fault::DropAcks,
+        "handlers: a stop waits for a running call within the grace period, and acknowledges its work",
+    ),
+    (Fault::ForgetAppends, "handlers: a call that gives up after the grace period uses no attempt"),
+    (Fault::ForgetAppends, "handlers: a stop that times out reports the running call"),
     // Without a cluster identity, the client cannot detect the other cluster.
     (Fault::Published, "another cluster at an announced address is left alone"),
     (Fault::ForgetAppends, "closing a producer sends what it has and reports what stays open"),

@@ -1,13 +1,16 @@
 //! Tests of the transitions, with the server's messages and the clock supplied by hand.
 
+mod batch_limits;
+mod handover;
+
 use super::receiving::Arrival;
 use super::*;
+use crate::record::samples::batch_of;
 use crate::record::{DecodeWatch, ReceivedBatch, RecordId};
 use crate::runtime::CancelToken;
 use hstreamdb_proto::directives::{self, Directive};
 use hstreamdb_proto::leases::{self, LeaseDirective};
 use hstreamdb_proto::{api, id_runs};
-use prost::Message as _;
 use std::sync::{Arc, Weak};
 
 const LEASE: Duration = Duration::from_secs(5);
@@ -95,22 +98,7 @@ impl Session {
 
     /// Receives a batch with one record for each letter of `keys`.
     fn receive(&mut self, batch_id: u64, keys: &str) {
-        let record = |key: char| api::HStreamRecord {
-            header: Some(api::HStreamRecordHeader { flag: 1, key: key.into(), ..Default::default() }),
-            ..Default::default()
-        };
-        let records = api::BatchHStreamRecords { records: keys.chars().map(record).collect() };
-        let batch_size = keys.len() as u32;
-        let received = api::ReceivedRecord {
-            record_ids: (0..batch_size).map(|index| wire_id((batch_id, index))).collect(),
-            record: Some(api::BatchedRecord {
-                batch_size,
-                payload: records.encode_to_vec().into(),
-                publish_time: Some(std::time::SystemTime::now().into()),
-                ..Default::default()
-            }),
-        };
-        let batch = ReceivedBatch::from_wire(received, usize::MAX).unwrap();
+        let batch = batch_of(1, batch_id, keys);
         self.deliveries.receive(batch, Arrival::default(), Weak::<Unwatched>::new(), self.now);
     }
 
@@ -410,6 +398,36 @@ fn after_a_crash_under_strict_order_a_pulled_record_returns_after_its_outcome_or
     assert_eq!([pull(&mut session), pull(&mut session)], [vec![id((1, 1))], vec![]]);
     session.wait(70);
     assert_eq!((pull(&mut session), session.acknowledged()), (vec![id((1, 0))], vec![]));
+}
+
+#[test]
+fn a_queued_record_has_its_own_clock_and_returns_unless_it_begins() {
+    let mut session = Session::new(false);
+    session.deliveries.settings.is_queued = true;
+    session.deliveries.settings.auto_extend = Duration::from_secs(100);
+    let extended_after = |session: &mut Session, seconds| {
+        session.wait(seconds);
+        session.sent.clear();
+        session.wait(20);
+        session.reported(Directive::Extend)
+    };
+    session.receive(1, "abc");
+    assert_eq!(pull(&mut session).len(), 3);
+    session.deliveries.begin_record(id((1, 0)), session.now);
+    assert_eq!(extended_after(&mut session, 200), [(1, 1), (1, 2)]);
+    session.deliveries.begin_record(id((1, 1)), session.now);
+    assert_eq!(extended_after(&mut session, 60), [(1, 1), (1, 2)]);
+    assert_eq!(extended_after(&mut session, 60), [(1, 2)]);
+    session.wait(300);
+    assert_eq!(session.reported(Directive::Returned), [(1, 2)]);
+    assert!(session.deliveries.started.is_empty());
+
+    session.receive(2, "ab");
+    assert_eq!(pull(&mut session).len(), 2);
+    session.deliveries.begin_record(id((2, 0)), session.now);
+    session.deliveries.give_up_calls();
+    session.wait(1);
+    assert_eq!(session.reported(Directive::Returned), [(1, 2), (2, 1)]);
 }
 
 #[test]

@@ -98,7 +98,11 @@ fn only_consumers_with_a_lease_are_told_the_rules() {
         let told: Vec<_> = leases::parse(&entries).map(|(directive, _)| directive).collect();
         assert_eq!(
             told,
-            [LeaseDirective::AckTimeout(ms.into()), LeaseDirective::HasDeadLetterStream(has_stream)]
+            [
+                LeaseDirective::AckTimeout(ms.into()),
+                LeaseDirective::HasDeadLetterStream(has_stream),
+                LeaseDirective::MaxDeliveries(has_stream.into())
+            ]
         );
         assert_eq!((sim.poll(leased), sim.poll(released)), (None, None));
     }
