@@ -114,6 +114,8 @@ impl Worker {
             if self.passed_over {
                 delay = delay.min(MAX_OWNER_LOOKUP_DELAY);
             }
+            delay =
+                delay.min(self.shared.with(|deliveries| deliveries.max_reconnect_delay()).unwrap_or(delay));
             self.shared.reconnects.fetch_add(1, Ordering::Relaxed);
             self.cluster.metrics().consumer_reconnects.add(1);
             self.note_loss();

@@ -221,13 +221,29 @@ impl Buffer {
             None => self.scan(arrival, count),
         }
         self.occupy(lane);
-        let entry = self.entries.get_mut(&arrival)?;
+        self.remove_scanned((arrival, first), count);
+        Some((batch, first as usize..(first + count) as usize, lane))
+    }
+
+    fn remove_scanned(&mut self, (arrival, first): Place, count: u32) {
+        let Some(entry) = self.entries.get_mut(&arrival) else { return };
         self.records -= entry.waiting.remove_range(first, first + count - 1);
         if entry.waiting.is_empty() {
-            self.bytes -= batch.buffered_bytes();
+            self.bytes -= entry.batch.buffered_bytes();
             self.entries.remove(&arrival);
         }
-        Some((batch, first as usize..(first + count) as usize, lane))
+    }
+
+    /// Removes the later half of the records behind each busy key, rounded up, and returns their ids.
+    pub fn remove_half_of_parked(&mut self) -> Vec<RecordId> {
+        let mut places: Vec<Place> =
+            self.busy_keys.values_mut().flat_map(|parked| parked.split_off(parked.len() / 2)).collect();
+        places.sort_unstable();
+        let id_at =
+            |(arrival, position): &Place| self.entries.get(arrival)?.batch.ids().get(*position as usize);
+        let ids = places.iter().filter_map(id_at).copied().collect();
+        places.into_iter().for_each(|place| self.remove_scanned(place, 1));
+        ids
     }
 
     /// Advances over records of an entry.

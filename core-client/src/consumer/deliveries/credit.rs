@@ -39,12 +39,17 @@ impl Credit {
         self.received
     }
 
+    /// Returns how much the server may still send.
+    pub fn left(&self) -> u64 {
+        self.allowed.saturating_sub(self.received)
+    }
+
     pub fn count(&mut self, received: u64) {
         self.received += received;
     }
 
     fn increase(&self, space: Space) -> u64 {
-        space.free.saturating_sub(self.allowed.saturating_sub(self.received))
+        space.free.saturating_sub(self.left())
     }
 
     /// Whether an increase is worth a message.

@@ -174,6 +174,7 @@ impl Deliveries {
         if self.reports.is_full() {
             return Err(Refusal::Full);
         }
+        self.occupied.extend(ids, now + self.pulled_timeout());
         let ids: Vec<RecordId> = ids.iter().filter(|id| self.may_ack(id, delivery)).copied().collect();
         let runs = runs_of(&ids);
         self.report_starts_of(&runs);

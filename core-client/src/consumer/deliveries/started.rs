@@ -25,6 +25,8 @@ pub(super) struct Started {
     pub call: u64,
     /// How many of them a later session has delivered again.
     pub redelivered: u64,
+    /// When each pulled record began, if the application reports that.
+    pub begun: Vec<(RecordId, Instant)>,
     /// `None` for pulled records.
     pub handler: Option<Handler>,
 }
@@ -43,9 +45,6 @@ pub(super) struct StartedRecords {
     pub pulled: BTreeMap<JobKey, Started>,
     /// The merged jobs under each batch that their key does not name. Only the methods here add and remove jobs.
     merged: BTreeSet<(BatchKey, JobKey)>,
-    /// Pulled records whose delivery a crash of the server has made void, and when their ack timeout ends. They cannot
-    /// be signalled, so their redelivery waits for that time or for their outcome.
-    pub void: BTreeMap<JobKey, Instant>,
 }
 
 impl StartedRecords {

@@ -17,6 +17,8 @@ use tokio::time::Instant;
 
 /// Maximum number of stored leases, at up to 120 bytes each.
 const MAX_STORED: usize = 5000;
+/// Without strict order, the owner after a crash waits at most this long for a consumer.
+const MAX_UNORDERED_WAIT: Duration = Duration::from_secs(5);
 
 /// The lease of one consumer instance.
 #[derive(Debug, Clone)]
@@ -31,6 +33,8 @@ pub(super) struct Lease {
     pub(super) is_continued: bool,
     /// Whether the next owner would know of the lease.
     pub(super) is_stored: bool,
+    /// Whether the consumer has had calls that were long enough to be reported.
+    has_long_calls: bool,
 }
 
 /// The leases as the next owner reads them.
@@ -69,6 +73,8 @@ pub(super) struct Leases {
     stored: Option<StoredLeases>,
     /// Whether the set of running leases has changed since it was stored.
     has_changed: bool,
+    /// Whether the previous owner has ended without storing which records its consumers had.
+    follows_crash: bool,
 }
 
 impl Leases {
@@ -85,11 +91,19 @@ impl Leases {
             let (instance, is_continued) = (instance.clone(), stored.complete == Some(incarnation));
             leases.insert(
                 id,
-                Lease { instance, duration, heard_at: now, applied, is_continued, is_stored: false },
+                Lease {
+                    instance,
+                    duration,
+                    heard_at: now,
+                    applied,
+                    is_continued,
+                    is_stored: false,
+                    has_long_calls: true,
+                },
             );
             leases.former.insert(id);
         }
-        Leases { stored: Some(stored), ..leases }
+        Leases { follows_crash: stored.complete.is_none(), stored: Some(stored), ..leases }
     }
 
     fn insert(&mut self, id: ConsumerId, lease: Lease) {
@@ -116,11 +130,33 @@ impl Leases {
         !self.former.is_empty()
     }
 
+    pub(super) fn follows_crash(&self) -> bool {
+        self.follows_crash
+    }
+
+    /// Records that a consumer has reported a running call. Returns true for its first one.
+    pub(super) fn note_long_call(&mut self, id: ConsumerId) -> bool {
+        let is_first = self
+            .by_consumer
+            .get_mut(&id)
+            .is_some_and(|lease| !std::mem::replace(&mut lease.has_long_calls, true));
+        self.has_changed |= is_first;
+        is_first
+    }
+
     /// Grants a lease to a call. It replaces the lease of the instance's last call.
     pub(super) fn grant(&mut self, id: ConsumerId, instance: String, duration: Duration, now: Instant) {
-        let mut lease =
-            Lease { instance, duration, heard_at: now, applied: 0, is_continued: false, is_stored: false };
+        let mut lease = Lease {
+            instance,
+            duration,
+            heard_at: now,
+            applied: 0,
+            is_continued: false,
+            is_stored: false,
+            has_long_calls: false,
+        };
         if let Some(earlier) = self.call_of(&lease.instance) {
+            lease.has_long_calls = self.get(earlier).is_some_and(|earlier| earlier.has_long_calls);
             if self.former.contains(&earlier) {
                 self.former.insert(id);
             }
@@ -179,19 +215,26 @@ impl Leases {
     }
 
     /// Returns the value to store. `complete` is the incarnation if its delivery has ended. Until then, only
-    /// `is_strict` needs the leases.
-    pub(super) fn unsaved(&mut self, is_strict: bool, complete: Option<u64>) -> Option<StoredLeases> {
+    /// `is_strict` needs all leases, and `keeps_calls` those of the consumers with long calls.
+    pub(super) fn unsaved(
+        &mut self,
+        is_strict: bool,
+        keeps_calls: bool,
+        complete: Option<u64>,
+    ) -> Option<StoredLeases> {
         if !self.has_changed && complete.is_none() {
             return None;
         }
         let mut next = StoredLeases::default();
-        for (_, id) in self.ends.iter().filter(|_| is_strict || complete.is_some()) {
-            let Some(lease) = self.get(*id) else { continue };
+        let needs_all = is_strict || complete.is_some();
+        let running = self.ends.iter().filter_map(|(_, id)| self.get(*id));
+        for lease in running.filter(|lease| needs_all || (keeps_calls && lease.has_long_calls)) {
+            let duration = if needs_all { lease.duration } else { lease.duration.min(MAX_UNORDERED_WAIT) };
             // No consumer resumes an empty instance, so the next owner waits for the whole of such a lease.
             let is_named = next.leases.len() < MAX_STORED && (lease.is_continued || complete.is_none());
             let instance = if is_named { lease.instance.clone() } else { String::new() };
             let (duration_ms, applied) = next.leases.entry(instance).or_default();
-            *duration_ms = (*duration_ms).max(lease.duration.as_millis() as u64);
+            *duration_ms = (*duration_ms).max(duration.as_millis() as u64);
             *applied = complete.map_or(0, |_| lease.applied);
         }
         next.complete = complete.filter(|_| !next.leases.is_empty());

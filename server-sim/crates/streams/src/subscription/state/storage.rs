@@ -68,7 +68,7 @@ impl State {
     pub(super) fn restore_shard(&mut self, start: Start) {
         let Start { shard: id, done, checkpoint, acked, snapshot } = start;
         let mut shard = Shard::new(done, checkpoint);
-        shard.has_former_holders = self.queue.strict_order;
+        shard.has_former_holders = self.queue.strict_order || self.leases.follows_crash();
         if let Some(Snapshot { end, open }) = snapshot.and_then(|snapshot| snapshot.after(done)) {
             shard.unkeyed = open.first().map(|open| open.lsn).filter(|_| self.queue.strict_order);
             shard.saved_parts = open.len();
@@ -193,7 +193,12 @@ impl State {
 
     /// Returns the leases if they have to be stored. Store them after the snapshots.
     pub(in crate::subscription) fn unsaved_leases(&mut self) -> Option<StoredLeases> {
-        self.leases.unsaved(self.queue.strict_order, self.ended.as_ref().map(|_| self.incarnation))
+        let keeps_calls = !self.rules.redeliver_on_disconnect;
+        self.leases.unsaved(
+            self.queue.strict_order,
+            keeps_calls,
+            self.ended.as_ref().map(|_| self.incarnation),
+        )
     }
 
     /// Records that the leases are durable.

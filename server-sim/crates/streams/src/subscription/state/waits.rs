@@ -33,6 +33,8 @@ impl State {
                 waits.add(Cause::Skipped, name, 0);
             }
         }
+        let occupied = self.shards.values().map(|shard| shard.window.occupied_keys());
+        occupied.filter(|keys| *keys > 0).for_each(|keys| waits.add(Cause::OccupiedKeys, None, keys));
         loads.values().for_each(|load| waits.add(Cause::Departed, None, load.sent + load.started));
         if self.has_consumers() && !owners.is_empty() {
             self.add_server_waits(&mut waits, now);

@@ -10,6 +10,7 @@ pub(in crate::subscription) enum Cause {
     DeadLettersBehind,
     Departed,
     OverdueCalls,
+    OccupiedKeys,
     Skipped,
     Stalled,
     Paused,
@@ -81,6 +82,13 @@ impl Wait {
             Cause::OverdueCalls => (
                 "overdue_calls",
                 format!("The time limit has passed for {} of {who}.", counted(amount, "running call")),
+            ),
+            Cause::OccupiedKeys => (
+                "keys_occupied",
+                format!(
+                    "Calls from before a crash or a lost session still occupy {}.",
+                    counted(amount, "key")
+                ),
             ),
             Cause::Skipped => {
                 ("failures_skipped", format!("Records that have failed in {who} wait for their ack timeout."))

@@ -1,0 +1,125 @@
+//! Moves the records of a shared subscription to the consumer that would start them sooner.
+//!
+//! Each consumer reports how long records wait in it. A wait is too long if another consumer could have started the
+//! record twice in that time. A consumer gets no record that would wait too long, and returns those that have.
+
+use super::State;
+use super::attached::Attached;
+use crate::subscription::ConsumerId;
+use hstreamdb_proto::directives::MAX_DELAY_MS;
+use hstreamdb_proto::leases::LeaseDirective;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The least time that a move must save.
+const MIN_GAIN: Duration = Duration::from_millis(200);
+/// A shorter wait counts after this time plus the lead time. Until then, the consumer's next records may be on their
+/// way to it.
+const SETTLING_TIME: Duration = Duration::from_millis(100);
+/// Minimum interval between two comparisons of the consumers.
+const COMPARISON_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The waiting times that a consumer has reported.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Outlook {
+    /// How long a further record would wait for a handler.
+    handler_wait: Duration,
+    /// The time from sending a record until an idle handler starts it.
+    lead_time: Duration,
+    /// How long its oldest unstarted record has waited.
+    waited: Duration,
+    /// A longer `handler_wait` that it had reported before, and until when that counts.
+    settling: Option<(Duration, Instant)>,
+}
+
+impl Outlook {
+    fn set_handler_wait(&mut self, wait: Duration, now: Instant) {
+        let earlier = std::mem::replace(&mut self.handler_wait, wait);
+        let running = self.settling.filter(|(_, until)| now < *until);
+        let settling = running.unwrap_or((earlier, now + SETTLING_TIME + self.lead_time));
+        self.settling = (wait < earlier).then_some(settling);
+    }
+
+    /// Returns the time in which the consumer would start a record that is sent now.
+    fn start_delay(self, now: Instant) -> Duration {
+        let settling = self.settling.filter(|(_, until)| now < *until);
+        self.lead_time + settling.map_or(self.handler_wait, |(wait, _)| wait)
+    }
+
+    /// Returns whether a record should rather go to a consumer with the start delay `elsewhere` than `wait` in this one.
+    fn is_too_long(self, wait: Duration, elsewhere: Option<Duration>) -> bool {
+        elsewhere.is_some_and(|delay| wait > MIN_GAIN + self.lead_time + 2 * delay)
+    }
+}
+
+/// The result of the last comparison of the consumers.
+#[derive(Debug, Default)]
+pub(super) struct Comparison {
+    /// The shortest start delay.
+    soonest: Option<Duration>,
+    next_at: Option<Instant>,
+    /// Whether the next comparison may have another result.
+    is_outdated: bool,
+}
+
+impl Comparison {
+    pub(super) fn timer(&self) -> Option<Instant> {
+        self.next_at.filter(|_| self.is_outdated)
+    }
+}
+
+impl State {
+    /// Applies a directive, if it reports a waiting time.
+    pub(super) fn note_outlook(&mut self, id: ConsumerId, directive: LeaseDirective, now: Instant) {
+        let Some(Attached { outlook, .. }) = self.consumers.get_mut(&id) else { return };
+        let time = |ms: u64| Duration::from_millis(ms.min(MAX_DELAY_MS));
+        match directive {
+            LeaseDirective::HandlerWait(ms) => {
+                outlook.get_or_insert_default().set_handler_wait(time(ms), now)
+            }
+            LeaseDirective::LeadTime(ms) => outlook.get_or_insert_default().lead_time = time(ms),
+            LeaseDirective::Waited(ms) => outlook.get_or_insert_default().waited = time(ms),
+            _ => return,
+        }
+        self.comparison.is_outdated = true;
+    }
+
+    /// Returns whether a further record would wait too long in this consumer.
+    pub(super) fn is_outrun(&self, id: ConsumerId) -> bool {
+        let outlook = self.consumers.get(&id).and_then(|consumer| consumer.outlook);
+        outlook.is_some_and(|outlook| outlook.is_too_long(outlook.handler_wait, self.comparison.soonest))
+    }
+
+    /// Returns the shortest start delay among the selected consumers that accept records.
+    fn soonest_start(&self, selects: impl Fn(ConsumerId) -> bool, now: Instant) -> Option<Duration> {
+        let willing =
+            self.consumers.iter().filter(|(id, consumer)| consumer.can_take_over() && selects(**id));
+        let delay = |(id, consumer): (&ConsumerId, &Attached)| match consumer.outlook {
+            Some(outlook) => Some(outlook.start_delay(now)),
+            None => self.idle.contains(id).then_some(Duration::ZERO),
+        };
+        willing.filter_map(delay).min()
+    }
+
+    /// Finds the shortest start delay, and recalls the records that have waited too long.
+    pub(super) fn compare_consumers(&mut self, now: Instant) {
+        if !self.queue.shared || self.comparison.next_at.is_some_and(|at| now < at) {
+            return;
+        }
+        let soonest = self.soonest_start(|_| true, now);
+        // Records beside an idle handler wait for their keys. Only a consumer without records is sure to start them.
+        let without_records = self.soonest_start(|id| self.shares.holds_nothing(id), now);
+        let mut is_outdated = false;
+        for Attached { outlook, outbox, .. } in self.consumers.values_mut() {
+            let Some(outlook) = outlook else { continue };
+            let is_outrun = outlook.is_too_long(outlook.handler_wait, soonest);
+            if outlook.is_too_long(outlook.waited, if is_outrun { soonest } else { without_records }) {
+                outlook.waited = Duration::ZERO;
+                outbox.recall();
+            }
+            is_outdated |=
+                outlook.waited > MIN_GAIN || outlook.settling.is_some_and(|(_, until)| now < until);
+        }
+        self.comparison = Comparison { soonest, next_at: Some(now + COMPARISON_INTERVAL), is_outdated };
+    }
+}

@@ -1,0 +1,58 @@
+//! Tests of the rule that moves records between the consumers of a shared subscription.
+
+use super::*;
+
+/// Reports the lead time, the wait for a handler and the wait of the oldest record, in milliseconds.
+fn report(sim: &mut Sim, consumer: ConsumerId, [lead, wait, waited]: [u64; 3]) {
+    use LeaseDirective::{HandlerWait, LeadTime, Waited};
+    sim.send(consumer, &[LeadTime(lead), HandlerWait(wait), Waited(waited)].map(LeaseDirective::entry));
+}
+
+fn is_recalled_after(sim: &mut Sim, ms: u32, consumer: ConsumerId) -> bool {
+    sim.now += ms * MS;
+    sim.run();
+    let recalls = [LeaseDirective::Recall.entry(), Directive::Revoked.entry()];
+    sim.poll(consumer).is_some_and(|(ids, _)| ids.iter().any(|id| recalls.contains(id)))
+}
+
+/// Returns two consumers, of which the first `batches` hold records.
+fn pair(batches: usize) -> (Sim, ConsumerId, ConsumerId) {
+    let mut sim = Sim::limited(0, 1).with(SHARED);
+    let (holder, other) = (sim.attach_leased("holder"), sim.attach_leased("other"));
+    (0..batches).for_each(|_| _ = sim.append(1, 2));
+    assert_eq!(sim.receive(holder).len() + sim.receive(other).len(), batches);
+    (sim, holder, other)
+}
+
+#[test]
+fn records_move_only_if_they_would_start_sooner() {
+    for (case, batches, of_holder, of_other, moves) in [
+        ("in transit", 1, [0, 5000, 0], [0, 0, 0], false),
+        ("behind a long job", 2, [0, 300, 300], [0, 20, 20], true),
+        ("equally long jobs", 2, [0, 9000, 9000], [0, 9000, 0], false),
+        ("a slow link", 1, [0, 3000, 3000], [2000, 0, 0], false),
+        ("worth a slow link", 1, [0, 5000, 5000], [2000, 0, 0], true),
+        ("behind a key that may be busy there too", 2, [0, 0, 900], [0, 0, 0], false),
+        ("behind a key", 1, [0, 0, 900], [0, 0, 0], true),
+    ] {
+        let (mut sim, holder, other) = pair(batches);
+        report(&mut sim, holder, of_holder);
+        report(&mut sim, other, of_other);
+        sim.send(other, &[Directive::Ready.entry()]);
+        assert_eq!(is_recalled_after(&mut sim, 50, holder), moves, "{case}");
+    }
+}
+
+#[test]
+fn a_moment_of_idleness_moves_nothing_and_recalled_records_do_not_go_back() {
+    let (mut sim, holder, other) = pair(2);
+    report(&mut sim, holder, [0, 900, 900]);
+    report(&mut sim, other, [0, 900, 0]);
+    report(&mut sim, other, [0, 0, 0]);
+    assert_eq!([50, 50].map(|ms| is_recalled_after(&mut sim, ms, holder)), [false, true]);
+    sim.grant(other, LeaseDirective::RecordCredit(3));
+    sim.say(holder, Directive::Returned, &(1, 1, vec![0, 1]));
+    assert_eq!((sim.receive(holder), sim.receive(other)), (vec![], vec![(1, 1, vec![0])]));
+    report(&mut sim, holder, [0, 0, 0]);
+    assert_eq!(sim.receive(holder), [(1, 1, vec![1])]);
+}
