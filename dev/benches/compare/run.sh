@@ -49,7 +49,7 @@ if [[ " $* " = *" --workers "* ]]; then
     npm install --silent --omit=optional --prefix .setup/bench/nats >&2
     [[ " $* " != *" --baseline-"* ]] || programs+=(--yardstick "$(yardstick)")
     exec python3 dev/benches/compare/compare.py --server target/release/hstream-server --workers-rust "$(program_of_core workers)" \
-        --nats-workers target/peers/release/nats-workers --python "$python" --nats-node .setup/bench/nats "${programs[@]}" "$@"
+        --link "$(program_of_core link)" --nats-workers target/peers/release/nats-workers --python "$python" --nats-node .setup/bench/nats "${programs[@]}" "$@"
 fi
 
 # Builds the clients of the other languages, and sets `python` to an interpreter that has ours.

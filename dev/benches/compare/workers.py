@@ -13,6 +13,7 @@ from contextlib import ExitStack
 from statistics import median
 from typing import Any, Callable, Dict, List, NamedTuple
 
+import scheduling
 import servers
 
 BENCHES = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
@@ -174,4 +175,4 @@ def compare(settings: argparse.Namespace, folder: str) -> Measurements:
             for case in cases if round_index % 2 == 0 else reversed(cases):
                 measurements[case.name].append(case.run())
     show(cases, measurements)
-    return measurements
+    return {**measurements, **scheduling.compare(settings, folder)}
