@@ -161,6 +161,12 @@ export interface ConsumerOptions {
   ackMaxRecords?: number | undefined
   /** Maximum time that an acknowledgement waits to be batched with others. 0: it is sent immediately, unless others were sent within the last few milliseconds. Unit: milliseconds. Default: 0. */
   ackMaxAgeMs?: number | undefined
+  /** Maximum number of records in a batch. With any of the three batch limits, the consumer merges and splits batches, also across shards. 0: batches follow the appends, or have up to 5000 records if another limit is set. Unit: records. Default: 0. */
+  batchMaxRecords?: number | undefined
+  /** Maximum size of the keys and payloads in a batch. A larger record is a batch of its own. 0: `prefetchBytes` if another batch limit is set. Unit: bytes. Default: 0. */
+  batchMaxBytes?: number | undefined
+  /** How long the first record of a batch that is not full waits for more, at most half of the ack timeout. 0: a batch has the records that have arrived. Unit: milliseconds. Default: 0. */
+  batchMaxWaitMs?: number | undefined
   /** Maximum size of the batches that the consumer prefetches. Memory use can exceed this by one batch and the data in transit: up to 2 MiB, or 16 MiB on a long link. Unit: bytes. Default: 16777216. */
   prefetchBytes?: number | undefined
   /** Maximum number of batches that the consumer prefetches. 0: 100, and more if the application takes them faster than a round trip can replace them. Without a lease, a prefetched batch is not given to another consumer, so use a small number for slow jobs. Unit: batches. Default: 0. */
@@ -187,6 +193,12 @@ export interface HandlerOptions {
   ordered?: boolean | undefined
   /** The records that ordered handlers process one at a time. key needs a per-record handler. A shared subscription has no order by shard. Default: shard. */
   orderBy?: 'shard' | 'key' | undefined
+  /** Maximum number of records in a call of a batch handler, however they were appended. 0: the consumer's option of this name applies. Unit: records. Default: 0. */
+  batchMaxRecords?: number | undefined
+  /** Maximum size of the keys and payloads in a call of a batch handler. 0: the consumer's option of this name applies. Unit: bytes. Default: 0. */
+  batchMaxBytes?: number | undefined
+  /** How long the first record of a batch that is not full waits for more. 0: the consumer's option of this name applies. Unit: milliseconds. Default: 0. */
+  batchMaxWaitMs?: number | undefined
   /** Number of retries after the handler fails for a batch or record. Default: 0. */
   retries?: number | undefined
   /** Initial back-off before a retry. It doubles with each further retry. The actual delay is random, between half and all of the back-off. Unit: milliseconds. Default: 100. */
@@ -203,6 +215,16 @@ export interface HandlerOptions {
   maxAckExtensionMs?: number | undefined
   /** Cancel a handler that exceeds `maxAckExtensionMs`. false: it keeps running, and the server redelivers its records after the ack timeout. Default: true. */
   cancelOverdue?: boolean | undefined
+  /** Time limit of each call of the handler, from when its code begins. The handler is then cancelled, and retries apply as after an error. 0: no limit. Unit: milliseconds. Default: 0. */
+  callTimeoutMs?: number | undefined
+  /** How long a handler that still runs after its time limit keeps its records. It is then abandoned, and its failure action applies. Default: 30000, and no limit under strict order. Unit: milliseconds. */
+  maxOverdueMs?: number | undefined
+  /** Number of handlers that may still run after their time limit without counting towards concurrency. Default: as many as concurrency. Unit: handlers. */
+  maxOverdueHandlers?: number | undefined
+  /** Run a redelivered record although an abandoned handler of this consumer still has it. false: postpone it until that handler ends. Default: false. */
+  rerunAbandoned?: boolean | undefined
+  /** How long running handlers may continue after a stop has begun, before they are signalled to give up. It does not extend the timeout of the stop. Unit: milliseconds. Default: 0. */
+  stopGraceMs?: number | undefined
   /** Timeout for stopping the consumer after a failure, and for handlers that are still running when the consumer has ended. Unit: milliseconds. Default: 30000. */
   stopTimeoutMs?: number | undefined
 }
@@ -217,6 +239,12 @@ export interface ReaderOptions {
   maxBatches?: number | undefined
   /** Maximum wait for the next batch, after which the read fails with a timeout error. 0: no limit. For a polled reader, this is how long the server waits for new records before it responds, and 0 means no wait. Unit: milliseconds. Default: 0. */
   timeoutMs?: number | undefined
+  /** Maximum number of records in a batch. With any of the three batch limits, the reader merges and splits batches, also across shards. 0: batches follow the appends, or have up to 5000 records if another limit is set. Unit: records. Default: 0. */
+  batchMaxRecords?: number | undefined
+  /** Maximum size of the keys and payloads in a batch. A larger record is a batch of its own. 0: `prefetchBytes` if another batch limit is set. Unit: bytes. Default: 0. */
+  batchMaxBytes?: number | undefined
+  /** How long the first record of a batch that is not full waits for more. 0: a batch has the records that have arrived. Unit: milliseconds. Default: 0. */
+  batchMaxWaitMs?: number | undefined
   /** Maximum size of the batches that the reader prefetches, across all shards. Memory use can exceed this by up to two messages per shard and the data in transit. Unit: bytes. Default: 16777216. */
   prefetchBytes?: number | undefined
   /** Maximum number of batches that the reader prefetches, across all shards. Unit: batches. Default: 100. */

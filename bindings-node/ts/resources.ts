@@ -226,8 +226,8 @@ export interface BlockingRecord {
 /** The states of the unacknowledged records of a subscription, and what holds them up. */
 export interface SubscriptionStatus {
   /**
-   * The reasons, the most urgent first: "no_consumers", "former_consumers", "dead_letters_unwritable",
-   * "memory_full", "window_full", "key_blocked", "delayed", "dead_letters". Later servers may add others.
+   * The reasons, the most urgent first, such as "no_consumers", "window_full" or "consumers_busy".
+   * `docs/reference/clients/subscriptions.md` lists them. Later servers may add others.
    */
   reasons: string[]
   /** The reasons as text for people. */

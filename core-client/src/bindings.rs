@@ -125,6 +125,11 @@ pub fn receipt_result(receipt: &Receipt) -> Option<Result<RecordId>> {
     receipt.result()
 }
 
+/// Returns another receipt for the same record. Both have one waker.
+pub fn share_receipt(receipt: &Receipt) -> Receipt {
+    receipt.share()
+}
+
 /// Polls a receipt that threads share. Only the most recent waker is woken.
 pub fn poll_receipt(receipt: &Receipt, waker: &Waker) -> Poll<Result<RecordId>> {
     receipt.poll_result(waker)

@@ -721,8 +721,8 @@
 }.
 %% The states of the unacknowledged records of a subscription, and what holds them up.
 %% <ul>
-%% <li>`reasons': The reasons, the most urgent first: "no_consumers", "former_consumers", "dead_letters_unwritable",
-%% "memory_full", "window_full", "key_blocked", "delayed", "dead_letters". Later servers may add others.</li>
+%% <li>`reasons': The reasons, the most urgent first, such as "no_consumers", "window_full" or "consumers_busy".
+%% `docs/reference/clients/subscriptions.md' lists them. Later servers may add others.</li>
 %% <li>`summary': The reasons as text for people.</li>
 %% <li>`blocking_record': Under strict order, the record that holds back the most others. Otherwise the oldest
 %% unacknowledged record that the server has read for delivery, if there is one.</li>
@@ -1250,8 +1250,9 @@ create_shard_reader(Client, Stream, ShardId) -> create_shard_reader(Client, Stre
 %% stream, prefer `stream_reader'. Use this call if several programs take turns at one reader: any client that knows
 %% the id can read from it.
 %%
-%% Options: `from' (earliest), `until', `max_batches' (0), `timeout_ms' (0), `prefetch_bytes' (16777216),
-%% `prefetch_batches' (100), `probe_interval_ms' (15000), `reader_id'.
+%% Options: `from' (earliest), `until', `max_batches' (0), `timeout_ms' (0), `batch_max_records' (0),
+%% `batch_max_bytes' (0), `batch_max_wait_ms' (0), `prefetch_bytes' (16777216), `prefetch_batches' (100),
+%% `probe_interval_ms' (15000), `reader_id'.
 %%
 %% Errors: `already_exists' if the id is in use; `not_found' if the shard does not exist; `invalid_argument';
 %% `outcome_unknown'.

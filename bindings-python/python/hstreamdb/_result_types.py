@@ -239,8 +239,8 @@ class BlockingRecord(NamedTuple):
 
 
 class _SubscriptionStatus(NamedTuple):
-    #: The reasons, the most urgent first: "no_consumers", "former_consumers", "dead_letters_unwritable", "memory_full",
-    #: "window_full", "key_blocked", "delayed", "dead_letters". Later servers may add others.
+    #: The reasons, the most urgent first, such as "no_consumers", "window_full" or "consumers_busy".
+    #: `docs/reference/clients/subscriptions.md` lists them. Later servers may add others.
     reasons: List[str]
     #: The reasons as text for people.
     summary: str

@@ -42,7 +42,7 @@ use std::time::Duration;
 pub struct ConsumerBuilder {
     client: Client,
     subscription: String,
-    settings: Settings,
+    pub(super) settings: Settings,
 }
 
 impl Client {

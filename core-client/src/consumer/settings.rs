@@ -32,6 +32,8 @@ pub(super) struct Settings {
     pub lease: Duration,
     /// How long the ack deadline of pulled records is extended.
     pub auto_extend: Duration,
+    /// Whether the application reports when each pulled record begins.
+    pub is_queued: bool,
     pub subscription_span_names: bool,
     pub listener: Option<EventListener>,
     pub tracing: Tracing,
@@ -52,6 +54,7 @@ impl Default for Settings {
             probe_interval: Duration::from_secs(15),
             lease: Duration::from_secs(5),
             auto_extend: Duration::ZERO,
+            is_queued: false,
             subscription_span_names: false,
             listener: None,
             tracing: Tracing::default(),

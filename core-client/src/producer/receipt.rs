@@ -134,6 +134,11 @@ impl Receipt {
         Some(result.id_of(self.index))
     }
 
+    /// Returns another receipt for the same record.
+    pub(crate) fn share(&self) -> Receipt {
+        Receipt { shared: Arc::clone(&self.shared), index: self.index }
+    }
+
     /// Like [`Future::poll`]. Only the most recent waker is woken.
     pub(crate) fn poll_result(&self, waker: &Waker) -> Poll<Result<RecordId>> {
         if let Some(result) = self.result() {

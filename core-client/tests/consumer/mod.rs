@@ -1,6 +1,7 @@
 //! Tests of consumers against a real node.
 
 mod attempts;
+mod calls;
 mod extension;
 mod failures;
 mod first_outcome;

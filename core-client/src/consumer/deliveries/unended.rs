@@ -43,6 +43,8 @@ pub(super) struct UnendedCalls {
     abandoned: BTreeSet<JobKey>,
     /// Their records that must not start again yet.
     barred: BTreeMap<RecordId, JobKey>,
+    /// The number of jobs that only wait for the appends of their call.
+    deferred: usize,
 }
 
 impl Deliveries {
@@ -70,6 +72,20 @@ impl Deliveries {
         let release =
             if is_rejection { Release::Reject { reason } } else { Release::Nack { delay_ms, reason } };
         self.release(release, ids, delivery)
+    }
+
+    /// Frees the slot and the lane of a job that waits for the appends of its call.
+    pub fn defer(&mut self, key: JobKey) {
+        self.unended.deferred += 1;
+        if let Some(handler) = self.started.handled.get_mut(&key).and_then(|job| job.handler.as_mut()) {
+            self.buffer.release(std::mem::replace(&mut handler.lane, Lane::None));
+        }
+    }
+
+    /// Finishes a deferred job. Without an `ending`, it occupies its worker again.
+    pub fn end_deferral(&mut self, key: JobKey, ending: Option<Ending>) {
+        self.unended.deferred -= 1;
+        ending.into_iter().for_each(|ending| self.finish_or_leave(key, ending));
     }
 
     /// Leaves a job to its call if that has not ended, and returns whether it did.
@@ -129,6 +145,7 @@ impl Deliveries {
         self.report_starts();
         self.abandon_calls(|_| true);
         self.drop_offers(None, false);
+        self.return_queued(|_| true);
     }
 
     /// Takes the records that abandoned calls still have out of a delivery. They use no attempt.
@@ -153,7 +170,7 @@ impl Deliveries {
 
     /// Returns the number of jobs that occupy a worker.
     pub fn busy_handlers(&self) -> usize {
-        self.started.handled.len().saturating_sub(self.unended.detached.len())
+        self.started.handled.len().saturating_sub(self.unended.detached.len() + self.unended.deferred)
     }
 
     /// Returns the number of calls that run without a worker.

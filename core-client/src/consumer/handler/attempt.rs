@@ -1,6 +1,7 @@
 //! Runs a handler on one job, with retries and failure actions.
 
 use super::context::HandlerContext;
+use super::deferred::Deferral;
 use super::failure::{Failure, FailureAction, FailureReason};
 use super::options::RunOptions;
 use super::scope::HandlerScope;
@@ -30,6 +31,8 @@ pub(super) enum Outcome {
     End(Ending),
     /// Leave the records unacknowledged, and stop the consumer.
     Stop(Error),
+    /// Appends decide the outcome of the call with this number.
+    Deferred(Deferral, u32),
 }
 
 /// The result of one call.
@@ -38,6 +41,7 @@ enum Called {
     /// The call was queued, and could not begin.
     Declined,
     Failed(Box<Failure>),
+    Deferred(Deferral),
 }
 
 /// The argument of a handler: a batch or a record.
@@ -90,6 +94,8 @@ pub(super) struct Job<'a> {
     pub signal: Arc<CallSignal>,
     /// Set if the job is dropped while its attempt counts. Otherwise its records return to the server.
     pub has_failed: &'a AtomicBool,
+    /// The error of a deferred job.
+    pub failed_append: Option<Arc<Error>>,
 }
 
 impl Job<'_> {
@@ -129,6 +135,7 @@ impl Job<'_> {
             };
             match self.call(handler, work, tries).await {
                 Called::Succeeded => return Outcome::End(Ending::Acknowledge),
+                Called::Deferred(appends) => return Outcome::Deferred(appends, tries),
                 Called::Declined => {}
                 Called::Failed(mut failure) => {
                     let next_delay = || backoff.get_or_insert_with(|| self.options.backoff()).next();
@@ -145,6 +152,29 @@ impl Job<'_> {
             }
         }
         Box::pin(self.end_without_call(last_failure.as_deref())).await
+    }
+
+    /// Lets the binding report `failed_append`, and applies the action for it.
+    pub async fn report_failed_append<W, F, E>(
+        &mut self,
+        handler: &(impl Fn(W, HandlerContext) -> F + Sync),
+        tries: u32,
+    ) -> Outcome
+    where
+        W: Work,
+        F: Future<Output = Result<(), E>> + Send,
+        E: Into<Box<dyn StdError + Send + Sync>> + Send,
+    {
+        let Ok(work) = W::of(self) else { return Outcome::End(Ending::Leave) };
+        let is_lost = self.signal.is_lost();
+        self.signal = CallSignal::new(&self.signal.run);
+        if is_lost {
+            self.signal.decide_interruption(true);
+        }
+        let Called::Failed(mut failure) = self.call(handler, work, tries).await else {
+            return Outcome::End(Ending::Leave);
+        };
+        self.fail(&mut failure, || None).await.unwrap_or(Outcome::End(Ending::Leave))
     }
 
     /// Waits until the call with `signal` begins. Returns false if it never may.
@@ -182,6 +212,7 @@ impl Job<'_> {
             batch: self.taken.batch.clone(),
             positions: self.taken.positions.clone(),
             scope: scope.clone(),
+            failed_append: self.failed_append.clone(),
         };
         let mut awaited = AwaitedCall::new(self);
         let result = {
@@ -216,7 +247,10 @@ impl Job<'_> {
             Some(Ok(Ok(()))) if !is_late => return Called::Succeeded,
             None | Some(Ok(Ok(()))) => timeout(),
             Some(Ok(Err(error))) if is_late => timeout().reported_as(error.into()),
-            Some(Ok(Err(error))) => Failure::of_handler(shared, ids, tries, error.into()),
+            Some(Ok(Err(error))) => match error.into().downcast::<Deferral>() {
+                Ok(appends) => return Called::Deferred(*appends),
+                Err(error) => Failure::of_handler(shared, ids, tries, error),
+            },
             Some(Err(panic)) => Failure::of_panic(shared, ids, tries, &*panic),
         }))
     }
@@ -288,19 +322,19 @@ impl Job<'_> {
 
     fn decide(&self, failure: &Failure, next_delay: impl FnOnce() -> Option<Duration>) -> FailureAction {
         use FailureReason::{Error, Panic, Timeout};
-        let has_time = failure.reason != Timeout || !self.is_out_of_time();
+        let may_retry = self.failed_append.is_none() && (failure.reason != Timeout || !self.is_out_of_time());
         let mut action = self.options.on_failure.as_ref().map_or(FailureAction::Default, |decide| {
             catch_unwind(AssertUnwindSafe(|| decide(failure))).unwrap_or(FailureAction::Stop)
         });
         if action == FailureAction::Default {
             let delay =
-                (has_time && matches!(failure.reason, Error | Panic | Timeout)).then(next_delay).flatten();
+                (may_retry && matches!(failure.reason, Error | Panic | Timeout)).then(next_delay).flatten();
             if let Some(usage) = self.options.default_usage(failure.reason).filter(|_| delay.is_none()) {
                 warnings::check(self.shared, usage);
             }
             action = delay.map_or_else(|| self.options.last_action(failure.reason), FailureAction::Retry);
         }
-        if matches!(action, FailureAction::Retry(_)) && !has_time {
+        if matches!(action, FailureAction::Retry(_)) && !may_retry {
             FailureAction::Nack(None)
         } else {
             action

@@ -6,6 +6,7 @@ use crate::consumer::deliveries::{CallSignal, JobKey};
 use crate::record::{ReceivedBatch, RecordId};
 use crate::runtime::CancelToken;
 use std::ops::Range;
+use std::sync::Arc;
 
 /// The context of one handler call: stop signal, outcomes and attempt number. Cheap to clone.
 ///
@@ -52,6 +53,8 @@ pub struct HandlerContext {
     /// The positions of the handler's records in `batch`.
     pub(super) positions: Range<usize>,
     pub(super) scope: HandlerScope,
+    /// See [`failed_append`](super::contract::failed_append).
+    pub(super) failed_append: Option<Arc<crate::Error>>,
 }
 
 impl HandlerContext {

@@ -7,15 +7,17 @@ use super::context::HandlerContext;
 use super::failure::timeout_text;
 use super::options::RunOptions;
 use super::scope::HandlerScope;
-use crate::consumer::Consumer;
 use crate::consumer::deliveries::{Begin, JobKey, Limit};
 use crate::consumer::shared::Deadlines;
+use crate::consumer::{Consumer, ConsumerBuilder};
 use crate::error::{Error, ErrorKind};
+use crate::record::RecordId;
 use crate::runtime::{CancelToken, spawn_on};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::time::Instant;
 
+pub use super::deferred::{Deferral, PendingAppends};
 pub use super::failure::cause_chain;
 pub use super::warnings::Usage;
 pub use crate::consumer::deliveries::Cancellation;
@@ -39,7 +41,11 @@ pub fn with_run_end(mut options: RunOptions, end: CancelToken) -> RunOptions {
 /// Reports that the application's code begins only at [`begin_call`]. Call it as soon as the core has invoked the handler.
 pub fn queue_call(context: &HandlerContext) {
     let HandlerScope { consumer, signal } = &context.scope;
-    let Some(shared) = consumer.upgrade().filter(|_| !signal.is_resolved()) else { return };
+    let Some(shared) =
+        consumer.upgrade().filter(|_| !signal.is_resolved() && context.failed_append.is_none())
+    else {
+        return;
+    };
     shared.with(|deliveries| {
         shared.handlers.add_working(signal.set_queued(true));
         if context.tries == 1 {
@@ -79,6 +85,11 @@ pub fn timeout_error(context: &HandlerContext) -> Error {
     Error::new(ErrorKind::Timeout, "handle records").with_resource(context.subscription()).with_message(
         timeout_text(context.ids(), signal.exceeded().unwrap_or(Limit::Job), &signal.run.limits),
     )
+}
+
+/// Returns the error that this call only has to report; see [`Deferral`]. Such a call is never queued.
+pub fn failed_append(context: &HandlerContext) -> Option<&Error> {
+    context.failed_append.as_deref()
 }
 
 /// Reports that the code of a call runs until the result is dropped. Call it before its future resolves or is dropped.
@@ -132,4 +143,21 @@ pub fn leave_at_exit(consumers: &[Consumer], timeout: Duration) {
 /// Warns once if a usage does not suit the consumer's subscription. A run does this itself.
 pub fn warn_of(consumer: &Consumer, usage: Usage) {
     super::warnings::check(&consumer.0.shared, usage);
+}
+
+/// Returns how often a run retries a failed call.
+pub fn retries(options: &RunOptions) -> u32 {
+    options.retries
+}
+
+/// Makes the records that a sink receives wait for [`begin_record`]. Until then they do not time out, and a stop returns
+/// them without an attempt.
+pub fn with_queued_sink(mut builder: ConsumerBuilder) -> ConsumerBuilder {
+    builder.settings.is_queued = true;
+    builder
+}
+
+/// Begins the attempt of a queued record, and its `auto_extend`. Call it once for each delivery.
+pub fn begin_record(consumer: &Consumer, id: RecordId) {
+    consumer.0.shared.with(|deliveries| deliveries.begin_record(id, Instant::now()));
 }

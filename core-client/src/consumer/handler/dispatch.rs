@@ -5,6 +5,7 @@
 
 use super::attempt::{Job, Outcome, Work};
 use super::context::HandlerContext;
+use super::deferred::{DeferredJob, DeferredJobs};
 use super::options::RunOptions;
 use crate::consumer::deliveries::{
     CallSignal, Deliveries, Ending, HandlerDemand, JobKey, RunSignals, Take, Taken,
@@ -111,7 +112,12 @@ impl<H> Dispatcher<H> {
         });
         tokio::spawn(tasks.add(async move {
             let spawn = |first| {
-                let worker = Worker { run: Arc::clone(&run), job: None, has_failed: false.into() };
+                let worker = Worker {
+                    run: Arc::clone(&run),
+                    job: None,
+                    has_failed: false.into(),
+                    deferred: DeferredJobs::new(&run.shared),
+                };
                 let work = run.tasks.add(worker.work(first));
                 match &run.options.spawner {
                     Some(spawn) => spawn(Box::pin(work)),
@@ -199,6 +205,7 @@ struct Worker<H> {
     job: Option<(JobKey, Option<Ending>)>,
     /// See [`Job::has_failed`].
     has_failed: AtomicBool,
+    deferred: DeferredJobs,
 }
 
 impl<H> Worker<H> {
@@ -218,25 +225,76 @@ impl<H> Worker<H> {
             }
             *self.has_failed.get_mut() = false;
             self.job = Some((taken.key, None));
-            let mut job = Job { shared, options, taken: &taken, signal, has_failed: &self.has_failed };
-            let ending = match job.run(&run.handler, is_assigned || taken.receipt.is_some()).await {
-                Outcome::End(ending) => ending,
-                Outcome::Stop(error) => {
-                    run.signals.end();
-                    let _ = run.endings.send(Ok(Some(error)));
-                    Ending::Leave
-                }
+            let mut job = Job {
+                shared,
+                options,
+                taken: &taken,
+                signal,
+                has_failed: &self.has_failed,
+                failed_append: None,
             };
-            self.job = Some((taken.key, Some(ending)));
-            // An idle worker must not keep its last batch in memory.
-            drop(job);
-            drop(taken);
+            let outcome = job.run(&run.handler, is_assigned || taken.receipt.is_some()).await;
+            let signal = job.signal;
+            self.conclude(taken, signal, outcome);
             // A handler that never waits must not starve the session.
             tokio::task::coop::consume_budget().await;
-            next = self.next().await;
+            next = if self.deferred.is_empty() {
+                self.next().await
+            } else {
+                Box::pin(self.next_with_deferred()).await
+            };
             is_assigned = next.is_none();
             if is_assigned {
                 next = run.assignment().await.and_then(|mut assignment| assignment.job.take());
+            }
+        }
+    }
+
+    /// Notes the outcome of a job. It takes the batch, which an idle worker must not keep in memory.
+    fn conclude(&mut self, taken: Taken, signal: Arc<CallSignal>, outcome: Outcome) {
+        self.job = match outcome {
+            Outcome::End(ending) => Some((taken.key, Some(ending))),
+            Outcome::Stop(error) => {
+                self.run.signals.end();
+                let _ = self.run.endings.send(Ok(Some(error)));
+                Some((taken.key, Some(Ending::Leave)))
+            }
+            Outcome::Deferred(appends, tries) => {
+                self.deferred.push(DeferredJob { taken, signal, appends, tries });
+                None
+            }
+        };
+    }
+
+    /// Like [`next`](Self::next), and settles deferred jobs. It returns `None` only when none is left.
+    async fn next_with_deferred<W, F, E>(&mut self) -> Option<(Taken, Arc<CallSignal>)>
+    where
+        W: Work,
+        H: Fn(W, HandlerContext) -> F + Send + Sync,
+        F: Future<Output = Result<(), E>> + Send,
+        E: Into<Box<dyn StdError + Send + Sync>> + Send,
+    {
+        let run = Arc::clone(&self.run);
+        let (shared, options, mut is_idle) = (&run.shared, &run.options, false);
+        loop {
+            if let Some((key, Some(ending))) = self.job.take() {
+                shared.with(|deliveries| deliveries.finish_or_leave(key, ending));
+            }
+            let waits = std::mem::take(&mut is_idle) || self.deferred.is_full(options.concurrency);
+            if let Some((DeferredJob { taken, signal, tries, .. }, error)) = self.deferred.settle(waits).await
+            {
+                self.job = Some((taken.key, None));
+                let (has_failed, failed_append) = (&self.has_failed, Some(Arc::new(error)));
+                let mut job = Job { shared, options, taken: &taken, signal, has_failed, failed_append };
+                let outcome = job.report_failed_append(&run.handler, tries).await;
+                let signal = job.signal;
+                self.conclude(taken, signal, outcome);
+            } else if self.deferred.is_empty() || !self.deferred.is_full(options.concurrency) {
+                let next = self.next().await;
+                if next.is_some() || self.deferred.is_empty() {
+                    return next;
+                }
+                is_idle = true;
             }
         }
     }
@@ -270,6 +328,17 @@ impl<H> Drop for Worker<H> {
         if let Some((key, ending)) = self.job {
             let dropped = if *self.has_failed.get_mut() { Ending::Leave } else { Ending::Return };
             self.run.shared.with(|deliveries| deliveries.finish_or_leave(key, ending.unwrap_or(dropped)));
+        }
+        if !self.deferred.is_empty()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            // A stop waits for these jobs as for a run.
+            let (open, timeout) = (self.run.shared.handlers.begin_run(), self.run.options.stop_timeout);
+            let jobs = std::mem::replace(&mut self.deferred, DeferredJobs::new(&self.run.shared));
+            runtime.spawn(async move {
+                let _open = open;
+                let _ = tokio::time::timeout(timeout, jobs.settle_all()).await;
+            });
         }
         let mut pool = self.run.pool.lock();
         pool.gone += 1;

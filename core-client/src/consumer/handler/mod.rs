@@ -3,6 +3,7 @@
 mod attempt;
 mod context;
 pub mod contract;
+mod deferred;
 mod dispatch;
 mod failure;
 mod options;
