@@ -195,7 +195,8 @@
     decoded => term()
 }.
 %% If the batch cannot be decoded, `records' is an error of kind `codec'. Acknowledge it with {@link ack_batch/1} to
-%% prevent its redelivery. `count' is the number of records in either case.
+%% prevent its redelivery. `count' is the number of records in either case. With batch limits, the records may come from
+%% several shards, and `shard_id' is that of the first.
 -type batch() :: #{
     consumer := consumer(),
     handle := reference(),
@@ -444,7 +445,8 @@ subscribe(Client, Subscription) -> subscribe(Client, Subscription, #{}).
 %% session, the mailbox may still hold batches that were skipped or that another consumer has received.
 %%
 %% Besides the core's options, it takes `active' (see {@link set_active/2}), `codec' (see {@link value/1}) and the
-%% fun `on_event'.
+%% fun `on_event'. With `batch_max_records', `batch_max_bytes' or `batch_max_wait_ms', a batch does not depend on how its
+%% records were appended.
 -spec subscribe(client(), text(), options()) -> {ok, consumer()} | {error, error()}.
 subscribe(Client, Subscription, Options) ->
     with_handle(Client, fun(Handle) -> hstreamdb_consuming:subscribe(Handle, Subscription, Options) end).
@@ -522,9 +524,10 @@ extend(Consumer, Ids) -> with_consumer(Consumer, fun(Open) -> hstreamdb_consumin
 -spec extend_batch(batch()) -> ok | {error, error()}.
 extend_batch(#{consumer := Consumer, handle := Handle}) -> hstreamdb_consuming:extend(Consumer, Handle).
 
-%% @doc Returns whether the handler that the calling process runs should give up: its consumer is stopping, the lease
-%% has lapsed, or a seek has moved the subscription. The handler should then return `{error, Reason, State}'. No
-%% handler option applies to that failure, and the attempt does not count. Outside a handler, it returns `false'.
+%% @doc Returns whether the handler that the calling process runs should give up: its consumer has been stopping
+%% for `stop_grace_ms', the lease has lapsed, or a seek has moved the subscription. The handler should then return
+%% `{error, Reason, State}'. No handler option applies to that failure, and the attempt does not count.
+%% Outside a handler, it returns `false'.
 -spec is_cancelled() -> boolean().
 is_cancelled() -> hstreamdb_handler:is_cancelled().
 
@@ -575,7 +578,7 @@ consumer_info(Consumer) -> with_consumer(Consumer, fun({Handle, _}) -> hstreamdb
 unsubscribe(Consumer) -> unsubscribe(Consumer, ?CLOSE_MS).
 
 %% @doc Stops the consumer gracefully: stops delivery, sends the acks and waits for the server's confirmation. The
-%% report has `clean', `unsent_acks' and `unfinished_handlers'.
+%% report has `clean', `unsent_acks' and `unfinished_handlers', which includes overdue calls.
 %%
 %% Batches in the caller's mailbox stay there and do not count as delivery attempts.
 %%

@@ -14,8 +14,12 @@
 %% hstreamdb:received()} record, with its `consumer' and `subscription'. Successful messages are acknowledged, and the
 %% option `on_failure' applies to the others. `Broadway.Message.configure_ack/2' sets it for one message.
 %%
-%% A record that the codec refuses is logged and does not enter the pipeline; `on_failure' applies to it. A batch that
-%% cannot be decoded is logged and acknowledged.
+%% A record's attempt begins when a processor passes it to the application. Records that are lost with a stage return to
+%% the server, and only those that had begun use an attempt.
+%%
+%% A record that the codec refuses is logged and does not enter the pipeline; `on_failure' applies to it. With
+%% `on_invalid => handle_failed', the producer first passes it to `handle_failed/2', with its payload as `data' and the
+%% status `{failed, Error}'. A batch that cannot be decoded is logged and acknowledged.
 %%
 %% A redelivered record on its last attempt is alone in the pipeline, and has `batch_mode: :flush'.
 %%
@@ -28,18 +32,20 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([init/1, handle_demand/2, handle_info/2, prepare_for_draining/1, terminate/2]).
+-export([prepare_for_start/2, init/1, handle_demand/2, handle_info/2, prepare_for_draining/1, terminate/2]).
 -export([ack/3, configure/3, with_trace/2]).
 -export_type([options/0, action/0]).
 
 %% A map or a keyword list. `options' are the consumer's options, including `codec'; `auto_extend_ms' defaults to ten
-%% minutes. `on_failure' defaults to `nack'. `when_refused' and `close_ms' are those of {@link hstreamdb_consumer}.
+%% minutes. `on_failure' defaults to `nack', and `on_invalid' to `log'.
+%% `when_refused' and `close_ms' are those of {@link hstreamdb_consumer}.
 -type options() ::
     #{
         client := hstreamdb:client(),
         subscription := hstreamdb:text(),
         options => hstreamdb:options(),
         on_failure => action(),
+        on_invalid => log | handle_failed,
         when_refused => wait | stop,
         close_ms => timeout()
     }
@@ -51,20 +57,24 @@
 %% A `%Broadway.Message{}'.
 -type message() :: #{atom() => term()}.
 %% `retry_ms' is the delay of a plain nack, or `undefined' for the subscription's back-off.
--type ack_data() :: #{id := tuple(), on_failure := action(), retry_ms := pos_integer() | undefined, producer := pid()}.
+-type ack_data() :: #{
+    id := tuple(), on_failure := action(), retry_ms := pos_integer() | undefined, producer := pid(), ticket := hstreamdb_pipeline:ticket()
+}.
 
 -define(MAX_DELAY_MS, 86400000).
 -define(RETRY_BASE_MS, 100).
 -define(RETRY_MAX_MS, 30000).
 %% The longest wait of a suspect for the other messages, and of those for the suspect.
 -define(MAX_ISOLATION_MS, 20000).
-%% The interval at which the deadlines of waiting records are extended. The shortest ack timeout is a second.
+%% The interval at which that limit is checked.
 -define(TICK_MS, 300).
 %% How long the subscription's settings are used before they are read again, and how long reading them may take.
 -define(SETTINGS_MS, 10000).
 -define(SETTINGS_TIMEOUT_MS, 2000).
-%% A message that is lost with a killed processor returns after this time.
+%% A message that has begun and is never acknowledged returns after this time.
 -define(AUTO_EXTEND_MS, 600000).
+%% Attempts that are used up within this time get a warning.
+-define(SHORT_OUTAGE_MS, 60000).
 
 -record(state, {
     options :: map(),
@@ -76,6 +86,9 @@
     %% The number of messages that the pipeline has requested and not yet received.
     demand = 0 :: non_neg_integer(),
     isolation = hstreamdb_isolation:new() :: hstreamdb_isolation:t(),
+    pipeline :: hstreamdb_pipeline:t(),
+    %% The subjects of the warnings that have been logged.
+    warned = [] :: [atom()],
     is_ticking = false :: boolean(),
     %% The client's handle.
     handle :: reference() | undefined,
@@ -87,12 +100,22 @@
 }).
 -type result() :: {noreply, [message()], #state{}} | {stop, term(), #state{}}.
 
+%% @private Passes the pipeline's module on. Broadway adds its options, but only to a keyword list.
+-spec prepare_for_start(module(), [{atom(), term()}]) -> {[], [{atom(), term()}]}.
+prepare_for_start(Module, Options) ->
+    Producer = proplists:get_value(producer, Options),
+    {Name, Given} = proplists:get_value(module, Producer),
+    Argument = [{pipeline, Module} | maps:to_list(hstreamdb_options:to_map(Given))],
+    {[], lists:keystore(producer, 1, Options, {producer, lists:keystore(module, 1, Producer, {module, {Name, Argument}})})}.
+
 %% @private
 -spec init(options()) -> {producer, #state{}}.
 init(Given) ->
-    %% Broadway adds its own options to a keyword list.
-    Own = maps:remove(broadway, hstreamdb_options:to_map(Given)),
-    Options = maps:merge(#{on_failure => nack}, hstreamdb_options:of_process(?MODULE, [client, subscription, on_failure], Own)),
+    All = hstreamdb_options:to_map(Given),
+    {Module, Broadway} = {maps:get(pipeline, All, undefined), maps:get(broadway, All, [])},
+    Own = hstreamdb_options:of_process(?MODULE, [client, subscription, on_failure, on_invalid], maps:without([pipeline, broadway], All)),
+    OnInvalid = on_invalid(maps:get(on_invalid, Own, log), Module, proplists:get_value(context, Broadway)),
+    Options = maps:merge(#{on_failure => nack}, Own#{on_invalid => OnInvalid}),
     _ = hstreamdb_options:required(client, Options),
     Subscription = hstreamdb_term:text(hstreamdb_options:required(subscription, Options)),
     ok = check_action(maps:get(on_failure, Options)),
@@ -100,8 +123,16 @@ init(Given) ->
     process_flag(trap_exit, true),
     logger:update_process_metadata(#{subscription => Subscription}),
     Template = hstreamdb_optional:call('Elixir.Broadway.Message', '__struct__', []),
+    Pipeline = hstreamdb_pipeline:new(Module, Broadway),
     self() ! {hstreamdb_retry, open},
-    {producer, #state{options = Options#{subscription := Subscription}, template = Template}}.
+    {producer, #state{options = Options#{subscription := Subscription}, template = Template, pipeline = Pipeline}}.
+
+on_invalid(log, _Module, _Context) ->
+    log;
+on_invalid(Given, Module, Context) ->
+    (Given =:= handle_failed andalso erlang:function_exported(Module, handle_failed, 2)) orelse
+        error({wrong_option, on_invalid, Given, "use log, or handle_failed if the pipeline defines handle_failed/2"}),
+    {Module, Context}.
 
 check_action(Action) when Action =:= ack; Action =:= nack; Action =:= reject -> ok;
 check_action({Tag, DelayMs}) when (Tag =:= nack orelse Tag =:= postpone), is_integer(DelayMs), DelayMs >= 0, DelayMs =< ?MAX_DELAY_MS -> ok;
@@ -121,7 +152,7 @@ request(_Count, _State) ->
 %% @private
 -spec handle_info(term(), #state{}) -> result().
 handle_info({hstreamdb_records, Consumer, Batch}, #state{consumer = Consumer, is_draining = false} = State) ->
-    Current = with_settings(State),
+    Current = warn(Batch, with_settings(State)),
     Messages = messages(Batch, Current),
     ok = request(maps:get(count, Batch) - length(Messages), Current),
     emit(lists:foldl(fun add/2, Current, Messages));
@@ -134,11 +165,9 @@ handle_info({'EXIT', _, Reason}, State) when Reason =/= normal ->
 %% The consumer stays, because the pipeline still acknowledges records.
 handle_info(_Message, #state{is_draining = true} = State) ->
     {noreply, [], State};
-handle_info({?MODULE, settled, Consumer, Ids}, #state{consumer = Consumer, isolation = Isolation} = State) ->
-    emit(State#state{isolation = hstreamdb_isolation:settled(Ids, Isolation)});
-handle_info({?MODULE, tick}, #state{consumer = Consumer, isolation = Isolation} = State) ->
-    Waiting = hstreamdb_isolation:waiting(Isolation),
-    _ = Waiting =/= [] andalso hstreamdb_consuming:extend(Consumer, Waiting),
+handle_info({?MODULE, settled, Consumer, Ids}, #state{consumer = Consumer} = State) ->
+    settled(Ids, State);
+handle_info({?MODULE, tick}, State) ->
     emit(State#state{is_ticking = false});
 handle_info({hstreamdb_retry, open}, #state{consumer = undefined} = State) ->
     subscribe(State);
@@ -149,8 +178,49 @@ handle_info({hstreamdb_closed, Consumer, Error}, #state{consumer = Consumer, opt
 handle_info({'DOWN', Monitor, process, _, _}, #state{client = Monitor} = State) ->
     ?LOG_WARNING("the client of subscription ~ts has ended; waiting for the next one", [subscription(State)], #{domain => [hstreamdb]}),
     subscribe((leave(State))#state{retry = hstreamdb_retry:new()});
-handle_info(_Message, State) ->
-    {noreply, [], State}.
+handle_info(Message, State) ->
+    {Lost, Pipeline} = hstreamdb_pipeline:handle_info(Message, State#state.pipeline),
+    Outcomes = maps:groups_from_list(fun(Each) -> outcome_of_lost(Each, State) end, fun({#{id := Id}, _}) -> Id end, Lost),
+    maps:foreach(fun(Outcome, Ids) -> settle(State#state.consumer, Outcome, Ids) end, Outcomes),
+    settled(lists:append(maps:values(Outcomes)), State#state{pipeline = Pipeline}).
+
+settled(Ids, #state{isolation = Isolation, pipeline = Pipeline} = State) ->
+    emit(State#state{isolation = hstreamdb_isolation:settled(Ids, Isolation), pipeline = hstreamdb_pipeline:settled(Ids, Pipeline)}).
+
+outcome_of_lost({_Data, queued}, _State) ->
+    return;
+outcome_of_lost({_Data, finished}, _State) ->
+    ack;
+outcome_of_lost({#{retry_ms := RetryMs}, {begun, Reason}}, #state{pipeline = Pipeline, settings = Settings}) ->
+    LeastMs = min(hstreamdb_pipeline:restart_ms(Pipeline), ?MAX_DELAY_MS),
+    DelayMs =
+        case Settings of
+            #{backoff_base_ms := BaseMs} when BaseMs >= LeastMs -> undefined;
+            #{} when RetryMs =:= undefined -> LeastMs;
+            #{} -> max(RetryMs, LeastMs)
+        end,
+    {nack, DelayMs, <<"a stage of the pipeline exited", (exit_detail(Reason))/binary>>}.
+
+%% The stage exited before it was monitored.
+exit_detail(noproc) -> <<>>;
+exit_detail(Reason) -> <<": ", (hstreamdb_term:reason(hstreamdb_secret:outline(Reason)))/binary>>.
+
+%% Logs each warning that a batch gives cause for, once.
+warn(Batch, #state{warned = Warned} = State) ->
+    New = [{Subject, Text} || Subject <- [protobuf, attempts] -- Warned, Text <- warning(Subject, Batch, State)],
+    _ = [?LOG_WARNING("subscription ~ts: ~ts", [subscription(State), Text], #{domain => [hstreamdb]}) || {_, Text} <- New],
+    State#state{warned = proplists:get_keys(New) ++ Warned}.
+
+warning(protobuf, #{records := [#{kind := hrecord} = Record | _]}, _State) when not is_map_key(codec, Record) ->
+    ["without a codec, the data of a structured record is its protobuf encoding; for a map, set options: [codec: :structured]"];
+warning(attempts, #{redelivered := true}, #state{options = #{on_failure := nack}, settings = #{max_deliveries := Limit} = Settings}) when
+    Limit > 1, map_get(backoff_base_ms, Settings) =:= 0
+->
+    TotalMs = lists:sum([retry_ms(Count, Settings) || Count <- lists:seq(1, min(Limit - 1, 16))]),
+    Text = "an outage of ~b ms uses up all ~b attempts of a record; set backoff_base_ms on the subscription",
+    [io_lib:format(Text, [TotalMs, Limit]) || TotalMs < ?SHORT_OUTAGE_MS];
+warning(_Subject, _Batch, _State) ->
+    [].
 
 add(#{metadata := #{id := Id, delivery_count := Count}} = Message, #state{settings = Settings, isolation = Isolation} = State) ->
     %% If the limit is unknown, any redelivery may be the last.
@@ -165,11 +235,16 @@ emit(#state{settings = Settings, demand = Demand, is_ticking = WasTicking} = Sta
     {Messages, Isolation} = hstreamdb_isolation:take(LimitMs, State#state.isolation),
     Starts = not WasTicking andalso hstreamdb_isolation:waiting(Isolation) =/= [],
     _ = Starts andalso erlang:send_after(?TICK_MS, self(), {?MODULE, tick}),
-    {noreply, Messages, State#state{isolation = Isolation, demand = Demand - length(Messages), is_ticking = WasTicking orelse Starts}}.
+    {noreply, Messages, State#state{
+        isolation = Isolation,
+        pipeline = hstreamdb_pipeline:entered(Messages, State#state.pipeline),
+        demand = Demand - length(Messages),
+        is_ticking = WasTicking orelse Starts
+    }}.
 
 %% The waiting records have not entered the pipeline, so their attempt does not count.
 return_waiting(#state{consumer = Consumer, isolation = Isolation} = State) ->
-    _ = hstreamdb_consuming:postpone(Consumer, hstreamdb_isolation:waiting(Isolation), 0),
+    ok = settle(Consumer, return, hstreamdb_isolation:waiting(Isolation)),
     State#state{isolation = hstreamdb_isolation:new()}.
 
 with_settings(#state{settings_ms = ReadMs, handle = Client} = State) ->
@@ -182,10 +257,12 @@ with_settings(#state{settings_ms = ReadMs, handle = Client} = State) ->
     end.
 
 subscribe(#state{options = #{client := Client} = Options} = State) ->
-    Open = fun(Handle) -> hstreamdb_consuming:subscribe(Handle, subscription(State), consumer_options(Options)) end,
+    Open = fun(Handle) -> hstreamdb_consuming:subscribe(Handle, subscription(State), consumer_options(Options), queued) end,
     case hstreamdb_retry:open(Client, Open, maps:get(when_refused, Options, wait), State#state.retry) of
         {ok, Consumer, {Handle, Monitor}} ->
             Subscribed = State#state{consumer = Consumer, client = Monitor, handle = Handle, settings_ms = none},
+            WaitMs = hstreamdb_pipeline:batch_wait_ms(State#state.pipeline),
+            _ = WaitMs > 0 andalso hstreamdb_nif:warn_of_batch_wait(element(1, Consumer), WaitMs),
             ok = request(State#state.demand, Subscribed),
             {noreply, [], Subscribed};
         Failed ->
@@ -216,10 +293,12 @@ message(#{codec := Codec, id := Id} = Record, #state{consumer = Consumer} = Stat
     case hstreamdb_codec:decode(Codec, Record) of
         {ok, Value} ->
             {true, message(Value, Record, State)};
-        {error, #{message := Reason}} ->
+        {error, #{message := Reason} = Error} ->
             Arguments = [hstreamdb_term:id_to_binary(Id), subscription(State), Reason],
             ?LOG_WARNING("record ~ts of subscription ~ts is invalid: ~ts", Arguments, #{domain => [hstreamdb]}),
-            ok = settle(Consumer, outcome(ack_data(Record, State), {failed, Reason}), [Id]),
+            _ = hstreamdb_nif:begin_record(element(1, Consumer), Id),
+            Invalid = (message(maps:get(payload, Record), Record, State))#{status := {failed, Error}},
+            ok = ack(Consumer, [], handle_failed(Invalid, State)),
             false
     end;
 message(#{payload := Payload} = Record, State) ->
@@ -231,8 +310,23 @@ message(Data, #{delivery_count := Count} = Record, #state{consumer = Consumer} =
     },
     (State#state.template)#{data := Data, metadata := Metadata, acknowledger := {?MODULE, Consumer, ack_data(Record, State)}}.
 
-ack_data(#{id := Id, delivery_count := Count}, #state{options = #{on_failure := Action}, settings = Settings}) ->
-    #{id => Id, on_failure => Action, retry_ms => retry_ms(Count, Settings), producer => self()}.
+%% Returns the message unless the callback has acknowledged it. A processor would pass it to `handle_message/3' first.
+handle_failed(Message, #state{options = #{on_invalid := log}}) ->
+    [Message];
+handle_failed(Message, #state{options = #{on_invalid := {Module, Context}}}) ->
+    try
+        [#{acknowledger := {Acknowledger, _, _}} = Handled] = Module:handle_failed([Message], Context),
+        [Handled || Acknowledger =:= ?MODULE]
+    catch
+        Class:Reason:Stack ->
+            Text = hstreamdb_exception:format(Class, Reason, hstreamdb_secret:without_arguments(Stack)),
+            ?LOG_ERROR("~tp:handle_failed/2 failed on an invalid record~n~ts", [Module, Text], #{domain => [hstreamdb]}),
+            [Message]
+    end.
+
+ack_data(#{id := Id, delivery_count := Count}, #state{options = #{on_failure := Action}, settings = Settings, pipeline = Pipeline}) ->
+    Ticket = hstreamdb_pipeline:ticket(Pipeline),
+    #{id => Id, on_failure => Action, retry_ms => retry_ms(Count, Settings), producer => self(), ticket => Ticket}.
 
 retry_ms(_Count, #{backoff_base_ms := BaseMs}) when BaseMs > 0 -> undefined;
 retry_ms(Count, _Settings) when is_integer(Count) -> min(?RETRY_BASE_MS bsl min(Count - 1, 16), ?RETRY_MAX_MS);
@@ -257,7 +351,8 @@ leave(#state{consumer = undefined} = State) ->
 leave(#state{consumer = {Handle, _} = Consumer, client = Monitor, options = #{close_ms := CloseMs}} = State) ->
     _ = is_reference(Monitor) andalso erlang:demonitor(Monitor, [flush]),
     _ = hstreamdb_nif:stop_delivery(Handle),
-    Left = return_waiting(State),
+    ok = settle(Consumer, ack, hstreamdb_pipeline:finished(State#state.pipeline)),
+    Left = return_waiting(State#state{pipeline = hstreamdb_pipeline:clear(State#state.pipeline)}),
     case hstreamdb_consuming:unsubscribe(Consumer, CloseMs) of
         {ok, #{unsent_acks := Count}} when Count > 0 ->
             Text = "the server has not confirmed ~b acknowledgements of subscription ~ts, and may redeliver their records",
@@ -319,6 +414,7 @@ settle(Consumer, Outcome, Ids) ->
             ?LOG_WARNING("~ts; the server redelivers ~b records after their deadline", [Message, length(Ids)], #{domain => [hstreamdb]})
     end.
 
+apply_outcome({Consumer, _}, return, Ids) -> hstreamdb_nif:return_unseen(Consumer, Ids);
 apply_outcome(Consumer, ack, Ids) -> hstreamdb_consuming:ack(Consumer, Ids);
 apply_outcome(Consumer, {nack, DelayMs, Reason}, Ids) -> hstreamdb_consuming:nack(Consumer, Ids, DelayMs, Reason);
 apply_outcome(Consumer, {{postpone, DelayMs}, _, _}, Ids) -> hstreamdb_consuming:postpone(Consumer, Ids, DelayMs);

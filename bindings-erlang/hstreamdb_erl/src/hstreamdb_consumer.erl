@@ -23,22 +23,27 @@
 %% With `handler => #{concurrency => N}' above 1, the process starts N linked workers, which make the calls. Each
 %% worker calls `init/1', keeps its own state, receives every event and calls `terminate/2'. Any worker may get any
 %% record, so keep shared data elsewhere. Calls for one shard run one at a time, unless you set `order_by => key'
-%% (only with `handle_record/2') or `ordered => false'. If a worker crashes or stops, the others finish their calls and
-%% terminate with `shutdown', and the process exits with that worker's reason.
+%% (only with `handle_record/2') or `ordered => false'. If a worker stops, or crashes between calls, the others finish
+%% their calls and terminate with `shutdown', and the process exits with that worker's reason.
 %%
-%% A call that exceeds `max_ack_extension_ms' is logged with its stack trace, `on_error' applies to its records, and
-%% the process that runs it is killed without `terminate/2'. A worker is replaced with a new one. Without workers, the
-%% process itself exits with `killed', and its supervisor restarts it. For the other reasons to give up a call, see
-%% {@link hstreamdb:is_cancelled/0}.
+%% A call that exceeds `call_timeout_ms' or `max_ack_extension_ms' is logged with its stack trace, and fails. The process
+%% that runs it is killed without `terminate/2', and a worker is replaced with a new one. A `concurrency' of 1 therefore
+%% also gets a worker if you set `call_timeout_ms' or `on_crash => continue', or lower `max_ack_extension_ms' under a
+%% supervisor. That worker has the consumer's registered name. For the other reasons to give up a call, see {@link
+%% hstreamdb:is_cancelled/0}.
 %%
 %% An exception in `handle_record/2' is logged with its stack trace, and then treated like `{error, Reason, State}'. An
-%% exception in `handle_records/2' crashes the process. After a crash or `{stop, Reason, State}', the records of that
-%% call stay unacknowledged and the server redelivers them immediately; upstream servers wait for the ack timeout. Only
-%% those records count as a delivery attempt.
+%% exception in `handle_records/2', or the death of a worker during its call, is a crash: see {@type on_crash()}. After
+%% `{stop, Reason, State}', the server redelivers the records of that call immediately; upstream servers wait for the ack
+%% timeout. Only those records count as a delivery attempt.
 %%
 %% The optional `handle_info/2', `handle_call/3' and `handle_cast/2' work as in a `gen_server', without timeouts and
 %% continuations. They run between handler calls. With workers, a message or cast to the consumer's process goes to every
-%% worker, and a call goes to one. The exit of a linked process is not a message: unless it is normal, it ends the consumer.
+%% worker, and a call goes to one.
+%%
+%% The exit of a linked process is not a message. If a call has made the link, and the process exits during that call or
+%% the call fails, the exit is only logged. Any other exit that is not normal ends the consumer, and so does that of a
+%% process whose pid is in the state.
 %%
 %% An invalid codec or handler option fails the start. Any other invalid option ends the process.
 %%
@@ -56,12 +61,14 @@
 -export([child_spec/1, start_link/1]).
 -export([is_handling/1]).
 -export([init/1, handle_continue/2, handle_call/3, handle_cast/2, handle_info/2, terminate/2, format_status/1]).
--export_type([options/0, result/1]).
+-export_type([options/0, on_crash/0, result/1]).
 
 %% `options' are the consumer's options, including `codec'. `handler' has the handler options, with these defaults:
 %% `concurrency' (1), `ordered' (`true'), `order_by' (`shard'; or `key'),
 %% `retries' (0), `retry_base_ms' (100), `retry_max_ms' (5000), `on_error' (`skip'; or `acknowledge', `nack', `reject'
 %% or `stop'), `on_unreadable' (`acknowledge'), `max_ack_extension_ms' (3600000) and `stop_timeout_ms' (30000).
+%% These are off by default: `call_timeout_ms', `stop_grace_ms', and for `handle_records/2' the limits
+%% `batch_max_records', `batch_max_bytes' and `batch_max_wait_ms'.
 %% `name' registers the process with {@link
 %% hstreamdb_names}. `{local, Atom}', `{global, Term}' and `{via, Module, Term}' are also registered as for a
 %% `gen_server', and so is an atom if the module takes messages. With `when_refused => stop' (default `wait'), the process exits with `{shutdown, Error}' after a
@@ -75,8 +82,15 @@
     options => hstreamdb:options(),
     handler => hstreamdb:options(),
     when_refused => wait | stop,
+    on_crash => on_crash(),
     close_ms => timeout()
 }.
+
+%% A crash costs its records one attempt, with its cause and the subscription's back-off. With `continue', the handler
+%% options apply, except that `skip' and `acknowledge' become `nack'. With `exit', the records are nacked and the process
+%% exits. By default, it continues if `on_error' is `nack' or `reject'. Otherwise it exits, so that `init/1' renews the
+%% state; but the consumers of one supervisor do so at most once a minute, and continue in between.
+-type on_crash() :: continue | exit.
 
 %% `ok' acknowledges the records. `nack', `postpone' and `reject' act like {@link hstreamdb:nack/3}, {@link
 %% hstreamdb:postpone/3} and {@link hstreamdb:reject/3}. After `error', the handler is called again up to `retries'
@@ -146,7 +160,8 @@ child_spec(Given) ->
 %% @doc Starts the consumer's process, linked to the caller. Under a supervisor, use {@link child_spec/1}.
 -spec start_link(options() | hstreamdb_secret:hidden()) -> gen_server:start_ret().
 start_link(Given) ->
-    Options = hstreamdb_options:of_process(?MODULE, [client, subscription, module, argument, name, handler], Given),
+    Known = hstreamdb_options:of_process(?MODULE, [client, subscription, module, argument, name, handler, on_crash], Given),
+    Options = Known#{on_crash => hstreamdb_crash_policy:new(Known)},
     _ = [hstreamdb_options:required(Each, Options) || Each <- [client, subscription, module]],
     case Options of
         #{name := Name} -> gen_server:start_link({via, hstreamdb_names, Name}, ?MODULE, Options, []);
@@ -190,12 +205,12 @@ start(#{module := Module} = Options) ->
         watchdog = hstreamdb_watchdog:start(),
         registry = reserve_name(Options)
     },
-    Concurrency = hstreamdb_pool:concurrency(maps:get(handler, Options, #{})),
-    case init_module(Concurrency, maps:get(argument, Options, undefined), State) of
+    Workers = hstreamdb_crash_policy:workers(maps:get(on_crash, Options)),
+    case init_module(Workers, maps:find(name, Options), maps:get(argument, Options, undefined), State) of
         {ok, Started} ->
             case hstreamdb_handler:unit(Module) of
                 none -> {stop, {undef, [{Module, handle_record, 2, []}]}};
-                _ -> {ok, registered(Started), {continue, subscribe}}
+                _ -> {ok, Started, {continue, subscribe}}
             end;
         {stop, Reason} ->
             {stop, Reason}
@@ -207,24 +222,24 @@ reserve_name(#{name := Name}) ->
 reserve_name(_Options) ->
     none.
 
-%% Also registers the name where `gen_server:call/2' finds it. An atom is left free unless the module takes messages.
-registered(#state{options = #{name := Name}, module = Module} = State) when is_atom(Name) ->
-    Takes = fun({Function, Arity}) -> erlang:function_exported(Module, Function, Arity) end,
-    _ = lists:any(Takes, [{handle_call, 3}, {handle_cast, 2}, {handle_info, 2}]) andalso hstreamdb_names:register_also({local, Name}),
-    State;
-registered(#state{options = #{name := Name}} = State) ->
-    ok = hstreamdb_names:register_also(Name),
-    State;
-registered(State) ->
-    State.
-
-init_module(1, Argument, #state{module = Module} = State) ->
+init_module(0, Name, Argument, #state{module = Module} = State) ->
     case hstreamdb_secret:run(fun() -> Module:init(Argument) end) of
-        {ok, User} -> {ok, State#state{user = User}};
+        {ok, User} -> registered(Name, {ok, State#state{user = User}});
         {stop, Reason} -> {stop, Reason}
     end;
-init_module(Concurrency, Argument, #state{module = Module, watchdog = Watchdog} = State) ->
-    case hstreamdb_pool:start(Module, Argument, Concurrency, Watchdog) of
+init_module(1, Name, Argument, State) ->
+    start_pool(1, Name, Argument, State);
+init_module(Workers, Name, Argument, State) ->
+    registered(Name, start_pool(Workers, error, Argument, State)).
+
+registered(Name, {ok, #state{module = Module} = State}) ->
+    ok = hstreamdb_handler:register_name(Module, Name),
+    {ok, State};
+registered(_Name, Stop) ->
+    Stop.
+
+start_pool(Workers, Name, Argument, #state{module = Module, watchdog = Watchdog} = State) ->
+    case hstreamdb_pool:start(Module, Argument, Name, Workers, Watchdog) of
         {ok, Pool} -> {ok, State#state{pool = Pool}};
         {stop, Reason} -> {stop, Reason}
     end.
@@ -235,13 +250,13 @@ handle_continue(subscribe, State) -> subscribe(State).
 
 subscribe(#state{options = #{client := Client, subscription := Subscription} = Options, module = Module} = State) ->
     {Consuming, Handling} = {maps:get(options, Options, #{}), maps:get(handler, Options, #{})},
-    Watchdog = {State#state.watchdog, State#state.pool =:= undefined},
+    Watchdog = {State#state.watchdog, hstreamdb_crash_policy:workers(maps:get(on_crash, Options))},
     Unit = hstreamdb_handler:unit(Module),
     Run = fun(Handle) -> hstreamdb_consuming:run(Handle, Subscription, Consuming, Handling, Unit, Watchdog) end,
     case hstreamdb_retry:open(Client, Run, maps:get(when_refused, Options, wait), State#state.retry) of
         {ok, Consumer, {Handle, _Monitor} = Held} ->
             ok = hstreamdb_consuming:set_paused(Consumer, State#state.paused),
-            Handler = hstreamdb_handler:new(Module, Handle, Subscription, Consuming),
+            Handler = hstreamdb_handler:new(Handle, Options),
             {noreply, published(State#state{consumer = Consumer, handler = Handler, client = Held})};
         Failed ->
             retry(Failed, State)
@@ -274,8 +289,10 @@ handle_call(Request, From, State) -> to_module({call, Request, From}, State).
 -spec handle_cast(term(), #state{}) -> {noreply, #state{}} | {stop, term(), #state{}}.
 handle_cast({?MODULE, Request, From}, State) ->
     {Reply, Next} = answer(Request, State),
-    _ = From =/= none andalso gen_server:reply(From, Reply),
-    {noreply, Next};
+    case From of
+        none -> {noreply, Next};
+        _ -> {noreply, Next#state{pool = hstreamdb_pool:reply(Next#state.pool, From, Reply)}}
+    end;
 handle_cast(Message, State) ->
     to_module({cast, Message}, State).
 
@@ -298,7 +315,8 @@ handle_info(Message, #state{pool = undefined} = State) ->
 handle_info(Message, #state{pool = Pool} = State) ->
     case hstreamdb_pool:handle_info(Message, Pool) of
         unknown -> handle_message(Message, State);
-        Result -> with_pool(Result, State)
+        {ok, Next} -> with_pool(hstreamdb_pool:refill(Next), State);
+        Stop -> with_pool(Stop, State)
     end.
 
 with_pool({ok, Pool}, State) -> {noreply, State#state{pool = Pool}};
@@ -337,11 +355,11 @@ handle_message({'DOWN', Monitor, process, _, _}, #state{client = {_, Monitor}, o
     end;
 handle_message({'DOWN', Monitor, process, _, _}, #state{registry = Monitor} = State) ->
     hstreamdb_handle_owner:without_registry(State);
-%% A process that a handler linked to may exit normally.
-handle_message({'EXIT', _, normal}, State) ->
-    {noreply, State};
-handle_message({'EXIT', _, Reason}, State) ->
-    {stop, Reason, State};
+handle_message({'EXIT', From, Reason}, State) ->
+    case hstreamdb_links:is_fatal(From, Reason, State#state.user) of
+        true -> {stop, Reason, State};
+        false -> {noreply, State}
+    end;
 %% These are left from an earlier consumer or worker.
 handle_message(Own, State) when element(1, Own) =:= hstreamdb_closed; element(1, Own) =:= hstreamdb_idle; element(1, Own) =:= hstreamdb_retry ->
     {noreply, State};
@@ -377,9 +395,9 @@ terminate(Reason, #state{module = Module, user = User, pool = undefined} = State
     ok = hstreamdb_handler:terminate(Module, Reason, User),
     _ = leave(State),
     ok;
-terminate(_Reason, State) ->
+terminate(Reason, State) ->
     #state{pool = Pool} = leave(State),
-    hstreamdb_pool:stop(Pool).
+    hstreamdb_pool:stop(Pool, Reason).
 
 %% Stops the consumer, which waits for the running handlers.
 leave(#state{consumer = undefined} = State) ->

@@ -3,7 +3,7 @@
 
 -include("hstreamdb.hrl").
 
--export([subscribe/3, run/6, set_active/2, set_paused/2, is_paused/1, ack/2, ack_batch/1, unsubscribe/2]).
+-export([subscribe/3, subscribe/4, run/6, set_active/2, set_paused/2, is_paused/1, ack/2, ack_batch/1, unsubscribe/2]).
 -export([nack/3, nack/4, reject/3, postpone/3, extend/2]).
 -export([set_role/1, consumer_of/1, is_own_process/1]).
 
@@ -19,7 +19,11 @@
 -type started() :: {ok, hstreamdb:consumer()} | {error, hstreamdb:error()}.
 
 -spec subscribe(reference(), hstreamdb:text(), hstreamdb:options()) -> started().
-subscribe(Client, Subscription, Options) ->
+subscribe(Client, Subscription, Options) -> subscribe(Client, Subscription, Options, begun).
+
+%% The attempt of a `queued' record starts only with `hstreamdb_nif:begin_record/2'.
+-spec subscribe(reference(), hstreamdb:text(), hstreamdb:options(), begun | queued) -> started().
+subscribe(Client, Subscription, Options, Arrival) ->
     {[Event, Active, Codec], Rest} = hstreamdb_core:split_options([on_event, active, codec], Options),
     Subscribed = start(Codec, fun(Attached) ->
         hstreamdb_nif:subscribe(
@@ -27,7 +31,8 @@ subscribe(Client, Subscription, Options) ->
             hstreamdb_term:text(Subscription),
             hstreamdb_term:options(Rest),
             hstreamdb_listener:events(consumer, Event),
-            Attached
+            Attached,
+            Arrival =:= queued
         )
     end),
     case Subscribed of
@@ -38,9 +43,9 @@ subscribe(Client, Subscription, Options) ->
             Subscribed
     end.
 
-%% `Watchdog' has the {@link hstreamdb_watchdog}, and whether the calling process runs the handlers itself.
+%% `Watchdog' has the {@link hstreamdb_watchdog}, and the number of workers.
 -spec run(reference(), hstreamdb:text(), hstreamdb:options(), hstreamdb:options(), batch | record, Watchdog) -> started() when
-    Watchdog :: {pid(), boolean()} | nil.
+    Watchdog :: {pid(), non_neg_integer()} | nil.
 run(Client, Subscription, Options, Handling, Unit, Watchdog) ->
     {[Codec], Rest} = hstreamdb_core:split_options([codec], Options),
     start(Codec, fun(Attached) ->

@@ -101,7 +101,7 @@ split_options(Names, MapOrList) ->
     {Given, maps:without(Names ++ [atom_to_binary(Name) || Name <- Names], Options)}.
 
 %% Records that the calling process runs a handler of this client and consumer.
--spec enter_handler(term(), hstreamdb:consumer(), {Owner :: pid(), Task :: reference()}) -> ok.
+-spec enter_handler(term(), hstreamdb:consumer(), {Task :: reference(), CloseMs :: non_neg_integer()}) -> ok.
 enter_handler(Client, Consumer, Task) ->
     _ = put(?HANDLING, {Client, Consumer, Task}),
     ok.
@@ -119,11 +119,11 @@ is_handling(Handle) ->
         undefined -> false
     end.
 
-%% Returns the task that the calling process is running, and the process that owns its consumer.
--spec handled_task() -> {Owner :: pid(), reference()} | undefined.
+%% Returns the consumer and the task of the handler that the calling process is running.
+-spec handled_task() -> {hstreamdb:consumer(), {Task :: reference(), CloseMs :: non_neg_integer()}} | undefined.
 handled_task() ->
     case get(?HANDLING) of
-        {_Client, _Consumer, Task} -> Task;
+        {_Client, Consumer, Task} -> {Consumer, Task};
         undefined -> undefined
     end.
 

@@ -3,12 +3,13 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([unit/1, new/4, handle/3, decline/1, notify/3, pass/3, terminate/3, is_cancelled/0, redact/1]).
+-export([unit/1, register_name/2, new/2, handle/3, decline/1, exited/3, notify/3, pass/3, terminate/3, is_cancelled/0, redact/1]).
 -export_type([t/0, call/0, message/0]).
 
 -record(handler, {
     module :: module(),
-    owner :: pid(),
+    crash_policy :: hstreamdb_crash_policy:t(),
+    close_ms :: non_neg_integer(),
     client :: reference(),
     subscription :: binary(),
     codec :: hstreamdb_codec:t() | undefined,
@@ -31,13 +32,26 @@ unit(Module) ->
         {false, false} -> none
     end.
 
-%% Call it in the process that owns the consumer. `Options' are the consumer's options.
--spec new(module(), reference(), hstreamdb:text(), hstreamdb:options()) -> t().
-new(Module, Client, Subscription, Options) ->
+%% Registers the calling process where `gen_server:call/2' finds the consumer's name. An atom is left free unless the
+%% module takes messages.
+-spec register_name(module(), {ok, hstreamdb_names:name()} | error) -> ok.
+register_name(Module, {ok, Name}) when is_atom(Name) ->
+    Takes = fun({Function, Arity}) -> erlang:function_exported(Module, Function, Arity) end,
+    _ = lists:any(Takes, [{handle_call, 3}, {handle_cast, 2}, {handle_info, 2}]) andalso hstreamdb_names:register_also({local, Name}),
+    ok;
+register_name(_Module, {ok, Name}) ->
+    hstreamdb_names:register_also(Name);
+register_name(_Module, error) ->
+    ok.
+
+%% Takes the client's handle, and the options of the consumer's process.
+-spec new(reference(), map()) -> t().
+new(Client, #{module := Module, subscription := Subscription, options := Options, on_crash := Policy, close_ms := CloseMs}) ->
     {[Codec], _} = hstreamdb_core:split_options([codec], Options),
     #handler{
         module = Module,
-        owner = self(),
+        crash_policy = Policy,
+        close_ms = CloseMs,
         client = Client,
         subscription = hstreamdb_term:text(Subscription),
         codec = Codec,
@@ -47,11 +61,11 @@ new(Module, Client, Subscription, Options) ->
 %% Calls the handler, unless the core has withdrawn the call, and completes its task.
 -spec handle(t(), call(), State) -> {ok, State} | {stop, term(), State}.
 handle(Handler, {hstreamdb_handle, _Consumer, Task, Input, Tries}, State) ->
-    case hstreamdb_nif:admit(Task) of
+    case hstreamdb_nif:begin_call(Task) of
         true ->
             Result = handle(Handler, Task, Input, Tries, State),
             %% The watchdog is about to kill this process, which must not start another call.
-            _ = hstreamdb_nif:is_overdue(Task) andalso exit(self(), kill),
+            _ = hstreamdb_nif:progress(Task) =:= overdue andalso exit(self(), kill),
             Result;
         false ->
             {ok, State}
@@ -59,13 +73,25 @@ handle(Handler, {hstreamdb_handle, _Consumer, Task, Input, Tries}, State) ->
 
 %% Ends a call without the handler. The records of a stopped consumer go back to the server as unseen.
 -spec decline(call()) -> ok.
-decline({hstreamdb_handle, _Consumer, Task, _Input, _Tries}) ->
-    case hstreamdb_nif:admit(Task) of
-        true ->
-            _ = hstreamdb_nif:interrupt(Task),
-            hstreamdb_nif:failed(Task, exiting, <<"the consumer has left">>);
-        false ->
-            ok
+decline({hstreamdb_handle, _Consumer, Task, _Input, _Tries}) -> hstreamdb_nif:failed(Task, stopped, <<"the consumer has left">>).
+
+%% Ends the call of a worker that has exited. Returns whether the consumer continues with a new worker.
+-spec exited(t(), call(), Reason :: term()) -> boolean().
+exited(#handler{crash_policy = Policy} = Handler, {hstreamdb_handle, Consumer, Task, Input, Tries}, Reason) ->
+    Text = hstreamdb_exception:summary(exit, Reason),
+    case hstreamdb_nif:progress(Task) of
+        overdue ->
+            true;
+        Progress ->
+            case Progress =/= running orelse hstreamdb_crash_policy:should_exit(Policy) of
+                true ->
+                    ok = abandon(Task, Consumer, exiting, Text),
+                    false;
+                false ->
+                    ok = log(Handler, Input, Tries, {exit, Reason, []}),
+                    ok = hstreamdb_nif:failed(Task, crashed, Text),
+                    true
+            end
     end.
 
 %% Calls the optional `handle_event/2'.
@@ -133,8 +159,11 @@ terminate(Module, Reason, State) ->
 -spec is_cancelled() -> boolean().
 is_cancelled() ->
     case hstreamdb_core:handled_task() of
-        {_Owner, Task} -> is_cancelled(Task);
-        undefined -> false
+        {_Consumer, {Task, _CloseMs}} ->
+            ok = report_shutdown(),
+            hstreamdb_nif:is_cancelled(Task);
+        undefined ->
+            false
     end.
 
 %% Replaces the records of a call with their ids, for a crash report. Other messages are unchanged.
@@ -150,21 +179,35 @@ redact(Message) ->
 handle(_Handler, Task, #{records := {error, #{message := Message}}}, _Tries, State) ->
     ok = hstreamdb_nif:failed(Task, returned, Message),
     {ok, State};
-handle(#handler{client = Client, owner = Owner} = Handler, Task, #{consumer := Consumer} = Input, Tries, State) ->
-    ok = hstreamdb_core:enter_handler(Client, Consumer, {Owner, Task}),
-    try
-        complete(Task, Input, traced(Handler, Input, State))
+handle(#handler{client = Client, close_ms = CloseMs} = Handler, Task, #{consumer := Consumer} = Input, Tries, State) ->
+    ok = hstreamdb_core:enter_handler(Client, Consumer, {Task, CloseMs}),
+    ok = hstreamdb_links:begin_call(),
+    try settle(Input, traced(Handler, Input, State)) of
+        Result -> complete(Task, Consumer, Result)
     catch
-        Class:Reason:Stack when is_map_key(records, Input) ->
-            %% The process crashes, and `gen_server' logs the exception.
-            ok = abandon(Task, Consumer),
-            erlang:raise(Class, Reason, hstreamdb_secret:without_arguments(Stack));
         Class:Reason:Stack ->
-            ok = log(Handler, Input, Tries, {Class, Reason, hstreamdb_secret:without_arguments(Stack)}),
-            ok = fail(Task, raised, hstreamdb_exception:summary(Class, Reason)),
+            ok = raised(Handler, Task, Input, Tries, {Class, Reason, hstreamdb_secret:without_arguments(Stack)}),
             {ok, State}
     after
         hstreamdb_core:leave_handler()
+    end.
+
+raised(Handler, Task, #{consumer := Consumer} = Input, Tries, {Class, Reason, Stack} = Exception) ->
+    Text = hstreamdb_exception:summary(Class, Reason),
+    Cause =
+        case hstreamdb_links:end_call(true) of
+            _ when is_map_key(records, Input) -> crashed;
+            true -> linked;
+            false -> raised
+        end,
+    case Cause =:= crashed andalso hstreamdb_crash_policy:should_exit(Handler#handler.crash_policy) of
+        true ->
+            %% `gen_server' logs the exception.
+            ok = abandon(Task, Consumer, exiting, Text),
+            erlang:raise(Class, Reason, Stack);
+        false ->
+            ok = log(Handler, Input, Tries, Exception),
+            fail(Task, Cause, Text)
     end.
 
 traced(#handler{tracing = true} = Handler, #{id := _} = Record, State) ->
@@ -202,60 +245,77 @@ checked({Tag, _Reason, _State} = Result) when Tag =:= error; Tag =:= reject; Tag
 %% The value may contain the state.
 checked(Other) -> error({bad_return_value, hstreamdb_secret:outline(Other)}).
 
-complete(Task, _Input, {ok, State}) ->
-    ok = hstreamdb_nif:handled(Task),
-    {ok, State};
-complete(Task, Input, {nack, State}) ->
-    complete(Task, Input, {nack, undefined, State});
-complete(Task, #{consumer := Consumer} = Input, {nack, DelayMs, State}) ->
-    settled(Task, Input, hstreamdb_consuming:nack(Consumer, ids(Input), DelayMs), State);
-complete(Task, #{consumer := Consumer} = Input, {postpone, DelayMs, State}) ->
-    settled(Task, Input, hstreamdb_consuming:postpone(Consumer, ids(Input), DelayMs), State);
-complete(Task, #{consumer := Consumer} = Input, {reject, Reason, State}) ->
-    settled(Task, Input, hstreamdb_consuming:reject(Consumer, ids(Input), Reason), State);
-complete(Task, _Input, {error, Reason, State}) ->
-    ok = fail(Task, returned, hstreamdb_term:reason(Reason)),
-    {ok, State};
-complete(Task, _Input, {invalid, #{message := Message}, State}) ->
-    ok = hstreamdb_nif:failed(Task, invalid, Message),
-    {ok, State};
-complete(Task, #{consumer := Consumer}, {stop, _Reason, _State} = Stop) ->
-    ok = abandon(Task, Consumer),
-    Stop.
+%% Applies the handler's own outcome.
+settle(Input, {nack, State}) ->
+    settle(Input, {nack, undefined, State});
+settle(#{consumer := Consumer} = Input, {nack, DelayMs, State}) ->
+    settled(hstreamdb_consuming:nack(Consumer, ids(Input), DelayMs), State);
+settle(#{consumer := Consumer} = Input, {postpone, DelayMs, State}) ->
+    settled(hstreamdb_consuming:postpone(Consumer, ids(Input), DelayMs), State);
+settle(#{consumer := Consumer} = Input, {reject, Reason, State}) ->
+    settled(hstreamdb_consuming:reject(Consumer, ids(Input), Reason), State);
+settle(_Input, Result) ->
+    Result.
 
 %% An outcome that the consumer refuses is a failure of the handler.
-settled(Task, Input, ok, State) -> complete(Task, Input, {ok, State});
-settled(Task, Input, {error, Error}, State) -> complete(Task, Input, {error, Error, State}).
+settled(ok, State) -> {settled, State};
+settled({error, Error}, State) -> {error, Error, State}.
 
 ids(#{handle := Batch}) -> Batch;
 ids(#{id := Id}) -> [Id].
 
-%% Otherwise the next task would count as a delivery attempt, and unsubscribing would wait for this one.
-abandon(Task, {Consumer, _}) ->
-    _ = is_cancelled(Task) andalso hstreamdb_nif:interrupt(Task),
+complete(Task, _Consumer, {Tag, State}) ->
+    ok = hstreamdb_nif:handled(Task),
+    _ = hstreamdb_links:end_call(Tag =/= ok),
+    {ok, State};
+complete(Task, _Consumer, {error, Reason, State}) ->
+    Cause =
+        case hstreamdb_links:end_call(true) of
+            true -> linked;
+            false -> returned
+        end,
+    ok = fail(Task, Cause, hstreamdb_term:reason(Reason)),
+    {ok, State};
+complete(Task, _Consumer, {invalid, #{message := Message}, State}) ->
+    _ = hstreamdb_links:end_call(true),
+    ok = hstreamdb_nif:failed(Task, invalid, Message),
+    {ok, State};
+complete(Task, Consumer, {stop, _Reason, _State} = Stop) ->
+    ok = abandon(Task, Consumer, stopped, <<"the process is ending">>),
+    Stop.
+
+%% Fails the last call of a consumer's process.
+abandon(Task, {Consumer, _}, Cause, Text) ->
     ok = hstreamdb_nif:stop_delivery(Consumer),
-    hstreamdb_nif:failed(Task, exiting, <<"the process is ending">>).
+    fail(Task, Cause, Text).
 
 %% Completes a task with a failure. If the call is cancelled, the core returns the records instead.
 fail(Task, Cause, Text) ->
-    _ = is_shutdown_pending() andalso hstreamdb_nif:interrupt(Task),
+    ok = report_shutdown(),
     hstreamdb_nif:failed(Task, Cause, Text).
 
-is_cancelled(Task) -> hstreamdb_nif:is_cancelled(Task) orelse is_shutdown_pending().
+%% Tells the core of a request of the supervisor, or of `gen_server:stop/1'. It waits in the mailbox while the handler runs.
+report_shutdown() ->
+    case hstreamdb_core:handled_task() of
+        {{Consumer, _}, {_Task, CloseMs}} ->
+            _ = lists:any(fun is_shutdown/1, hstreamdb_reply:mailbox()) andalso hstreamdb_nif:drain(Consumer, CloseMs),
+            ok;
+        undefined ->
+            ok
+    end.
 
-%% A request of the supervisor, or of `gen_server:stop/1', waits in the mailbox while the handler runs.
-is_shutdown_pending() ->
-    IsShutdown = fun
-        ({'EXIT', _, shutdown}) -> true;
-        ({'EXIT', _, {shutdown, _}}) -> true;
-        ({system, _, {terminate, _}}) -> true;
-        (_) -> false
-    end,
-    lists:any(IsShutdown, hstreamdb_reply:mailbox()).
+is_shutdown({'EXIT', From, shutdown}) -> not hstreamdb_links:is_of_call(From);
+is_shutdown({'EXIT', From, {shutdown, _}}) -> not hstreamdb_links:is_of_call(From);
+is_shutdown({system, _, {terminate, _}}) -> true;
+is_shutdown(_Message) -> false.
 
-log(#handler{module = Module, subscription = Subscription}, #{id := Id}, Tries, {Class, Reason, Stack}) ->
+log(#handler{module = Module, subscription = Subscription}, Input, Tries, {Class, Reason, Stack}) ->
     ?LOG_ERROR(
-        "~tp:handle_record/2 failed on record ~ts of subscription ~ts (try ~b)~n~ts",
-        [Module, hstreamdb_term:id_to_binary(Id), Subscription, Tries, hstreamdb_exception:format(Class, Reason, Stack)],
+        "~tp:~ts of subscription ~ts (try ~b)~n~ts",
+        [Module, describe_failure(Input), Subscription, Tries, hstreamdb_exception:format(Class, Reason, Stack)],
         #{crash_reason => {Reason, Stack}}
     ).
+
+describe_failure(#{id := Id}) -> ["handle_record/2 failed on record ", hstreamdb_term:id_to_binary(Id)];
+describe_failure(#{records := [#{id := Id} | _]}) -> ["handle_records/2 failed on the batch from ", hstreamdb_term:id_to_binary(Id)];
+describe_failure(#{}) -> "handle_records/2 failed on a batch".

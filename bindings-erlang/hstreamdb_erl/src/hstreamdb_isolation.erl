@@ -29,7 +29,7 @@ add(Id, IsSuspect, Message, #isolation{waiting = Waiting} = Isolation) ->
 -spec settled([id()], t()) -> t().
 settled(Ids, #isolation{running = Running} = Isolation) -> Isolation#isolation{running = maps:without(Ids, Running)}.
 
-%% Returns the messages that may enter now. A killed processor settles nothing, so a wait ends after `LimitMs'.
+%% Returns the messages that may enter now. A message may never be settled, so a wait ends after `LimitMs'.
 -spec take(non_neg_integer(), t()) -> {[term()], t()}.
 take(LimitMs, Isolation) -> take(erlang:monotonic_time(millisecond), LimitMs, Isolation, []).
 

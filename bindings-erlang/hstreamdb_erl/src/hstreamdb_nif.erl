@@ -30,16 +30,17 @@
     pending/1,
     last_sequence/1,
     close_producer/2,
-    subscribe/5,
+    subscribe/6,
     run/7,
     check_handling/1,
     handled/1,
     failed/3,
-    admit/1,
-    interrupt/1,
+    begin_call/1,
+    killed/1,
     is_cancelled/1,
-    is_overdue/1,
-    is_unstarted/1,
+    progress/1,
+    begin_record/2,
+    warn_of_batch_wait/2,
     return_unseen/2,
     grant/2,
     grant_records/2,
@@ -120,16 +121,17 @@
     pending/1,
     last_sequence/1,
     close_producer/2,
-    subscribe/5,
+    subscribe/6,
     run/7,
     check_handling/1,
     handled/1,
     failed/3,
-    admit/1,
-    interrupt/1,
+    begin_call/1,
+    killed/1,
     is_cancelled/1,
-    is_overdue/1,
-    is_unstarted/1,
+    progress/1,
+    begin_record/2,
+    warn_of_batch_wait/2,
     return_unseen/2,
     grant/2,
     grant_records/2,
@@ -282,10 +284,10 @@ pending(_Producer) -> erlang:nif_error(not_loaded).
 -spec close_producer(reference(), non_neg_integer()) -> started().
 close_producer(_Producer, _TimeoutMs) -> erlang:nif_error(not_loaded).
 
--spec subscribe(reference(), binary(), map(), pid() | undefined, binary()) -> started().
-subscribe(_Client, _Subscription, _Options, _Events, _Codec) -> erlang:nif_error(not_loaded).
+-spec subscribe(reference(), binary(), map(), pid() | undefined, binary(), boolean()) -> started().
+subscribe(_Client, _Subscription, _Options, _Events, _Codec, _IsQueued) -> erlang:nif_error(not_loaded).
 
--spec run(reference(), binary(), map(), map(), binary(), boolean(), {pid(), boolean()} | nil) -> started().
+-spec run(reference(), binary(), map(), map(), binary(), boolean(), {pid(), non_neg_integer()} | nil) -> started().
 run(_Client, _Subscription, _Options, _Handling, _Codec, _PerRecord, _Watchdog) -> erlang:nif_error(not_loaded).
 
 -spec check_handling(map()) -> ok | failed().
@@ -294,26 +296,29 @@ check_handling(_Handling) -> erlang:nif_error(not_loaded).
 -spec handled(reference()) -> ok.
 handled(_Task) -> erlang:nif_error(not_loaded).
 
--spec failed(reference(), returned | raised | invalid | exiting, binary()) -> ok.
+-spec failed(reference(), returned | raised | invalid | linked | crashed | exiting | stopped, binary()) -> ok.
 failed(_Task, _Cause, _Text) -> erlang:nif_error(not_loaded).
 
--spec interrupt(reference()) -> boolean().
-interrupt(_Task) -> erlang:nif_error(not_loaded).
+-spec killed(reference()) -> ok.
+killed(_Call) -> erlang:nif_error(not_loaded).
 
 -spec is_cancelled(reference()) -> boolean().
 is_cancelled(_Task) -> erlang:nif_error(not_loaded).
 
--spec is_unstarted(reference()) -> boolean().
-is_unstarted(_Task) -> erlang:nif_error(not_loaded).
+-spec progress(reference()) -> queued | running | overdue | ended.
+progress(_Task) -> erlang:nif_error(not_loaded).
 
--spec is_overdue(reference()) -> boolean().
-is_overdue(_Task) -> erlang:nif_error(not_loaded).
+-spec begin_call(reference()) -> boolean().
+begin_call(_Task) -> erlang:nif_error(not_loaded).
 
--spec admit(reference()) -> boolean().
-admit(_Task) -> erlang:nif_error(not_loaded).
+-spec begin_record(reference(), tuple()) -> ok | failed().
+begin_record(_Consumer, _Id) -> erlang:nif_error(not_loaded).
 
--spec return_unseen(reference(), reference()) -> ok | failed().
-return_unseen(_Consumer, _Batch) -> erlang:nif_error(not_loaded).
+-spec warn_of_batch_wait(reference(), pos_integer()) -> ok | failed().
+warn_of_batch_wait(_Consumer, _WaitMs) -> erlang:nif_error(not_loaded).
+
+-spec return_unseen(reference(), reference() | [tuple()]) -> ok | failed().
+return_unseen(_Consumer, _Records) -> erlang:nif_error(not_loaded).
 
 -spec grant(reference(), integer()) -> ok | failed().
 grant(_Consumer, _Batches) -> erlang:nif_error(not_loaded).

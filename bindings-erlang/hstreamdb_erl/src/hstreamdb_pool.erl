@@ -1,23 +1,25 @@
-%% @private The workers of an {@link hstreamdb_consumer} whose `concurrency' is above 1.
+%% @private The workers of an {@link hstreamdb_consumer}.
 %%
 %% The core decides which records may run together, and makes at most `concurrency' calls at a time. The pool only
 %% passes each call to an idle worker. The consumer's process owns the pool, and is linked to the workers.
+%%
+%% A single worker stands in for that process: it has its name, and terminates with its reason.
 -module(hstreamdb_pool).
 
--export([concurrency/1, start/4, submit/3, notify/2, pass/2, handle_info/2, await_idle/1, decline_waiting/1, workers/1, stop/1]).
+-export([start/5, refill/1, submit/3, notify/2, pass/2, reply/3, handle_info/2, await_idle/1, decline_waiting/1, workers/1, stop/2]).
 -export_type([t/0]).
-
-%% The core's limit.
--define(MAX_CONCURRENCY, 100000).
 
 -record(pool, {
     module :: module(),
     argument :: hstreamdb_secret:hidden(),
+    name :: {ok, hstreamdb_names:name()} | error,
     size :: pos_integer(),
     watchdog :: pid(),
     idle = [] :: [pid()],
-    %% All workers, with the consumer and task of the busy ones.
-    workers = #{} :: #{pid() => {hstreamdb:consumer(), reference()} | idle},
+    %% All workers, with the calls of the busy ones.
+    workers = #{} :: #{pid() => {hstreamdb_handler:t(), hstreamdb_handler:call()} | idle},
+    %% The replies that wait for the call of a single worker.
+    replies = [] :: [{gen_server:from(), term()}],
     %% A call can arrive just before the message that its worker is idle.
     waiting = queue:new() :: queue:queue({hstreamdb_handler:t(), hstreamdb_handler:call()})
 }).
@@ -25,39 +27,28 @@
 %% After `stop', the owner must exit with the reason.
 -type result() :: {ok, t()} | {stop, term(), t()}.
 
-%% Returns the `concurrency' of handler options. An invalid one counts as 1, and the core refuses it later.
--spec concurrency(hstreamdb:options()) -> pos_integer().
-concurrency(Options) ->
-    try
-        {[Given], _} = hstreamdb_core:split_options([concurrency], Options),
-        to_integer(Given)
-    of
-        Count when Count >= 1, Count =< ?MAX_CONCURRENCY -> Count;
-        _ -> 1
-    catch
-        error:_ -> 1
-    end.
-
-to_integer(Number) when is_number(Number) -> trunc(Number);
-to_integer(Text) -> binary_to_integer(string:trim(hstreamdb_term:text(Text))).
-
--spec start(module(), term(), pos_integer(), pid()) -> {ok, t()} | {stop, term()}.
-start(Module, Argument, Size, Watchdog) ->
-    fill(#pool{module = Module, argument = hstreamdb_secret:hide(Argument), size = Size, watchdog = Watchdog}).
-
-fill(#pool{workers = Workers, size = Size} = Pool) when map_size(Workers) =:= Size ->
-    {ok, Pool};
-fill(Pool) ->
-    case add_worker(Pool) of
-        {ok, Larger} ->
-            fill(Larger);
-        {error, Reason} ->
-            ok = stop(Pool),
+-spec start(module(), term(), {ok, hstreamdb_names:name()} | error, pos_integer(), pid()) -> {ok, t()} | {stop, term()}.
+start(Module, Argument, Name, Size, Watchdog) ->
+    case refill(#pool{module = Module, argument = hstreamdb_secret:hide(Argument), name = Name, size = Size, watchdog = Watchdog}) of
+        {ok, Pool} ->
+            {ok, Pool};
+        {stop, Reason, Pool} ->
+            ok = stop(Pool, shutdown),
             {stop, Reason}
     end.
 
+%% Starts the missing workers.
+-spec refill(t()) -> result().
+refill(#pool{workers = Workers, size = Size} = Pool) when map_size(Workers) =:= Size ->
+    dispatch(Pool);
+refill(Pool) ->
+    case add_worker(Pool) of
+        {ok, Larger} -> refill(Larger);
+        {error, Reason} -> {stop, Reason, Pool}
+    end.
+
 add_worker(#pool{module = Module, argument = Argument, idle = Idle, workers = Workers} = Pool) ->
-    case hstreamdb_worker:start_link(Module, Argument) of
+    case hstreamdb_worker:start_link(Module, Argument, Pool#pool.name) of
         {ok, Worker} ->
             ok = hstreamdb_watchdog:adopt(Pool#pool.watchdog, Worker),
             {ok, Pool#pool{idle = [Worker | Idle], workers = Workers#{Worker => idle}}};
@@ -66,19 +57,13 @@ add_worker(#pool{module = Module, argument = Argument, idle = Idle, workers = Wo
     end.
 
 -spec submit(t(), hstreamdb_handler:t(), hstreamdb_handler:call()) -> result().
-submit(#pool{waiting = Waiting} = Pool, Handler, Call) -> dispatch(Pool#pool{waiting = queue:in({Handler, Call}, Waiting)}).
+submit(#pool{waiting = Waiting} = Pool, Handler, Call) -> refill(Pool#pool{waiting = queue:in({Handler, Call}, Waiting)}).
 
-dispatch(#pool{idle = Idle, workers = Workers, size = Size} = Pool) ->
+dispatch(#pool{idle = Idle, workers = Workers} = Pool) ->
     case {queue:out(Pool#pool.waiting), Idle} of
-        {{{value, {Handler, {_, Consumer, Task, _, _} = Call}}, Waiting}, [Worker | Others]} ->
+        {{{value, {Handler, Call}}, Waiting}, [Worker | Others]} ->
             ok = hstreamdb_worker:handle(Worker, Handler, Call),
-            dispatch(Pool#pool{idle = Others, workers = Workers#{Worker := {Consumer, Task}}, waiting = Waiting});
-        %% A killed worker is replaced when it is needed, so not during a stop.
-        {{{value, _}, _}, []} when map_size(Workers) < Size ->
-            case add_worker(Pool) of
-                {ok, Larger} -> dispatch(Larger);
-                {error, Reason} -> {stop, Reason, Pool}
-            end;
+            dispatch(Pool#pool{idle = Others, workers = Workers#{Worker := {Handler, Call}}, waiting = Waiting});
         _ ->
             {ok, Pool}
     end.
@@ -102,32 +87,35 @@ pass(#pool{workers = Workers} = Pool, Message) ->
     maps:foreach(fun(Worker, _) -> hstreamdb_worker:pass(Worker, Message) end, Workers),
     {ok, Pool}.
 
+%% Replies to a call. With a single worker it does so between handler calls, as a process without workers would.
+-spec reply(t() | undefined, gen_server:from(), term()) -> t() | undefined.
+reply(#pool{size = 1, idle = [], workers = Workers, replies = Replies} = Pool, From, Reply) when map_size(Workers) =:= 1 ->
+    Pool#pool{replies = [{From, Reply} | Replies]};
+reply(Pool, From, Reply) ->
+    gen_server:reply(From, Reply),
+    Pool.
+
+replied(#pool{replies = Replies} = Pool) ->
+    lists:foreach(fun({From, Reply}) -> gen_server:reply(From, Reply) end, Replies),
+    Pool#pool{replies = []}.
+
 %% Handles a message of the owner. Returns `unknown' unless it is from a worker.
 -spec handle_info(term(), t()) -> result() | unknown.
 handle_info({hstreamdb_idle, Worker}, #pool{idle = Idle, workers = Workers} = Pool) when is_map_key(Worker, Workers) ->
-    dispatch(Pool#pool{idle = [Worker | Idle], workers = Workers#{Worker := idle}});
+    dispatch(replied(Pool#pool{idle = [Worker | Idle], workers = Workers#{Worker := idle}}));
 handle_info({'EXIT', Worker, Reason}, #pool{idle = Idle, workers = Workers} = Pool) when is_map_key(Worker, Workers) ->
     Smaller = Pool#pool{idle = lists:delete(Worker, Idle), workers = maps:remove(Worker, Workers)},
     case maps:get(Worker, Workers) of
         idle ->
             {stop, Reason, Smaller};
-        {{Consumer, _}, Task} ->
-            case hstreamdb_nif:is_overdue(Task) of
-                true ->
-                    dispatch(Smaller);
-                false ->
-                    ok = hstreamdb_nif:stop_delivery(Consumer),
-                    ok = abandon(Task),
-                    {stop, Reason, Smaller}
+        {Handler, Call} ->
+            case hstreamdb_handler:exited(Handler, Call, Reason) of
+                true -> {ok, replied(Smaller)};
+                false -> {stop, Reason, Smaller}
             end
     end;
 handle_info(_Message, _Pool) ->
     unknown.
-
-%% Completes the task of a worker that has exited. A call that was still in its mailbox does not count as an attempt.
-abandon(Task) ->
-    _ = hstreamdb_nif:is_unstarted(Task) andalso hstreamdb_nif:interrupt(Task),
-    hstreamdb_nif:failed(Task, exiting, <<"its process is gone">>).
 
 -spec workers(t() | undefined) -> #{pid() => term()}.
 workers(undefined) -> #{};
@@ -155,9 +143,11 @@ decline_waiting(#pool{waiting = Waiting} = Pool) ->
     Pool#pool{waiting = queue:new()}.
 
 %% Shuts the workers down in parallel, and waits for them.
--spec stop(t()) -> ok.
-stop(#pool{workers = Workers}) ->
-    maps:foreach(fun(Worker, _) -> exit(Worker, shutdown) end, Workers),
+-spec stop(t(), Reason :: term()) -> ok.
+stop(#pool{size = Size} = Pool, Reason) when Size > 1, Reason =/= shutdown ->
+    stop(Pool, shutdown);
+stop(#pool{workers = Workers}, Reason) ->
+    maps:foreach(fun(Worker, _) -> exit(Worker, Reason) end, Workers),
     await_exits(Workers).
 
 await_exits(Workers) when map_size(Workers) =:= 0 ->

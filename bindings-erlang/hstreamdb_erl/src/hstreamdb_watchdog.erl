@@ -34,9 +34,14 @@ handle_call(_Request, _From, State) -> {reply, {error, unknown_call}, State}.
 handle_cast({adopt, Worker}, {Owner, Workers}) -> {noreply, {Owner, Workers#{Worker => monitor(process, Worker)}}}.
 
 -spec handle_info(term(), state()) -> {noreply, state()} | {stop, normal, state()}.
-handle_info({hstreamdb_overdue, Process}, State) ->
+handle_info({hstreamdb_overdue, Process, Call}, {Owner, _} = State) ->
     ok = log(Process, process_info(Process, current_stacktrace)),
+    _ = Process =:= Owner andalso ?LOG_WARNING("an overdue handler call ends its consumer; to fail only the call, set on_crash to continue"),
+    Monitor = monitor(process, Process),
     exit(Process, kill),
+    receive
+        {'DOWN', Monitor, process, _, _} -> ok = hstreamdb_nif:killed(Call)
+    end,
     {noreply, State};
 handle_info({'DOWN', _, process, Owner, _}, {Owner, Workers} = State) ->
     maps:foreach(fun(Worker, _) -> exit(Worker, kill) end, Workers),
@@ -49,7 +54,7 @@ handle_info(_Message, State) ->
 log(Process, {current_stacktrace, Stack}) ->
     #{subscription := Subscription} = logger:get_process_metadata(),
     ?LOG_ERROR(
-        "killing process ~p: its handler of subscription ~ts has exceeded max_ack_extension_ms or the timeout of a stop~n~ts",
+        "killing process ~p: its handler of subscription ~ts has exceeded call_timeout_ms, max_ack_extension_ms or the timeout of a stop~n~ts",
         [Process, Subscription, hstreamdb_exception:format(exit, killed, Stack)]
     );
 log(_Process, undefined) ->

@@ -3,16 +3,16 @@
 
 -behaviour(gen_server).
 
--export([start_link/2, handle/3, notify/2, pass/2]).
+-export([start_link/3, handle/3, notify/2, pass/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2, format_status/1]).
 
 -record(state, {owner :: pid(), module :: module(), user :: term()}).
 -type result() :: {noreply, #state{}} | {stop, term(), #state{}}.
 
-%% The worker logs with the metadata of the calling process.
--spec start_link(module(), hstreamdb_secret:hidden()) -> gen_server:start_ret().
-start_link(Module, Argument) ->
-    gen_server:start_link(?MODULE, {self(), logger:get_process_metadata(), Module, Argument}, []).
+%% The worker logs with the metadata of the calling process, and registers the name if there is one.
+-spec start_link(module(), hstreamdb_secret:hidden(), {ok, hstreamdb_names:name()} | error) -> gen_server:start_ret().
+start_link(Module, Argument, Name) ->
+    gen_server:start_link(?MODULE, {self(), logger:get_process_metadata(), Module, Argument, Name}, []).
 
 %% Makes a handler call. The owner then receives `{hstreamdb_idle, Worker}', or the worker exits.
 -spec handle(pid(), hstreamdb_handler:t(), hstreamdb_handler:call()) -> ok.
@@ -21,17 +21,26 @@ handle(Worker, Handler, Call) -> gen_server:cast(Worker, {?MODULE, {handle, Hand
 -spec notify(pid(), hstreamdb:event()) -> ok.
 notify(Worker, Event) -> gen_server:cast(Worker, {?MODULE, {event, Event}}).
 
+%% A plain message stays one, because a running handler may wait for it.
 -spec pass(pid(), hstreamdb_handler:message()) -> ok.
-pass(Worker, Message) -> gen_server:cast(Worker, {?MODULE, Message}).
+pass(Worker, {info, Message}) ->
+    Worker ! Message,
+    ok;
+pass(Worker, Message) ->
+    gen_server:cast(Worker, {?MODULE, Message}).
 
--spec init({pid(), logger:metadata(), module(), hstreamdb_secret:hidden()}) -> {ok, #state{}} | {stop, term()}.
-init({Owner, Metadata, Module, Argument}) ->
+-spec init({pid(), logger:metadata(), module(), hstreamdb_secret:hidden(), {ok, hstreamdb_names:name()} | error}) ->
+    {ok, #state{}} | {stop, term()}.
+init({Owner, Metadata, Module, Argument, Name}) ->
     process_flag(trap_exit, true),
     logger:set_process_metadata(Metadata),
     ok = hstreamdb_consuming:set_role({worker, Owner}),
     case hstreamdb_secret:run(fun() -> Module:init(hstreamdb_secret:show(Argument)) end) of
-        {ok, User} -> {ok, #state{owner = Owner, module = Module, user = User}};
-        {stop, Reason} -> {stop, Reason}
+        {ok, User} ->
+            ok = hstreamdb_handler:register_name(Module, Name),
+            {ok, #state{owner = Owner, module = Module, user = User}};
+        {stop, Reason} ->
+            {stop, Reason}
     end.
 
 %% A handler may pass `self()' to a process that resumes the consumer later.
@@ -59,9 +68,13 @@ handle_cast(Message, State) ->
     to_module({cast, Message}, State).
 
 -spec handle_info(term(), #state{}) -> result().
-handle_info({'EXIT', _, normal}, State) -> {noreply, State};
-handle_info({'EXIT', _, Reason}, State) -> {stop, Reason, State};
-handle_info(Message, State) -> to_module({info, Message}, State).
+handle_info({'EXIT', From, Reason}, State) ->
+    case hstreamdb_links:is_fatal(From, Reason, State#state.user) of
+        true -> {stop, Reason, State};
+        false -> {noreply, State}
+    end;
+handle_info(Message, State) ->
+    to_module({info, Message}, State).
 
 to_module(Message, #state{module = Module, user = User} = State) ->
     case hstreamdb_handler:pass(Module, Message, User) of

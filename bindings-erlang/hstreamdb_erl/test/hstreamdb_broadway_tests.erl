@@ -6,6 +6,8 @@
 
 -import(hstreamdb_queue, [new/2, append/2, finish/1, dead_letters/2]).
 
+-export([handle_failed/2]).
+
 -define(MESSAGE, 'Elixir.Broadway.Message').
 
 broadway_test_() ->
@@ -13,6 +15,9 @@ broadway_test_() ->
         hstreamdb_queue:suite([
             {"messages follow the demand, and are settled by their status", fun settled/1},
             {"a record that the codec refuses takes no demand", fun invalid/1},
+            {"handle_failed decides about an invalid record on request", fun invalid_handled/1},
+            {"the records of a killed stage return, and only a running one uses an attempt", fun lost/1},
+            {"a stop acknowledges finished messages, and waiting ones use no attempt", fun stopped/1},
             {"records do not time out in the pipeline", fun extended/1},
             {"draining keeps acknowledging, and returns the records that were not emitted", fun drained/1},
             {"the demand survives a restart of the client", fun restarted/1},
@@ -88,6 +93,41 @@ invalid(Url) ->
     ?assertEqual([#{n => 1}], data(Messages)),
     ?assertMatch([{_, <<"decode value: field \"n\"", _/binary>>}], dead_letters(Queue, 1)),
     stop(Queue, State).
+
+handle_failed([#{status := {failed, #{kind := codec}}} = Message], Context) -> [failed(Message, {failed, Context}, reject)].
+
+invalid_handled(Url) ->
+    Queue = new(Url, #{}),
+    append(Queue, [<<"raw">>, #{n => 1}]),
+    Producer = {hstreamdb_broadway, #{on_invalid => handle_failed, options => #{codec => #{n => integer}}}},
+    {[], [{producer, [{module, {_, Options}}]}]} = hstreamdb_broadway:prepare_for_start(?MODULE, [{producer, [{module, Producer}]}]),
+    {[_], State} = take(1, start(Queue, [{broadway, [{context, <<"seen">>}]} | Options], 1)),
+    ?assertEqual([{<<"raw">>, <<"seen">>}], dead_letters(Queue, 1)),
+    stop(Queue, State).
+
+%% Emits three messages. A process finishes the first, begins the second and exits.
+interrupted(Queue) ->
+    append(Queue, [<<Letter>> || Letter <- "abc"]),
+    {[A, B, _], State} = take(3, start(Queue, [{broadway, [{batchers, []}, {max_restarts, 100}]}], 10)),
+    Event = fun({Edge, Message}) -> hstreamdb_pipeline:handle_event([broadway, processor, message, Edge], #{}, #{message => Message}, nil) end,
+    {_, Monitor} = spawn_monitor(lists, foreach, [Event, [{start, A}, {stop, A}, {start, B}]]),
+    receive
+        {'DOWN', Monitor, process, _, normal} -> State
+    end.
+
+assert_unfinished(Queue, State) ->
+    {Again, Last} = take(2, State),
+    ?assertEqual([{<<"b">>, 2}, {<<"c">>, 1}], counts(Again)),
+    stop(Queue, Last).
+
+lost(Url) ->
+    Queue = new(Url, #{}),
+    assert_unfinished(Queue, interrupted(Queue)).
+
+stopped(Url) ->
+    Queue = new(Url, #{}),
+    ok = hstreamdb_broadway:terminate(shutdown, interrupted(Queue)),
+    assert_unfinished(Queue, start(Queue, [], 10)).
 
 %% The marker is delivered later with the same ack timeout, and is not extended.
 extended(Url) ->

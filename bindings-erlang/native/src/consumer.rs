@@ -3,7 +3,7 @@
 use crate::{
     client::ClientResource,
     errors::{error_map, error_term},
-    ids::ids_from,
+    ids::{id_from, ids_from},
     listener::ListenerSender,
     maps::map,
     options::{options_from, set_all},
@@ -13,7 +13,10 @@ use crate::{
 };
 use hstreamdb::{
     Acker, Consumer, ConsumerEvent, Error, ErrorKind, ReceivedBatch, RecordId, Result,
-    bindings::{self, CancelToken, ConsumerSink, Value},
+    bindings::{
+        self, CancelToken, ConsumerSink, Value,
+        handlers::{self, Usage},
+    },
 };
 use parking_lot::Mutex;
 use rustler::{Atom, Binary, Encoder, Env, LocalPid, Monitor, NifResult, Resource, ResourceArc, Term};
@@ -205,6 +208,7 @@ impl ConsumerSink for OwnerSink {
 }
 
 /// Starts a consumer. `events` is the listener process, or `undefined`. See [`attach`] for `codec`.
+/// With `is_queued`, a record's attempt starts at `begin_record`.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn subscribe<'a>(
     env: Env<'a>,
@@ -213,12 +217,16 @@ fn subscribe<'a>(
     options: Term<'a>,
     events: Term<'a>,
     codec: Binary<'a>,
+    is_queued: bool,
 ) -> Term<'a> {
     let client = client.0.clone();
     let options = options_from(options);
     let events = ListenerSender::from_term(events);
     attach(env, &codec, move |owner| async move {
         let mut builder = client.consumer(&subscription);
+        if is_queued {
+            builder = handlers::with_queued_sink(builder);
+        }
         if let Some(events) = events {
             builder =
                 builder.on_event(move |event| events.notify(|env| fields_term(env, consumer_event(event))));
@@ -409,15 +417,39 @@ fn batch_of(records: Term<'_>) -> NifResult<BatchResource> {
     }
 }
 
-/// Returns a batch that is still in the owner's mailbox. It does not count as a delivery attempt.
+/// Returns records that have not reached the application, without an attempt. See `nack` for `records`.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn return_unseen<'a>(
     env: Env<'a>,
     consumer: ResourceArc<ConsumerResource>,
-    batch: ResourceArc<BatchResource>,
-) -> Term<'a> {
-    with_consumer(env, &consumer, |consumer| {
+    records: Term<'a>,
+) -> NifResult<Term<'a>> {
+    let batch = batch_of(records)?;
+    Ok(with_consumer(env, &consumer, |consumer| {
         bindings::return_unseen(consumer, &batch.ids);
+        Ok(())
+    }))
+}
+
+/// Starts the attempt of a queued record.
+#[rustler::nif]
+fn begin_record<'a>(
+    env: Env<'a>,
+    consumer: ResourceArc<ConsumerResource>,
+    id: Term<'a>,
+) -> NifResult<Term<'a>> {
+    let id = id_from(id)?;
+    Ok(with_consumer(env, &consumer, |consumer| {
+        handlers::begin_record(consumer, id);
+        Ok(())
+    }))
+}
+
+/// Warns if it does not suit the subscription that the application waits this long for a batch to fill.
+#[rustler::nif(schedule = "DirtyCpu")]
+fn warn_of_batch_wait(env: Env<'_>, consumer: ResourceArc<ConsumerResource>, wait_ms: u64) -> Term<'_> {
+    with_consumer(env, &consumer, |consumer| {
+        handlers::warn_of(consumer, Usage::BatchWait(Duration::from_millis(wait_ms)));
         Ok(())
     })
 }

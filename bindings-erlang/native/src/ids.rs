@@ -44,15 +44,15 @@ impl<'a> Ids<'a> {
 
 /// A list of `#record_id{}`.
 pub fn ids_from(term: Term<'_>) -> NifResult<Vec<RecordId>> {
-    let tuples: Vec<(Atom, u64, u64, u32)> = term.decode()?;
-    tuples
-        .into_iter()
-        .map(|(tag, shard_id, batch_id, batch_index)| {
-            if tag == atoms::record_id() {
-                Ok(RecordId { shard_id, batch_id, batch_index })
-            } else {
-                Err(rustler::Error::BadArg)
-            }
-        })
-        .collect()
+    term.decode::<Vec<Term<'_>>>()?.into_iter().map(id_from).collect()
+}
+
+/// `#record_id{}`.
+pub fn id_from(term: Term<'_>) -> NifResult<RecordId> {
+    let (tag, shard_id, batch_id, batch_index): (Atom, u64, u64, u32) = term.decode()?;
+    if tag == atoms::record_id() {
+        Ok(RecordId { shard_id, batch_id, batch_index })
+    } else {
+        Err(rustler::Error::BadArg)
+    }
 }

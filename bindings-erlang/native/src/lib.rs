@@ -13,6 +13,7 @@ mod consumer;
 mod digits;
 mod elixir;
 mod errors;
+mod failure;
 mod hrecord;
 mod ids;
 mod listener;
@@ -33,10 +34,10 @@ mod rows;
 mod run;
 mod scalars;
 mod tags;
+mod task;
 mod typed_encoder;
 mod unconfirmed;
 mod value;
-mod watchdog;
 
 /// The VM fixes the thresholds of the C allocator, which then returns every batch buffer to the system. The next batch
 /// would pay for new pages.

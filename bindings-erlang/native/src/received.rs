@@ -59,10 +59,15 @@ pub fn part_terms<'a>(
     ];
     let mut template = map(env, first.iter().chain(shared).map(|(name, value)| (name.encode(env), *value)));
     let (mut last_key, mut last_kind) = ("".as_bytes(), PayloadKind::Raw);
+    let mut last_time = batch.publish_time_ms();
+    let mut times = part.clone().map(|position| batch.publish_time_ms_at(position));
     let mut ids = Ids::new(env);
     let term = |((id, record), payload): ((&RecordId, &RecordLocation), Term<'a>)| {
-        // Consecutive records often have the same key and kind.
-        let key = content.bytes().get(record.key()).unwrap_or_default();
+        // Consecutive records often have the same time, key and kind.
+        if let Some(time) = times.next().filter(|time| *time != last_time) {
+            (last_time, template) = (time, with(template, atoms::publish_time_ms(), time.encode(env)));
+        }
+        let key = content.slice(record.key());
         if key != last_key {
             (last_key, template) = (key, with(template, atoms::key(), binary_term(env, key)));
         }
@@ -107,9 +112,7 @@ fn with<'a>(map: Term<'a>, key: Atom, value: Term<'a>) -> Term<'a> {
 /// Builds the payload terms. Adjacent payloads share a binary, because allocating and freeing one each costs more than
 /// the copy. One binary per batch would be faster, but a single retained record would then keep the whole batch.
 fn payload_terms<'a>(env: Env<'a>, content: &BatchContent, records: &[RecordLocation]) -> Vec<Term<'a>> {
-    let bytes = content.bytes();
-    let payloads: Vec<&[u8]> =
-        records.iter().map(|record| bytes.get(record.payload()).unwrap_or_default()).collect();
+    let payloads: Vec<&[u8]> = records.iter().map(|record| content.payload_of(record)).collect();
     let mut terms = Vec::with_capacity(payloads.len());
     let mut left = payloads.as_slice();
     while !left.is_empty() {

@@ -122,6 +122,7 @@ pub fn consumer_stats(stats: ConsumerStats) -> Fields {
         ("redelivered_acked_records", stats.redelivered_acked_records.into()),
         ("unreadable_batches", stats.unreadable_batches.into()),
         ("running_handlers", stats.running_handlers.into()),
+        ("overdue_handlers", stats.overdue_handlers.into()),
         ("handler_failures", stats.handler_failures.into()),
         ("reconnects", stats.reconnects.into()),
         ("overdue_records", stats.overdue_records.into()),

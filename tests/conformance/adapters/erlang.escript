@@ -24,6 +24,7 @@ main(_) ->
     ok = logger:remove_handler(default),
     ok = logger:add_handler(default, logger_std_h, #{config => #{type => standard_error}}),
     ok = io:setopts(standard_io, [binary, {encoding, latin1}]),
+    work = ets:new(work, [named_table, public, ordered_set]),
     loop(#{}).
 
 loop(State) ->
@@ -147,6 +148,14 @@ run(<<"handle_typed">>, #{<<"subscription">> := Id, <<"count">> := Last}, State)
     end,
     Options = #{subscription => Id, options => #{codec => ?SAMPLE}, handler => #{retries => 2, on_error => acknowledge}},
     {with(handle(client(State), Options, Report), fun(Counts) -> #{<<"counts">> => Counts} end), State};
+run(<<"work">>, #{<<"worker">> := Name} = Command, State) ->
+    {ok, State#{{worker, Name} => start_worker(client(State), Command)}};
+run(<<"release">>, #{<<"call">> := Call}, State) ->
+    {release(Call), State};
+run(<<"stop_work">>, #{<<"worker">> := Name, <<"timeout_ms">> := TimeoutMs}, State) ->
+    {stop_worker(Name, maps:get({worker, Name}, State), TimeoutMs), State};
+run(<<"events">>, _, State) ->
+    {{ok, #{<<"events">> => lists:append(ets:match(work, {{event, '_'}, '$1'}))}}, State};
 run(<<"typed">>, #{<<"from">> := From, <<"to">> := To}, State) ->
     {ok, Reader} = hstreamdb:stream_reader(client(State), From, #{}),
     {ok, Sample} = hstreamdb:value(first_record(Reader), ?SAMPLE),
@@ -223,6 +232,7 @@ run(<<"first_row">>, #{<<"stream">> := Stream}, State) ->
 run(<<"close_query">>, _, #{rows := Rows} = State) ->
     {hstreamdb:close_query(Rows), State};
 run(<<"close">>, _, State) ->
+    ok = release(all),
     {hstreamdb:close(client(State), ?CLOSE_MS), State};
 run(<<"call">>, Command, State) ->
     {manage(client(State), Command), State}.
@@ -285,6 +295,84 @@ step(<<"pause">>, Consumer, Log) ->
 stop(Consumer) ->
     {ok, _} = hstreamdb:unsubscribe(Consumer),
     ok.
+
+%% Starts a consumer of the handler scenarios. The table `work' has their events, releases and counts of calls.
+start_worker(Client, #{<<"worker">> := Name, <<"script">> := Script} = Command) ->
+    {ok, Process} = hstreamdb_consumer:start_link(#{
+        client => Client,
+        subscription => maps:get(<<"subscription">>, Command),
+        options => maps:get(<<"consumer_options">>, Command),
+        handler => maps:get(<<"options">>, Command),
+        module => handler_module(maps:get(maps:get(<<"batches">>, Command), #{true => handle_records, false => handle_record})),
+        argument => fun(Input) -> follow_script(Name, Script, Input) end
+    }),
+    Adapter = self(),
+    spawn(fun() ->
+        Adapter ! {watching, monitor(process, Process)},
+        receive
+            {'DOWN', _, process, Process, Reason} -> log_event(["finished ", Name], #{failed => Reason =/= normal})
+        end
+    end),
+    unlink(Process),
+    receive
+        {watching, _} -> hstreamdb:consumer_info(Process)
+    end,
+    Process.
+
+%% Loads a module whose only handler calls its state. An escript is one module, and so has one kind of handler.
+handler_module(Handler) ->
+    Texts = ["-module(H).", "-export([init/1, H/2]).", "init(F) -> {ok, F}.", "H(Input, F) -> {F(Input), F}."],
+    Form = fun(Text) ->
+        {ok, Tokens, _} = erl_scan:string(lists:flatten(string:replace(Text, "H", atom_to_list(Handler)))),
+        element(2, erl_parse:parse_form(Tokens))
+    end,
+    erlang:module_loaded(Handler) orelse code:load_binary(Handler, "", element(3, compile:forms(lists:map(Form, Texts)))),
+    Handler.
+
+%% Returns once the stopping process waits for its report, or has it.
+stop_worker(Name, Process, TimeoutMs) ->
+    Stopper = spawn(fun() ->
+        {ok, Report} = hstreamdb:unsubscribe(Process, TimeoutMs),
+        log_event(["stopped ", Name], Report)
+    end),
+    until(fun() ->
+        case process_info(Stopper, [status, current_function]) of
+            [{status, waiting}, {current_function, {Module, _, _}}] -> Module =:= hstreamdb_reply;
+            Other -> Other =:= undefined
+        end
+    end).
+
+follow_script(Worker, Script, #{delivery_count := Count} = Input) ->
+    Payloads = iolist_to_binary(lists:join($,, [Payload || #{payload := Payload} <- maps:get(records, Input, [Input])])),
+    Call = <<Payloads/binary, "#", (integer_to_binary(ets:update_counter(work, {calls, Payloads}, 1, {none, 0})))/binary>>,
+    log_event(["begin ", Call], #{worker => Worker, delivery_count => Count, cancelled => hstreamdb:is_cancelled()}),
+    try
+        lists:foreach(fun(Action) -> act(Action, Call) end, maps:get(Call, Script, maps:get(<<"*">>, Script, [])))
+    after
+        log_event(["end ", Call], #{cancelled => hstreamdb:is_cancelled()})
+    end.
+
+act(<<"wait">>, Call) -> until(fun() -> ets:member(work, {released, Call}) orelse ets:member(work, {released, all}) end);
+act(<<"signal">>, _Call) -> until(fun hstreamdb:is_cancelled/0);
+act(<<"block">>, _Call) -> timer:sleep(100);
+act(<<"fail">>, _Call) -> exit({"bad record", "root cause"});
+act(<<"fail_linked">>, Call) ->
+    {_, Monitor} = spawn_opt(fun() -> act(<<"fail">>, Call) end, [link, monitor]),
+    receive
+        {'DOWN', Monitor, process, _, Reason} -> exit(Reason)
+    end.
+
+release(Call) ->
+    true = ets:insert(work, {{released, Call}}),
+    ok.
+
+log_event(Name, Fields) -> ets:insert(work, {{event, erlang:unique_integer([monotonic])}, Fields#{event => iolist_to_binary(Name)}}).
+
+until(Condition) ->
+    case Condition() of
+        true -> ok;
+        false -> receive after 5 -> until(Condition) end
+    end.
 
 %% Makes a call from the core's table. The `placed' arguments are positional, and the others go in a map.
 manage(Client, #{<<"name">> := Name, <<"arguments">> := Given, <<"placed">> := Placed}) ->

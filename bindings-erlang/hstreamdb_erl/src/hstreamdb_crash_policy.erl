@@ -1,0 +1,104 @@
+%% @private The option `on_crash' of an {@link hstreamdb_consumer}: whether the crash of a call ends its process, and
+%% which processes therefore make the calls.
+-module(hstreamdb_crash_policy).
+
+-include_lib("kernel/include/logger.hrl").
+
+-export([new/1, workers/1, should_exit/1]).
+-export_type([t/0]).
+
+%% The core's limit of `concurrency', and its default of `max_ack_extension_ms'.
+-define(MAX_CONCURRENCY, 100000).
+-define(DEFAULT_LIMIT_MS, 3600000).
+%% The shortest time between two crashes that reach the same supervisor.
+-define(RESTART_INTERVAL_MS, 60000).
+
+-record(policy, {
+    %% The atomic has the time from which the supervisor may see the next crash.
+    on_crash :: continue | exit | unsupervised | {supervised, atomics:atomics_ref()},
+    workers :: non_neg_integer()
+}).
+-opaque t() :: #policy{}.
+
+%% Call it in the process that starts the consumer, with the consumer's options.
+-spec new(map()) -> t().
+new(Options) ->
+    Handler = maps:get(handler, Options, #{}),
+    Chosen = maps:get(on_crash, Options, default),
+    lists:member(Chosen, [default, continue, exit]) orelse error({wrong_option, on_crash, Chosen, "use continue or exit"}),
+    Concurrency = integer(concurrency, Handler),
+    Workers =
+        case needs_worker(Chosen, Handler) of
+            _ when Concurrency > 1, Concurrency =< ?MAX_CONCURRENCY -> Concurrency;
+            true -> 1;
+            false -> 0
+        end,
+    #policy{on_crash = on_crash(Chosen, text(on_error, Handler)), workers = Workers}.
+
+on_crash(default, OnError) when OnError =:= <<"nack">>; OnError =:= <<"reject">> ->
+    continue;
+on_crash(default, _OnError) ->
+    case is_supervisor() of
+        true -> {supervised, restart_clock()};
+        false -> unsupervised
+    end;
+on_crash(Chosen, _OnError) ->
+    Chosen.
+
+%% Only killing its process ends an overdue call. One restart in an hour exhausts no supervisor.
+needs_worker(default, Handler) ->
+    LimitMs = integer(max_ack_extension_ms, Handler),
+    IsShort = LimitMs > 0 andalso LimitMs < ?DEFAULT_LIMIT_MS andalso text(cancel_overdue, Handler) =/= <<"false">>,
+    integer(call_timeout_ms, Handler) > 0 orelse (IsShort andalso is_supervisor());
+needs_worker(Chosen, _Handler) ->
+    Chosen =:= continue.
+
+is_supervisor() -> element(1, proc_lib:translate_initial_call(self())) =:= supervisor.
+
+%% The supervisor's dictionary keeps it, because it must outlast a restart, and its children share the restart intensity.
+restart_clock() ->
+    case get(?MODULE) of
+        undefined ->
+            Clock = atomics:new(1, []),
+            ok = atomics:put(Clock, 1, erlang:monotonic_time(millisecond)),
+            _ = put(?MODULE, Clock),
+            Clock;
+        Clock ->
+            Clock
+    end.
+
+%% Returns the number of workers. With 0, the consumer's process makes the calls.
+-spec workers(t()) -> non_neg_integer().
+workers(#policy{workers = Workers}) -> Workers.
+
+%% Returns whether the consumer's process exits after the crash that has just happened.
+-spec should_exit(t()) -> boolean().
+should_exit(#policy{on_crash = {supervised, Clock}}) ->
+    {Due, Now} = {atomics:get(Clock, 1), erlang:monotonic_time(millisecond)},
+    Now >= Due andalso atomics:compare_exchange(Clock, 1, Due, Now + ?RESTART_INTERVAL_MS) =:= ok andalso warn_of_exit();
+should_exit(#policy{on_crash = unsupervised}) ->
+    warn_of_exit();
+should_exit(#policy{on_crash = Chosen}) ->
+    Chosen =:= exit.
+
+warn_of_exit() ->
+    ?LOG_WARNING("a crashed handler call ends its consumer; to fail only the call, set on_error to nack or on_crash to continue"),
+    true.
+
+%% A missing or invalid option counts as 0 or as empty. The core refuses an invalid one later.
+integer(Name, Handler) ->
+    case string:to_integer(text(Name, Handler)) of
+        {error, _} -> 0;
+        {Integer, _} -> Integer
+    end.
+
+text(Name, Handler) ->
+    try
+        case hstreamdb_core:split_options([Name], Handler) of
+            {[Number], _} when is_number(Number) -> integer_to_binary(trunc(Number));
+            {[Atom], _} when is_atom(Atom) -> atom_to_binary(Atom);
+            {[Text], _} -> string:trim(hstreamdb_term:text(Text))
+        end
+    catch
+        error:_ -> <<>>
+    end.

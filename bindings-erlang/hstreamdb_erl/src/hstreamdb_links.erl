@@ -1,0 +1,84 @@
+%% @private Tells the processes that a handler call has linked to from those that its module depends on.
+%%
+%% A link belongs to the call that made it if the process ends during that call, or if the call fails. Its exit does not
+%% end the handler's process, unless the module still refers to it.
+-module(hstreamdb_links).
+
+-include_lib("kernel/include/logger.hrl").
+
+-export([begin_call/0, end_call/1, is_of_call/1, is_fatal/3]).
+
+%% The process dictionary keys of the links from before the current call, and of those that belong to calls.
+-define(BEFORE, '$hstreamdb_links_before').
+-define(OF_CALLS, '$hstreamdb_links_of_calls').
+%% The exit message of a process can arrive after its `DOWN' message.
+-define(EXIT_WAIT_MS, 1000).
+
+-type peer() :: pid() | port().
+
+-spec begin_call() -> ok.
+begin_call() ->
+    _ = put(?BEFORE, peers()),
+    ok.
+
+%% Returns whether the call has failed, and so has a process that it linked to.
+-spec end_call(HasFailed :: boolean()) -> boolean().
+end_call(HasFailed) ->
+    case {erase(?BEFORE), peers()} of
+        {Same, Same} ->
+            false;
+        {Before, Peers} ->
+            {Ended, Living} = lists:partition(fun has_ended/1, lists:usort(Peers) -- Before),
+            Own = Ended ++ [Peer || HasFailed, Peer <- Living, is_linked(Peer) orelse has_ended(Peer)],
+            _ = put(?OF_CALLS, maps:merge(maps:with(Peers, of_calls()), maps:from_keys(Own, true))),
+            HasFailed andalso lists:any(fun(Peer) -> has_failed(Peer, ?EXIT_WAIT_MS) end, Ended)
+    end.
+
+has_failed(Peer, WaitMs) ->
+    case WaitMs > 0 andalso is_linked(Peer) of
+        true -> receive after 1 -> has_failed(Peer, WaitMs - 1) end;
+        false -> [Reason || {'EXIT', From, Reason} <- hstreamdb_reply:mailbox(), From =:= Peer, Reason =/= normal] =/= []
+    end.
+
+%% Whether the sender of an exit message belongs to the current call or to an earlier one.
+-spec is_of_call(term()) -> boolean().
+is_of_call(Peer) ->
+    Before = get(?BEFORE),
+    is_map_key(Peer, of_calls()) orelse (is_list(Before) andalso not lists:member(Peer, Before) andalso has_ended(Peer)).
+
+%% Handles an exit message, and returns whether it ends the process. `State' is that of the module.
+-spec is_fatal(peer(), Reason :: term(), State :: term()) -> boolean().
+is_fatal(Peer, Reason, State) ->
+    OfCalls = of_calls(),
+    _ = put(?OF_CALLS, maps:remove(Peer, OfCalls)),
+    case Reason =/= normal andalso is_map_key(Peer, OfCalls) andalso not refers_to(Peer, [State | get()]) of
+        true ->
+            ?LOG_WARNING("~p, which a handler call had linked to, has exited with ~0tP", [Peer, hstreamdb_secret:outline(Reason), 10]),
+            false;
+        false ->
+            Reason =/= normal
+    end.
+
+of_calls() ->
+    case get(?OF_CALLS) of
+        undefined -> #{};
+        Peers -> Peers
+    end.
+
+%% An exit message replaces its link.
+peers() ->
+    [{links, Links}, {messages, Messages}] = process_info(self(), [links, messages]),
+    [Peer || {'EXIT', Peer, _} <- Messages] ++ Links.
+
+%% A living process can send an exit signal too.
+has_ended(Peer) when is_pid(Peer), node(Peer) =:= node() -> not is_process_alive(Peer);
+has_ended(Peer) -> not is_linked(Peer).
+
+is_linked(Peer) -> lists:member(Peer, element(2, process_info(self(), links))).
+
+refers_to(Peer, Peer) -> true;
+refers_to(Peer, [First | Rest]) -> refers_to(Peer, First) orelse refers_to(Peer, Rest);
+refers_to(Peer, Term) when is_tuple(Term) -> refers_to(Peer, tuple_to_list(Term));
+refers_to(Peer, Term) when is_map(Term) -> refers_to(Peer, maps:to_list(Term));
+refers_to(Peer, Term) when is_function(Term) -> refers_to(Peer, erlang:fun_info(Term, env));
+refers_to(_Peer, _Term) -> false.

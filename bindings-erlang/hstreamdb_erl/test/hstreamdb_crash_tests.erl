@@ -1,0 +1,139 @@
+%% Tests which exits end a consumer's process: those of linked processes, of crashed calls and of overdue calls.
+-module(hstreamdb_crash_tests).
+
+-include_lib("eunit/include/eunit.hrl").
+-include("hstreamdb_deadlines.hrl").
+
+-import(hstreamdb_queue, [new/2, append/2, finish/1, await/1, dead_letters/2]).
+
+-export([init/1, handle_record/2, handle_call/3, terminate/2]).
+
+init(Test) ->
+    Test ! {init, self()},
+    {ok, {Test, none}}.
+
+%% Runs the fun that the test sends, and keeps its result in the state.
+handle_record(#{delivery_count := Count}, {Test, _}) ->
+    Test ! {call, {self(), Count}},
+    receive
+        {run, Function} -> {ok, {Test, Function()}}
+    end.
+
+handle_call(state, _From, {_, Kept} = State) -> {reply, Kept, State}.
+
+terminate(Reason, {Test, _}) -> Test ! {terminate, Reason}.
+
+crash_test_() ->
+    hstreamdb_queue:suite([
+        {"a process that a failed call has linked to costs one attempt", fun link_of_call/1},
+        {"a process that the module depends on ends the consumer", fun link_of_module/1},
+        {"crashed batches take one restart from a supervisor, and keep their cause", fun supervised_batches/1},
+        {"a crashed batch is retried, and never acknowledged", fun continued_batches/1},
+        {"a short time limit takes no restart from a supervisor", fun short_limit/1},
+        {"a single worker stands in for its consumer, and is replaced", fun stand_in/1}
+    ]).
+
+start(Queue, Options) -> hstreamdb_queue:start(Queue, Options#{module => ?MODULE}, self()).
+
+supervise(#{client := Client, name := Name}, Options) ->
+    {ok, Supervisor} = hstreamdb_test_sup:start_link([hstreamdb_consumer:child_spec(Options#{client => Client, subscription => Name})]),
+    Supervisor.
+
+%% Has the next call, which must be attempt `Count', run a fun.
+run(Count, Function) ->
+    {Process, Count} = await(call),
+    Process ! {run, Function},
+    Process.
+
+helper() -> spawn_link(timer, sleep, [infinity]).
+
+kill(Process, Reason) ->
+    Monitor = monitor(process, Process),
+    exit(Process, Reason),
+    receive
+        {'DOWN', Monitor, process, _, _} -> Process
+    end.
+
+link_of_call(Url) ->
+    Test = self(),
+    Run = fun(Concurrency) ->
+        Queue = new(Url, #{}),
+        append(Queue, [<<"a">>]),
+        Process = start(Queue, #{handler => #{concurrency => Concurrency}}),
+        run(1, fun() -> exit(kill(helper(), {shutdown, refused})) end),
+        run(2, fun() -> exit(Test ! {helper, helper()}) end),
+        Helper = await(helper),
+        append(Queue, [<<"b">>]),
+        Last = run(1, fun() -> kill(Helper, late) =/= kill(helper(), tolerated) end),
+        ?assert(gen_server:call(Last, state, ?HANG_MS)),
+        ok = gen_server:stop(Process),
+        finish(Queue)
+    end,
+    lists:foreach(Run, [1, 2]).
+
+link_of_module(Url) ->
+    process_flag(trap_exit, true),
+    Test = self(),
+    Earlier = fun() ->
+        run(1, fun() -> is_tuple(Test ! {helper, helper()}) end),
+        Helper = await(helper),
+        run(1, fun() -> exit(kill(Helper, gone)) end)
+    end,
+    InState = fun() -> run(1, fun() -> #{connection => kill(helper(), gone)} end) end,
+    Run = fun({Payloads, Break}) ->
+        Queue = new(Url, #{}),
+        append(Queue, Payloads),
+        start(Queue, #{handler => #{on_error => reject}}),
+        Break(),
+        ?assertEqual(gone, await(terminate)),
+        finish(Queue)
+    end,
+    lists:foreach(Run, [{[<<"a">>, <<"b">>], Earlier}, {[<<"a">>], InState}]).
+
+%% Returns the options of a batch handler that reports its process and crashes.
+crashing() ->
+    Test = self(),
+    #{module => hstreamdb_work_tests, argument => fun(_) -> Test ! {call, self()}, error(on_purpose) end}.
+
+supervised_batches(Url) ->
+    Queue = new(Url, #{max_deliveries => 3}),
+    append(Queue, [<<"a">>]),
+    Supervisor = supervise(Queue, crashing()),
+    ?assertEqual([{<<"a">>, <<"error:on_purpose">>}], dead_letters(Queue, 1)),
+    ?assertMatch([First, Second, Second] when First =/= Second, [await(call) || _ <- [1, 2, 3]]),
+    ok = gen_server:stop(Supervisor),
+    finish(Queue).
+
+continued_batches(Url) ->
+    Queue = new(Url, #{max_deliveries => 1}),
+    append(Queue, [<<"a">>]),
+    Supervisor = supervise(Queue, (crashing())#{on_crash => continue, handler => #{on_error => acknowledge, retries => 1}}),
+    ?assertEqual([{<<"a">>, <<"error:on_purpose">>}], dead_letters(Queue, 1)),
+    ?assertEqual(await(call), await(call)),
+    ok = gen_server:stop(Supervisor),
+    finish(Queue).
+
+short_limit(Url) ->
+    Queue = new(Url, #{}),
+    append(Queue, [<<"a">>]),
+    Supervisor = supervise(Queue, #{module => ?MODULE, argument => self(), handler => #{max_ack_extension_ms => 300}}),
+    Children = supervisor:which_children(Supervisor),
+    ?assertEqual({await(init), 1}, await(call)),
+    ?assertEqual({await(init), 2}, await(call)),
+    ?assertEqual(Children, supervisor:which_children(Supervisor)),
+    ok = gen_server:stop(Supervisor),
+    finish(Queue).
+
+stand_in(Url) ->
+    Queue = new(Url, #{}),
+    append(Queue, [<<"a">>]),
+    Process = start(Queue, #{name => stand_in, on_crash => continue}),
+    run(1, fun() -> exit(self(), kill) end),
+    {Worker, 2} = await(call),
+    ?assertEqual(Worker, whereis(stand_in)),
+    Process ! {run, fun() -> kept end},
+    ok = hstreamdb:pause(stand_in),
+    ?assertEqual(kept, gen_server:call(Process, state, ?HANG_MS)),
+    ok = gen_server:stop(Process),
+    ?assertEqual(normal, await(terminate)),
+    finish(Queue).
