@@ -18,7 +18,7 @@ use pyo3::{
     types::{PyBytes, PyIterator, PyList, PyString, PyTuple},
 };
 
-/// A batch of records from one shard, decoded on first access.
+/// A batch of records, decoded on first access. With batch limits, they can be from several appends and shards.
 ///
 /// `payloads`, `keys`, `ids` and the other columns each return the values of the whole batch in one call. `records`
 /// creates one object per record. If the batch cannot be decoded, all of these except `ids` raise `CodecError`. The
@@ -104,8 +104,7 @@ impl ReceivedBatch {
     #[getter]
     fn payloads<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
         let content = self.content(py)?;
-        let payload = |record: &RecordLocation| content.bytes().get(record.payload()).unwrap_or_default();
-        PyList::new(py, content.records().iter().map(|record| PyBytes::new(py, payload(record))))
+        PyList::new(py, content.records().iter().map(|record| PyBytes::new(py, content.payload_of(record))))
     }
 
     /// The attributes of all records, one dict per record.
@@ -127,7 +126,7 @@ impl ReceivedBatch {
         let content = self.content(py)?;
         let mut decoder = DictDecoder::new(py);
         let value = |(record, id): (&RecordLocation, &hstreamdb::RecordId)| {
-            let payload = content.bytes().get(record.payload()).unwrap_or_default();
+            let payload = content.payload_of(record);
             match &self.codec {
                 Some(codec) => codec.decode(&mut decoder, *id, record.kind(), payload),
                 None => decoder.value(*id, record.kind(), payload, native),
@@ -142,16 +141,21 @@ impl ReceivedBatch {
         row_values::list_of(py, std::slice::from_ref(&self.inner), native)
     }
 
-    /// Id of the shard that holds the records.
+    /// Id of the shard that holds the first record. Without batch limits, it holds all of them.
     #[getter]
     fn shard_id(&self) -> u64 {
         self.inner.shard_id()
     }
 
-    /// Time of the append in milliseconds since 1970, set by the server.
+    /// Time of the first record's append in milliseconds since 1970, set by the server.
     #[getter]
     fn publish_time_ms(&self) -> i64 {
         self.inner.publish_time_ms()
+    }
+
+    /// Returns `ReceivedRecord.publish_time_ms` of every record.
+    fn _publish_times_ms(&self) -> Vec<i64> {
+        (0..self.inner.len()).map(|position| self.inner.publish_time_ms_at(position)).collect()
     }
 
     /// Size as received, in bytes, possibly compressed.

@@ -1,6 +1,6 @@
 //! Blocks a Python thread on a call of the core, with the GIL released and regular checks for Ctrl-C.
 
-use crate::{gate, lock::lock};
+use crate::{gate, greenlets, lock::lock};
 use hstreamdb::bindings::{CancelToken, Runtime};
 use pyo3::prelude::*;
 use std::{
@@ -8,7 +8,7 @@ use std::{
         Arc, Condvar, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
-    task::Wake,
+    task::{Wake, Waker},
     time::{Duration, Instant},
 };
 
@@ -21,11 +21,18 @@ pub struct ResultSlot<T> {
     arrived: Condvar,
     /// Set before a thread locks the slot to wait. A notification is a system call even if no thread waits.
     is_awaited: AtomicBool,
+    /// The tasks of the core that wait too.
+    wakers: Mutex<Vec<Waker>>,
 }
 
 impl<T> Default for ResultSlot<T> {
     fn default() -> Self {
-        ResultSlot { value: Mutex::new(None), arrived: Condvar::new(), is_awaited: AtomicBool::new(false) }
+        ResultSlot {
+            value: Mutex::new(None),
+            arrived: Condvar::new(),
+            is_awaited: AtomicBool::new(false),
+            wakers: Mutex::default(),
+        }
     }
 }
 
@@ -45,17 +52,31 @@ impl<T: Send> ResultSlot<T> {
         *self.value() = Some(value);
         if self.is_awaited.load(SeqCst) {
             self.arrived.notify_all();
+            let wakers = std::mem::take(&mut *lock(&self.wakers));
+            wakers.into_iter().for_each(Waker::wake);
+        }
+    }
+
+    /// Makes `put` wake a task. Check for the value afterwards.
+    pub fn register(&self, waker: &Waker) {
+        self.is_awaited.store(true, SeqCst);
+        let mut wakers = lock(&self.wakers);
+        if !wakers.iter().any(|other| other.will_wake(waker)) {
+            wakers.push(waker.clone());
         }
     }
 
     /// Waits for the value; returns `false` on timeout. Errors come from signal handlers, such as `KeyboardInterrupt`.
     pub fn wait(&self, py: Python<'_>, timeout: Option<Duration>) -> PyResult<bool> {
         self.is_awaited.store(true, SeqCst);
-        let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        let start = Instant::now();
+        let deadline = timeout.and_then(|timeout| start.checked_add(timeout));
+        let is_shared = greenlets::share_thread();
+        let interval = if is_shared { greenlets::BLOCKING_SLICE } else { SIGNAL_POLL_INTERVAL };
         loop {
             let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
             let arrived = gate::detach(py, || {
-                let slice = left.map_or(SIGNAL_POLL_INTERVAL, |left| left.min(SIGNAL_POLL_INTERVAL));
+                let slice = left.map_or(interval, |left| left.min(interval));
                 let waited = self.arrived.wait_timeout_while(self.value(), slice, |value| value.is_none());
                 let (value, _) = waited.unwrap_or_else(PoisonError::into_inner);
                 value.is_some()
@@ -67,6 +88,9 @@ impl<T: Send> ResultSlot<T> {
                 return Ok(false);
             }
             py.check_signals()?;
+            if is_shared {
+                greenlets::pause(py, start.elapsed())?;
+            }
         }
     }
 }

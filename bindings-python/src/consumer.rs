@@ -7,7 +7,7 @@ use crate::{
     cancel_safe::{self, PendingBatches},
     codec::Codec,
     durations::{self, Seconds},
-    errors,
+    errors, exit,
     fork_guard::ForkGuard,
     gate, handle, handler_context,
     lazy_handle::LazyHandle,
@@ -35,10 +35,13 @@ const NOTHING_TO_STOP: StopReport = StopReport { unsent_acks: 0, clean: true, un
 /// A span's name, a stream's name, and a host with its port.
 type Origin = (String, Option<String>, Option<(String, u16)>);
 
+/// A consumer of the core, or its builder before the start.
+pub type ConsumerSlot = LazyHandle<ConsumerBuilder, CancelSafe<CoreConsumer>>;
+
 /// Base class of `Consumer` and `SyncConsumer`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Consumer")]
 pub struct ConsumerBase {
-    slot: ForkGuard<Arc<LazyHandle<ConsumerBuilder, CancelSafe<CoreConsumer>>>>,
+    slot: ForkGuard<Arc<ConsumerSlot>>,
     returned: ForkGuard<Arc<PendingBatches>>,
     caller: Caller,
     subscription: String,
@@ -237,17 +240,13 @@ impl ConsumerBase {
         self.pull(py, timeout, at_end)
     }
 
-    /// Starts a run for `run` and `run_records` in `hstreamdb._handlers`. These call the handlers from Python, because
+    /// Prepares a run for `run` and `run_records` in `hstreamdb._handlers`. These call the handlers from Python, because
     /// a daemon thread that is terminated at exit cannot unwind Rust frames.
-    fn _start_run(
-        &self,
-        py: Python<'_>,
-        records: bool,
-        options: Option<&Bound<'_, PyDict>>,
-    ) -> PyResult<Run> {
+    fn _new_run(&self, py: Python<'_>, records: bool, options: Option<&Bound<'_, PyDict>>) -> PyResult<Run> {
         let consumer = self.core(py)?;
         let run_options = arguments::apply(py, RunOptions::new(), options, RunOptions::set)?;
-        Run::start(py, consumer, run_options, records, self.codec.clone(), &self.caller)
+        exit::detach_at_exit(py, &self.slot);
+        Run::new(py, consumer, run_options, records, self.codec.clone(), &self.caller)
     }
 
     #[getter]

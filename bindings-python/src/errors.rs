@@ -1,6 +1,6 @@
 //! Creates one subclass of `HStreamError` per error kind of the core.
 
-use hstreamdb::{Error, ErrorKind, FailureAction};
+use hstreamdb::{Error, ErrorKind, FailureAction, bindings::handlers::cause_chain};
 use pyo3::{
     exceptions::{PyException, PyTimeoutError},
     prelude::*,
@@ -77,8 +77,7 @@ pub struct Raised {
 impl Raised {
     /// Wraps an exception.
     pub fn new(py: Python<'_>, exception: PyErr, action: Option<FailureAction>) -> Self {
-        let name = exception.get_type(py).name().map_or_else(|_| "Exception".into(), |name| name.to_string());
-        let text = format!("{name}: {}", exception.value(py));
+        let text = cause_chain(with_causes(exception.value(py)).iter().map(summary));
         Raised { exception, text, action }
     }
 
@@ -93,6 +92,31 @@ impl Raised {
         }
         None
     }
+}
+
+/// Returns an exception with its causes and the members of its groups, outermost first.
+fn with_causes<'py>(exception: &Bound<'py, PyAny>) -> Vec<Bound<'py, PyAny>> {
+    const MAX_EXCEPTIONS: usize = 64;
+    let (mut found, mut pending) = (Vec::new(), vec![exception.clone()]);
+    while found.len() < MAX_EXCEPTIONS
+        && let Some(next) = pending.pop()
+    {
+        if found.iter().any(|known| next.is(known)) {
+            continue;
+        }
+        // The attribute also finds the groups of the `exceptiongroup` backport.
+        let members: Vec<Bound<'py, PyAny>> =
+            next.getattr("exceptions").and_then(|members| members.extract()).unwrap_or_default();
+        let causes = next.getattr("__cause__").into_iter().chain(members.into_iter().rev());
+        pending.extend(causes.filter(|cause| cause.is_instance_of::<pyo3::exceptions::PyBaseException>()));
+        found.push(next);
+    }
+    found
+}
+
+fn summary(exception: &Bound<'_, PyAny>) -> String {
+    let name = exception.get_type().name().map_or_else(|_| "Exception".into(), |name| name.to_string());
+    format!("{name}: {exception}")
 }
 
 impl fmt::Debug for Raised {

@@ -7,14 +7,19 @@ use crate::{
     fork_guard::ForkGuard,
     gate,
     handler_context::HandlerContext,
-    handler_worker::{Call, Outcome, Work, Worker},
+    handler_worker::{self, Call, Next, Outcome, Work, Worker},
+    lock::lock,
+    receipt::{Receipt, ReturnedReceipts},
     record::{ReceivedRecord, Settler},
     run_scope::RunScope,
     settlement,
 };
 use hstreamdb::{
-    Error, ErrorKind, FailureAction, HandlerContext as CoreContext,
-    bindings::{admit_handler, decide_interruption, is_timed_out},
+    FailureAction, HandlerContext as CoreContext,
+    bindings::{
+        decide_interruption,
+        handlers::{Deferral, UnendedCall, begin_call, failed_append, queue_call, timeout_error},
+    },
 };
 use pyo3::{
     IntoPyObjectExt,
@@ -23,7 +28,7 @@ use pyo3::{
     types::PyString,
 };
 use std::sync::{
-    Arc,
+    Arc, Mutex,
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
@@ -36,9 +41,11 @@ pub struct HandlerCall {
     work: Py<PyAny>,
     #[pyo3(get)]
     context: Py<HandlerContext>,
-    /// Whether this is the result of `expire`.
-    is_expired: bool,
+    /// Whether this call raises the timeout of an overdue one instead of calling the handler.
+    reports_timeout: bool,
     has_failed: AtomicBool,
+    /// Set while the code of an overdue call runs on.
+    unended: ForkGuard<Mutex<Option<UnendedCall>>>,
 }
 
 impl HandlerCall {
@@ -72,7 +79,8 @@ impl HandlerCall {
             worker: ForkGuard::new(worker),
             work,
             context,
-            is_expired: false,
+            reports_timeout: false,
+            unended: ForkGuard::new(Mutex::default()),
             has_failed: false.into(),
         })
     }
@@ -85,39 +93,28 @@ impl HandlerCall {
         &self.context.get().run
     }
 
-    /// Whether the call has exceeded `max_ack_extension_ms`, so that `expire` decides its outcome.
-    fn is_overdue(&self) -> bool {
-        !self.is_expired && is_timed_out(self.core())
-    }
-
-    /// Raises in a forked child, where the worker belongs to the parent.
-    fn is_run_cancelled(&self, py: Python<'_>) -> PyResult<bool> {
-        let run = self.run();
-        run.caller.check(py)?;
-        Ok(run.token.is_cancelled())
-    }
-
-    fn finish_with(&self, py: Python<'_>, outcome: Outcome) -> PyResult<Option<HandlerCall>> {
-        let (worker, call): (&Arc<Worker>, _) = (&self.worker, self.core());
-        let next = if self.has_failed.load(Relaxed) {
-            gate::detach(py, || worker.finish(call, outcome))
-        } else {
-            worker.finish(call, outcome)
-        };
-        next.map(|next| HandlerCall::new(py, self.run(), worker.clone(), next)).transpose()
+    fn timeout_report(&self, py: Python<'_>, context: Arc<CoreContext>) -> PyResult<HandlerCall> {
+        let call = Self::of(py, self.run(), Arc::clone(&self.worker), self.work.clone_ref(py), context)?;
+        Ok(HandlerCall { reports_timeout: true, ..call })
     }
 }
 
 #[pymethods]
 impl HandlerCall {
-    /// Returns `work` for the handler. Raises `CodecError` if it is a record that the codec refuses, and `TimeoutError`
-    /// for the result of `expire`.
+    /// Whether the call has exceeded a time limit. Its own outcome is then ignored.
+    #[getter]
+    fn is_overdue(&self) -> bool {
+        !self.reports_timeout && handler_worker::is_overdue(self.core())
+    }
+
+    /// Returns `work` for the handler. Raises `CodecError` if it is a record that the codec refuses, and the error that
+    /// this call reports: a timeout or a failed append.
     fn decoded_work(&self, py: Python<'_>) -> PyResult<&Py<PyAny>> {
-        if self.is_expired {
-            let error = Error::new(ErrorKind::Timeout, "handle records")
-                .with_resource(self.core().subscription())
-                .with_message("the handler exceeded max_ack_extension_ms and was cancelled");
-            return Err(errors::raise(py, &error));
+        if self.reports_timeout {
+            return Err(errors::raise(py, &timeout_error(self.core())));
+        }
+        if let Some(error) = failed_append(self.core()) {
+            return Err(errors::raise(py, error));
         }
         if let Ok(record) = self.work.bind(py).cast_exact::<ReceivedRecord>() {
             record.get().validate(py)?;
@@ -125,39 +122,53 @@ impl HandlerCall {
         Ok(&self.work)
     }
 
-    /// Returns this call if it may still start after a wait. After a stop or a pause, it acts like `finish` instead.
-    fn admit(slf: Bound<'_, Self>) -> PyResult<Option<Bound<'_, Self>>> {
+    /// Begins a queued call and returns it. If the core no longer allows that, it acts like `finish` instead.
+    fn begin(slf: Bound<'_, Self>) -> PyResult<Option<Bound<'_, Self>>> {
         let (py, this) = (slf.py(), slf.get());
         let _staying = gate::stay(py);
-        if this.is_run_cancelled(py)? {
-            return Ok(None);
-        }
-        if this.is_expired || (!this.is_overdue() && admit_handler(this.core())) {
+        this.run().caller.check(py)?;
+        if this.reports_timeout || failed_append(this.core()).is_some() || begin_call(this.core()) {
             return Ok(Some(slf));
         }
-        this.finish_with(py, Outcome::Declined)?.map(|next| Bound::new(py, next)).transpose()
+        this.finish(py, false)?.map(|next| Bound::new(py, next)).transpose()
     }
 
-    /// Ends this call, which has succeeded unless `fail` was called. Returns the worker's next call if there is one
-    /// now. Otherwise the run passes it on later.
-    fn finish(&self, py: Python<'_>) -> PyResult<Option<HandlerCall>> {
+    /// Ends this call, which has succeeded unless `fail` was called. Returns the worker's next call if there is one now.
+    /// Otherwise the run passes it on later. The next call has begun, unless `queues_next` is set.
+    #[pyo3(signature = (queues_next = false))]
+    fn finish(&self, py: Python<'_>, queues_next: bool) -> PyResult<Option<HandlerCall>> {
         let _staying = gate::stay(py);
-        if self.is_run_cancelled(py)? {
-            return Ok(None);
+        // In a forked child, the worker belongs to the parent.
+        self.run().caller.check(py)?;
+        let (worker, call): (&Arc<Worker>, _) = (&self.worker, self.core());
+        let next = if self.has_failed.load(Relaxed) {
+            gate::detach(py, || worker.finish(call))
+        } else {
+            worker.finish(call)
+        };
+        match next {
+            Some(Next::Call(next)) => {
+                if queues_next {
+                    queue_call(&next.1);
+                }
+                HandlerCall::new(py, self.run(), worker.clone(), next).map(Some)
+            }
+            Some(Next::Timeout(context)) => self.timeout_report(py, context).map(Some),
+            None => {
+                *lock(&self.unended) = None;
+                Ok(None)
+            }
         }
-        if self.is_overdue() { self.expire(py) } else { self.finish_with(py, Outcome::Success) }
     }
 
-    /// Replaces a call that has exceeded `max_ack_extension_ms` with one that raises `TimeoutError` instead of calling the
-    /// handler. Returns `None` for any other call, and the second time.
+    /// Returns the call that reports the timeout of this one, which still needs its `finish`. Returns `None` if this
+    /// call is not overdue, and the second time.
     fn expire(&self, py: Python<'_>) -> PyResult<Option<HandlerCall>> {
         if !self.is_overdue() {
             return Ok(None);
         }
-        let (worker, call): (&Worker, _) = (&self.worker, self.core());
-        let Some(context) = gate::detach(py, || worker.replace(call)) else { return Ok(None) };
-        let call = Self::of(py, self.run(), Arc::clone(&self.worker), self.work.clone_ref(py), context)?;
-        Ok(Some(HandlerCall { is_expired: true, ..call }))
+        let context = gate::detach(py, || self.worker.expire(self.core(), &self.unended));
+        context.map(|context| self.timeout_report(py, context)).transpose()
     }
 
     /// Returns whether the handler's `exception` follows the signal to give up, or `is_shutdown` is set. The first answer
@@ -169,6 +180,14 @@ impl HandlerCall {
         }
         let is_cancelled = is_shutdown || self.context.get().is_cancelled();
         decide_interruption(self.core(), is_cancelled && !codec::is_refusal(exception))
+    }
+
+    /// Leaves the outcome to these receipts. The worker's next call does not wait for them.
+    fn defer(&self, py: Python<'_>, receipts: Vec<Bound<'_, Receipt>>) -> PyResult<()> {
+        self.run().caller.check(py)?;
+        let appends = Deferral(Box::new(ReturnedReceipts::new(&receipts)?));
+        self.worker.set_outcome(self.core(), Outcome::Deferred(appends));
+        Ok(())
     }
 
     /// Reports a failure. `action` is the result of `on_failure`.
@@ -187,7 +206,7 @@ impl HandlerCall {
             if codec::is_refusal(exception) { Outcome::Invalid(raised) } else { Outcome::Failure(raised) };
         if self.worker.is_same_process() && !self.is_overdue() {
             self.has_failed.store(true, Relaxed);
-            self.worker.fail(self.core(), failure);
+            self.worker.set_outcome(self.core(), failure);
         }
         Ok(())
     }

@@ -45,10 +45,10 @@ pub struct HandlerContext {
 }
 
 impl HandlerContext {
-    /// Waits for `signal`, or for the cancellation of the run.
+    /// Waits for `signal`, or for the end of the run.
     fn wait<'py>(&self, py: Python<'py>, signal: CancelToken) -> PyResult<Bound<'py, PyAny>> {
-        let RunScope { caller, token, .. } = &*self.run;
-        let run = CancelToken::clone(token);
+        let RunScope { caller, end, .. } = &*self.run;
+        let run = CancelToken::clone(end);
         caller.call_none(py, async move {
             tokio::select! {
                 () = signal.cancelled() => {}
@@ -73,7 +73,7 @@ impl HandlerContext {
     /// `on_failure` applies to it, and the attempt does not count.
     #[getter]
     fn is_stopping(&self) -> bool {
-        self.inner.is_stopping() || self.run.token.is_cancelled()
+        self.inner.is_stopping() || self.run.end.is_cancelled()
     }
 
     /// Waits until `is_stopping` is true.
@@ -82,15 +82,15 @@ impl HandlerContext {
     }
 
     /// Whether the handler should give up: `is_stopping` is true, the consumer has lost its lease, the subscription was
-    /// moved by a seek or recreated, or the handler has exceeded `max_ack_extension_ms`.
+    /// moved by a seek or recreated, or the handler has exceeded a time limit.
     ///
     /// An exception is then treated as after `is_stopping`. In the last case, the attempt has already failed.
     #[getter]
     pub fn is_cancelled(&self) -> bool {
-        self.inner.is_cancelled() || self.is_stopping()
+        self.inner.is_cancelled()
     }
 
-    /// Waits until `is_cancelled` is true. Do not wait after the handler has returned: later calls share the signal.
+    /// Waits until `is_cancelled` is true, or the run has ended. A call that has ended is never cancelled.
     fn cancelled<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         self.wait(py, call_token(&self.inner).clone())
     }

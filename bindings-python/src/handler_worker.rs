@@ -8,15 +8,18 @@
 
 use crate::{errors::Raised, lock::lock};
 use hstreamdb::{
-    Failure, FailureAction, FailureReason, HandlerContext, ReceivedBatch, ReceivedRecord,
-    bindings::{CancelToken, InvalidRecord, is_timed_out},
+    Failure, FailureAction, HandlerContext, ReceivedBatch, ReceivedRecord,
+    bindings::{
+        CancelToken, InvalidRecord,
+        handlers::{Cancellation, Deferral, UnendedCall, cancellation, keep_call, queue_call},
+    },
 };
 use std::{
-    cell::{Cell, RefCell},
+    cell::Cell,
     error::Error as StdError,
     future::poll_fn,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex},
     task::{Context, Poll, Wake, Waker},
 };
 use tokio::{
@@ -37,9 +40,9 @@ pub type Call = (Work, Arc<HandlerContext>);
 
 /// A message from the core to Python. The handler concurrency bounds their number.
 pub enum Message {
-    /// The first call of a worker that has waited.
+    /// The first call of a worker that has waited. It is queued.
     Call(Arc<Worker>, Call),
-    /// A call has exceeded `max_ack_extension_ms`.
+    /// A call has become overdue.
     Timeout,
     /// Python has asked to be woken.
     Wake,
@@ -48,27 +51,36 @@ pub enum Message {
 
 /// The end of a call.
 pub enum Outcome {
+    /// The handler has succeeded, or was not called.
     Success,
-    /// The handler was not called.
-    Declined,
     Failure(Raised),
     /// The codec refused the record.
     Invalid(Raised),
+    /// The handler has returned receipts.
+    Deferred(Deferral),
+}
+
+/// What follows the end of a call.
+pub enum Next {
+    Call(Call),
+    /// The call was overdue. This copy of its context stands for it while Python reports the timeout.
+    Timeout(Arc<HandlerContext>),
 }
 
 // The workers of a run share one handler, which exchanges these values with the current poll.
 thread_local! {
     static CALL: Cell<Option<Call>> = const { Cell::new(None) };
-    static OUTCOME: RefCell<Option<Outcome>> = const { RefCell::new(None) };
+    static OUTCOME: Cell<Option<Outcome>> = const { Cell::new(None) };
 }
 
 /// The handler that the core calls. It needs no waker, because [`Worker::finish`] polls it.
 pub async fn handle(work: Work, context: HandlerContext) -> Result<(), Box<dyn StdError + Send + Sync>> {
     CALL.set(Some((work, Arc::new(context))));
-    // A call that has timed out leaves its outcome behind.
+    // The outcome of a call that the core has dropped must not end this one.
     OUTCOME.set(None);
     match poll_fn(|_| OUTCOME.take().map_or(Poll::Pending, Poll::Ready)).await {
-        Outcome::Success | Outcome::Declined => Ok(()),
+        Outcome::Success => Ok(()),
+        Outcome::Deferred(appends) => Err(appends.into()),
         Outcome::Failure(raised) => Err(raised.into()),
         Outcome::Invalid(raised) => Err(InvalidRecord::new(raised).into()),
     }
@@ -76,24 +88,19 @@ pub async fn handle(work: Work, context: HandlerContext) -> Result<(), Box<dyn S
 
 /// Returns the action that the application has chosen for a failure.
 pub fn action_for(failure: &Failure) -> FailureAction {
-    let action = OUTCOME.with_borrow(|outcome| match (failure.reason(), outcome) {
-        (FailureReason::Timeout, Some(Outcome::Failure(raised))) => raised.action,
-        // The call has timed out behind a handler that blocks the event loop, so `on_error` must not apply.
-        (FailureReason::Timeout, Some(Outcome::Declined)) => Some(FailureAction::Nack(None)),
-        _ => Raised::of(failure.error()).and_then(|raised| raised.action),
-    });
-    action.unwrap_or(FailureAction::Default)
+    Raised::of(failure.error()).and_then(|raised| raised.action).unwrap_or(FailureAction::Default)
 }
 
 /// Logs a failure, unless Python has logged its exception.
 pub fn report(failure: &Failure, action: FailureAction) {
-    let is_logged = match failure.reason() {
-        FailureReason::Timeout => OUTCOME.with_borrow(|outcome| matches!(outcome, Some(Outcome::Failure(_)))),
-        _ => Raised::of(failure.error()).is_some(),
-    };
-    if !is_logged {
+    if Raised::of(failure.error()).is_none() {
         failure.log(action);
     }
+}
+
+/// Whether the call has exceeded a time limit.
+pub fn is_overdue(call: &HandlerContext) -> bool {
+    cancellation(call) == Some(Cancellation::Timeout)
 }
 
 /// Wakes the task of a worker.
@@ -112,8 +119,26 @@ struct WorkerState {
     future: Option<WorkerFuture>,
     /// The call that Python has to finish.
     call: Option<Arc<HandlerContext>>,
-    /// The failure of that call.
-    failure: Option<Outcome>,
+    /// The outcome of that call, unless it is a success.
+    outcome: Option<Outcome>,
+    /// Whether that call only reports a timeout.
+    reports_timeout: bool,
+}
+
+impl WorkerState {
+    fn waits_for(&self, call: &Arc<HandlerContext>) -> bool {
+        self.call.as_ref().is_some_and(|own| Arc::ptr_eq(own, call))
+    }
+
+    fn has_unreported_timeout(&self) -> bool {
+        !self.reports_timeout && self.call.as_deref().is_some_and(is_overdue)
+    }
+
+    /// Replaces the call with a copy that reports its timeout. The original has no further effect.
+    fn report_timeout(&mut self, call: &HandlerContext) -> Arc<HandlerContext> {
+        (self.outcome, self.reports_timeout) = (None, true);
+        self.call.insert(Arc::new(call.clone())).clone()
+    }
 }
 
 /// A worker of the core. It makes one call at a time.
@@ -144,16 +169,11 @@ impl Worker {
     /// Reacts to a wake-up. Returns whether the worker is alive.
     fn attend(self: &Arc<Self>, messages: &UnboundedSender<Message>) -> bool {
         let mut state = lock(&self.state);
-        if let Some(context) = state.call.as_ref().filter(|context| is_timed_out(context)) {
-            // A poll would start the next record, although the handler may block the only thread that could run it.
-            let subscription = context.subscription();
-            tracing::warn!(
-                target: "hstreamdb::handler",
-                "a handler of subscription {subscription:?} has exceeded max_ack_extension_ms and is asked to give up"
-            );
-            let _ = messages.send(Message::Timeout);
-        } else if let Some(call) = self.poll(&mut state, None) {
+        if let Some(call) = self.poll(&mut state, None) {
+            queue_call(&call.1);
             let _ = messages.send(Message::Call(self.clone(), call));
+        } else if state.has_unreported_timeout() {
+            let _ = messages.send(Message::Timeout);
         }
         state.future.is_some()
     }
@@ -168,38 +188,40 @@ impl Worker {
         }
         OUTCOME.set(None);
         let call = CALL.take()?;
-        (state.call, state.failure) = (Some(call.1.clone()), None);
+        (state.call, state.outcome, state.reports_timeout) = (Some(call.1.clone()), None, false);
         Some(call)
     }
 
-    /// Locks the state if the worker still waits for this call.
-    fn state_during(&self, call: &Arc<HandlerContext>) -> Option<MutexGuard<'_, WorkerState>> {
-        Some(lock(&self.state)).filter(|state| state.call.as_ref().is_some_and(|own| Arc::ptr_eq(own, call)))
-    }
-
-    /// Notes the failure of a call. The first one stands.
-    pub fn fail(&self, call: &Arc<HandlerContext>, failure: Outcome) {
-        if let Some(mut state) = self.state_during(call) {
-            state.failure.get_or_insert(failure);
+    /// Notes the outcome of a call. The first failure stands.
+    pub fn set_outcome(&self, call: &Arc<HandlerContext>, outcome: Outcome) {
+        let mut state = lock(&self.state);
+        if state.waits_for(call) && matches!(state.outcome, None | Some(Outcome::Deferred(_))) {
+            state.outcome = Some(outcome);
         }
     }
 
-    /// Ends a call with its failure, or else with `outcome`. Returns the next call if it can start at once.
+    /// Ends a call, which has succeeded unless it has another outcome. Returns what Python can do next without waiting.
     ///
     /// Release the GIL if the call has failed: dropping an exception would otherwise run Python code under the lock.
-    pub fn finish(&self, call: &Arc<HandlerContext>, outcome: Outcome) -> Option<Call> {
-        let mut state = self.state_during(call)?;
+    pub fn finish(&self, call: &Arc<HandlerContext>) -> Option<Next> {
+        let mut state = Some(lock(&self.state)).filter(|state| state.waits_for(call))?;
+        if state.has_unreported_timeout() {
+            return Some(Next::Timeout(state.report_timeout(call)));
+        }
         state.call = None;
-        let outcome = state.failure.take().unwrap_or(outcome);
-        self.poll(&mut state, Some(outcome))
+        let outcome = state.outcome.take().unwrap_or(Outcome::Success);
+        self.poll(&mut state, Some(outcome)).map(Next::Call)
     }
 
-    /// Replaces an unfinished call with a copy, and returns the copy. The original has no further effect.
-    pub fn replace(&self, call: &Arc<HandlerContext>) -> Option<Arc<HandlerContext>> {
-        let mut state = self.state_during(call)?;
-        let copy = state.call.insert(Arc::new(HandlerContext::clone(call))).clone();
-        let _failure = state.failure.take();
-        drop(state);
-        Some(copy)
+    /// Stops waiting for an overdue call whose code still runs, and stores its guard in `unended`. Returns the copy that
+    /// reports the timeout. Release the GIL first.
+    pub fn expire(
+        &self,
+        call: &Arc<HandlerContext>,
+        unended: &Mutex<Option<UnendedCall>>,
+    ) -> Option<Arc<HandlerContext>> {
+        let mut state = Some(lock(&self.state)).filter(|state| state.waits_for(call))?;
+        *lock(unended) = Some(keep_call(call));
+        Some(state.report_timeout(call))
     }
 }

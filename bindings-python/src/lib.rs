@@ -24,6 +24,7 @@ mod field_names;
 mod fork_guard;
 mod gate;
 mod generic;
+mod greenlets;
 mod handle;
 mod handler_call;
 mod handler_context;

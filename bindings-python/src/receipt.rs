@@ -11,11 +11,14 @@ use crate::{
 };
 use hstreamdb::{
     AppendOutcome, Producer, ProducerBuilder, Receipt as CoreReceipt,
-    bindings::{end_linger, mark_seen, poll_receipt, receipt_result},
+    bindings::{
+        end_linger, handlers::PendingAppends, mark_seen, poll_receipt, receipt_result, share_receipt,
+    },
 };
 use pyo3::{exceptions::PyTimeoutError, prelude::*, sync::PyOnceLock};
 use std::{
     sync::{Arc, OnceLock, Weak},
+    task::{Poll, Waker},
     time::Duration,
 };
 
@@ -57,16 +60,82 @@ impl Source {
         }
     }
 
+    fn share(&self) -> Source {
+        match self {
+            Source::Call(slot) => Source::Call(slot.clone()),
+            Source::Record(receipt, slot) => {
+                Source::Record(share_receipt(receipt), slot.get_or_init(Arc::default).clone().into())
+            }
+        }
+    }
+
+    /// Returns the errors of the append, without its ids, if it is resolved.
+    fn poll(&self, waker: Option<&Waker>) -> Option<AppendOutcome> {
+        let errors = match self {
+            Source::Call(slot) => {
+                waker.into_iter().for_each(|waker| slot.register(waker));
+                slot.value().as_ref()?.errors.clone()
+            }
+            Source::Record(receipt, slot) => {
+                if let Some(waker) = waker {
+                    let slot = slot.get_or_init(Arc::default);
+                    slot.register(waker);
+                    let _ = poll_receipt(receipt, &slot.clone().into());
+                }
+                receipt_result(receipt)?.err().map(|error| (0..1, error)).into_iter().collect()
+            }
+        };
+        Some(AppendOutcome { ids: Vec::new(), errors })
+    }
+
     fn take(&self) -> AppendOutcome {
         match self {
-            // The empty outcome stays in the slot, where it marks the append as done.
-            Source::Call(slot) => slot.value().as_mut().map(std::mem::take).unwrap_or_default(),
+            // An outcome without ids stays in the slot, where it marks the append as done.
+            Source::Call(slot) => slot.value().as_mut().map_or_else(AppendOutcome::default, |outcome| {
+                AppendOutcome { ids: std::mem::take(&mut outcome.ids), errors: outcome.errors.clone() }
+            }),
             Source::Record(receipt, _) => match receipt_result(receipt) {
                 Some(Ok(id)) => AppendOutcome { ids: vec![Some(id)], errors: Vec::new() },
                 Some(Err(error)) => AppendOutcome { ids: vec![None], errors: vec![(0..1, error)] },
                 None => AppendOutcome::default(),
             },
         }
+    }
+}
+
+/// The receipts that a handler has returned, for the core to wait on. It holds no Python object.
+pub struct ReturnedReceipts {
+    /// The first one is last.
+    pending: Vec<(Source, Weak<ProducerSlot>)>,
+    error: Option<hstreamdb::Error>,
+}
+
+impl ReturnedReceipts {
+    /// Fails for a receipt of the parent process.
+    pub fn new(receipts: &[Bound<'_, Receipt>]) -> PyResult<Self> {
+        let pending = receipts.iter().rev().map(|receipt| {
+            let Receipt { caller, source, producer, .. } = receipt.get();
+            caller.check(receipt.py()).map(|()| (source.share(), producer.clone()))
+        });
+        Ok(ReturnedReceipts { pending: pending.collect::<PyResult<_>>()?, error: None })
+    }
+}
+
+impl PendingAppends for ReturnedReceipts {
+    fn poll(&mut self, waker: Option<&Waker>) -> Poll<hstreamdb::Result<()>> {
+        while let Some((source, producer)) = self.pending.last() {
+            let Some(outcome) = source.poll(waker) else {
+                if let Some(slot) = waker.and_then(|_| producer.upgrade()) {
+                    // This thread may hold the GIL, so it must not wait for the producer's locks.
+                    tokio::spawn(async move { slot.get().iter().for_each(end_linger) });
+                }
+                return Poll::Pending;
+            };
+            mark_seen(&outcome);
+            self.error = self.error.take().or(outcome.errors.into_iter().next().map(|(_, error)| error));
+            self.pending.pop();
+        }
+        Poll::Ready(self.error.take().map_or(Ok(()), Err))
     }
 }
 

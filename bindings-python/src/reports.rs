@@ -57,7 +57,7 @@ pub fn stop(py: Python<'_>, report: StopReport) -> PyResult<Py<PyAny>> {
 
 /// `ConsumerStats(...)`.
 pub fn consumer_stats(py: Python<'_>, stats: ConsumerStats) -> PyResult<Py<PyAny>> {
-    make(
+    let tuple = make(
         py,
         "ConsumerStats",
         (
@@ -74,7 +74,9 @@ pub fn consumer_stats(py: Python<'_>, stats: ConsumerStats) -> PyResult<Py<PyAny
             stats.reconnects,
             stats.overdue_records,
         ),
-    )
+    )?;
+    tuple.setattr(py, "overdue_handlers", stats.overdue_handlers)?;
+    Ok(tuple)
 }
 
 /// An owned batch report, queued for a callback.

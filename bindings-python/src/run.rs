@@ -8,14 +8,18 @@ use crate::{
     codec::Codec,
     errors,
     fork_guard::ForkGuard,
-    gate,
+    gate, greenlets,
     handler_call::HandlerCall,
     handler_worker::{self, Message, Work, Worker, handle},
     run_scope::RunScope,
 };
 use hstreamdb::{
     Consumer as CoreConsumer, RunOptions,
-    bindings::{CancelToken, with_worker_spawner},
+    bindings::{
+        CancelToken,
+        handlers::{with_reported_calls, with_run_end},
+        with_worker_spawner,
+    },
 };
 use pyo3::{IntoPyObjectExt, prelude::*};
 use std::sync::Arc;
@@ -27,11 +31,15 @@ pub struct Run {
     messages: ForkGuard<Arc<Mutex<mpsc::UnboundedReceiver<Message>>>>,
     waker: ForkGuard<mpsc::WeakUnboundedSender<Message>>,
     scope: Arc<RunScope>,
+    /// Fires at the first `next`. A coroutine that is never awaited takes no record.
+    start: ForkGuard<CancelToken>,
+    /// Drops the core's run and its workers.
+    close: ForkGuard<CancelToken>,
 }
 
 impl Run {
-    /// Starts a run over batches or records.
-    pub fn start(
+    /// Prepares a run over batches or records.
+    pub fn new(
         py: Python<'_>,
         consumer: CoreConsumer,
         options: RunOptions,
@@ -41,14 +49,16 @@ impl Run {
     ) -> PyResult<Run> {
         caller.check(py)?;
         let (messages, received) = mpsc::unbounded_channel();
-        let token = CancelToken::new();
+        let (start, end, close): (CancelToken, CancelToken, CancelToken) = Default::default();
         let waker = ForkGuard::new(messages.downgrade());
-        let (at_end, cancel) = (messages.clone(), token.clone());
+        let (at_end, started, closed) = (messages.clone(), start.clone(), close.clone());
+        let options = with_run_end(with_reported_calls(options), end.clone());
         let options = options.on_failure(handler_worker::action_for).report_failures(handler_worker::report);
         let options = with_worker_spawner(options, move |worker| {
-            Worker::spawn(worker, cancel.clone(), messages.clone())
+            Worker::spawn(worker, closed.clone(), messages.clone())
         });
         let run = async move {
+            started.cancelled().await;
             if records {
                 consumer
                     .run_records_with(options, |record, context| handle(Work::Record(record), context))
@@ -58,50 +68,78 @@ impl Run {
             }
         };
         gate::detach(py, || {
-            caller.runtime().spawn(&token, run, move |end| {
+            caller.runtime().spawn(&close, run, move |end| {
                 let _ = at_end.send(Message::End(end));
             });
         });
         let messages = ForkGuard::new(Arc::new(Mutex::new(received)));
-        let scope = Arc::new(RunScope { codec, token: ForkGuard::new(token), caller: caller.clone() });
-        Ok(Run { messages, waker, scope })
+        let scope = Arc::new(RunScope { codec, end: ForkGuard::new(end), caller: caller.clone() });
+        Ok(Run { messages, waker, scope, start: ForkGuard::new(start), close: ForkGuard::new(close) })
     }
 }
 
 impl Drop for Run {
     fn drop(&mut self) {
-        if self.scope.token.is_same_process() {
-            self.scope.token.cancel();
-        }
+        self.close();
     }
 }
 
 #[pymethods]
 impl Run {
-    /// Returns a call, `"timeout"`, `"wake"`, or `None` at the end. Raises the error that ended the run.
-    fn next(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
-        let (messages, run) = (slf.get().messages.clone(), slf.get().scope.clone());
-        let next = async move { Ok(messages.lock().await.recv().await) };
-        slf.get().scope.caller.call(slf.py(), next, move |py, message| match message {
-            None | Some(Message::End(Ok(()))) => Ok(py.None()),
-            Some(Message::End(Err(error))) => Err(errors::raise(py, &error)),
-            Some(Message::Timeout) => "timeout".into_py_any(py),
-            Some(Message::Wake) => "wake".into_py_any(py),
-            Some(Message::Call(worker, call)) => HandlerCall::new(py, &run, worker, call)?.into_py_any(py),
+    /// Returns a list of all pending messages: queued calls, `"timeout"` and `"wake"`. Returns `None` at the end of the run,
+    /// or raises the error that ended it.
+    fn next<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        self.scope.caller.check(py)?;
+        let (messages, run, start) = (self.messages.clone(), self.scope.clone(), self.start.clone());
+        let next = async move {
+            start.cancel();
+            let mut messages = messages.lock_owned().await;
+            Ok((messages.recv().await, messages))
+        };
+        self.scope.caller.call(py, next, move |py, (first, mut messages)| {
+            let Some(first) = first else { return Ok(py.None()) };
+            let mut list = Vec::new();
+            for message in std::iter::successors(Some(first), |_| messages.try_recv().ok()) {
+                list.push(match message {
+                    Message::End(end) => {
+                        return end.map(|()| py.None()).map_err(|error| errors::raise(py, &error));
+                    }
+                    Message::Timeout => "timeout".into_py_any(py)?,
+                    Message::Wake => "wake".into_py_any(py)?,
+                    Message::Call(worker, call) => {
+                        HandlerCall::new(py, &run, worker, call)?.into_py_any(py)?
+                    }
+                });
+            }
+            list.into_py_any(py)
         })
     }
 
-    /// Makes one call of `next` return `"wake"`, unless the run has ended.
+    /// Sends the message `"wake"`, unless the run has ended.
     fn wake(&self) {
         if let Some(messages) = self.waker.upgrade() {
             let _ = messages.send(Message::Wake);
         }
     }
 
-    /// Cancels the run and abandons running handlers.
-    fn cancel(&self, py: Python<'_>) {
-        if self.scope.token.is_same_process() {
-            gate::detach(py, || self.scope.token.cancel());
+    /// Signals the running calls, and lets no other one begin. Their outcomes count until `close`.
+    fn end(&self) {
+        if self.scope.end.is_same_process() {
+            self.scope.end.cancel();
         }
+    }
+
+    /// Ends the run, and returns the records of its remaining calls.
+    fn close(&self) {
+        self.end();
+        if self.close.is_same_process() {
+            self.close.cancel();
+        }
+    }
+
+    /// Adds `change` to the number of runs whose handlers are greenlets of this thread.
+    #[staticmethod]
+    fn count_greenlet_runs(change: isize) {
+        greenlets::count_runs(change);
     }
 }

@@ -6,7 +6,7 @@ use hstreamdb::bindings::CancelToken;
 /// The codec, the cancellation and the caller of a run.
 pub struct RunScope {
     pub codec: Option<Codec>,
-    /// Fires when the run is cancelled. The core does not signal this: Ctrl-C ends a run without stopping the consumer.
-    pub token: ForkGuard<CancelToken>,
+    /// Ends the run without stopping the consumer, as Ctrl-C does.
+    pub end: ForkGuard<CancelToken>,
     pub caller: Caller,
 }

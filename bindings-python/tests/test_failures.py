@@ -113,19 +113,23 @@ class Context(SubscriptionCase):
 
 class Pausing(SubscriptionCase):
     def test_a_call_that_waits_for_the_event_loop_is_held_back_by_a_pause(self):
-        name, events = self.subscribe([b"1"]), []
+        name, events = self.subscribe([b"1", b"2"]), []
 
         async def main():
-            async with self.connect() as client, client.consumer(name) as consumer:
-                running = consumer.run_records(lambda record: events.append(record.payload) or consumer.stop())
-                # This blocks the loop until the core has made the call.
-                wait_until(lambda: consumer.stats.running_handlers == 1)
+            async def handle(record):
+                events.append("handler")
+                if len(events) > 1:
+                    return await consumer.stop()
+                # This blocks the loop until the core has queued the other call.
+                wait_until(lambda: consumer.stats.buffered_batches == 0)
                 consumer.pause()
                 asyncio.get_running_loop().call_later(0.2, lambda: events.append("resumed") or consumer.resume())
-                await running
+
+            async with self.connect() as client, client.consumer(name) as consumer:
+                await consumer.run_records(handle, concurrency=2, ordered=False)
 
         run(main())
-        self.assertEqual(events, ["resumed", b"1"])
+        self.assertEqual(events, ["handler", "resumed", "handler"])
 
     def test_next_batch_waits_during_a_pause(self):
         with self.client.consumer(self.subscribe([b"1"])) as consumer:

@@ -92,21 +92,22 @@ class Leaving(ServerTestCase):
         self.left(payloads[10])
 
     def test_a_call_that_waits_for_the_event_loop_reaches_no_handler_after_stop(self):
-        self.append(b"1")
+        self.client.append_many(self.stream, [b"x", b"x"])
 
         async def main() -> None:
-            async with await self.connect() as client:
-                consumer = await client.consumer(self.stream)
-                running = asyncio.ensure_future(consumer.run_records(self.handled.append))
-                # Without a turn of the loop.
-                wait_until(lambda: consumer.stats.running_handlers)
-                stopped = consumer.stop(None)
-                await running
-                self.assertTrue((await stopped).clean)
+            async def handle(record: hstreamdb.ReceivedRecord) -> None:
+                self.handled.append(record.payload)
+                # This blocks the loop until the core has queued the other call.
+                wait_until(lambda: consumer.stats.buffered_batches == 0)
+                consumer.stop(None)
+
+            async with self.connect() as client, client.consumer(self.stream) as consumer:
+                await consumer.run_records(handle, concurrency=2, ordered=False)
+                self.assertTrue((await consumer.stop(None)).clean)
 
         run(main())
-        self.assertEqual(self.handled, [])
-        self.left(b"1")
+        self.assertEqual(self.handled, [b"x"])
+        self.left(b"x")
 
     def test_a_function_in_any_thread_stops_its_consumer_or_closes_the_client(self):
         self.append(b"1", b"2", b"3", b"4", b"5")

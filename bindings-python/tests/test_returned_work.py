@@ -86,6 +86,41 @@ class ReturnedWork(SubscriptionCase):
         self.check([1, 2, "asyncio"], handlers, hstreamdb.NotFoundError)
         self.assertEqual([record.id.batch_index for record in self.read(streams[b"good"], 15)], [0, 0, 0, 1, 2] * 3)
 
+    def test_calls_do_not_wait_for_receipts_up_to_a_bound(self) -> None:
+        payloads = [b"%d" % number for number in range(2100)]
+        name, copy = self.subscribe([*payloads, b"end"]), self.subscribe()
+
+        def handle(record: hstreamdb.ReceivedRecord) -> Any:
+            if record.payload == b"end":
+                raise KeyboardInterrupt
+            return out.submit(record)
+
+        with self.client.producer(copy, batch_max_age_ms=10_000 * HANG_SECONDS, batch_max_records=5000) as out:
+            with self.client.consumer(name) as consumer, self.assertRaises(KeyboardInterrupt):
+                consumer.run_records(handle)
+            stored = self.read(copy, len(payloads))
+        self.assertEqual([record.payload for record in stored], payloads)
+        self.assertEqual(max(record.id.batch_index for record in stored), 2047)
+        with self.client.consumer(name) as consumer:
+            self.assertEqual(consumer.next_batch(HANG_SECONDS).payloads, [b"end"])
+
+    def test_a_failed_receipt_takes_the_failure_path_without_a_retry(self) -> None:
+        name, seen, failures = self.subscribe([b"large", b"end"], max_deliveries=5), [], []
+
+        def handle(record: hstreamdb.ReceivedRecord) -> Any:
+            seen.append(record.payload)
+            if record.payload == b"end":
+                return consumer.stop()
+            receipt = out.submit_many([b"x" * 2_000_000])
+            receipt.exception()
+            return receipt
+
+        with self.client.producer(self.subscribe()) as out, self.client.consumer(name) as consumer:
+            with self.assertLogs("hstreamdb.handler"):
+                consumer.run_records(handle, retries=3, on_error="reject", on_failure=failures.append)
+        self.assertEqual((seen, [each.work.payload for each in failures]), ([b"large", b"end"], [b"large"]))
+        self.assertIn("InvalidArgumentError", self.read(name + "_dead", 1)[0].attributes["dead-letter-reason"])
+
     def test_work_that_cannot_run_stops_the_consumer(self) -> None:
         def if_bad(handler: Handler) -> Handler:
             return lambda record: record.payload == b"bad" and handler(record)

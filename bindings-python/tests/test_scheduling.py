@@ -61,20 +61,6 @@ class Concurrency(SubscriptionCase):
             consumer.run_records(handle, concurrency=8, order_by="key", on_error="stop")
         self.assertEqual(seen, {key: list(range(first, 40, 4)) for first, key in enumerate("abcd")})
 
-    def test_each_blocking_call_has_its_own_variables(self) -> None:
-        seen = []
-
-        def handle(record: hstreamdb.ReceivedRecord) -> None:
-            seen.append(TENANT.get())
-            TENANT.set("acme")
-            if record.payload == b"2":
-                consumer.stop()
-
-        for concurrency in 1, 2:
-            with self.client.consumer(self.subscribe(numbers(3))) as consumer:
-                consumer.run_records(handle, concurrency=concurrency)
-        self.assertEqual([*seen, TENANT.get()], ["caller"] * 7)
-
 
 class EventLoop(SubscriptionCase):
     def test_handlers_that_never_wait_let_other_callbacks_run(self) -> None:

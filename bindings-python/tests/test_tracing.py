@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+import time
 
 import hstreamdb
 import hstreamdb.sync
@@ -98,6 +99,20 @@ class Tracing(SubscriptionCase):
         self.assertIsNone(process.parent)
         self.assertEqual([ids(link.context) for link in process.links], expected[:1])
         self.assertEqual(process.attributes["messaging.batch.message_count"], 2)
+
+    def test_a_merged_batch_has_the_links_values_and_times_of_all_its_appends(self):
+        name, batches = self.subscribe(), []
+        for number in range(3):
+            self.traced.append(name, {"n": number})
+            time.sleep(0.002)
+        limits = {"batch_max_records": 3, "batch_max_wait_ms": HANG_SECONDS * 1000}
+        with self.traced.consumer(name, codec=dict) as consumer:
+            consumer.run(lambda batch: batches.append(batch) or consumer.stop(), **limits)
+        [batch], [process], stored = batches, self.spans("process"), self.read(name, 3)
+        self.assertEqual(batch.values(), [{"n": number} for number in range(3)])
+        self.assertEqual([ids(link.context) for link in process.links], [carried(record) for record in stored])
+        times = optional("hstreamdb.arrow").from_batches(batch)["publish_time"].cast("int64").to_pylist()
+        self.assertEqual(times, [record.publish_time_ms for record in stored])
 
     def test_a_valid_context_is_kept_and_an_invalid_one_is_replaced(self):
         name = self.subscribe()

@@ -11,31 +11,33 @@ import types
 from typing import Any, Coroutine, Dict
 
 from ._handling import Handling
+from ._task_cancellation import observe_cancellation
 
 #: How long all tasks together call handlers in one iteration of the loop, in seconds.
 _TIME_SLICE = 0.004
 
 
 async def run_in_tasks(run: Any, handling: Handling) -> None:
-    tasks = _HandlerTasks(handling)
+    tasks = _HandlerTasks(run, handling)
     try:
         while True:
-            message = await run.next()
-            if message is None:
+            messages = await run.next()
+            if messages is None:
                 return
-            if message == "timeout":
+            if "timeout" in messages:
                 tasks.cancel_overdue()
-            else:
-                tasks.start(message)
+            for message in messages:
+                if message != "timeout":
+                    tasks.start(message)
     finally:
-        run.cancel()
         await tasks.close()
 
 
 class _HandlerTasks:
     """The tasks of one run."""
 
-    def __init__(self, handling: Handling) -> None:
+    def __init__(self, run: Any, handling: Handling) -> None:
+        self._run = run
         self._handling = handling
         #: The current call of each task.
         self._calls: "Dict[asyncio.Task[Any], Any]" = {}
@@ -46,30 +48,37 @@ class _HandlerTasks:
     def start(self, call: Any) -> None:
         if call is not None and not self._is_closed:
             task = asyncio.get_running_loop().create_task(self._serve(call))
+            observe_cancellation(task)
             # An eager task has begun already.
             self._calls.setdefault(task, call)
             task.add_done_callback(self._follow)
 
     def cancel_overdue(self) -> None:
         for task, call in list(self._calls.items()):
-            expired = call.expire()
-            if expired is not None:
-                del self._calls[task]
-                self._handling.abandon(call, task)
+            report = call.expire()
+            if report is not None:
                 task.cancel()
-                self.start(expired)
+                self.start(report)
 
     async def close(self) -> None:
+        """Cancels the handlers that are not overdue, and waits for them."""
         self._is_closed = True
-        for task in self._calls:
+        self._run.end()
+        tasks = [task for task, call in self._calls.items() if not call.is_overdue]
+        if not tasks:
+            self._run.close()
+            return
+        for task in tasks:
             task.cancel()
-        if self._calls:
-            await asyncio.wait(list(self._calls))
+        # If this wait is cancelled too, the handlers still keep their records until they end.
+        ended = asyncio.gather(*tasks, return_exceptions=True)
+        ended.add_done_callback(lambda _: self._run.close())
+        await asyncio.shield(ended)
 
     async def _serve(self, call: Any) -> None:
         task: Any = asyncio.current_task()
         until = time.monotonic() + _TIME_SLICE / (len(self._calls) or 1)
-        call, is_over = call.admit(), False
+        call, is_over = call.begin(), False
         while call is not None and not is_over:
             self._calls[task] = call
             variables, coroutine = contextvars.copy_context(), self._handling.handle(call)
@@ -80,7 +89,7 @@ class _HandlerTasks:
             else:
                 await _resume(coroutine, variables, awaited)
                 is_over = True
-            call = call.finish()
+            call = call.finish(is_over)
         self._successors[task] = call
 
     def _follow(self, task: "asyncio.Task[Any]") -> None:
@@ -89,7 +98,7 @@ class _HandlerTasks:
             self.start(self._successors.pop(task))
         elif call is not None:
             self._handling.report_cancellation(call, task)
-            self.start(call.finish())
+            self.start(call.finish(True))
 
 
 @types.coroutine

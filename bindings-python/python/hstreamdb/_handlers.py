@@ -35,12 +35,14 @@ _DOC = """Calls `handler` for every %(what)s and acknowledges the %(what)s when 
 bulk insert does.
 
 Runs until the consumer ends. `handler` is a coroutine function or a plain function. If it returns a
-`Receipt`, a future or a collection of them, the call ends with that work, and fails if the work fails.
+`Receipt`, a future or a collection of them, the %(what)s is acknowledged only when that work has succeeded.
+The next call does not wait for receipts, and `retries` do not apply to them.
 
 Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true), `order_by` (`"shard"`, or
 `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave unacknowledged for redelivery), `on_unreadable`,
-`max_ack_extension_ms` and `stop_timeout_ms`. With `with_context`, the handler receives a `HandlerContext` as its second
-argument. Handlers see the caller's context variables.
+`call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and `stop_timeout_ms`. For `run`, `batch_max_records`,
+`batch_max_bytes` and `batch_max_wait_ms` set the size of a batch. With `with_context`, the handler receives a
+`HandlerContext` as its second argument. Handlers see the caller's context variables.
 
 Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to `on_failure` as a
 `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`, `"reject"`, `"stop"`, a retry delay in
@@ -51,9 +53,9 @@ With `hstreamdb.sync`, handlers are plain functions. They run in the calling thr
 A handler that is cancelled with its run, or that raises after `HandlerContext.is_cancelled`, has not failed: its
 records return to the server, whatever `on_error` says.
 
-A handler that exceeds `max_ack_extension_ms` (one hour) has failed with `hstreamdb.errors.TimeoutError`, without
-retries. Its task is cancelled, or its thread is replaced. The calling thread cannot be replaced, so the run waits for
-it.
+A handler that exceeds `call_timeout_ms`, or `max_ack_extension_ms` (one hour, without retries), has failed with
+`hstreamdb.errors.TimeoutError`. Its task is cancelled, or its thread is replaced. It keeps its records until it ends,
+for at most `max_overdue_ms`. The calling thread cannot be replaced, so the run waits for it.
 
 Raises `TypeError` at once for a handler that could never run, such as a generator function or one with other
 parameters. Raises the error that ended the consumer. If a handler failure stopped it, that is a `ClosedError` caused by
@@ -74,14 +76,15 @@ def _methods(consumer_class: Any, records: bool, blocking: bool) -> None:
         )
         if on_failure is not None:
             check_function("on_failure", on_failure, ("failure",), blocking)
-        handling = Handling(self, handler, on_failure, with_context, records and options.get("concurrency") is None)
-        started = self._start_run(records, options)
-        if not blocking:
-            return run_in_tasks(started, handling)
+        core_run = self._new_run(records, options)
         concurrency = int(options.get("concurrency") or 1)
+        is_serial = records and options.get("concurrency") is None
+        handling = Handling(self, handler, on_failure, with_context, is_serial, concurrency)
+        if not blocking:
+            return run_in_tasks(core_run, handling)
         if concurrency > 1:
-            return run_in_threads(started, handling, concurrency)
-        return run_in_calling_thread(started, handling)
+            return run_in_threads(core_run, handling, concurrency)
+        return run_in_calling_thread(core_run, handling)
 
     run.__name__ = "run_records" if records else "run"
     run.__qualname__ = "%s.%s" % (consumer_class.__name__, run.__name__)

@@ -6,21 +6,19 @@ import inspect
 import logging
 import threading
 from types import CoroutineType
-from typing import Any, Callable, Dict, Optional, Set
+from typing import Any, Callable, Optional
 
 from ._handler_checks import UnusableHandler, check_result
-from ._native import FailedPreconditionError, HandlerContext, ReceivedRecord
-from ._returned_work import ReturnedWork
+from ._native import HandlerContext, ReceivedRecord
+from ._returned_work import ReturnedWork, has_work
 from ._signals import SignalBarrier
-from .record_id import RecordId
+from ._task_cancellation import was_cancelled
 from .reports import HandlerFailure
 
 Handler = Callable[..., Any]
 OnFailure = Optional[Callable[[HandlerFailure], Any]]
 
 logger = logging.getLogger("hstreamdb.handler")
-#: The delay of a record that an abandoned handler is still running, in seconds.
-_ABANDONED_DELAY = 1.0
 
 #: The handler running in this context. Stopping a consumer or closing a client must not wait for it.
 current_handler: "contextvars.ContextVar[Optional[HandlerContext]]" = contextvars.ContextVar(
@@ -32,7 +30,13 @@ class Handling:
     """The application's functions for one run."""
 
     def __init__(
-        self, consumer: Any, handler: Handler, on_failure: OnFailure, with_context: bool, is_serial: bool
+        self,
+        consumer: Any,
+        handler: Handler,
+        on_failure: OnFailure,
+        with_context: bool,
+        is_serial: bool,
+        concurrency: int,
     ) -> None:
         self._subscription = consumer.subscription
         self._origin = consumer._origin
@@ -41,13 +45,8 @@ class Handling:
         self._on_failure = on_failure
         self._with_context = with_context
         self._returned = ReturnedWork(self._subscription, is_serial)
-        #: The records of handlers that run on after `max_ack_extension_ms`, by their task or future.
-        self._abandoned: Dict[Any, Set[RecordId]] = {}
-
-    def abandon(self, call: Any, future: Any) -> None:
-        """Keeps the records of a call from starting again until the task or future of its handler is done."""
-        self._abandoned[future] = _ids_of(call.work)
-        future.add_done_callback(self._abandoned.pop)
+        #: Whether the next call on the event loop shows if `concurrency` can apply.
+        self._checks_overlap = concurrency > 1
 
     async def handle(self, call: Any) -> None:
         """Run it in a copy of the context."""
@@ -55,17 +54,17 @@ class Handling:
         try:
             try:
                 # A null context manager would cost a tenth of an empty handler's call.
-                result = self._call_handler(call) if self._tracer is None else self._await_in_span(call)
+                result = self._call_on_loop(call) if self._tracer is None else self._await_in_span(call)
                 if type(result) is CoroutineType:
                     result = await result
                 if result is not None:
-                    await self._returned.finish(result)
-            except asyncio.CancelledError:
-                # It is an `Exception` in Python 3.7.
-                raise
+                    await self._returned.finish(result, call)
             except UnusableHandler as error:
                 self._stop(call, "the handler did not run", error)
-            except Exception as error:
+            except (Exception, asyncio.CancelledError) as error:
+                # A handler that has only awaited something cancelled has failed like any other.
+                if isinstance(error, asyncio.CancelledError) and was_cancelled(asyncio.current_task()):
+                    raise
                 self._log(call, "the handler failed", error)
                 # If all tasks were cancelled, the error may be the handler's reaction. Let the run notice that first.
                 await asyncio.sleep(0)
@@ -88,9 +87,7 @@ class Handling:
         except asyncio.CancelledError as error:
             if not call.is_interrupted_by(error):
                 self._log(call, "the handler was cancelled", error)
-            # Only a handler that has awaited something cancelled has failed. Before Python 3.11, a task does not tell.
-            has_failed = hasattr(task, "cancelling") and task.cancelling() == 0
-            call.fail(error, None if has_failed else "skip")
+            call.fail(error, "skip" if was_cancelled(task) else None)
 
     def handle_now(self, call: Any, signals: Optional[SignalBarrier] = None) -> None:
         """Makes the call in a copy of the thread's context."""
@@ -101,10 +98,10 @@ class Handling:
         try:
             try:
                 if self._tracer is None:
-                    self._returned.finish_now(self._call_handler(call), call.context)
+                    self._returned.finish_now(self._call_handler(call), call)
                 else:
                     with self._tracer.process(self._subscription, *self._origin(), call.work):
-                        self._returned.finish_now(self._call_handler(call), call.context)
+                        self._returned.finish_now(self._call_handler(call), call)
             except UnusableHandler as error:
                 self._stop(call, "the handler did not run", error)
             except Exception as error:
@@ -120,18 +117,27 @@ class Handling:
 
     async def _await_in_span(self, call: Any) -> None:
         with self._tracer.process(self._subscription, *self._origin(), call.work):
-            await self._returned.finish(self._call_handler(call))
+            await self._returned.finish(self._call_on_loop(call), call)
 
     def _call_handler(self, call: Any) -> Any:
         work = call.decoded_work()
-        if self._abandoned and any(ids & _ids_of(work) for ids in list(self._abandoned.values())):
-            try:
-                return work.postpone(_ABANDONED_DELAY)
-            except FailedPreconditionError:
-                return work.nack(_ABANDONED_DELAY)
         return self._handler(work, call.context) if self._with_context else self._handler(work)
 
-    def _action(self, call: Any, error: Exception) -> Any:
+    def _call_on_loop(self, call: Any) -> Any:
+        work = call.decoded_work()
+        result = self._handler(work, call.context) if self._with_context else self._handler(work)
+        if self._checks_overlap:
+            self._checks_overlap = False
+            if not has_work(result):
+                logger.warning(
+                    'the handler of subscription "%s" is a plain function, so it runs on the event loop one call at a '
+                    "time despite concurrency; use a coroutine function, return the future of run_in_executor, "
+                    "or use hstreamdb.sync",
+                    self._subscription,
+                )
+        return result
+
+    def _action(self, call: Any, error: BaseException) -> Any:
         """Returns the result of `on_failure` for a handler's exception."""
         if call.is_interrupted_by(error) or self._on_failure is None:
             return None
@@ -156,7 +162,3 @@ class Handling:
             name = "the batch of record %s" % (work.ids[0],) if len(work) else "an empty batch"
         text = '%s on %s of subscription "%s" (attempt %d)'
         logger.error(text, event, name, self._subscription, call.context.tries, exc_info=error)
-
-
-def _ids_of(work: Any) -> Set[RecordId]:
-    return {work.id} if isinstance(work, ReceivedRecord) else set(work.ids)

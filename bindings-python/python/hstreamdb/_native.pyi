@@ -357,7 +357,8 @@ class ReceivedRecord(Generic[_T]):
 
 @final
 class ReceivedBatch(Generic[_T]):
-    """A batch of records from one shard, decoded on first access.
+    """A batch of records, decoded on first access. With batch limits, they can be from several appends and
+    shards.
 
     `payloads`, `keys`, `ids` and the other columns each return the values of the whole batch in one
     call. `records` creates one object per record. If the batch cannot be decoded, all of these except
@@ -396,11 +397,14 @@ class ReceivedBatch(Generic[_T]):
 
     @property
     def shard_id(self) -> int:
-        """Id of the shard that holds the records."""
+        """Id of the shard that holds the first record. Without batch limits, it holds all of them."""
 
     @property
     def publish_time_ms(self) -> int:
-        """Time of the append in milliseconds since 1970, set by the server."""
+        """Time of the first record's append in milliseconds since 1970, set by the server."""
+
+    def _publish_times_ms(self) -> List[int]:
+        """Returns `ReceivedRecord.publish_time_ms` of every record."""
 
     @property
     def encoded_bytes(self) -> int:
@@ -463,16 +467,14 @@ class HandlerContext:
     @property
     def is_cancelled(self) -> bool:
         """Whether the handler should give up: `is_stopping` is true, the consumer has lost its lease, the
-        subscription was moved by a seek or recreated, or the handler has exceeded `max_ack_extension_ms`.
+        subscription was moved by a seek or recreated, or the handler has exceeded a time limit.
 
         An exception is then treated as after `is_stopping`. In the last case, the attempt has already
         failed.
         """
 
     def cancelled(self) -> Any:
-        """Waits until `is_cancelled` is true. Do not wait after the handler has returned: later calls share
-        the signal.
-        """
+        """Waits until `is_cancelled` is true, or the run has ended. A call that has ended is never cancelled."""
 
 @final
 class Receipt:
@@ -1411,14 +1413,15 @@ class Consumer(Generic[_T]):
         whole batches, as a bulk insert does.
 
         Runs until the consumer ends. `handler` is a coroutine function or a plain function. If it returns a
-        `Receipt`, a future or a collection of them, the call ends with that work, and fails if the work
-        fails.
+        `Receipt`, a future or a collection of them, the batch is acknowledged only when that work has
+        succeeded. The next call does not wait for receipts, and `retries` do not apply to them.
 
         Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
         `order_by` (`"shard"`, or `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave
-        unacknowledged for redelivery), `on_unreadable`, `max_ack_extension_ms` and `stop_timeout_ms`. With
-        `with_context`, the handler receives a `HandlerContext` as its second argument. Handlers see the
-        caller's context variables.
+        unacknowledged for redelivery), `on_unreadable`, `call_timeout_ms`, `max_ack_extension_ms`,
+        `stop_grace_ms` and `stop_timeout_ms`. For `run`, `batch_max_records`, `batch_max_bytes` and
+        `batch_max_wait_ms` set the size of a batch. With `with_context`, the handler receives a
+        `HandlerContext` as its second argument. Handlers see the caller's context variables.
 
         Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
         `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
@@ -1431,9 +1434,10 @@ class Consumer(Generic[_T]):
         A handler that is cancelled with its run, or that raises after `HandlerContext.is_cancelled`, has
         not failed: its records return to the server, whatever `on_error` says.
 
-        A handler that exceeds `max_ack_extension_ms` (one hour) has failed with
-        `hstreamdb.errors.TimeoutError`, without retries. Its task is cancelled, or its thread is replaced.
-        The calling thread cannot be replaced, so the run waits for it.
+        A handler that exceeds `call_timeout_ms`, or `max_ack_extension_ms` (one hour, without retries), has
+        failed with `hstreamdb.errors.TimeoutError`. Its task is cancelled, or its thread is replaced. It
+        keeps its records until it ends, for at most `max_overdue_ms`. The calling thread cannot be
+        replaced, so the run waits for it.
 
         Raises `TypeError` at once for a handler that could never run, such as a generator function or one
         with other parameters. Raises the error that ended the consumer. If a handler failure stopped it,
@@ -1464,14 +1468,15 @@ class Consumer(Generic[_T]):
         whole batches, as a bulk insert does.
 
         Runs until the consumer ends. `handler` is a coroutine function or a plain function. If it returns a
-        `Receipt`, a future or a collection of them, the call ends with that work, and fails if the work
-        fails.
+        `Receipt`, a future or a collection of them, the record is acknowledged only when that work has
+        succeeded. The next call does not wait for receipts, and `retries` do not apply to them.
 
         Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
         `order_by` (`"shard"`, or `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave
-        unacknowledged for redelivery), `on_unreadable`, `max_ack_extension_ms` and `stop_timeout_ms`. With
-        `with_context`, the handler receives a `HandlerContext` as its second argument. Handlers see the
-        caller's context variables.
+        unacknowledged for redelivery), `on_unreadable`, `call_timeout_ms`, `max_ack_extension_ms`,
+        `stop_grace_ms` and `stop_timeout_ms`. For `run`, `batch_max_records`, `batch_max_bytes` and
+        `batch_max_wait_ms` set the size of a batch. With `with_context`, the handler receives a
+        `HandlerContext` as its second argument. Handlers see the caller's context variables.
 
         Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
         `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
@@ -1484,9 +1489,10 @@ class Consumer(Generic[_T]):
         A handler that is cancelled with its run, or that raises after `HandlerContext.is_cancelled`, has
         not failed: its records return to the server, whatever `on_error` says.
 
-        A handler that exceeds `max_ack_extension_ms` (one hour) has failed with
-        `hstreamdb.errors.TimeoutError`, without retries. Its task is cancelled, or its thread is replaced.
-        The calling thread cannot be replaced, so the run waits for it.
+        A handler that exceeds `call_timeout_ms`, or `max_ack_extension_ms` (one hour, without retries), has
+        failed with `hstreamdb.errors.TimeoutError`. Its task is cancelled, or its thread is replaced. It
+        keeps its records until it ends, for at most `max_overdue_ms`. The calling thread cannot be
+        replaced, so the run waits for it.
 
         Raises `TypeError` at once for a handler that could never run, such as a generator function or one
         with other parameters. Raises the error that ended the consumer. If a handler failure stopped it,
@@ -1641,14 +1647,15 @@ class SyncConsumer(Generic[_T]):
         whole batches, as a bulk insert does.
 
         Runs until the consumer ends. `handler` is a coroutine function or a plain function. If it returns a
-        `Receipt`, a future or a collection of them, the call ends with that work, and fails if the work
-        fails.
+        `Receipt`, a future or a collection of them, the batch is acknowledged only when that work has
+        succeeded. The next call does not wait for receipts, and `retries` do not apply to them.
 
         Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
         `order_by` (`"shard"`, or `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave
-        unacknowledged for redelivery), `on_unreadable`, `max_ack_extension_ms` and `stop_timeout_ms`. With
-        `with_context`, the handler receives a `HandlerContext` as its second argument. Handlers see the
-        caller's context variables.
+        unacknowledged for redelivery), `on_unreadable`, `call_timeout_ms`, `max_ack_extension_ms`,
+        `stop_grace_ms` and `stop_timeout_ms`. For `run`, `batch_max_records`, `batch_max_bytes` and
+        `batch_max_wait_ms` set the size of a batch. With `with_context`, the handler receives a
+        `HandlerContext` as its second argument. Handlers see the caller's context variables.
 
         Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
         `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
@@ -1661,9 +1668,10 @@ class SyncConsumer(Generic[_T]):
         A handler that is cancelled with its run, or that raises after `HandlerContext.is_cancelled`, has
         not failed: its records return to the server, whatever `on_error` says.
 
-        A handler that exceeds `max_ack_extension_ms` (one hour) has failed with
-        `hstreamdb.errors.TimeoutError`, without retries. Its task is cancelled, or its thread is replaced.
-        The calling thread cannot be replaced, so the run waits for it.
+        A handler that exceeds `call_timeout_ms`, or `max_ack_extension_ms` (one hour, without retries), has
+        failed with `hstreamdb.errors.TimeoutError`. Its task is cancelled, or its thread is replaced. It
+        keeps its records until it ends, for at most `max_overdue_ms`. The calling thread cannot be
+        replaced, so the run waits for it.
 
         Raises `TypeError` at once for a handler that could never run, such as a generator function or one
         with other parameters. Raises the error that ended the consumer. If a handler failure stopped it,
@@ -1694,14 +1702,15 @@ class SyncConsumer(Generic[_T]):
         whole batches, as a bulk insert does.
 
         Runs until the consumer ends. `handler` is a coroutine function or a plain function. If it returns a
-        `Receipt`, a future or a collection of them, the call ends with that work, and fails if the work
-        fails.
+        `Receipt`, a future or a collection of them, the record is acknowledged only when that work has
+        succeeded. The next call does not wait for receipts, and `retries` do not apply to them.
 
         Takes the options of scope `handler`, including `concurrency` (default 1), `ordered` (true),
         `order_by` (`"shard"`, or `"key"` with `run_records`), `retries` (0), `on_error` (`"skip"`: leave
-        unacknowledged for redelivery), `on_unreadable`, `max_ack_extension_ms` and `stop_timeout_ms`. With
-        `with_context`, the handler receives a `HandlerContext` as its second argument. Handlers see the
-        caller's context variables.
+        unacknowledged for redelivery), `on_unreadable`, `call_timeout_ms`, `max_ack_extension_ms`,
+        `stop_grace_ms` and `stop_timeout_ms`. For `run`, `batch_max_records`, `batch_max_bytes` and
+        `batch_max_wait_ms` set the size of a batch. With `with_context`, the handler receives a
+        `HandlerContext` as its second argument. Handlers see the caller's context variables.
 
         Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
         `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
@@ -1714,9 +1723,10 @@ class SyncConsumer(Generic[_T]):
         A handler that is cancelled with its run, or that raises after `HandlerContext.is_cancelled`, has
         not failed: its records return to the server, whatever `on_error` says.
 
-        A handler that exceeds `max_ack_extension_ms` (one hour) has failed with
-        `hstreamdb.errors.TimeoutError`, without retries. Its task is cancelled, or its thread is replaced.
-        The calling thread cannot be replaced, so the run waits for it.
+        A handler that exceeds `call_timeout_ms`, or `max_ack_extension_ms` (one hour, without retries), has
+        failed with `hstreamdb.errors.TimeoutError`. Its task is cancelled, or its thread is replaced. It
+        keeps its records until it ends, for at most `max_overdue_ms`. The calling thread cannot be
+        replaced, so the run waits for it.
 
         Raises `TypeError` at once for a handler that could never run, such as a generator function or one
         with other parameters. Raises the error that ended the consumer. If a handler failure stopped it,

@@ -12,7 +12,7 @@ from collections.abc import ItemsView, KeysView, ValuesView
 from typing import Any, Dict, Iterator, List, Optional
 
 from ._handler_checks import check_result
-from ._native import HandlerContext, Receipt
+from ._native import Receipt
 from .record_id import RecordId
 
 #: The levels of collections that are searched for work.
@@ -38,8 +38,8 @@ class ReturnedWork:
         self._is_serial = is_serial
         self._waits = 0
 
-    async def finish(self, result: Any) -> None:
-        if type(result) in _DATA:
+    async def finish(self, result: Any, call: Any) -> None:
+        if type(result) in _DATA or _defer(result, call, False):
             return
         results, failures = [result], []
         for work in _work_in(results, False):
@@ -58,15 +58,15 @@ class ReturnedWork:
         if failures:
             raise failures[0]
 
-    def finish_now(self, result: Any, context: HandlerContext) -> None:
-        if type(result) in _DATA:
+    def finish_now(self, result: Any, call: Any) -> None:
+        if type(result) in _DATA or _defer(result, call, True):
             return
         results, failures = [result], []
         deadline: Optional[float] = None
         for work in _work_in(results, True):
             self._begin_wait(work)
             while not _wait_briefly(work):
-                if deadline is None and context.is_cancelled:
+                if deadline is None and call.context.is_cancelled:
                     deadline = time.monotonic() + _MAX_CANCELLED_WAIT
                 if deadline is not None and time.monotonic() >= deadline:
                     raise TimeoutError("the handler was cancelled, and the work that it returned may still be running")
@@ -84,10 +84,27 @@ class ReturnedWork:
         self._waits += 1
         if self._is_serial and self._waits == _WAITS_BEFORE_ADVICE:
             logging.getLogger("hstreamdb.handler").warning(
-                'the handler of subscription "%s" returns a receipt or a future, so each record waits for the work of '
+                'the handler of subscription "%s" returns a future, so each record waits for the work of '
                 "the previous one; for more throughput, use run() and return a list of them, or set concurrency",
                 self._subscription,
             )
+
+
+def _defer(result: Any, call: Any, blocking: bool) -> bool:
+    """Leaves the wait to the core if the result has no other work than receipts, and returns whether it has none."""
+    receipts = []
+    for work in [result] if type(result) is Receipt else _work_in([result], blocking):
+        if type(work) is not Receipt:
+            return False
+        receipts.append(work)
+    if receipts:
+        call.defer(receipts)
+    return True
+
+
+def has_work(result: Any) -> bool:
+    """Whether a call on the event loop has to wait for this result of its handler."""
+    return any(True for _ in _work_in([result], False))
 
 
 def _work_in(results: List[Any], blocking: bool) -> Iterator[Any]:

@@ -113,7 +113,8 @@ class Tracer:
                 # The handler gets this error when it reads the batch.
                 links = []
             attributes["messaging.batch.message_count"] = len(work)
-            attributes["messaging.destination.partition.id"] = str(work.shard_id)
+            if work.ids[-1].shard_id == work.shard_id:
+                attributes["messaging.destination.partition.id"] = str(work.shard_id)
         span = self._tracer.start_span(
             name,
             trace.set_span_in_context(trace.NonRecordingSpan(parent)),

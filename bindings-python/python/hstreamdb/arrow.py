@@ -41,7 +41,7 @@ def from_batches(batches: Union[ReceivedBatch, Iterable[ReceivedBatch]]) -> "pa.
             pa.array([id[0] for id in ids], pa.uint64()),
             pa.array([id[1] for id in ids], pa.uint64()),
             pa.array([id[2] for id in ids], pa.uint32()),
-            pa.array([batch.publish_time_ms] * len(ids), pa.timestamp("ms", tz="UTC")),
+            pa.array(batch._publish_times_ms(), pa.timestamp("ms", tz="UTC")),
             pa.array(batch.keys, pa.string()),
             pa.array(batch.kinds, pa.string()),
             pa.array(batch.payloads, pa.binary()),

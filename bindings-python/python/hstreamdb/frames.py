@@ -28,7 +28,7 @@ def from_batches(batches: Union[ReceivedBatch, Iterable[ReceivedBatch]]) -> "pd.
     values: List[Union[bytes, Dict[str, Any]]] = []
     for batch in _each(batches):
         ids.extend(batch.ids)
-        times.extend([batch.publish_time_ms] * len(batch))
+        times.extend(batch._publish_times_ms())
         keys.extend(batch.keys)
         kinds.extend(batch.kinds)
         values.extend(batch.values())

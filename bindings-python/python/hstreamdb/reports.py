@@ -49,7 +49,7 @@ class StopReport(NamedTuple):
     unsent_acks: int
     #: Whether the server confirmed the stop in time.
     clean: bool
-    #: Handlers that did not finish in time. Their records may be redelivered.
+    #: Handlers that did not finish in time, including overdue ones. Their records may be redelivered.
     unfinished_handlers: int
 
 
@@ -78,9 +78,7 @@ class BatchReport(NamedTuple):
     parts: List[Tuple[int, int, int]]
 
 
-class ConsumerStats(NamedTuple):
-    """Counters of a consumer."""
-
+class _ConsumerStats(NamedTuple):
     #: Batches received but not yet returned to the application, and their size.
     buffered_batches: int
     buffered_bytes: int
@@ -93,13 +91,20 @@ class ConsumerStats(NamedTuple):
     redelivered_acked_records: int
     #: Batches that cannot be decoded, counted when their content is accessed.
     unreadable_batches: int
-    #: Running handlers, and failed handler attempts.
+    #: Handlers that have begun and not ended, and failed handler attempts.
     running_handlers: int
     handler_failures: int
     #: Lost sessions and failed connection attempts.
     reconnects: int
     #: Records that stayed in the buffer beyond the ack timeout and were left for redelivery.
     overdue_records: int
+
+
+class ConsumerStats(_ConsumerStats):
+    """Counters of a consumer. The tuple has the first 12 fields. The others are only attributes."""
+
+    #: Running handlers that have exceeded a time limit.
+    overdue_handlers: int = 0
 
 
 class ConsumerEvent(NamedTuple):
@@ -127,7 +132,7 @@ class HandlerFailure(NamedTuple):
 
     #: The batch or record that the handler received.
     work: Union[ReceivedBatch[Any], ReceivedRecord[Any]]
-    #: A `CodecError` if the codec refused the record, a `TimeoutError` if the handler exceeded `max_ack_extension_ms`.
+    #: A `CodecError` if the codec refused the record, a `TimeoutError` if the handler exceeded a time limit.
     error: BaseException
     #: Number of attempts so far.
     tries: int

@@ -115,7 +115,7 @@ impl Chunk {
         index: usize,
     ) -> Result<(), Mismatch> {
         let record = &content.records()[index];
-        self.decoder.decode(record.kind(), &content.bytes()[record.payload()], |tokens| {
+        self.decoder.decode(record.kind(), content.payload_of(record), |tokens| {
             let (mut cursor, count) = Cursor::of_record(tokens);
             self.columns.push(count, &mut cursor)
         })?;
@@ -125,7 +125,7 @@ impl Chunk {
             let _ = write!(ids, "{}", batch.ids()[index]);
             ids.append_value("");
             keys.append_value(content.key_of(record));
-            times.append_value(batch.publish_time_ms());
+            times.append_value(batch.publish_time_ms_at(index));
         }
         Ok(())
     }

@@ -86,7 +86,7 @@ fn examine(
         let batch = &source.batches[batches];
         let content = batch.content()?;
         for (id, record) in batch.ids().iter().zip(content.records()).take(max_records - records) {
-            let payload = &content.bytes()[record.payload()];
+            let payload = content.payload_of(record);
             let mut advice = "";
             let decoded = decoder.decode(record.kind(), payload, |tokens| {
                 advice = "; call as_table with a schema";
@@ -95,7 +95,7 @@ fn examine(
             decoded.map_err(|mismatch| source.origin.mismatch(*id, records, &mismatch, advice))?;
             records += 1;
         }
-        (batches, bytes) = (batches + 1, bytes + content.bytes().len());
+        (batches, bytes) = (batches + 1, bytes + content.size());
     }
     Ok(records)
 }
@@ -187,7 +187,7 @@ impl LookAhead {
                 self.end_chunk()?;
             }
         }
-        Some(content.bytes().len())
+        Some(content.size())
     }
 
     /// Adds a record to the sample, and begins a chunk with the new schema.
@@ -195,7 +195,7 @@ impl LookAhead {
         // The chunk has a part of the record.
         (self.kept, self.chunk) = (None, Chunk::new(&self.layout).ok()?);
         let record = content.records().get(index)?;
-        let payload = &content.bytes()[record.payload()];
+        let payload = content.payload_of(record);
         RecordDecoder::default().decode(record.kind(), payload, |tokens| self.inference.add(tokens)).ok()?;
         let schema = Schema::new(self.inference.fields(&self.columns));
         self.layout = Layout::new(&schema, self.options).ok()?;

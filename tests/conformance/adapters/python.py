@@ -12,6 +12,7 @@ from typing import List, Optional
 from uuid import UUID
 
 import hstreamdb
+from python_workers import Workers
 
 CLOSE_SECONDS = 20
 #: Maximum wait of one poll of a server-side reader.
@@ -128,10 +129,11 @@ class ById:
         await self.client.delete_shard_reader(self.id)
 
 
-class Adapter:
+class Adapter(Workers):
     client = producer = reader = queried = url = None
 
     def __init__(self):
+        super().__init__()
         self.consumers = {}
 
     async def run(self, command):
@@ -141,8 +143,8 @@ class Adapter:
         return await manage(self.client, **command)
 
     async def connect(self, url, options=None):
-        self.url = url
-        self.client = await hstreamdb.connect(url, **(options or {}))
+        self.url, self.client_options = url, options or {}
+        self.client = await hstreamdb.connect(url, **self.client_options)
 
     async def together(self, connections, command):
         clients = [await hstreamdb.connect(self.url) for _ in range(connections)]
@@ -363,6 +365,7 @@ class Adapter:
         await self.queried.close()
 
     async def close(self):
+        self.close_workers(CLOSE_SECONDS)
         await self.client.close(CLOSE_SECONDS)
 
 
