@@ -322,6 +322,7 @@ fn a_recalled_worker_gives_no_credit_until_a_handler_is_idle() {
     session.terms.is_shared = true;
     session.connect();
     session.receive(1, "abc");
+    session.deliveries.apply_directives(&[LeaseDirective::MaxDeliveries(0).entry()], session.now);
     let _running = session.start(Order::None, 1);
     session.deliveries.apply_directives(&[Directive::Revoked.entry(), wire_id((0, 0))], session.now);
     let gives_credit = |session: &mut Session| {
