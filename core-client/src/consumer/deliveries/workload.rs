@@ -38,7 +38,7 @@ impl Deliveries {
         } else if has_idle_handler && self.buffer.records() == 0 {
             Activity::Idle
         } else if has_idle_handler && self.waits.order != Order::None && self.busy_handlers() > 0 {
-            if self.is_buffer_full() { Activity::Crowded } else { Activity::Ordered }
+            Activity::Ordered
         } else if self.is_filling() {
             Activity::Filling
         } else {
@@ -54,7 +54,14 @@ impl Deliveries {
     }
 
     pub(super) fn sample_workload(&mut self, now: Instant) {
-        let activity = self.activity();
+        let mut activity = self.activity();
+        if activity == Activity::Ordered {
+            // A busy lane that takes its next record lowers the reach, which must not make the buffer look full.
+            self.waits.reach = self.waits.handlers;
+            if self.is_buffer_full() {
+                activity = Activity::Crowded;
+            }
+        }
         let age =
             self.buffer.oldest_since().map(|since| now.saturating_duration_since(since)).unwrap_or_default();
         let begins = matches!(activity, Activity::Ordered | Activity::Crowded) && age >= BACKLOG_BEGIN_AGE;

@@ -27,6 +27,7 @@
 //! | `early_acks` | acknowledgements that arrive before delivery |
 //! | `assignment` | assignment of shards to consumers |
 //! | `fair_share` | each consumer's share of the ack window |
+//! | `lane_limit` | the limit on a hot shard or its keys |
 //! | `ready_shards` | scheduling of shards with pending work |
 //! | `outbox` | the message queue of one consumer |
 //! | `dispatch` | the delivery task |

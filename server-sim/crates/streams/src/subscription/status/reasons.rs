@@ -45,7 +45,10 @@ pub(super) fn explain(
         reasons.push(("key_blocked", blocked_key(record, now_ms)));
     }
     let names_oldest = reasons.is_empty() && status.delayed_records + status.dead_letters == 0;
-    reasons.extend(waits.reasons());
+    match reasons.is_empty() {
+        true => reasons.extend(waits.reasons()),
+        false => reasons.extend(waits.unusual_reasons()),
+    }
     if reasons.is_empty() && waits.has_due_records && status.waiting_records > 0 {
         reasons.push(("reading", "The server is reading further records from the store.".to_owned()));
     }

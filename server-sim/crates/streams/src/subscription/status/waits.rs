@@ -53,6 +53,11 @@ impl Waits {
     pub(in crate::subscription) fn reasons(&self) -> impl Iterator<Item = (&'static str, String)> {
         self.by_cause.iter().map(|(cause, wait)| wait.reason(*cause))
     }
+
+    /// Like [`Waits::reasons`], without those that every busy subscription has.
+    pub(super) fn unusual_reasons(&self) -> impl Iterator<Item = (&'static str, String)> {
+        self.by_cause.range(..Cause::InTransit).map(|(cause, wait)| wait.reason(*cause))
+    }
 }
 
 impl Wait {
