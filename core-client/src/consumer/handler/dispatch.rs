@@ -1,7 +1,8 @@
 //! Distributes jobs to the workers that call a handler.
 //!
 //! A busy worker ends its job and takes the next one in one step, so a record costs no task. Only the dispatcher waits
-//! for records. It hands a job to each idle worker that can have one, without waiting for any of them to be polled.
+//! for records. It queues a job for each idle worker that can have one, without waiting for any of them to be polled.
+//! Every worker takes the queued jobs first, so calls begin in the order of their records.
 
 use super::attempt::{Job, Outcome, Work};
 use super::context::HandlerContext;
@@ -14,9 +15,10 @@ use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, Result};
 use crate::lock::Mutex;
 use futures::future::{AbortHandle, Abortable};
+use std::collections::VecDeque;
 use std::error::Error as StdError;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
@@ -43,24 +45,39 @@ impl Tasks {
     }
 }
 
-/// A queued job on its way to a worker. If it does not arrive, its records return to the server.
+/// A job for a worker.
 struct Assignment {
-    shared: Arc<ConsumerShared>,
-    job: Option<(Taken, Arc<CallSignal>)>,
+    taken: Taken,
+    signal: Arc<CallSignal>,
+    /// Whether it has yet to begin.
+    is_queued: bool,
 }
 
-impl Drop for Assignment {
-    fn drop(&mut self) {
-        if let Some((taken, _)) = &self.job {
-            self.shared.with(|deliveries| deliveries.finish_or_leave(taken.key, Ending::Return));
-        }
+/// The jobs for which a worker was woken, the oldest first. Use it under the lock of the deliveries.
+#[derive(Default)]
+struct QueuedJobs {
+    jobs: Mutex<VecDeque<Assignment>>,
+    /// Saves a busy worker a lock per record.
+    has_jobs: AtomicBool,
+}
+
+impl QueuedJobs {
+    fn push(&self, job: Assignment) {
+        self.jobs.lock().push_back(job);
+        self.has_jobs.store(true, Ordering::Relaxed);
+    }
+
+    fn pop(&self) -> Option<Assignment> {
+        let mut jobs = self.has_jobs.load(Ordering::Relaxed).then(|| self.jobs.lock())?;
+        self.has_jobs.store(jobs.len() > 1, Ordering::Relaxed);
+        jobs.pop_front()
     }
 }
 
 #[derive(Default)]
 struct Pool {
     /// The last one is used first, so that spare workers stay asleep.
-    idle: Vec<oneshot::Sender<Assignment>>,
+    idle: Vec<oneshot::Sender<()>>,
     spawned: usize,
     gone: usize,
     /// Whether no further job is assigned.
@@ -75,6 +92,7 @@ pub(super) struct Dispatcher<H> {
     handler: H,
     signals: Arc<RunSignals>,
     tasks: Arc<Tasks>,
+    queued: QueuedJobs,
     pool: Mutex<Pool>,
     pool_changed: Notify,
     /// If the run is dropped, its workers end later, and return their records then. A stop must wait for that.
@@ -105,20 +123,21 @@ impl<H> Dispatcher<H> {
             handler,
             signals: Arc::clone(signals),
             tasks: Arc::clone(&tasks),
+            queued: QueuedJobs::default(),
             pool: Mutex::new(Pool::default()),
             pool_changed: Notify::new(),
             _open: Box::new(shared.handlers.begin_run()),
             endings,
         });
         tokio::spawn(tasks.add(async move {
-            let spawn = |first| {
+            let spawn = || {
                 let worker = Worker {
                     run: Arc::clone(&run),
                     job: None,
                     has_failed: false.into(),
                     deferred: DeferredJobs::new(&run.shared),
                 };
-                let work = run.tasks.add(worker.work(first));
+                let work = run.tasks.add(worker.work());
                 match &run.options.spawner {
                     Some(spawn) => spawn(Box::pin(work)),
                     None => _ = tokio::spawn(work),
@@ -137,28 +156,26 @@ impl<H> Dispatcher<H> {
         tasks
     }
 
-    /// Assigns jobs until delivery ends. `spawn` starts another worker with its first job.
-    async fn dispatch(&self, spawn: impl Fn(Assignment)) {
+    /// Assigns jobs until delivery ends. `spawn` starts another worker.
+    async fn dispatch(&self, spawn: impl Fn()) {
         loop {
             while self.free_workers() == 0 {
                 self.pool_changed.notified().await;
             }
             let signal = CallSignal::new(&self.signals);
-            let taken =
-                match self.shared.take(|deliveries, now| self.take_queued(deliveries, &signal, now)).await {
-                    Ok(Some(taken)) => taken,
-                    Ok(None) => return,
-                    Err(error) => return self.endings.send(Err(error)).unwrap_or_default(),
-                };
-            let assignment = Assignment { shared: Arc::clone(&self.shared), job: Some((taken, signal)) };
+            match self.shared.take(|deliveries, now| self.take_queued(deliveries, &signal, now)).await {
+                Ok(Some(_)) => {}
+                Ok(None) => return,
+                Err(error) => return self.endings.send(Err(error)).unwrap_or_default(),
+            }
             let idle = {
                 let mut pool = self.pool.lock();
                 pool.spawned += usize::from(pool.idle.is_empty());
                 pool.idle.pop()
             };
             match idle {
-                Some(worker) => _ = worker.send(assignment),
-                None => spawn(assignment),
+                Some(worker) => _ = worker.send(()),
+                None => spawn(),
             }
             tokio::task::coop::consume_budget().await;
         }
@@ -181,6 +198,11 @@ impl<H> Dispatcher<H> {
         }
         if let Take::Ready(taken) = &take {
             deliveries.queue(taken.key);
+            self.queued.push(Assignment {
+                taken: taken.clone(),
+                signal: Arc::clone(signal),
+                is_queued: true,
+            });
         }
         take
     }
@@ -190,11 +212,21 @@ impl<H> Dispatcher<H> {
     }
 
     /// Waits as an idle worker. Returns `None` at the end of the run.
-    async fn assignment(&self) -> Option<Assignment> {
-        let (sender, assignment) = oneshot::channel();
+    async fn idle(&self) -> Option<()> {
+        let (sender, woken) = oneshot::channel();
         Some(self.pool.lock()).filter(|pool| !pool.is_closed)?.idle.push(sender);
         self.pool_changed.notify_one();
-        assignment.await.ok()
+        woken.await.ok()
+    }
+}
+
+impl<H> Drop for Dispatcher<H> {
+    fn drop(&mut self) {
+        self.shared.with(|deliveries| {
+            while let Some(job) = self.queued.pop() {
+                deliveries.finish_or_leave(job.taken.key, Ending::Return);
+            }
+        });
     }
 }
 
@@ -209,7 +241,7 @@ struct Worker<H> {
 }
 
 impl<H> Worker<H> {
-    async fn work<W, F, E>(mut self, mut first: Assignment)
+    async fn work<W, F, E>(mut self)
     where
         W: Work,
         H: Fn(W, HandlerContext) -> F + Send + Sync,
@@ -218,8 +250,18 @@ impl<H> Worker<H> {
     {
         let run = Arc::clone(&self.run);
         let (shared, options) = (&run.shared, &run.options);
-        let (mut next, mut is_assigned) = (first.job.take(), true);
-        while let Some((mut taken, signal)) = next {
+        loop {
+            let next = if self.deferred.is_empty() {
+                self.next().await
+            } else {
+                Box::pin(self.next_with_deferred()).await
+            };
+            let Some(Assignment { mut taken, signal, is_queued }) = next else {
+                match run.idle().await {
+                    Some(()) => continue,
+                    None => return,
+                }
+            };
             if !W::IS_SINGLE {
                 (taken.batch, taken.positions) = (taken.to_batch(), 0..taken.positions.len());
             }
@@ -233,20 +275,11 @@ impl<H> Worker<H> {
                 has_failed: &self.has_failed,
                 failed_append: None,
             };
-            let outcome = job.run(&run.handler, is_assigned || taken.receipt.is_some()).await;
+            let outcome = job.run(&run.handler, is_queued).await;
             let signal = job.signal;
             self.conclude(taken, signal, outcome);
             // A handler that never waits must not starve the session.
             tokio::task::coop::consume_budget().await;
-            next = if self.deferred.is_empty() {
-                self.next().await
-            } else {
-                Box::pin(self.next_with_deferred()).await
-            };
-            is_assigned = next.is_none();
-            if is_assigned {
-                next = run.assignment().await.and_then(|mut assignment| assignment.job.take());
-            }
         }
     }
 
@@ -267,7 +300,7 @@ impl<H> Worker<H> {
     }
 
     /// Like [`next`](Self::next), and settles deferred jobs. It returns `None` only when none is left.
-    async fn next_with_deferred<W, F, E>(&mut self) -> Option<(Taken, Arc<CallSignal>)>
+    async fn next_with_deferred<W, F, E>(&mut self) -> Option<Assignment>
     where
         W: Work,
         H: Fn(W, HandlerContext) -> F + Send + Sync,
@@ -300,24 +333,32 @@ impl<H> Worker<H> {
     }
 
     /// Finishes the last job, and takes the next one if there is one now.
-    async fn next(&mut self) -> Option<(Taken, Arc<CallSignal>)> {
+    async fn next(&mut self) -> Option<Assignment> {
         let Worker { run, job, .. } = self;
         let signal = CallSignal::new(&run.signals);
         loop {
+            let mut queued = None;
             let take = run.shared.with(|deliveries| {
                 if let Some((key, Some(ending))) = *job {
                     deliveries.finish(key, ending).ok()?;
                     *job = None;
                 }
-                Some(run.take(deliveries, &signal, Instant::now()))
+                queued = run.queued.pop();
+                Some(if queued.is_some() {
+                    Take::Wait
+                } else {
+                    run.take(deliveries, &signal, Instant::now())
+                })
             });
             match take {
                 // The acknowledgements do not fit.
                 None => Box::pin(tokio::time::sleep(ACKS_FULL_DELAY)).await,
-                Some(Take::Ready(taken)) => return Some((taken, signal)),
+                Some(Take::Ready(taken)) => {
+                    return Some(Assignment { is_queued: taken.receipt.is_some(), taken, signal });
+                }
                 Some(Take::Decode(batches)) => batches.decode(),
                 Some(Take::End(Some(error))) => _ = run.endings.send(Err(error)),
-                Some(Take::End(None) | Take::Wait) => return None,
+                Some(Take::End(None) | Take::Wait) => return queued,
             }
         }
     }
