@@ -4,6 +4,7 @@ import { createRequire } from 'node:module'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ClosedError, CodecError, connect, Decimal, HStreamError, RecordId } from '../../../bindings-node/dist/index.js'
+import * as workers from './node-workers.mjs'
 
 const timeoutMs = 20_000
 let address, client, producer, reader, rows
@@ -149,6 +150,11 @@ const commands = {
     }, given(options))
     return { calls }
   },
+  work: async ({ subscription, consumer_options, options, ...command }) =>
+    workers.work(await client.consumer(subscription, given(consumer_options)), given(options), command),
+  release: ({ call }) => workers.release(call),
+  stop_work: workers.stop,
+  events: () => ({ events: workers.events }),
   typed: async ({ from, to }) => {
     const codec = sampleSchema()
     for await (const [record] of await client.streamReader(from, { codec })) {
@@ -247,7 +253,10 @@ const commands = {
     for await (const [record] of await client.streamReader(stream)) return { row: plain(record.row()) }
   },
   close_query: async () => void (await rows.close()),
-  close: async () => void (await client.close({ timeoutMs })),
+  close: async () => {
+    workers.release('*')
+    await client.close({ timeoutMs })
+  },
 }
 
 function appendMany(records) {

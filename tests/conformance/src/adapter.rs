@@ -1,5 +1,6 @@
 //! Drives a language's adapter process, which answers each JSON command line with one JSON line.
 
+use crate::handlers::Runner;
 use anyhow::{Context as _, Result, bail};
 use hstream_testkit::HANG_TIMEOUT;
 use hstreamdb::bindings::call_table;
@@ -19,6 +20,8 @@ const ANSWER_TIMEOUT: Duration = HANG_TIMEOUT.saturating_add(Duration::from_secs
 pub struct AdapterCommand {
     /// Language, for messages.
     pub language: String,
+    /// How it runs scripted handlers.
+    pub runner: Option<Runner>,
     /// Program and arguments.
     pub command: Vec<String>,
     /// Working directory.

@@ -1,6 +1,6 @@
 //! The languages under test and the commands that start their adapters.
 
-use crate::adapter::AdapterCommand;
+use crate::{adapter::AdapterCommand, handlers::Runner};
 use anyhow::Result;
 use clap::ValueEnum;
 use std::path::PathBuf;
@@ -21,6 +21,17 @@ pub enum Language {
 }
 
 impl Language {
+    /// Returns the ways in which it runs handlers.
+    pub fn runners(self) -> &'static [Runner] {
+        match self {
+            Language::Raw => &[],
+            Language::Rust => &[Runner::Rust],
+            Language::Python => &[Runner::Asyncio, Runner::Blocking, Runner::Threads],
+            Language::Node => &[Runner::Node],
+            Language::Erlang => &[Runner::Erlang, Runner::Broadway],
+        }
+    }
+
     /// Returns the command that starts the adapter in `folder`, the folder of this crate.
     ///
     /// # Errors
@@ -40,6 +51,6 @@ impl Language {
             Language::Node => ("node", vec!["node".into(), "adapters/node.mjs".into()]),
             Language::Erlang => ("erlang", vec!["escript".into(), "adapters/erlang.escript".into()]),
         };
-        Ok(AdapterCommand { language: name.into(), command, folder })
+        Ok(AdapterCommand { language: name.into(), runner: self.runners().first().copied(), command, folder })
     }
 }

@@ -11,6 +11,7 @@ pub mod calls;
 pub mod expect;
 pub mod failover;
 pub mod gateway;
+pub mod handlers;
 pub mod history;
 pub mod language;
 pub mod runner;

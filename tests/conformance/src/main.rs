@@ -9,6 +9,7 @@ use hstream_conformance::{
     broken::BROKEN,
     calls,
     gateway::{Gateway, cuts},
+    handlers::Runner,
     language::Language,
     runner,
     scenario::{self, Scenario},
@@ -33,6 +34,17 @@ struct Arguments {
     /// Languages to test.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Language::Raw, Language::Rust])]
     languages: Vec<Language>,
+    /// Runners for the scenarios with scripted handlers. Broadway must be installed separately.
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "rust,asyncio,blocking,threads,node,erlang"
+    )]
+    runners: Vec<Runner>,
+    /// A program to start instead of the language's adapter.
+    #[arg(long)]
+    adapter: Option<String>,
     /// Run only the scenarios whose name contains this text.
     #[arg(long, default_value = "")]
     only: String,
@@ -106,13 +118,18 @@ async fn run(arguments: &Arguments) -> Result<usize> {
         }
     }
     for language in &arguments.languages {
-        let adapter = language.adapter(arguments.folder.clone())?;
+        let mut adapter = language.adapter(arguments.folder.clone())?;
+        if let Some(program) = &arguments.adapter {
+            adapter.command = vec![program.clone()];
+        }
+        let runners: Vec<_> =
+            language.runners().iter().copied().filter(|runner| arguments.runners.contains(runner)).collect();
         let scenarios = scenarios
             .iter()
             .filter(|scenario| chosen(&scenario.name) && includes(Target::of(scenario, *language)));
         if let Some(gateway) = &gateway {
             let single = scenarios.filter(|scenario| scenario.nodes == 1);
-            cases.extend(single.map(|scenario| case(scenario, adapter.clone(), Some(gateway))));
+            cases.extend(single.flat_map(|scenario| cases_of(scenario, &adapter, &runners, Some(gateway))));
             continue;
         }
         for set in vectors::SETS.into_iter().filter(|set| chosen(set) && includes(Target::Test)) {
@@ -129,7 +146,7 @@ async fn run(arguments: &Arguments) -> Result<usize> {
             let name = format!("{}: {}", adapter.language, calls::NAME);
             cases.push(check(name, async move { calls::run(&adapter, &rust).await }));
         }
-        cases.extend(scenarios.map(|scenario| case(scenario, adapter.clone(), None)));
+        cases.extend(scenarios.flat_map(|scenario| cases_of(scenario, &adapter, &runners, None)));
     }
     for scenario in &scenarios {
         let covered = BROKEN.iter().any(|(_, name)| *name == scenario.name);
@@ -139,8 +156,13 @@ async fn run(arguments: &Arguments) -> Result<usize> {
         for (fault, name) in BROKEN.iter().filter(|(_, name)| chosen(name)) {
             let scenario = scenarios.iter().find(|scenario| scenario.name == *name);
             let scenario = scenario.with_context(|| format!("no scenario is called {name:?}"))?;
-            let adapter = |language: Language| language.adapter(arguments.folder.clone());
-            cases.push(broken_case(scenario, [adapter(Language::Rust)?, adapter(Language::Raw)?], *fault));
+            let languages: &[Language] = match scenario.has_workers() {
+                true if scenario.not_for.contains_key(&Runner::Rust) => &[Language::Node],
+                true => &[Language::Rust],
+                false => &[Language::Rust, Language::Raw],
+            };
+            let adapters = languages.iter().map(|language| language.adapter(arguments.folder.clone()));
+            cases.push(broken_case(scenario, adapters.collect::<Result<_>>()?, *fault));
         }
     }
     let mut times = Times::open(arguments.nginx)?;
@@ -205,6 +227,24 @@ impl Times {
     }
 }
 
+/// Returns the case of a scenario, or with scripted handlers one for each runner to which it applies.
+fn cases_of<'a>(
+    scenario: &'a Scenario,
+    adapter: &AdapterCommand,
+    runners: &[Runner],
+    gateway: Option<&'a Gateway>,
+) -> Vec<Case<'a>> {
+    if !scenario.has_workers() {
+        return vec![case(scenario, adapter.clone(), gateway)];
+    }
+    let case_of = |runner: &Runner| {
+        let (name, run) =
+            case(scenario, AdapterCommand { runner: Some(*runner), ..adapter.clone() }, gateway);
+        (format!("{name} ({runner:?})"), run)
+    };
+    runners.iter().filter(|runner| !scenario.not_for.contains_key(runner)).map(case_of).collect()
+}
+
 fn case<'a>(scenario: &'a Scenario, adapter: AdapterCommand, gateway: Option<&'a Gateway>) -> Case<'a> {
     let reason = scenario.except.get(&adapter.language);
     let name = match reason {
@@ -221,8 +261,8 @@ fn case<'a>(scenario: &'a Scenario, adapter: AdapterCommand, gateway: Option<&'a
     (name, run.boxed())
 }
 
-/// The Rust adapter must detect the fault or, if the client compensates for it, the raw adapter.
-fn broken_case(scenario: &Scenario, adapters: [AdapterCommand; 2], fault: Fault) -> Case<'_> {
+/// One of the adapters must detect the fault. Our client compensates for some.
+fn broken_case(scenario: &Scenario, adapters: Vec<AdapterCommand>, fault: Fault) -> Case<'_> {
     let name = format!("broken server {fault:?} is noticed by {:?}", scenario.name);
     let run = async move {
         // An adapter that is expected to fail this scenario proves nothing about the server.

@@ -1,6 +1,9 @@
 //! The format of scenario files.
 
-use crate::history::Redelivery;
+use crate::{
+    handlers::{ExpectedEvents, Runner, Work, main_worker},
+    history::Redelivery,
+};
 use anyhow::{Context as _, Result};
 use hstream_testkit::Fault;
 use serde::Deserialize;
@@ -50,11 +53,19 @@ pub struct Scenario {
     /// shrink.
     #[serde(default)]
     pub except: BTreeMap<String, String>,
+    /// Runners to which a scenario with scripted handlers does not apply, each with the reason. They do not run it.
+    #[serde(default)]
+    pub not_for: BTreeMap<Runner, String>,
     /// The steps, in order.
     pub steps: Vec<Step>,
 }
 
 impl Scenario {
+    /// Whether it has scripted handlers, and so runs once for each runner of a language.
+    pub fn has_workers(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step, Step::Work(_)))
+    }
+
     /// Whether a step injects a fault through the proxy.
     pub(crate) fn needs_proxy(&self) -> bool {
         let is_fault = |step: &Step| {
@@ -213,6 +224,44 @@ pub enum Step {
         /// Closes the whole client instead of stopping the consumer. [`Step::KillClient`] starts a new one.
         #[serde(default)]
         close: bool,
+    },
+    /// Creates the subscription with a dead-letter stream, and opens a producer.
+    Queue {
+        /// Subscription options.
+        #[serde(default)]
+        options: Map<String, Value>,
+    },
+    /// Appends records together.
+    Jobs {
+        /// The payloads. The first character of each is its key.
+        names: Vec<String>,
+    },
+    /// Starts a worker.
+    Work(Work),
+    /// Ends the action `wait` of a call.
+    Release {
+        /// The call's name.
+        call: String,
+    },
+    /// Asks a worker to stop, without waiting for it.
+    StopWork {
+        /// The worker's name.
+        #[serde(default = "main_worker")]
+        worker: String,
+        /// Timeout of the stop, in milliseconds. Default: `$timeout`.
+        timeout_ms: Option<u64>,
+    },
+    /// Waits for events of the workers.
+    Expect(ExpectedEvents),
+    /// Waits until the subscription's status gives a reason, among others.
+    Status {
+        /// The reason's name.
+        reason: String,
+    },
+    /// Waits for the first dead letters, in any order.
+    DeadLetters {
+        /// For each payload, the texts that its reason must contain.
+        reasons: BTreeMap<String, Vec<String>>,
     },
     /// Closes a consumer gracefully.
     Detach {

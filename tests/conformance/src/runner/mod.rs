@@ -23,6 +23,7 @@ mod deployment;
 mod other_cluster;
 mod reading;
 mod receiving;
+mod working;
 
 use deployment::Deployment;
 
@@ -95,9 +96,7 @@ impl Run {
 
     async fn step(&mut self, step: &Step) -> Result<()> {
         match step {
-            Step::Producer { options } => {
-                self.adapter.done(&json!({ "do": "producer", "stream": STREAM, "options": options })).await?;
-            }
+            Step::Producer { options } => self.open_producer(options).await?,
             Step::Append { records, keys, bytes, unrelated, error } => {
                 let records = self.numbered(*records, *keys, *bytes);
                 self.append(records, *unrelated, error.as_ref()).await?;
@@ -133,6 +132,16 @@ impl Run {
             Step::Ack { even_only } => self.ack(*even_only).await?,
             Step::Ended { consumer, error } => self.ended(consumer, error).await?,
             Step::LeaveInHandler { close } => self.leave_in_handler(*close).await?,
+            Step::Queue { options } => self.create_queue(options).await?,
+            Step::Jobs { names } => self.append_jobs(names).await?,
+            Step::Work(work) => self.work(work).await?,
+            Step::Release { call } => {
+                _ = self.adapter.done(&json!({ "do": "release", "call": call })).await?
+            }
+            Step::StopWork { worker, timeout_ms } => self.stop_work(worker, *timeout_ms).await?,
+            Step::Expect(events) => self.expect_events(events).await?,
+            Step::Status { reason } => self.expect_status(reason).await?,
+            Step::DeadLetters { reasons } => self.expect_dead_letters(reasons).await?,
             Step::Detach { consumer } => {
                 let report = self.adapter.done(&json!({ "do": "detach", "consumer": consumer })).await?;
                 ensure!(
@@ -259,6 +268,10 @@ impl Run {
             self.append(records, false, None).await?;
         }
         Ok(())
+    }
+
+    async fn open_producer(&mut self, options: &Map<String, Value>) -> Result<()> {
+        self.adapter.done(&json!({ "do": "producer", "stream": STREAM, "options": options })).await.map(drop)
     }
 
     async fn subscribe(&mut self, options: &Map<String, Value>) -> Result<()> {

@@ -18,6 +18,8 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
+mod workers;
+
 const CLOSE: Duration = Duration::from_secs(20);
 /// Timeout of a call made from a handler. It matches the default of the other languages.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,6 +34,7 @@ struct Adapter {
     consumers: HashMap<String, Consumer>,
     reader: Option<AnyReader>,
     rows: Option<Rows>,
+    workers: workers::Workers,
 }
 
 #[derive(Clone)]
@@ -179,6 +182,10 @@ impl Adapter {
             "extend" => self.consumer(command)?.extend(&ids(command)?)?,
             "reject" => self.consumer(command)?.reject(&ids(command)?, text(command, "reason"))?,
             "handle" => return handle(&self.client()?, command).await,
+            "work" => self.workers.start(&self.client()?, command).await?,
+            "release" => self.workers.release(text(command, "call")),
+            "stop_work" => self.workers.stop(command)?,
+            "events" => return Ok(self.workers.events()),
             "detach" => {
                 let consumer = self.consumers.remove(text(command, "consumer"));
                 let report = consumer.ok_or_else(|| missing("consumer"))?.stop(CLOSE).await?;
@@ -201,7 +208,10 @@ impl Adapter {
             "handle_typed" => return handle_typed(&self.client()?, command).await,
             "trace" => return trace(&self.url, command).await,
             "close_query" => self.rows.take().ok_or_else(|| missing("query"))?.close().await?,
-            "close" => self.client()?.close(CLOSE).await?,
+            "close" => {
+                self.workers.release_all();
+                self.client()?.close(CLOSE).await?;
+            }
             "call" => return manage(&self.client()?, command).await,
             other => return Err(missing(&format!("command {other:?}"))),
         }
