@@ -18,21 +18,20 @@ use crate::objects::{Objects, ObjectsBuilder};
 
 /// Bytes that are copied into an engine-owned Buffer. The engine collects young Buffers early under memory pressure,
 /// but lets external ones accumulate until a full collection.
-pub struct Content(Bytes);
+pub struct Content(Vec<Bytes>);
 
 impl ToNapiValue for Content {
-    unsafe fn to_napi_value(env: sys::napi_env, Content(bytes): Self) -> Result<sys::napi_value> {
-        let mut buffer = ptr::null_mut();
-        // SAFETY: the caller passes this thread's environment. The bytes are copied before the call returns.
-        check_status!(unsafe {
-            sys::napi_create_buffer_copy(
-                env,
-                bytes.len(),
-                bytes.as_ptr().cast(),
-                ptr::null_mut(),
-                &mut buffer,
-            )
-        })?;
+    unsafe fn to_napi_value(env: sys::napi_env, Content(pieces): Self) -> Result<sys::napi_value> {
+        let (mut buffer, mut data) = (ptr::null_mut(), ptr::null_mut());
+        let size = pieces.iter().map(Bytes::len).sum();
+        // SAFETY: the caller passes this thread's environment.
+        check_status!(unsafe { sys::napi_create_buffer(env, size, &mut data, &mut buffer) })?;
+        let mut written = 0;
+        for piece in pieces.iter().filter(|piece| !piece.is_empty()) {
+            // SAFETY: the Buffer is new, and the pieces fill it exactly.
+            unsafe { ptr::copy_nonoverlapping(piece.as_ptr(), data.cast::<u8>().add(written), piece.len()) };
+            written += piece.len();
+        }
         Ok(buffer)
     }
 }
@@ -44,6 +43,8 @@ pub struct Batch {
     pub ids: Numbers<u64>,
     pub shard_id: BigInt,
     pub publish_time_ms: f64,
+    /// The time of every record; absent if they were appended together.
+    pub publish_times_ms: Option<Numbers<f64>>,
     pub is_redelivered: bool,
     pub delivery_count: Option<u32>,
     /// Identifies this delivery in acknowledgements. It is 0 for a reader.
@@ -92,10 +93,12 @@ impl Batch {
             Ok((parts, objects)) => (parts, objects, None),
             Err(error) => (Parts::default(), None, Some(to_json(&error))),
         };
+        let times = (0..batch.len()).map(|position| batch.publish_time_ms_at(position) as f64);
         Batch {
             ids: flatten(ids).into(),
             shard_id: batch.shard_id().into(),
             publish_time_ms: batch.publish_time_ms() as f64,
+            publish_times_ms: batch.is_merged().then(|| times.collect::<Vec<_>>().into()),
             is_redelivered: batch.is_redelivered(),
             delivery_count: batch.delivery_count(),
             delivery: delivery_number(batch) as f64,
@@ -112,7 +115,7 @@ impl Batch {
 /// The records of a batch in one buffer.
 #[derive(Default)]
 struct Parts {
-    bytes: Bytes,
+    bytes: Vec<Bytes>,
     payloads: Vec<u32>,
     keys: Option<Vec<u32>>,
     attributes: Option<String>,
@@ -121,20 +124,21 @@ struct Parts {
 impl Parts {
     fn of_batch(batch: &ReceivedBatch) -> hstreamdb::Result<Parts> {
         let content = batch.content()?;
-        let (bytes, records) = (content.bytes(), content.records());
+        let records = content.records();
         let used: usize = records.iter().map(|record| record.payload().len() + record.key().len()).sum();
-        let parts = if bytes.len() <= MOSTLY_USED.saturating_mul(used).saturating_add(ALWAYS_WHOLE) {
+        let parts = if content.size() <= MOSTLY_USED.saturating_mul(used).saturating_add(ALWAYS_WHOLE) {
             let has_keys = records.iter().any(|record| !record.key().is_empty());
             Parts {
-                bytes: bytes.clone(),
+                bytes: content.buffers().cloned().collect(),
                 payloads: offsets(records.iter().map(RecordLocation::payload)),
                 keys: has_keys.then(|| offsets(records.iter().map(RecordLocation::key))),
                 attributes: None,
             }
         } else {
             // Most of the content is unused, for example with a key reader.
-            let part = |range| bytes.get(range).unwrap_or_default();
-            Parts::packed(records.iter().map(|record| (part(record.payload()), part(record.key()))))
+            Parts::packed(
+                records.iter().map(|record| (content.payload_of(record), content.slice(record.key()))),
+            )
         };
         let attributes = records.iter().any(RecordLocation::has_attributes).then(|| {
             let lists = records.iter().map(|record| content.attributes_of(record).collect::<Vec<_>>());
@@ -154,7 +158,7 @@ impl Parts {
                 locations.push(offset(bytes.len()));
             }
         }
-        Parts { bytes: bytes.into(), payloads, keys: has_keys.then_some(keys), attributes: None }
+        Parts { bytes: vec![bytes.into()], payloads, keys: has_keys.then_some(keys), attributes: None }
     }
 }
 
@@ -178,7 +182,7 @@ fn objects_of(batch: &ReceivedBatch) -> hstreamdb::Result<Option<Objects>> {
             objects.push_raw();
         } else {
             let to_json = || batch.decoded()?.get(index).map_or(Ok(String::new()), ReceivedRecord::to_json);
-            objects.push(content.bytes().get(record.payload()).unwrap_or_default(), to_json)?;
+            objects.push(content.payload_of(record), to_json)?;
         }
     }
     Ok(Some(objects.finish()))

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use hstreamdb::bindings::{Value, acker_for_delivery};
+use hstreamdb::bindings::{Value, acker_for_delivery, handlers};
 use hstreamdb::{Acker, Consumer, ConsumerEvent, RecordId, RunOptions};
-use napi::bindgen_prelude::{BigUint64Array, Env, Result};
+use napi::bindgen_prelude::{BigUint64Array, ClassInstance, Env, Result};
 use napi_derive::napi;
 
 use crate::batch::{Batch, unflatten};
@@ -12,6 +12,9 @@ use crate::errors::to_napi;
 use crate::port::{Limits, Port, milliseconds};
 use crate::value::{event, fields, set_all};
 use crate::workers;
+
+/// Maximum time for which consumers delay the exit of the process.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[napi]
 pub struct NativeConsumer {
@@ -122,6 +125,7 @@ impl NativeConsumer {
             ("redelivered_acked_records", count(stats.redelivered_acked_records)),
             ("unreadable_batches", count(stats.unreadable_batches)),
             ("running_handlers", count(stats.running_handlers)),
+            ("overdue_handlers", count(stats.overdue_handlers)),
             ("handler_failures", count(stats.handler_failures)),
             ("reconnects", count(stats.reconnects)),
             ("overdue_records", count(stats.overdue_records)),
@@ -167,6 +171,17 @@ impl NativeConsumer {
         Ok(())
     }
 
+    /// Responds when every pulled record has an outcome, or the consumer has ended.
+    #[napi]
+    pub fn pulled_finished(&self, env: &Env, to: f64) -> Result<()> {
+        let consumer = self.inner.clone();
+        let finished = async move {
+            consumer.pulled_finished().await;
+            Ok(())
+        };
+        self.port.run(env, to, None, finished, |()| ())
+    }
+
     #[napi]
     pub fn acker(&self) -> NativeAcker {
         NativeAcker(self.inner.acker())
@@ -195,6 +210,13 @@ impl NativeConsumer {
                 .then_some(report.unfinished_handlers as f64),
         })
     }
+}
+
+/// Detaches the consumers of a process that exits. Blocks, because the event loop has ended.
+#[napi]
+pub fn leave_at_exit(consumers: Vec<ClassInstance<'_, NativeConsumer>>) {
+    let consumers: Vec<_> = consumers.iter().map(|consumer| consumer.inner.clone()).collect();
+    handlers::leave_at_exit(&consumers, EXIT_TIMEOUT);
 }
 
 /// An event as text.

@@ -7,16 +7,18 @@ use std::cell::{Cell, RefCell};
 use std::error::Error as StdError;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::ptr;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use hstreamdb::bindings::handlers::{
+    Cancellation, UnendedCall, begin_call, cancellation, cause_chain, exceeded_limit, keep_call, queue_call,
+    timeout_error, with_reported_calls,
+};
 use hstreamdb::bindings::{
-    InvalidRecord, admit_handler, call_token, decide_interruption, delivery_number, is_timed_out,
-    run_positions, with_worker_spawner,
+    InvalidRecord, decide_interruption, delivery_number, run_positions, with_worker_spawner,
 };
 use hstreamdb::{Consumer, FailureAction, HandlerContext, ReceivedBatch, RunOptions};
 use napi::bindgen_prelude::{Either, Env, Function, Result, Unknown};
@@ -25,7 +27,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use crate::batch::Batch;
-use crate::errors::Thrown;
+use crate::errors::{Thrown, to_json};
 use crate::port::Port;
 
 /// The results of a step, as in `ts/worker.ts`. Any other result is the position of a record, in a call that is otherwise
@@ -48,7 +50,7 @@ pub async fn run(
     // The run owns its workers, so their records return even if the JavaScript thread is blocked or has ended.
     let tasks = Arc::new(Mutex::new(Vec::new()));
     let spawned = Arc::downgrade(&tasks);
-    let options = with_worker_spawner(with_exceptions(options), move |task| {
+    let options = with_worker_spawner(with_reported_calls(with_exceptions(options)), move |task| {
         let Some(tasks) = spawned.upgrade() else { return };
         let (mut tasks, owned) = (tasks.lock(), Arc::new(Mutex::new(Some(task))));
         let wakeup = Wakeup { port: port.clone(), to, index: tasks.len() as u32, is_queued: false.into() };
@@ -58,7 +60,6 @@ pub async fn run(
             waker: Arc::new(wakeup).into(),
             call: None,
             failure: None,
-            watch: None,
         };
         tasks.push(owned);
         port.notify(to, move || NativeWorker(Rc::new(RefCell::new(worker))));
@@ -138,12 +139,6 @@ impl Wake for Wakeup {
     }
 }
 
-/// Waits for the cancellation of a call. Later calls share its token until then.
-struct Watch {
-    context: HandlerContext,
-    cancelled: Task,
-}
-
 struct Worker {
     /// Holds `None` once the worker has ended.
     task: Weak<Mutex<Option<Task>>>,
@@ -152,7 +147,6 @@ struct Worker {
     call: Option<Call>,
     /// The exception of the call, until the step that ends it.
     failure: Option<Thrown>,
-    watch: Option<Watch>,
 }
 
 impl Worker {
@@ -187,13 +181,27 @@ impl Worker {
 
     fn is_like_previous(&self, call: &Call) -> bool {
         let key = |call: &Call| (delivery_number(&call.batch), call.context.tries());
-        self.call.as_ref().map(key) == Some(key(call)) && call.context.tries() == 1 && self.watches(call)
+        self.call.as_ref().map(key) == Some(key(call)) && call.context.tries() == 1
     }
+}
 
-    fn watches(&self, call: &Call) -> bool {
-        self.watch
-            .as_ref()
-            .is_some_and(|watch| ptr::eq(call_token(&watch.context), call_token(&call.context)))
+/// A call that has exceeded a time limit. The core keeps its records until it ends, or is garbage-collected.
+#[napi]
+pub struct OverdueCall {
+    /// The name of the option.
+    #[napi(readonly)]
+    pub limit: String,
+    /// The failure, as JSON.
+    #[napi(readonly)]
+    pub error: String,
+    unended: Option<UnendedCall>,
+}
+
+#[napi]
+impl OverdueCall {
+    #[napi]
+    pub fn end(&mut self) {
+        drop(self.unended.take());
     }
 }
 
@@ -222,18 +230,11 @@ impl NativeWorker {
         env.create_function_from_closure("step", move |call| Ok(worker.borrow_mut().step(call.first_arg()?)))
     }
 
-    /// Describes the call, and makes `cancellation` refer to it.
+    /// Describes the call.
     #[napi]
     pub fn details(&self) -> Option<CallDetails> {
-        let worker = &mut *self.0.borrow_mut();
+        let worker = self.0.borrow();
         let call = worker.call.as_ref()?;
-        if !worker.watches(call) {
-            let token = call_token(&call.context).clone();
-            let cancelled = Box::pin(async move { token.cancelled().await });
-            worker.watch = Some(Watch { context: call.context.clone(), cancelled });
-            // The next poll of the watch registers its waker.
-            worker.waker.wake_by_ref();
-        }
         Some(CallDetails {
             delivery: delivery_number(&call.batch) as f64,
             position: call.position.map(|position| position as u32),
@@ -250,30 +251,45 @@ impl NativeWorker {
         Some(record.unwrap_or_else(|| Batch::decode(batch)))
     }
 
-    /// Returns why the core has cancelled the call, once.
+    /// Returns why the core has cancelled the call.
     #[napi]
     pub fn cancellation(&self) -> Option<&'static str> {
-        let Worker { watch, waker, .. } = &mut *self.0.borrow_mut();
-        let Watch { context, .. } = watch
-            .take_if(|watch| watch.cancelled.as_mut().poll(&mut Context::from_waker(waker)).is_ready())?;
-        Some(match (is_timed_out(&context), context.is_stopping()) {
-            (true, _) => "timeout",
-            (false, true) => "stop",
-            (false, false) => "lost",
+        Some(match cancellation(&self.0.borrow().call.as_ref()?.context)? {
+            Cancellation::Timeout => "timeout",
+            Cancellation::Stop => "stop",
+            Cancellation::Lost => "lost",
         })
     }
 
-    /// Returns whether a call that has waited for the event loop may still start. If not, end it.
+    /// Reports that the call waits for the event loop.
     #[napi]
-    pub fn admit(&self) -> bool {
-        self.0.borrow().call.as_ref().is_some_and(|call| admit_handler(&call.context))
+    pub fn queue(&self) {
+        if let Some(call) = &self.0.borrow().call {
+            queue_call(&call.context);
+        }
+    }
+
+    /// Begins a queued call. If this returns false, end the call without running it.
+    #[napi]
+    pub fn begin(&self) -> bool {
+        self.0.borrow().call.as_ref().is_some_and(|call| begin_call(&call.context))
+    }
+
+    /// Reports that the call still runs after its timeout.
+    #[napi]
+    pub fn keep(&self) -> Option<OverdueCall> {
+        self.0.borrow().call.as_ref().map(|Call { context, .. }| OverdueCall {
+            limit: exceeded_limit(context).to_owned(),
+            error: to_json(&timeout_error(context)),
+            unended: Some(keep_call(context)),
+        })
     }
 
     /// Returns whether the core ignores the handler's exception, because it has cancelled the call.
     #[napi]
     pub fn is_interrupted(&self, is_run_aborted: bool) -> bool {
         self.0.borrow().call.as_ref().is_none_or(|Call { context, .. }| {
-            decide_interruption(context, is_run_aborted || context.is_cancelled()) || is_timed_out(context)
+            decide_interruption(context, is_run_aborted || cancellation(context).is_some())
         })
     }
 
@@ -281,7 +297,7 @@ impl NativeWorker {
     #[napi]
     pub fn fail(
         &self,
-        message: String,
+        causes: Vec<String>,
         exception: Unknown<'_>,
         action: Option<Either<f64, String>>,
         is_invalid_record: bool,
@@ -293,6 +309,7 @@ impl NativeWorker {
             }
             Either::B(name) => FailureAction::from_name(&name),
         });
-        self.0.borrow_mut().failure = Some(Thrown { message, exception, action, is_invalid_record });
+        self.0.borrow_mut().failure =
+            Some(Thrown { message: cause_chain(causes), exception, action, is_invalid_record });
     }
 }

@@ -116,20 +116,6 @@ test('the application may decide about each failure', async () => {
   await next.stop()
 })
 
-test('stop aborts the signal of a running handler', async () => {
-  await filled('ending', ['x'])
-  const consumer = await client.consumer('ending')
-  const run = consumer.run(async (_, { signal }) => {
-    void consumer.stop()
-    await once(signal, 'abort')
-    throw new Error('left to the next consumer')
-  })
-  await run
-  const next = await client.consumer('ending', { signal: AbortSignal.timeout(HANG_MS) })
-  assert.equal(textOf((await next.nextBatch()).records[0]), 'x')
-  await next.stop()
-})
-
 test('a handler stops its consumer or closes the client without waiting for itself', async () => {
   await filled('leaving', ['a', 'b', 'c', 'd'])
   const handled = []

@@ -7,11 +7,10 @@ import { connect } from '../dist/index.js'
 import { startServer } from '../dist/testing.js'
 import { HANG_MS } from './deadlines.mjs'
 import { logged, until } from './observe.mjs'
-import { client, queue, rejected } from './queue.mjs'
+import { client, queue } from './queue.mjs'
 import { serverBinary } from './server.mjs'
 
 const texts = (count) => Array.from({ length: count }, (_, index) => String(index))
-const callOf = ({ payload, deliveryCount }) => `${payload}:${deliveryCount}`
 
 /** Waits for the signal, notes its reason and throws it. */
 async function follow(signal, reasons) {
@@ -94,52 +93,30 @@ test('a lapsed lease interrupts the handler under strict order', async (t) => {
   assert.match(String(reasons), /^AbortError: .*lost its lease/)
 })
 
-test('at its time limit a handler is signalled and logged, and its attempt fails', async (t) => {
-  const lines = logged(t, { level: 'error' })
-  await queue('hung', texts(5), { backoffBaseMs: 1000, maxDeliveries: 2 })
-  const consumer = await client.consumer('hung')
-  const [calls, reasons] = [[], []]
-  const handler = (record, { signal }) => {
-    calls.push(signal.aborted ? 'aborted' : callOf(record))
-    if (String(record.payload) === '0') return follow(signal, reasons)
-  }
-  const run = consumer.runRecords(handler, { concurrency: 4, maxAckExtensionMs: 1000, retries: 3, onError: 'nack' })
-  assert.equal((await rejected('hung', 1))[0][0], '0')
-  await until(() => lines.length >= 2)
-  await Promise.all([consumer.stop(), run])
-  assert.deepEqual(calls, ['0:1', '1:1', '2:1', '3:1', '4:1', '0:2'])
-  assert.deepEqual(reasons.map(String), Array(2).fill('TimeoutError: the handler has exceeded maxAckExtensionMs'))
-  assert.deepEqual([lines.length, consumer.stats.handlerFailures], [2, 2])
-  for (const line of lines) assert.match(line, /^error .*record \d+-\d+-0 exceeded \w+ \(1000\)/)
-})
+for (const limit of ['maxAckExtensionMs', 'callTimeoutMs']) {
+  test(`${limit} is a TimeoutError in the signal, the failure event and the run`, async () => {
+    await queue(limit, ['a'])
+    const consumer = await client.consumer(limit)
+    const [errors, reasons] = [[], []]
+    consumer.on('failure', ({ error }) => errors.push(error))
+    const handler = (_, context) => follow({ ...context }.signal, reasons)
+    const { cause } = await consumer.runRecords(handler, { [limit]: 50, onError: 'stop' }).catch((error) => error)
+    assert.deepEqual(reasons.map(String), [`TimeoutError: the handler has exceeded ${limit}`])
+    assert.deepEqual([cause.kind, errors], ['timeout', [cause]])
+  })
+}
 
-test('a handler that ignores its time limit holds back no other record, and its record does not run twice', async (t) => {
+test('a signal that is first used after the time limit is aborted', async (t) => {
   logged(t)
-  await queue('deaf', ['a', 'b'], { backoffBaseMs: 100 })
-  const consumer = await client.consumer('deaf')
-  const calls = []
-  let release
-  const handler = ({ payload }) => calls.push(String(payload)) === 1 && new Promise((resolve) => (release = resolve))
-  const run = consumer.runRecords(handler, { maxAckExtensionMs: 2000, onError: 'nack' })
-  const [{ error }] = await once(consumer, 'failure')
-  assert.match(String(error), /^TimeoutError: an earlier call for record \d+-\d+-0 .* is still running/)
-  assert.deepEqual(calls, ['a', 'b'])
-  release()
-  await until(() => calls.length === 3)
-  await client.append('deaf', 'marker')
-  await until(() => calls.includes('marker'))
+  await queue('late', ['a'])
+  const consumer = await client.consumer('late')
+  let kept
+  const handler = (_, context) => new Promise((end) => (kept = { context, end }))
+  const run = consumer.runRecords(handler, { callTimeoutMs: 50 })
+  await once(consumer, 'failure')
+  const { runningHandlers, overdueHandlers } = consumer.stats
+  assert.deepEqual([kept.context.signal.aborted, runningHandlers, overdueHandlers], [true, 1, 1])
+  kept.end()
+  await until(() => consumer.stats.runningHandlers === 0)
   await Promise.all([consumer.stop(), run])
-  assert.deepEqual(calls, ['a', 'b', 'a', 'marker'])
-})
-
-test('the report of a stop counts the handlers that did not finish', async (t) => {
-  logged(t)
-  await queue('unfinished', ['a'])
-  const consumer = await client.consumer('unfinished')
-  const calls = []
-  const run = consumer.runRecords((record) => new Promise(() => calls.push(record)))
-  await until(() => calls.length === 1)
-  assert.throws(() => calls[0].postpone('5'), { name: 'InvalidArgumentError', message: /milliseconds, not string/ })
-  assert.equal((await consumer.stop({ timeoutMs: 500 })).unfinishedHandlers, 1)
-  await run
 })

@@ -45,6 +45,15 @@ for (const [name, options] of [
   })
 }
 
+test('concurrent calls begin in the order of their records', async () => {
+  await jobs('begun', 200, 1)
+  const consumer = await client.consumer('begun')
+  const begun = []
+  const handler = async (record) => begun.push(numberOf(record)) === 200 && consumer.stop()
+  await consumer.runRecords(handler, { concurrency: 8, ordered: false })
+  assert.deepEqual(begun, numbers(200))
+})
+
 /** Returns a handler that notes the records of each key, and whether two of one key have overlapped. */
 function tracker() {
   const seen = { byKey: new Map(), overlaps: 0, count: 0 }

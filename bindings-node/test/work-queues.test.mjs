@@ -4,8 +4,9 @@ import { once } from 'node:events'
 import { test } from 'node:test'
 
 import { HANG_MS, NEVER_MS } from './deadlines.mjs'
+import { until } from './observe.mjs'
 import { client, firstRecords, queue, rejected, server } from './queue.mjs'
-import { startScript } from './script.mjs'
+import { runScript, startScript } from './script.mjs'
 
 const timeoutMs = HANG_MS
 const callOf = ({ payload, deliveryCount }) => `${payload}:${deliveryCount}`
@@ -38,7 +39,7 @@ test('records, batches and ids pass their delay on, and postponing uses no attem
   await queue('postponed', ['a'], { maxDeliveries: 2 })
   const consumer = await client.consumer('postponed', { signal: AbortSignal.timeout(timeoutMs) })
   const first = await consumer.nextBatch({ timeoutMs })
-  for (const wrong of [-1, undefined]) assert.throws(() => first.postpone(wrong), { name: 'InvalidArgumentError' })
+  for (const wrong of [-1, undefined, '5']) assert.throws(() => first.postpone(wrong), { name: 'InvalidArgumentError' })
   first.postpone(0)
   consumer.postpone((await consumer.nextBatch({ timeoutMs })).ids, 0)
   const [calls, times] = [[], []]
@@ -75,14 +76,16 @@ test('pulled records outlast the ack timeout only while they are extended', asyn
   }
 })
 
-test('the policies nack and reject, and the exception as the reason', async () => {
+test('the policies nack and reject, and the exception with its causes as the reason', async () => {
   await queue('policies', ['a'])
   const consumer = await client.consumer('policies')
   consumer.on('failure', () => undefined)
-  const handler = (record) => Promise.reject(new RangeError(callOf(record)))
+  const cause = new AggregateError([new Error('refused'), 'unreachable'])
+  cause.cause = cause
+  const handler = (record) => Promise.reject(new RangeError(callOf(record), { cause }))
   const onFailure = ({ batch }) => (batch.deliveryCount === 1 ? 'nack' : undefined)
   const run = consumer.runRecords(handler, { onFailure, onError: 'reject' })
-  assert.deepEqual(await rejected('policies', 1), [['a', 'RangeError: a:2']])
+  assert.deepEqual(await rejected('policies', 1), [['a', 'RangeError: a:2: refused: unreachable']])
   await Promise.all([consumer.stop(), run])
 })
 
@@ -140,3 +143,53 @@ test('a second signal ends the process, and a stopped consumer leaves no listene
   await Promise.all([once(consumer, 'closed'), consumer.stop()])
   assert.equal(process.listenerCount('SIGTERM'), before)
 })
+
+const acknowledged = (name) => until(async () => Number((await client.subscriptionLag(name)).records) === 0)
+
+test('a signal that the process raises again ends it only after the running handler', async () => {
+  await queue('raised', ['a'])
+  const worker = await startWorker(
+    'raised',
+    `process.once('SIGTERM', () => process.kill(process.pid, 'SIGTERM'))
+    setInterval(() => {}, 1000)
+    await consumer.runRecords((record) => work(record).then(() => console.log('done')))`,
+  )
+  worker.child.kill('SIGTERM')
+  assert.deepEqual(await worker.ended, { code: null, signal: 'SIGTERM', output: 'a\ndone\n' })
+  await acknowledged('raised')
+})
+
+test('after a signal, a pipeline acknowledges its buffered records, and then the consumer stops', async () => {
+  await queue('piped', ['a', 'b', 'c'])
+  const worker = await startWorker(
+    'piped',
+    `const { Writable, promises } = require('node:stream')
+    const alive = setInterval(() => {}, 1000)
+    const closed = new Promise((resolve) => consumer.once('closed', resolve))
+    let first
+    const write = (record, _, done) => void (first ??= work(record)).then(() => record.ack()).then(done, done)
+    await promises.pipeline(consumer.toReadable(), new Writable({ objectMode: true, write }))
+    await closed
+    clearInterval(alive)`,
+  )
+  worker.child.kill('SIGTERM')
+  assert.deepEqual(await worker.ended, { code: 0, signal: null, output: 'a\n' })
+  await acknowledged('piped')
+})
+
+for (const [name, end] of [
+  ['exit', 'process.exit(1)'],
+  ['rejection', "new Promise(() => Promise.reject(new Error('unhandled')))"],
+]) {
+  test(`a process that ends in a handler acknowledges finished records and returns started ones: ${name}`, async () => {
+    await queue(name, ['a', 'b'])
+    const { code } = await runScript(
+      server.url,
+      `const consumer = await (await connect(url)).consumer('${name}')
+      await consumer.runRecords(({ payload }) => String(payload) === 'b' && ${end})`,
+    )
+    const next = await client.consumer(name)
+    assert.deepEqual([code, (await next.nextBatch({ timeoutMs })).records.map(callOf)], [1, ['b:2']])
+    await next.stop()
+  })
+}

@@ -15,7 +15,7 @@ export interface Source {
   decode?: Decoder | undefined
 }
 
-/** An iterable batch of records that were stored together in one shard. */
+/** An iterable batch of records. With batch limits, they can be from several appends and shards. */
 export class ReceivedBatch<T = unknown> implements Iterable<ReceivedRecord<T>> {
   #native: NativeBatch
   #source: Source
@@ -57,12 +57,12 @@ export class ReceivedBatch<T = unknown> implements Iterable<ReceivedRecord<T>> {
     return this.#native.ids.length / 3
   }
 
-  /** Id of the shard that holds the records. */
+  /** Id of the shard that holds the first record. Without batch limits, it holds all of them. */
   get shardId(): bigint {
     return this.#native.shardId
   }
 
-  /** When the server stored the batch. */
+  /** When the server stored the first record. */
   get publishTime(): Date {
     return new Date(this.#native.publishTimeMs)
   }
@@ -92,7 +92,7 @@ export class ReceivedBatch<T = unknown> implements Iterable<ReceivedRecord<T>> {
   }
 
   #decode(): ReceivedRecord<T>[] {
-    const { objects, deliveryCount, delivery, publishTimeMs, error } = this.#native
+    const { objects, deliveryCount, delivery, publishTimeMs, publishTimesMs, error } = this.#native
     if (error !== undefined) throw fromJson(error)
     const { acker, decode } = this.#source
     return recordsOf(this.#native, {
@@ -102,6 +102,7 @@ export class ReceivedBatch<T = unknown> implements Iterable<ReceivedRecord<T>> {
       deliveryCount,
       delivery,
       publishTimeMs,
+      publishTimesMs,
     })
   }
 

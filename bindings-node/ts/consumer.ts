@@ -6,13 +6,14 @@ import { ReceivedBatch, type Source } from './batch.js'
 import type { CallOptions } from './calls.js'
 import { conversionsOf, type CodecOption } from './codec.js'
 import { Emitter, eventOf, type ConsumerEvents, type ConsumerState, type HandlerFailure } from './events.js'
+import { leaveAtExit } from './exit.js'
 import { logFailure } from './failures.js'
 import { callingHandler, noteRejection, type Runner } from './handler-call.js'
-import type { HandlerContext } from './handler-call.js'
+import type { HandlerContext } from './handler-context.js'
 import { runHandlers, type RunOptions } from './handlers.js'
 import type { NativeBatch, NativeClient, NativeConsumer } from './native.js'
 import type { ConsumerOptions } from './options.js'
-import { ask, listen, onAbort, type KeepAlive } from './port.js'
+import { ask, listen, onAbort, KeepAlive } from './port.js'
 import { idColumn, type RecordId } from './record-id.js'
 import { BatchRecord, type ReceivedRecord } from './record.js'
 import { onSignal } from './signals.js'
@@ -34,7 +35,7 @@ export interface StopReport {
   unsentAcks: number
   /** Whether the server confirmed the stop. */
   clean: boolean
-  /** Handlers that did not finish in time, if there were any. Their records are redelivered. */
+  /** Handlers that were overdue or did not finish in time, if there were any. They may still be running. */
   unfinishedHandlers?: number
 }
 
@@ -56,8 +57,10 @@ export interface ConsumerStats {
   redeliveredAckedRecords: number
   /** Batches that cannot be decoded. */
   unreadableBatches: number
-  /** Handlers that are running. */
+  /** Handler calls that have begun and not ended, including overdue ones. */
   runningHandlers: number
+  /** Handler calls that still run after their time limit. */
+  overdueHandlers: number
   /** Failed handler attempts. */
   handlerFailures: number
   /** Lost sessions and failed connection attempts. */
@@ -81,6 +84,7 @@ export class Consumer<T = unknown>
   #tracing: Tracing | undefined
   #source!: Source
   #forgetProcessSignals: (() => void) | undefined
+  #forgetExit: (() => void) | undefined
   #forgetSignal: (() => void) | undefined
   /** Not a closure in `start`: the listener is a closure from that scope, which would keep the consumer alive. */
   #abort = () => void this.stop().catch(() => undefined)
@@ -112,6 +116,7 @@ export class Consumer<T = unknown>
       (...to) => client.consumer(...to, subscription, text, listener),
     )
     consumer.#native = inner
+    consumer.#forgetExit = leaveAtExit(inner)
     consumer.#source = { acker: wrapAcker(inner.acker(), noteRejection), decode }
     // It may have been aborted while the consumer started.
     if (signal?.aborted) consumer.#abort()
@@ -138,7 +143,8 @@ export class Consumer<T = unknown>
    * Resolves with the next batch, or `null` once the consumer is stopped.
    *
    * Prefer `runRecords`, which acknowledges, retries and extends the ack timeout for you. Pull batches if your own loop
-   * must decide when to acknowledge, or ends once it has caught up.
+   * must decide when to acknowledge, or ends once it has caught up. The consumer options `batchMaxRecords`,
+   * `batchMaxBytes` and `batchMaxWaitMs` set the size of the batches.
    */
   async nextBatch(options?: CallOptions): Promise<ReceivedBatch<T> | null> {
     warnOfUnknown('nextBatch', options)
@@ -157,7 +163,7 @@ export class Consumer<T = unknown>
    * Calls `handler` for every batch and acknowledges the batch when the handler succeeds.
    *
    * Prefer `runRecords`, which retries and acknowledges each record on its own. Use `run` if the handler works on whole
-   * batches, as a bulk insert does.
+   * batches, as a bulk insert does. `batchMaxRecords`, `batchMaxBytes` and `batchMaxWaitMs` set their size.
    *
    * Resolves when the consumer is stopped, and rejects with the error that ended it. If a handler failure stopped it,
    * the error's `cause` is the handler's exception.
@@ -290,7 +296,8 @@ export class Consumer<T = unknown>
    * consumer.
    *
    * No further handler starts, and `run` resolves when the running ones have finished. A loop over the consumer ends,
-   * and can still acknowledge its last batch. Close the client afterwards. A second signal ends the process.
+   * and can still acknowledge its last batch. Close the client afterwards. A second signal ends the process. If the
+   * process sends that signal itself, as NestJS does, the consumer finishes first.
    */
   stopOnSignal(options: { timeoutMs?: number | undefined } = {}): this {
     warnOfUnknown('stopOnSignal', options, ['timeoutMs'])
@@ -308,10 +315,20 @@ export class Consumer<T = unknown>
    *
    * Prefer `runRecords`, unless the destination is a Node.js stream.
    *
-   * Ending the stream stops the consumer. For a stream of batches, use `Readable.from(consumer)`.
+   * Destroying the stream stops the consumer. After the signal of `stopOnSignal`, the stream ends, and the consumer
+   * stops once its records have an outcome. For a stream of batches, use `Readable.from(consumer)`.
    */
   toReadable(options?: ReadableOptions): Readable {
-    return readableOf({ nextBatch: () => this.nextBatch(), end: () => this.stop() }, options)
+    const end = async (): Promise<unknown> => (readable.readableEnded ? void this.#stopWhenFinished() : this.stop())
+    const readable = readableOf({ nextBatch: () => this.nextBatch(), end }, options)
+    return readable
+  }
+
+  /** The destination of a stream may still have records. It keeps the process alive itself while it works on them. */
+  #stopWhenFinished(): void {
+    const background = new KeepAlive()
+    background.holds = false
+    ask(background, 'finish records', undefined, (to) => this.#native.pulledFinished(to)).then(this.#abort, this.#abort)
   }
 
   /**
@@ -340,7 +357,10 @@ export class Consumer<T = unknown>
     const [name, event] = eventOf(text) as [keyof ConsumerEvents, never]
     // Events during the start arrive before the application can listen.
     if (this.#native === undefined) return
-    if (name === 'closed') this.#forgetProcessSignals?.()
+    if (name === 'closed') {
+      this.#forgetProcessSignals?.()
+      this.#forgetExit?.()
+    }
     this.tell(name, event)
     if (STATE_CHANGES.includes(name)) this.tell('state', name as ConsumerState)
     const { error } = event as ConsumerEvents['closed']

@@ -11,7 +11,10 @@ const now = performance.now.bind(performance)
 
 /** 0 until a handler is due in this turn. */
 let turnEnd = 0
+/** The calls of the next turn. */
 let waiting: (() => void)[] = []
+/** The calls of this turn that have not begun, the oldest last. */
+let due: (() => void)[] = []
 
 /** Whether handlers have used up their time in this turn. */
 export function isTurnOver(): boolean {
@@ -24,14 +27,23 @@ export function isTurnOver(): boolean {
 /** Calls `resume` after timers and I/O have run. Use it only if the turn is over. */
 export function inNextTurn(resume: () => void): void {
   waiting.push(resume)
+  setImmediate(resumeDue)
 }
 
 function nextTurn(): void {
-  const due = waiting
+  due = waiting.reverse().concat(due)
   waiting = []
   turnEnd = 0
+}
+
+/**
+ * Begins waiting calls. Once the turn is over, each has a callback of its own, so that the promise of a call that has
+ * blocked settles before the next call begins.
+ */
+function resumeDue(): void {
   if (due.length === 0) return
   // Begins the turn, so that the time of the first handler counts.
   isTurnOver()
-  for (const resume of due) resume()
+  do due.pop()!()
+  while (due.length > 0 && !isTurnOver())
 }

@@ -97,7 +97,7 @@ export type ConsumerState = 'connecting' | 'connected' | 'reconnecting' | 'stopp
 
 /** A failed handler attempt, passed to `onFailure` and to the consumer's `failure` event. */
 export interface HandlerFailure<T = unknown> {
-  /** The value that the handler threw, or the `CodecError` of an invalid record. */
+  /** The value that the handler threw, the `CodecError` of an invalid record, or the `TimeoutError` of a time limit. */
   readonly error: unknown
   /** The batch that the handler received; for `runRecords`, a batch of one record. */
   readonly batch: ReceivedBatch<T>

@@ -3,9 +3,12 @@ import { inspect } from 'node:util'
 
 import type { HandlerFailure } from './events.js'
 import { log } from './logger.js'
+import { messageOf } from './values.js'
 import { warn } from './warnings.js'
 
 const ACTIONS = ['skip', 'acknowledge', 'nack', 'reject', 'stop']
+/** Maximum number of exceptions that are searched for causes. */
+const MAX_CAUSES = 16
 
 /**
  * The response to a handler failure.
@@ -24,6 +27,24 @@ export function logFailure(actor: string, subscription: string, { error, batch, 
   const [first] = batch.ids
   const subject = batch.length === 1 ? `record ${first}` : `${batch.length} records from ${first}`
   log('error', `${actor} of subscription "${subscription}" failed on ${subject} (attempt ${tries}): ${inspect(error)}`)
+}
+
+/** Returns the messages of an exception's causes, including the errors of an `AggregateError`, the nearest first. */
+export function causesOf(error: unknown): string[] {
+  const found = new Set([error])
+  const messages: string[] = []
+  try {
+    for (const outer of found) {
+      if (outer !== error) messages.push(messageOf(outer))
+      const { name, cause, errors } = Object(outer) as Partial<AggregateError>
+      for (const inner of [cause, ...(name === 'AggregateError' ? (errors ?? []) : [])]) {
+        if (inner !== undefined && inner !== null && found.size < MAX_CAUSES) found.add(inner)
+      }
+    }
+  } catch {
+    // A getter or `toString` of the application has thrown. The failure is still reported.
+  }
+  return messages
 }
 
 /** Asks `onFailure` for the action. `undefined` leaves the choice to the options. */

@@ -1,13 +1,13 @@
-/** One call of a handler: its asynchronous context, codec, span and failure. */
+/** One call of a handler: its asynchronous context, signal, codec, span and failure. */
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks'
-import { setTimeout as sleep } from 'node:timers/promises'
 
 import type { RejectionObserver } from './acker.js'
 import { ReceivedBatch, type Source } from './batch.js'
 import { TimeoutError } from './errors.js'
 import type { HandlerFailure } from './events.js'
 import { decide, type FailureAction } from './failures.js'
-import type { NativeConsumer } from './native.js'
+import { contextOf, type HandlerContext } from './handler-context.js'
+import type { NativeConsumer, OverdueCall } from './native.js'
 import type { KeepAlive } from './port.js'
 import { idsOf } from './record-id.js'
 import { BatchRecord } from './record.js'
@@ -16,26 +16,6 @@ import type { Tracing } from './tracing.js'
 
 /** @internal */
 export const NO_GENERATOR = 'cannot be a generator, because a call would not run its code'
-
-/** How long a call waits for an abandoned call of the same record, and how often it checks. */
-const ABANDONED_WAIT_MS = 1000
-const ABANDONED_CHECK_MS = 20
-
-/** The second argument of a handler. */
-export interface HandlerContext {
-  /** The attempt number, starting at 1. */
-  readonly tries: number
-  /**
-   * Aborted when the handler should give up. Later calls may get the same signal, so remove your listeners.
-   *
-   * The reason is an `AbortError` if the consumer is stopping or has lost its lease, or after a seek. A handler can
-   * then throw to leave its records to the next consumer: neither `onError` nor `onFailure` applies, and the attempt
-   * does not count. Otherwise `stop` waits for the handler, up to its timeout.
-   *
-   * The reason is a `TimeoutError` after `maxAckExtensionMs`. The attempt has then failed, and `onError` applies.
-   */
-  readonly signal: AbortSignal
-}
 
 /** The parts of a consumer that a run uses. @internal */
 export interface Runner {
@@ -56,8 +36,6 @@ export interface Run extends Runner {
   scope: AsyncResource
   /** The calls that complete only after the handlers that made them. */
   left: Promise<unknown>[]
-  /** The ids of the records whose handlers still run, although the core has given up on them. */
-  abandoned: Set<string>
 }
 
 const calls = new AsyncLocalStorage<HandlerCall>()
@@ -78,22 +56,32 @@ export class HandlerCall extends AsyncResource {
   /** `undefined` for the whole batch. */
   readonly #position: number | undefined
   readonly #tries: number
-  readonly #signal: AbortSignal
+  #controller: AbortController | undefined
   #isRunning = false
-  #abandoned: string[] | undefined
+  #isDeciding = false
+  #overdue: OverdueCall | undefined
+  #failSpan: ((error: Error) => void) | undefined
   #rejection: string | undefined
 
-  constructor(run: Run, batch: ReceivedBatch, position: number | undefined, tries: number, signal: AbortSignal) {
+  constructor(run: Run, batch: ReceivedBatch, position: number | undefined, tries: number) {
     super('hstreamdb.handler')
     this.#run = run
     this.#batch = batch
     this.#position = position
     this.#tries = tries
-    this.#signal = signal
+  }
+
+  /** Whether the call has exceeded a time limit, so that its result is ignored. */
+  get isOverdue(): boolean {
+    return this.#overdue !== undefined
+  }
+
+  signal(): AbortSignal {
+    return (this.#controller ??= new AbortController()).signal
   }
 
   isRunningFor(owner: NativeConsumer | KeepAlive): boolean {
-    return this.#isRunning && (this.#run.consumer === owner || this.#run.keepAlive === owner)
+    return (this.#isRunning || this.#isDeciding) && (this.#run.consumer === owner || this.#run.keepAlive === owner)
   }
 
   /** Registers a call that completes only after the handler. The run waits for it instead of the handler. */
@@ -113,28 +101,37 @@ export class HandlerCall extends AsyncResource {
     return this.#enter(HandlerCall.#start)
   }
 
-  /** Notes that the core no longer waits for the call. Its records must not start again until it ends. */
-  abandon(): void {
-    if (this.#isRunning) this.#abandoned = this.#ids()
-    this.#abandoned?.forEach((id) => this.#run.abandoned.add(id))
+  /** Aborts the signal. `undefined` stands for Node's `AbortError`. */
+  cancel(reason: DOMException | undefined): void {
+    ;(this.#controller ??= new AbortController()).abort(reason)
   }
 
+  timeOut(message: string, overdue: OverdueCall): void {
+    this.#overdue = overdue
+    this.#failSpan?.(new TimeoutError(message, { kind: 'timeout' }))
+    this.cancel(new DOMException(message, 'TimeoutError'))
+  }
+
+  /** Notes that the application's code has ended. */
   end(): void {
     this.#isRunning = false
-    this.#abandoned?.forEach((id) => this.#run.abandoned.delete(id))
+    this.#overdue?.end()
   }
 
   /** Reports an exception, unless the handler has only followed a signal. */
   report(error: unknown): void {
-    if ([this.#signal, this.#run.signal].some((signal) => signal && isAbortBy(signal, error))) return
+    if ([this.#controller?.signal, this.#run.signal].some((signal) => signal && isAbortBy(signal, error))) return
     this.#enter(() => this.#run.report(this.#failure(error)))
   }
 
-  /** Asks `onFailure` for the action. That counts as part of the handler. */
-  decide(error: unknown): Promise<FailureAction | undefined> {
+  /** Asks `onFailure` for the action. That counts as part of the handler, so it can time out too. */
+  async decide(error: unknown): Promise<FailureAction | undefined> {
+    if (this.#isDeciding) return undefined
     const { subscription, onFailure } = this.#run
-    this.#isRunning = true
-    return this.#enter(() => decide(subscription, this.#failure(error), onFailure))
+    this.#isDeciding = true
+    const action = await this.#enter(() => decide(subscription, this.#failure(error), onFailure))
+    this.#isDeciding = false
+    return action
   }
 
   #enter<T>(action: (call: HandlerCall) => T): T {
@@ -146,35 +143,14 @@ export class HandlerCall extends AsyncResource {
   }
 
   static #start(call: HandlerCall): unknown {
-    return call.#run.abandoned.size > 0 && call.#busyRecord() ? call.#beginLater() : call.#begin()
-  }
-
-  /** Returns the id of a record that an abandoned call still has. */
-  #busyRecord(): string | undefined {
-    return this.#ids().find((id) => this.#run.abandoned.has(id))
-  }
-
-  /** Waits only briefly, because the call holds back its shard or key. */
-  async #beginLater(): Promise<unknown> {
-    for (let waited = 0, busy; (busy = this.#busyRecord()); waited += ABANDONED_CHECK_MS) {
-      if (waited >= ABANDONED_WAIT_MS) {
-        const message = `an earlier call for record ${busy} has exceeded maxAckExtensionMs and is still running`
-        throw new TimeoutError(message, { kind: 'timeout' })
-      }
-      await sleep(ABANDONED_CHECK_MS, undefined, { signal: this.#signal })
-    }
-    return this.#begin()
-  }
-
-  #begin(): unknown {
-    this.#isRunning = true
-    const { tracing } = this.#run
-    return tracing === undefined ? this.#invoke() : this.#trace(tracing)
+    call.#isRunning = true
+    const { tracing } = call.#run
+    return tracing === undefined ? call.#invoke() : call.#trace(tracing)
   }
 
   #invoke(): unknown {
     const { handler, source } = this.#run
-    const context = { tries: this.#tries, signal: this.#signal }
+    const context = contextOf(this.#tries, this)
     const record =
       this.#position === undefined ? undefined : (this.#batch.records[this.#position] as BatchRecord<unknown>)
     const decoding = source.decode && (record ? BatchRecord.decode(record) : ReceivedBatch.validate(this.#batch))
@@ -183,17 +159,12 @@ export class HandlerCall extends AsyncResource {
   }
 
   async #trace(tracing: Tracing): Promise<unknown> {
-    const signal = this.#signal
     let result: Promise<unknown> | undefined
     // The span ends with the attempt, although the handler may go on.
     const handle = () =>
       new Promise<string | undefined>((resolve, reject) => {
-        const endIfLate = () => {
-          const { name, message } = signal.reason as DOMException
-          if (name === 'TimeoutError') reject(new TimeoutError(message, { kind: 'timeout' }))
-        }
-        signal.addEventListener('abort', endIfLate)
-        result = (async () => this.#invoke())().finally(() => signal.removeEventListener('abort', endIfLate))
+        this.#failSpan = reject
+        result = (async () => this.#invoke())()
         result.then(() => resolve(this.#rejection), reject)
       })
     const { subscription, consumer } = this.#run

@@ -4,7 +4,8 @@ import { AsyncResource } from 'node:async_hooks'
 import { fromNative } from './errors.js'
 import type { HandlerFailure } from './events.js'
 import type { FailureAction } from './failures.js'
-import { NO_GENERATOR, type HandlerContext, type Run, type Runner } from './handler-call.js'
+import { NO_GENERATOR, type Run, type Runner } from './handler-call.js'
+import type { HandlerContext } from './handler-context.js'
 import type { NativeWorker } from './native.js'
 import type { HandlerOptions } from './options.js'
 import { ask, serve } from './port.js'
@@ -15,8 +16,8 @@ import { Worker } from './worker.js'
 /** Options of `consumer.run` and `consumer.runRecords`. */
 export interface RunOptions<T = unknown> extends HandlerOptions {
   /**
-   * Chooses the action after every exception. If it returns nothing, `retries` and `onError` apply. If it throws,
-   * the consumer stops.
+   * Chooses the action after every exception and timeout. If it returns nothing, `retries` and `onError` apply. If
+   * it throws, the consumer stops.
    */
   onFailure?: ((failure: HandlerFailure<T>) => FailureAction | void | Promise<FailureAction | void>) | undefined
   /**
@@ -36,7 +37,7 @@ export async function runHandlers<T>(
   if (onFailure !== undefined && onFailure !== null) checkFunction('onFailure', onFailure)
   // Handlers see the caller's `AsyncLocalStorage`.
   const scope = new AsyncResource('hstreamdb.run')
-  const run: Run = { ...runner, handler, onFailure, signal, scope, left: [], abandoned: new Set() }
+  const run: Run = { ...runner, handler, onFailure, signal, scope, left: [] }
   const batches = new SharedBatches()
   const workers: Worker[] = []
   // The message is a new worker, or the index of one that must be polled.

@@ -38,7 +38,7 @@ export type {
   ProducerEvents,
 } from './events.js'
 export type { FailureAction } from './failures.js'
-export type { HandlerContext } from './handler-call.js'
+export type { HandlerContext } from './handler-context.js'
 export type { RunOptions } from './handlers.js'
 export { setLogger, type Logger, type LogLevel } from './logger.js'
 export type * from './options.js'

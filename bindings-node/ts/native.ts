@@ -19,6 +19,7 @@ export interface NativeBatch {
   ids: BigUint64Array
   shardId: bigint
   publishTimeMs: number
+  publishTimesMs?: Float64Array
   isRedelivered: boolean
   deliveryCount?: number
   /** Identifies this delivery in acknowledgements. */
@@ -71,14 +72,23 @@ export interface Question {
 /** Why the core has cancelled a handler call. */
 export type Cancellation = 'stop' | 'lost' | 'timeout'
 
+/** A call that has exceeded the option `limit`. `error` is its failure, as JSON. */
+export interface OverdueCall {
+  readonly limit: string
+  readonly error: string
+  end(): void
+}
+
 export interface NativeWorker {
   stepper(): (hasEnded: boolean) => number
   details(): { delivery: number; position?: number; tries: number }
   batch(onlyRecord: boolean): NativeBatch
   cancellation(): Cancellation | null
-  admit(): boolean
+  queue(): void
+  begin(): boolean
+  keep(): OverdueCall
   isInterrupted(isRunAborted: boolean): boolean
-  fail(message: string, exception: unknown, action: number | string | undefined, isInvalid: boolean): void
+  fail(causes: string[], exception: unknown, action: number | string | undefined, isInvalid: boolean): void
 }
 
 /**
@@ -128,6 +138,7 @@ export interface NativeConsumer {
   pause(): void
   resume(): void
   drain(timeoutMs: number): void
+  pulledFinished(to: number): void
   acker(): NativeAcker
   origin(): NativeOrigin
   flushAcks(...call: CallTarget): void
@@ -192,6 +203,7 @@ interface Binding {
   hrecordPayload(json: string): Buffer
   errorKinds(): { name: string; className: string; number: number; doc: string }[]
   receiveLogs(port: NativePort, to: number, level: string, isDefault: boolean): void
+  leaveAtExit(consumers: NativeConsumer[]): void
   Limits: new (timeoutMs?: number) => NativeLimits
   NativePort: new (tell: (to: number, error: string | null, value: unknown) => void) => NativePort
   NativePosition: new (text: string) => NativePosition

@@ -94,6 +94,8 @@ export interface Origin {
   deliveryCount: number | undefined
   delivery: number
   publishTimeMs: number
+  /** The times by index, if the records were not appended together. */
+  publishTimesMs?: Float64Array | undefined
   /** The decoded values by index. They are kept here, so that a record without a codec needs no field for one. */
   values?: unknown[]
   /** Copies of the values that an asynchronous schema has decoded, to notice changes. */
@@ -197,7 +199,7 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
   }
 
   get publishTime(): Date {
-    return new Date(this.#origin.publishTimeMs)
+    return new Date(this.#origin.publishTimesMs?.[this.#index] ?? this.#origin.publishTimeMs)
   }
 
   attribute(name: string): string | undefined {

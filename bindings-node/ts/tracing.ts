@@ -76,12 +76,13 @@ export class Tracing {
   ): Promise<void> {
     const { context, trace, SpanKind } = this.#api
     const records = readable(batch)
+    const hasOneShard = (records.at(-1)?.id ?? batch).shardId === batch.shardId
     const attributes = {
       ...operation('process'),
       ...(stream !== undefined && { 'messaging.destination.name': stream }),
       ...(host !== undefined && { 'server.address': host, 'server.port': port }),
       'messaging.destination.subscription.name': subscription,
-      'messaging.destination.partition.id': String(batch.shardId),
+      ...(hasOneShard && { 'messaging.destination.partition.id': String(batch.shardId) }),
     }
     if (isBulk) Object.assign(attributes, { 'messaging.batch.message_count': batch.length })
     else if (records[0]) Object.assign(attributes, locationOf(records[0].id), contentOf(records[0]))

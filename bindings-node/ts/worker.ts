@@ -1,12 +1,17 @@
-/** Calls a handler for one worker of the core, which this thread polls. `src/workers.rs` is the other half. */
+/**
+ * Calls a handler for one worker of the core, which this thread polls, and reports when each call begins and ends.
+ * `src/workers.rs` is the other half.
+ */
 import { ReceivedBatch } from './batch.js'
 import { isInvalidRecord } from './codec.js'
+import { fromJson } from './errors.js'
 import { inNextTurn, isTurnOver } from './event-loop.js'
+import { causesOf, type FailureAction } from './failures.js'
 import { HandlerCall, NO_GENERATOR, type Run } from './handler-call.js'
-import type { Cancellation, NativeWorker } from './native.js'
+import type { NativeWorker } from './native.js'
 import { isLazy } from './returned-work.js'
 import type { SharedBatch, SharedBatches } from './shared-batches.js'
-import { refuse, summaryOf } from './values.js'
+import { camel, refuse, summaryOf } from './values.js'
 
 /** The results of a step. Any other result is the position of a record, in a call that is otherwise like the last. */
 const enum Step {
@@ -16,15 +21,14 @@ const enum Step {
   Idle = -3,
 }
 
+const LOST = 'the consumer has lost its lease, or the subscription was moved or recreated'
+
 /** @internal */
 export class Worker {
   readonly #native: NativeWorker
   readonly #step: (hasEnded: boolean) => number
   readonly #run: Run
   readonly #batches: SharedBatches
-  /** Consecutive calls share a signal until it is aborted, because a new one costs more than a call. */
-  #controller = new AbortController()
-  #signal = this.#controller.signal
   #batch: SharedBatch | undefined
   /** The call for which the core waits. */
   #call: HandlerCall | undefined
@@ -38,41 +42,44 @@ export class Worker {
 
   /** Polls the worker, which is new or was woken. */
   wake(): void {
-    this.#checkCancellation()
+    const call = this.#call
     this.#advance(false)
+    if (call === undefined || call !== this.#call || call.isOverdue) return
+    const cancellation = this.#native.cancellation()
+    if (cancellation === 'timeout') void this.#timeOut(call)
+    else if (cancellation) call.cancel(cancellation === 'lost' ? new DOMException(LOST, 'AbortError') : undefined)
   }
 
-  /** Aborts the signal after the run. */
+  /** Signals a call that outlives the run. */
   end(): void {
-    this.#controller.abort()
+    this.#call?.cancel(undefined)
+    this.#call = this.#batch = undefined
   }
 
   /** Calls the handler until the worker must wait: for records, for a promise or for the event loop. */
   #advance(hasEnded: boolean): void {
     for (let step = this.#step(hasEnded); step !== Step.Running; step = this.#step(true)) {
-      if (step === Step.Changed) this.#checkCancellation()
-      this.#call?.abandon()
-      if (step === Step.Idle) return void (this.#call = this.#batch = undefined)
+      if (step === Step.Idle) return this.end()
       const call = (this.#call = step === Step.Changed ? this.#changedCall() : this.#recordCall(step))
-      if (isTurnOver()) return inNextTurn(() => this.#run.scope.runInAsyncScope(this.#resume, this, call))
+      if (isTurnOver() || this.#run.signal?.aborted) return this.#queue(call)
       if (!this.#begin(call)) return
     }
   }
 
-  #resume(call: HandlerCall): void {
-    if (this.#call !== call) return
-    // The consumer may have been stopped or paused in the meantime.
-    if (this.#native.admit() ? this.#begin(call) : this.#end(call)) this.#advance(true)
+  #queue(call: HandlerCall): void {
+    this.#native.queue()
+    inNextTurn(() => this.#run.scope.runInAsyncScope(this.#resume, this, call))
   }
 
-  #checkCancellation(): void {
-    const cancellation = this.#native.cancellation()
-    if (cancellation) this.#controller.abort(reasonFor(cancellation))
+  #resume(call: HandlerCall): void {
+    // After an abort, the core is about to drop the worker, which returns the records.
+    if (this.#call !== call || this.#run.signal?.aborted) return
+    // The consumer may have been stopped or paused in the meantime.
+    if (this.#native.begin() ? this.#begin(call) : this.#succeed(call, undefined)) this.#advance(true)
   }
 
   #changedCall(): HandlerCall {
     const { delivery, position, tries } = this.#native.details()
-    if (this.#signal.aborted) this.#signal = (this.#controller = new AbortController()).signal
     if (position === undefined) return this.#ownCall(undefined, tries)
     // A retry gets a new copy, because the handler may have changed its record.
     if (tries > 1) return this.#ownCall(0, tries)
@@ -83,12 +90,12 @@ export class Worker {
   #recordCall(position: number): HandlerCall {
     const shared = this.#batch!
     shared.count()
-    return shared.isReadable ? new HandlerCall(this.#run, shared.batch, position, 1, this.#signal) : this.#ownCall(0, 1)
+    return shared.isReadable ? new HandlerCall(this.#run, shared.batch, position, 1) : this.#ownCall(0, 1)
   }
 
   /** Returns a call with records that are converted for it alone. */
   #ownCall(position: 0 | undefined, tries: number): HandlerCall {
-    return new HandlerCall(this.#run, this.#convert(position === 0), position, tries, this.#signal)
+    return new HandlerCall(this.#run, this.#convert(position === 0), position, tries)
   }
 
   #convert(onlyRecord: boolean): ReceivedBatch {
@@ -97,8 +104,6 @@ export class Worker {
 
   /** Calls the handler. Returns whether the call has ended already. */
   #begin(call: HandlerCall): boolean {
-    // The core is about to drop the worker, which returns the records.
-    if (this.#run.signal?.aborted) return false
     let result: unknown
     try {
       result = call.start()
@@ -114,40 +119,45 @@ export class Worker {
     return false
   }
 
+  /** Returns whether the core takes the result. */
   #succeed(call: HandlerCall, result: unknown): boolean {
+    call.end()
+    if (this.#call !== call || call.isOverdue) return false
     if (isLazy(result)) {
       // A wrapper has hidden a generator function. That is no fault of the records.
       const error = refuse(`a handler ${NO_GENERATOR}; it cannot return a lazy iterator either`)
       call.report(error)
-      if (this.#call === call) this.#native.fail(summaryOf(error), error, 'stop', false)
+      this.#native.fail([summaryOf(error)], error, 'stop', false)
     }
-    return this.#end(call)
-  }
-
-  async #fail(call: HandlerCall, error: unknown): Promise<void> {
-    const isInvalid = isInvalidRecord(error)
-    const isInterrupted =
-      this.#call !== call || (!isInvalid && this.#native.isInterrupted(this.#run.signal?.aborted === true))
-    call.report(error)
-    const action = isInterrupted ? undefined : await call.decide(error)
-    if (!this.#end(call)) return
-    this.#native.fail(summaryOf(error), error, action, isInvalid)
-    this.#advance(true)
-  }
-
-  /** Returns whether the core is still waiting for the call. */
-  #end(call: HandlerCall): boolean {
-    call.end()
-    if (this.#call !== call) return false
     this.#call = undefined
     return true
   }
-}
 
-/** Returns the reason of an aborted signal. `undefined` stands for Node's `AbortError`. */
-function reasonFor(cancellation: Cancellation): DOMException | undefined {
-  if (cancellation === 'stop') return undefined
-  return cancellation === 'timeout'
-    ? new DOMException('the handler has exceeded maxAckExtensionMs', 'TimeoutError')
-    : new DOMException('the consumer has lost its lease, or the subscription was moved or recreated', 'AbortError')
+  async #fail(call: HandlerCall, error: unknown): Promise<void> {
+    const isIgnored =
+      this.#call !== call ||
+      call.isOverdue ||
+      (!isInvalidRecord(error) && this.#native.isInterrupted(this.#run.signal?.aborted === true))
+    call.report(error)
+    const action = isIgnored ? undefined : await call.decide(error)
+    call.end()
+    if (!call.isOverdue) this.#reportFailure(call, error, action)
+  }
+
+  async #timeOut(call: HandlerCall): Promise<void> {
+    const overdue = this.#native.keep()
+    const error = fromJson(overdue.error)
+    call.timeOut(`the handler has exceeded ${camel(overdue.limit)}`, overdue)
+    call.report(error)
+    this.#reportFailure(call, error, await call.decide(error))
+  }
+
+  #reportFailure(call: HandlerCall, error: unknown, action: FailureAction | undefined): void {
+    if (this.#call !== call) return
+    this.#call = undefined
+    // The message of an invalid record already has the validator's findings.
+    const isInvalid = isInvalidRecord(error)
+    this.#native.fail([summaryOf(error), ...(isInvalid ? [] : causesOf(error))], error, action, isInvalid)
+    this.#advance(true)
+  }
 }

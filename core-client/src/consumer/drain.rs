@@ -1,5 +1,6 @@
 //! Graceful shutdown from outside the application's loop, such as on SIGTERM.
 
+use super::deliveries::Begin;
 use super::shared::{ConsumerShared, Deadlines};
 use super::{Consumer, MAX_WAIT};
 use crate::error::{ErrorKind, Result};
@@ -19,6 +20,18 @@ impl Consumer {
     pub fn drain(&self, timeout: Duration) {
         if begin(&self.0.shared, timeout) {
             spawn_on(&self.0.runtime, stop_at_deadline(Arc::clone(&self.0.shared)));
+        }
+    }
+
+    /// Waits until every pulled record has an outcome, or the consumer has ended. Call it after delivery has ended.
+    #[doc(hidden)]
+    pub async fn pulled_finished(&self) {
+        let shared = &self.0.shared;
+        let finished = shared
+            .when_ready(|deliveries, _| if deliveries.has_pulled() { Begin::Later } else { Begin::Now });
+        tokio::select! {
+            _ = finished => {}
+            () = ended(shared) => {}
         }
     }
 
