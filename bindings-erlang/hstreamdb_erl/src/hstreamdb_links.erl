@@ -53,7 +53,7 @@ is_fatal(Peer, Reason, State) ->
     _ = put(?OF_CALLS, maps:remove(Peer, OfCalls)),
     case Reason =/= normal andalso is_map_key(Peer, OfCalls) andalso not refers_to(Peer, [State | get()]) of
         true ->
-            ?LOG_WARNING("~p, which a handler call had linked to, has exited with ~0tP", [Peer, hstreamdb_secret:outline(Reason), 10]),
+            ?LOG_WARNING("~p, which a handler call had linked to, has exited with ~ts", [Peer, hstreamdb_term:reason(Reason)]),
             false;
         false ->
             Reason =/= normal

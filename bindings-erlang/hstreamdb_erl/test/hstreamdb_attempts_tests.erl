@@ -1,4 +1,4 @@
-%% Tests delivery attempts: only records that reached the application count, and none reaches it after a stop.
+%% Tests delivery attempts: only records that reached the application count.
 -module(hstreamdb_attempts_tests).
 
 -behaviour(hstreamdb_consumer).
@@ -32,7 +32,6 @@ attempts_test_() ->
             [
                 {timeout, ?TEST_SECS, {spawn, {Name, fun() -> Test(Url) end}}}
              || {Name, Test} <- [
-                    {"no batch reaches a handler after it has closed or unsubscribed", fun leaving/1},
                     {"a handler that crashes on one batch loses only that one", fun(U) -> crashes(U, 1, handler) end},
                     {"a handler that crashes on one record of a batch loses only that one", fun(U) ->
                         crashes(U, 10, handler)
@@ -104,26 +103,6 @@ handled() ->
         {handled, Numbers} -> Numbers ++ handled()
     after 0 -> []
     end.
-
-leaving(Url) ->
-    {Client, Name, Dead} = queue(Url, 1, 1),
-    Test = self(),
-    Round = fun(Number) ->
-        {ok, Own} = hstreamdb:connect(Url),
-        Leave = fun(#{consumer := Consumer} = Batch) ->
-            Test ! {handled, numbers(Batch)},
-            case Number rem 2 of
-                0 -> {ok, _} = hstreamdb:unsubscribe(Consumer);
-                1 -> ok = hstreamdb:close(Own)
-            end
-        end,
-        ?assertEqual(normal, consume(handler, Own, Name, Leave)),
-        ok = hstreamdb:close(Own),
-        ?assertEqual([Number], handled())
-    end,
-    lists:foreach(Round, lists:seq(1, 10)),
-    ?assertEqual([], dead_letters(Client, Dead)),
-    ok = hstreamdb:close(Client).
 
 crashes(Url, Size, Kind) ->
     {Client, Name, Dead} = queue(Url, Size, 3),

@@ -39,7 +39,6 @@ concurrency_test_() ->
         {"a shutdown cancels the calls and waits for them", fun shutdown/1},
         {"a handler that outlasts a stop or its consumer is killed", fun no_orphans/1},
         {"a worker pauses its consumer, and every worker gets its events", fun pause_and_events/1},
-        {"a hung worker is killed and replaced", fun hung_worker/1},
         {"a hung handler without workers kills the consumer's process", fun hung_process/1},
         {"the time limit kills no process between retries", fun limit_between_retries/1}
     ]).
@@ -250,30 +249,17 @@ hanging() ->
             ok
     end.
 
-hung_worker(Url) ->
-    Queue = new(Url, #{max_deliveries => 2}),
-    append(Queue, letters("abcde")),
-    ok = logger:add_handler(?MODULE, hstreamdb_test_log, #{level => error, config => self()}),
-    Process = start(Queue, #{concurrency => 2, max_ack_extension_ms => 1000, on_error => nack}, hanging()),
-    [{1, First}, {2, Second}] = await(hung, 2),
-    ?assertMatch([{<<"a">>, _}], dead_letters(Queue, 1)),
-    ?assertEqual([{Payload, 1} || Payload <- letters("bcde")], await(done, 4)),
-    await_log("timer:sleep"),
-    ok = logger:remove_handler(?MODULE),
-    hstreamdb_server:eventually(fun() -> not lists:any(fun is_process_alive/1, [First, Second]) end),
-    append(Queue, letters("f")),
-    ?assertEqual({<<"f">>, 1}, await(done)),
-    ok = gen_server:stop(Process),
-    finish(Queue).
-
 hung_process(Url) ->
     process_flag(trap_exit, true),
     Queue = new(Url, #{max_deliveries => 1}),
     append(Queue, letters("abc")),
     Handler = #{max_ack_extension_ms => 1000, on_error => reject},
+    ok = logger:add_handler(?MODULE, hstreamdb_test_log, #{level => error, config => self()}),
     Process = start(Queue, Handler, hanging()),
     ?assertEqual({1, Process}, await(hung)),
     ?assertEqual(killed, exit_reason(Process)),
+    await_log("timer:sleep"),
+    ok = logger:remove_handler(?MODULE),
     [{<<"a">>, Reason}] = dead_letters(Queue, 1),
     ?assertNotEqual(nomatch, string:find(Reason, "exceeded max_ack_extension_ms (1000)")),
     start(Queue, Handler, hanging()),

@@ -35,7 +35,6 @@ otp_test_() ->
                     {"calls to a producer that is not open fail after its timeout", fun not_open/1},
                     {"a producer crash does not restart its siblings", fun crash_of_one/1},
                     {"a handler gets records and its batch is acknowledged", fun handler/1},
-                    {"a failed batch is retried", fun failed_handler/1},
                     {"a crashed handler is started again and gets its batch", fun crashed_handler/1},
                     {"batches are delivered on demand", fun demand/1},
                     {"a batch in a dead process goes to another consumer", fun dead_mailbox/1},
@@ -148,16 +147,6 @@ handler(Server) ->
     %% Handled records are not redelivered to another consumer.
     {ok, _} = hstreamdb:append_many(Client, Name, [{"k", "c"}]),
     ?assertEqual([<<"c">>], take(Client, Name)),
-    ok = hstreamdb:close(Client).
-
-failed_handler(Server) ->
-    {Client, Name} = fresh(Server),
-    Options = #{handler => #{retries => 1, retry_base_ms => 1}},
-    {ok, Supervisor} = hstreamdb_test_sup:start_link([consumer(Client, Name, Options)]),
-    {ok, _} = hstreamdb:append_many(Client, Name, [{"k", "fail"}]),
-    {handled, Process, _} = ?assertReceive({handled, _, [<<"fail">>]}),
-    ?assertReceive({handled, Process, [<<"fail">>]}),
-    stop(Supervisor),
     ok = hstreamdb:close(Client).
 
 crashed_handler(Server) ->

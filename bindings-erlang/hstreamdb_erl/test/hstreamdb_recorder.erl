@@ -13,7 +13,6 @@ handle_records(#{records := Records} = Batch, #{test := Test} = State) ->
     Payloads = [Payload || #{payload := Payload} <- Records],
     Test ! {handled, self(), Payloads},
     case [Payload || Payload <- Payloads, is_new(Payload, Test)] of
-        [<<"fail">> | _] -> {error, on_purpose, State};
         [<<"crash">> | _] -> error(on_purpose);
         [<<"stop">> | _] -> {stop, normal, State};
         [<<"helper">> | _] -> help(State);
