@@ -13,6 +13,7 @@ use super::shared::{ConsumerShared, Control};
 use super::store_check;
 use crate::cluster::{AdmissionKind, Cluster, NodeAddress, SessionOutageGuard, unresponsive_error};
 use crate::error::{Error, ErrorKind, Result};
+use crate::retry::RetryPolicy;
 use futures::FutureExt as _;
 use hstreamdb_proto::{directives, metadata};
 use std::sync::Arc;
@@ -114,8 +115,12 @@ impl Worker {
             if self.passed_over {
                 delay = delay.min(MAX_OWNER_LOOKUP_DELAY);
             }
-            delay =
-                delay.min(self.shared.with(|deliveries| deliveries.max_reconnect_delay()).unwrap_or(delay));
+            // A program that has chosen its back-off keeps it.
+            let default = RetryPolicy::default();
+            if (policy.base, policy.max) == (default.base, default.max) {
+                delay = delay
+                    .min(self.shared.with(|deliveries| deliveries.max_reconnect_delay()).unwrap_or(delay));
+            }
             self.shared.reconnects.fetch_add(1, Ordering::Relaxed);
             self.cluster.metrics().consumer_reconnects.add(1);
             self.note_loss();

@@ -17,7 +17,8 @@ const RESOLUTION: Duration = Duration::from_millis(50);
 const SHORT_WAIT: Duration = Duration::from_millis(200);
 /// The mean time of a job covers about this many jobs per handler.
 const AVERAGED_JOBS: f64 = 8.0;
-/// After a recall, a consumer with long jobs runs this many per handler before it prefetches again.
+/// After a recall, a consumer with long jobs runs one per handler before it prefetches again. If the next recall follows
+/// at once, it runs this many.
 const UNPREFETCHED_JOBS: usize = 16;
 /// The directives for the result of [`Deliveries::waiting_times`].
 const DIRECTIVES: [fn(u64) -> LeaseDirective; 3] =
@@ -38,6 +39,8 @@ pub(super) struct Outlook {
     transfer_time: Duration,
     /// The number of jobs to run before records are prefetched again.
     unprefetched_jobs: usize,
+    /// A recall within this many jobs follows the last one at once.
+    trial_jobs: usize,
     reported: Option<[Duration; 3]>,
 }
 
@@ -86,6 +89,7 @@ impl Deliveries {
         if has_job {
             let decay = 1.0 - 1.0 / (AVERAGED_JOBS * self.waits.handlers as f64);
             (outlook.busy_seconds, outlook.jobs) = (outlook.busy_seconds * decay, outlook.jobs * decay + 1.0);
+            outlook.trial_jobs = outlook.trial_jobs.saturating_sub(1);
             let is_slow = outlook.unprefetched_jobs > 0 && outlook.job_time() >= SHORT_WAIT;
             outlook.unprefetched_jobs = if is_slow { outlook.unprefetched_jobs - 1 } else { 0 };
         } else {
@@ -166,7 +170,9 @@ impl Deliveries {
             // The other consumer also runs a key's records one at a time.
             self.buffer.remove_half_of_parked()
         } else {
-            call.outlook.unprefetched_jobs = UNPREFETCHED_JOBS.saturating_mul(self.waits.handlers);
+            let rounds = if call.outlook.trial_jobs > 0 { UNPREFETCHED_JOBS } else { 1 };
+            call.outlook.unprefetched_jobs = rounds.saturating_mul(self.waits.handlers);
+            call.outlook.trial_jobs = (rounds + 2).saturating_mul(self.waits.handlers);
             (call.outlook.queued_since, self.waits.starved_since) = (None, None);
             self.drop_offers(None, true);
             self.buffer.remove(None).into_iter().flat_map(|(ids, _)| ids).collect()

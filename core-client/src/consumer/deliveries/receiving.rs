@@ -216,10 +216,11 @@ impl Deliveries {
     /// Gives up the unstarted records of a shard. With a lease they are returned; otherwise the server has taken them.
     fn revoke(&mut self, shard: u64, now: Instant) {
         let must_return = self.kind().returns_revoked();
-        // Servers before 0.8 recall records for any idle consumer, where their wait for a full batch would begin again.
+        // Servers before 0.8 revoke records for any idle consumer, even if they would not start sooner there.
         let is_optional = self.max_deliveries.is_none() && self.terms.is_some_and(|terms| terms.is_shared);
-        if must_return && is_optional && self.is_filling() {
-            return;
+        if must_return && is_optional && !self.is_closed {
+            self.waits.owes_ready = true;
+            return self.recall(now);
         }
         // Credit for the free space would bring the records back to this consumer.
         self.call.iter_mut().for_each(|call| call.is_recalled = true);

@@ -8,6 +8,7 @@ use crate::subscription::ConsumerId;
 use crate::subscription::ack_window::Change;
 use crate::subscription::record_state::Stage;
 use hstream_store::ShardId;
+use hstreamdb_proto::workload::Activity;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -42,10 +43,13 @@ impl State {
         }
     }
 
-    /// Whether an attached consumer that does not own the shard has unacknowledged records of it.
+    /// Whether an attached consumer that does not own the shard has unacknowledged records of it. Stopping ones have
+    /// [their own rule](super::stops).
     pub(super) fn is_held_by_others(&self, id: ShardId) -> bool {
         let owner = self.owner(id);
-        let is_other = |holder| Some(holder) != owner && self.consumers.contains_key(&holder);
+        let is_other = |holder| {
+            Some(holder) != owner && self.consumers.get(&holder).is_some_and(|other| !other.is_stopping())
+        };
         self.shards.get(&id).is_some_and(|shard| shard.window.loads().any(|(holder, _)| is_other(holder)))
     }
 
@@ -84,6 +88,12 @@ impl State {
     /// They are revoked if their shard has a new owner, or if the holder has stalled and another consumer is
     /// available.
     pub(super) fn prefetch_expired(&mut self, id: ShardId, holder: ConsumerId, now: Instant) -> Instant {
+        // An application that waits for its records has not stalled, however slow their link is.
+        if let Some(held) =
+            self.consumers.get_mut(&holder).filter(|held| held.workload.activity == Activity::Idle)
+        {
+            held.active_at = now;
+        }
         let stalls_at =
             self.consumers.get(&holder).map_or(now, |held| held.active_at + self.rules.ack_timeout);
         if !self.queue.shared && self.owner(id) != Some(holder) {

@@ -8,6 +8,7 @@ use super::attached::Attached;
 use crate::subscription::ConsumerId;
 use hstreamdb_proto::directives::MAX_DELAY_MS;
 use hstreamdb_proto::leases::LeaseDirective;
+use std::cmp::Reverse;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -16,6 +17,8 @@ const MIN_GAIN: Duration = Duration::from_millis(200);
 /// A shorter wait counts after this time plus the lead time. Until then, the consumer's next records may be on their
 /// way to it.
 const SETTLING_TIME: Duration = Duration::from_millis(100);
+/// Maximum wait for the effect of one recall before the next.
+const MAX_RECALL_PAUSE: Duration = Duration::from_secs(2);
 /// Minimum interval between two comparisons of the consumers.
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -33,6 +36,11 @@ pub(super) struct Outlook {
 }
 
 impl Outlook {
+    /// Returns the outlook of a new consumer. Its idleness counts once its first records could have arrived.
+    fn unknown() -> Self {
+        Outlook { handler_wait: Duration::from_millis(MAX_DELAY_MS), ..Outlook::default() }
+    }
+
     fn set_handler_wait(&mut self, wait: Duration, now: Instant) {
         let earlier = std::mem::replace(&mut self.handler_wait, wait);
         let running = self.settling.filter(|(_, until)| now < *until);
@@ -58,6 +66,8 @@ pub(super) struct Comparison {
     /// The shortest start delay.
     soonest: Option<Duration>,
     next_at: Option<Instant>,
+    /// When the waiting times show the effect of the last recall.
+    recalls_at: Option<Instant>,
     /// Whether the next comparison may have another result.
     is_outdated: bool,
 }
@@ -75,10 +85,10 @@ impl State {
         let time = |ms: u64| Duration::from_millis(ms.min(MAX_DELAY_MS));
         match directive {
             LeaseDirective::HandlerWait(ms) => {
-                outlook.get_or_insert_default().set_handler_wait(time(ms), now)
+                outlook.get_or_insert_with(Outlook::unknown).set_handler_wait(time(ms), now)
             }
-            LeaseDirective::LeadTime(ms) => outlook.get_or_insert_default().lead_time = time(ms),
-            LeaseDirective::Waited(ms) => outlook.get_or_insert_default().waited = time(ms),
+            LeaseDirective::LeadTime(ms) => outlook.get_or_insert_with(Outlook::unknown).lead_time = time(ms),
+            LeaseDirective::Waited(ms) => outlook.get_or_insert_with(Outlook::unknown).waited = time(ms),
             _ => return,
         }
         self.comparison.is_outdated = true;
@@ -109,17 +119,29 @@ impl State {
         let soonest = self.soonest_start(|_| true, now);
         // Records beside an idle handler wait for their keys. Only a consumer without records is sure to start them.
         let without_records = self.soonest_start(|id| self.shares.holds_nothing(id), now);
-        let mut is_outdated = false;
+        let (mut is_outdated, mut holders, mut receivers) = (false, Vec::new(), 0);
         for Attached { outlook, outbox, .. } in self.consumers.values_mut() {
             let Some(outlook) = outlook else { continue };
-            let is_outrun = outlook.is_too_long(outlook.handler_wait, soonest);
-            if outlook.is_too_long(outlook.waited, if is_outrun { soonest } else { without_records }) {
-                outlook.waited = Duration::ZERO;
-                outbox.recall();
-            }
             is_outdated |=
                 outlook.waited > MIN_GAIN || outlook.settling.is_some_and(|(_, until)| now < until);
+            let is_outrun = outlook.is_too_long(outlook.handler_wait, soonest);
+            if outlook.is_too_long(outlook.waited, if is_outrun { soonest } else { without_records }) {
+                holders.push((outlook, outbox));
+            } else if !outlook.is_too_long(outlook.start_delay(now), soonest) {
+                receivers += 1;
+            }
         }
-        self.comparison = Comparison { soonest, next_at: Some(now + COMPARISON_INTERVAL), is_outdated };
+        let mut recalls_at = self.comparison.recalls_at.filter(|at| now < *at);
+        if recalls_at.is_none() {
+            // One buffer may be all that a receiver can start.
+            holders.sort_by_key(|(outlook, _)| Reverse(outlook.waited));
+            for (outlook, outbox) in holders.into_iter().take(receivers.max(1)) {
+                outlook.waited = Duration::ZERO;
+                outbox.recall();
+                recalls_at = soonest.map(|delay| now + (SETTLING_TIME + 2 * delay).min(MAX_RECALL_PAUSE));
+            }
+        }
+        self.comparison =
+            Comparison { soonest, next_at: Some(now + COMPARISON_INTERVAL), recalls_at, is_outdated };
     }
 }

@@ -39,7 +39,7 @@ fn records_move_only_if_they_would_start_sooner() {
         report(&mut sim, holder, of_holder);
         report(&mut sim, other, of_other);
         sim.send(other, &[Directive::Ready.entry()]);
-        assert_eq!(is_recalled_after(&mut sim, 50, holder), moves, "{case}");
+        assert_eq!(is_recalled_after(&mut sim, 2100, holder), moves, "{case}");
     }
 }
 
@@ -48,6 +48,7 @@ fn a_moment_of_idleness_moves_nothing_and_recalled_records_do_not_go_back() {
     let (mut sim, holder, other) = pair(2);
     report(&mut sim, holder, [0, 900, 900]);
     report(&mut sim, other, [0, 900, 0]);
+    assert!(!is_recalled_after(&mut sim, 100, holder));
     report(&mut sim, other, [0, 0, 0]);
     assert_eq!([50, 50].map(|ms| is_recalled_after(&mut sim, ms, holder)), [false, true]);
     sim.grant(other, LeaseDirective::RecordCredit(3));
@@ -55,4 +56,19 @@ fn a_moment_of_idleness_moves_nothing_and_recalled_records_do_not_go_back() {
     assert_eq!((sim.receive(holder), sim.receive(other)), (vec![], vec![(1, 1, vec![0])]));
     report(&mut sim, holder, [0, 0, 0]);
     assert_eq!(sim.receive(holder), [(1, 1, vec![1])]);
+}
+
+#[test]
+fn a_new_consumer_relieves_one_holder_at_a_time_once_it_has_stayed_idle() {
+    let (mut sim, first, second) = pair(2);
+    report(&mut sim, first, [0, 900, 800]);
+    report(&mut sim, second, [0, 900, 900]);
+    let new = sim.attach_leased("new");
+    report(&mut sim, new, [0, 0, 0]);
+    for (ms, expected) in [(50, [false, false]), (50, [false, true]), (100, [true, false])] {
+        assert_eq!(
+            [is_recalled_after(&mut sim, ms, first), is_recalled_after(&mut sim, 0, second)],
+            expected
+        );
+    }
 }
