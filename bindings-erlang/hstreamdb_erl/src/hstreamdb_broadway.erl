@@ -66,7 +66,7 @@
 -define(RETRY_MAX_MS, 30000).
 %% The longest wait of a suspect for the other messages, and of those for the suspect.
 -define(MAX_ISOLATION_MS, 20000).
-%% The interval at which that limit is checked.
+%% The interval at which that limit is checked, and the messages that have begun are reported.
 -define(TICK_MS, 300).
 %% How long the subscription's settings are used before they are read again, and how long reading them may take.
 -define(SETTINGS_MS, 10000).
@@ -168,7 +168,7 @@ handle_info(_Message, #state{is_draining = true} = State) ->
 handle_info({?MODULE, settled, Consumer, Ids}, #state{consumer = Consumer} = State) ->
     settled(Ids, State);
 handle_info({?MODULE, tick}, State) ->
-    emit(State#state{is_ticking = false});
+    emit(report_begun(State#state{is_ticking = false}));
 handle_info({hstreamdb_retry, open}, #state{consumer = undefined} = State) ->
     subscribe(State);
 handle_info({hstreamdb_closed, Consumer, normal}, #state{consumer = Consumer} = State) ->
@@ -233,14 +233,20 @@ add(#{metadata := #{id := Id, delivery_count := Count}} = Message, #state{settin
 emit(#state{settings = Settings, demand = Demand, is_ticking = WasTicking} = State) ->
     LimitMs = min(1000 * maps:get(ack_timeout_secs, Settings, ?MAX_ISOLATION_MS), ?MAX_ISOLATION_MS),
     {Messages, Isolation} = hstreamdb_isolation:take(LimitMs, State#state.isolation),
-    Starts = not WasTicking andalso hstreamdb_isolation:waiting(Isolation) =/= [],
+    Pipeline = hstreamdb_pipeline:entered(Messages, State#state.pipeline),
+    Starts = not WasTicking andalso (not hstreamdb_pipeline:is_empty(Pipeline) orelse hstreamdb_isolation:waiting(Isolation) =/= []),
     _ = Starts andalso erlang:send_after(?TICK_MS, self(), {?MODULE, tick}),
     {noreply, Messages, State#state{
         isolation = Isolation,
-        pipeline = hstreamdb_pipeline:entered(Messages, State#state.pipeline),
+        pipeline = Pipeline,
         demand = Demand - length(Messages),
         is_ticking = WasTicking orelse Starts
     }}.
+
+report_begun(#state{consumer = Consumer} = State) ->
+    {Ids, Pipeline} = hstreamdb_pipeline:take_begun(State#state.pipeline),
+    _ = [hstreamdb_nif:begin_record(element(1, Consumer), Id) || Id <- Ids],
+    State#state{pipeline = Pipeline}.
 
 %% The waiting records have not entered the pipeline, so their attempt does not count.
 return_waiting(#state{consumer = Consumer, isolation = Isolation} = State) ->
@@ -351,8 +357,9 @@ leave(#state{consumer = undefined} = State) ->
 leave(#state{consumer = {Handle, _} = Consumer, client = Monitor, options = #{close_ms := CloseMs}} = State) ->
     _ = is_reference(Monitor) andalso erlang:demonitor(Monitor, [flush]),
     _ = hstreamdb_nif:stop_delivery(Handle),
-    ok = settle(Consumer, ack, hstreamdb_pipeline:finished(State#state.pipeline)),
-    Left = return_waiting(State#state{pipeline = hstreamdb_pipeline:clear(State#state.pipeline)}),
+    #state{pipeline = Pipeline} = report_begun(State),
+    ok = settle(Consumer, ack, hstreamdb_pipeline:finished(Pipeline)),
+    Left = return_waiting(State#state{pipeline = hstreamdb_pipeline:clear(Pipeline)}),
     case hstreamdb_consuming:unsubscribe(Consumer, CloseMs) of
         {ok, #{unsent_acks := Count}} when Count > 0 ->
             Text = "the server has not confirmed ~b acknowledgements of subscription ~ts, and may redeliver their records",

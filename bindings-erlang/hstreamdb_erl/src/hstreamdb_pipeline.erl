@@ -1,13 +1,14 @@
 %% @private Follows the messages of {@link hstreamdb_broadway} through their pipeline.
 %%
 %% Broadway tells a producer neither when a message begins nor when it is lost. Its `telemetry' events run in the
-%% stages, so they report each begin to the core, and note the message's place on a ticket that the producer shares.
+%% stages, and note the message's place on a ticket that the producer shares. The producer samples the tickets, so a
+%% message that is settled quickly needs no report to the core.
 %%
 %% A stage that exits loses the messages that it is running, and an unknown part of the waiting ones. Queues keep their
 %% order, so the producer watches the messages from before the exit: once none of them runs or moves, the rest is lost.
 -module(hstreamdb_pipeline).
 
--export([new/2, ticket/1, batch_wait_ms/1, restart_ms/1, entered/2, settled/2, finished/1, clear/1, handle_info/2]).
+-export([new/2, ticket/1, batch_wait_ms/1, restart_ms/1, entered/2, settled/2, is_empty/1, take_begun/1, finished/1, clear/1, handle_info/2]).
 -export([handle_event/4]).
 -export_type([t/0, ticket/0, fate/0]).
 
@@ -29,6 +30,8 @@
     %% Whether the application's code begins in `prepare_messages/2'.
     is_prepared :: boolean(),
     messages = #{} :: #{id() => ack_data()},
+    %% The messages that had begun at the last sample.
+    begun = #{} :: #{id() => ack_data()},
     stages = #{} :: #{Monitor :: reference() => pos_integer()},
     %% The search for lost messages after an exit, with their places at the last look.
     search = none :: {Timer :: reference(), ExitReason :: term(), [{ack_data(), integer()}]} | none
@@ -69,6 +72,15 @@ entered(Emitted, #pipeline{messages = Messages} = Pipeline) ->
 
 -spec settled([id()], t()) -> t().
 settled(Ids, #pipeline{messages = Messages} = Pipeline) -> Pipeline#pipeline{messages = maps:without(Ids, Messages)}.
+
+-spec is_empty(t()) -> boolean().
+is_empty(#pipeline{messages = Messages}) -> map_size(Messages) =:= 0.
+
+%% Returns the records that have begun since the last call.
+-spec take_begun(t()) -> {[id()], t()}.
+take_begun(#pipeline{messages = Messages, begun = Before} = Pipeline) ->
+    Begun = maps:filter(fun(_Id, Data) -> place(Data) =/= ?QUEUED end, Messages),
+    {[Id || {Id, Data} <- maps:to_list(Begun), maps:get(Id, Before, none) =/= Data], Pipeline#pipeline{begun = Begun}}.
 
 %% Returns the records that have succeeded. A processor acknowledges them only after the other messages of its demand.
 -spec finished(t()) -> [id()].
@@ -119,12 +131,10 @@ handle_event([broadway | Event], _Measurements, #{message := Message}, nil) ->
 handle_event([broadway | Event], _Measurements, Metadata, nil) ->
     lists:foreach(fun(Message) -> note(Event, Message) end, maps:get(messages, Metadata, [])).
 
-note(Event, #{acknowledger := {hstreamdb_broadway, {Consumer, _}, #{ticket := {Place, IsPrepared}} = Data}, status := Status}) ->
-    #{id := Id, producer := Producer} = Data,
+note(Event, #{acknowledger := {hstreamdb_broadway, _, #{ticket := {Place, IsPrepared}, producer := Producer}}, status := Status}) ->
     Stage = stage(Producer),
     case {Event, IsPrepared} of
         Start when Start =:= {[processor, start], true}; Start =:= {[processor, message, start], false} ->
-            _ = hstreamdb_nif:begin_record(Consumer, Id),
             atomics:put(Place, 1, Stage);
         {[processor, message, stop], _} when Status =:= ok ->
             atomics:put(Place, 1, ?PROCESSED);
