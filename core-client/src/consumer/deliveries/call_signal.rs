@@ -198,6 +198,11 @@ impl CallSignal {
         self.has(TIMED_OUT)
     }
 
+    /// Returns a value that changes with each signal.
+    pub fn fired(&self) -> u16 {
+        self.state.load(Ordering::Acquire) & !(QUEUED | RESOLVED | KEPT)
+    }
+
     /// Returns the limit that the timer has found exceeded.
     pub fn exceeded(&self) -> Option<Limit> {
         if self.has(JOB_DUE) { Some(Limit::Job) } else { self.has(CALL_DUE).then_some(Limit::Call) }

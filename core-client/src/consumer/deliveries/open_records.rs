@@ -23,11 +23,12 @@ struct OfBatch {
 
 impl OfBatch {
     fn new(ids: &[RecordId]) -> Self {
-        let mut open = Ranges::default();
-        match ids {
-            [id] => _ = open.insert(id.batch_index, id.batch_index),
-            _ => runs_of(ids).into_iter().for_each(|run| _ = open.insert(run.first, run.last)),
+        if let [id] = ids {
+            let index = id.batch_index;
+            return OfBatch { batch: batch_of(id), open: Ranges::of(index), span: (index, index) };
         }
+        let mut open = Ranges::default();
+        runs_of(ids).into_iter().for_each(|run| _ = open.insert(run.first, run.last));
         let span = open.iter().reduce(|(first, _), (_, last)| (first, last)).unwrap_or_default();
         OfBatch { batch: ids.first().map(batch_of).unwrap_or_default(), open, span }
     }
@@ -48,6 +49,9 @@ pub(super) struct OpenRecords {
 impl OpenRecords {
     /// Takes ids that are ordered by shard and batch.
     pub fn new(ids: &[RecordId]) -> Self {
+        if ids.len() == 1 {
+            return OpenRecords { first: OfBatch::new(ids), further: Box::default(), total: 1 };
+        }
         let mut batches = ids.chunk_by(|one, next| batch_of(one) == batch_of(next)).map(OfBatch::new);
         let first = batches.next().unwrap_or_default();
         let further: Box<[_]> = batches.collect();

@@ -5,6 +5,10 @@
 pub(super) struct Ranges(Vec<(u32, u32)>);
 
 impl Ranges {
+    pub fn of(index: u32) -> Self {
+        Ranges(vec![(index, index)])
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -32,6 +36,13 @@ impl Ranges {
     /// Adds `start..=end` and returns how many indices were new.
     pub fn insert(&mut self, start: u32, end: u32) -> u64 {
         debug_assert!(start <= end);
+        // Records are mostly acknowledged in order.
+        if let Some((_, last)) = self.0.last_mut()
+            && last.checked_add(1) == Some(start)
+        {
+            *last = end;
+            return u64::from(end - start) + 1;
+        }
         // Merge all ranges that overlap or adjoin the new one.
         let first = self.0.partition_point(|&(_, e)| e.saturating_add(1) < start);
         let last = self.0.partition_point(|&(s, _)| s <= end.saturating_add(1));
@@ -55,6 +66,14 @@ impl Ranges {
 
     /// Removes `start..=end` and returns how many indices were there.
     pub fn remove_range(&mut self, start: u32, end: u32) -> u64 {
+        // Records are mostly taken in order.
+        if let Some((first, last)) = self.0.first_mut()
+            && *first == start
+            && (start..*last).contains(&end)
+        {
+            *first = end + 1;
+            return u64::from(end - start) + 1;
+        }
         let (first, last) =
             (self.0.partition_point(|&(_, e)| e < start), self.0.partition_point(|&(s, _)| s <= end));
         let overlapping = self.0.get(first..last).unwrap_or_default();

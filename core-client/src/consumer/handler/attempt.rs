@@ -220,17 +220,21 @@ impl Job<'_> {
             let mut call =
                 pin!(AssertUnwindSafe(scope.run(async { handler(work, context).await })).catch_unwind());
             poll_fn(|task| {
-                let is_dropped = || !limits.is_end_reported && signal.is_timed_out();
-                if is_dropped() {
+                let seen = signal.fired();
+                if !limits.is_end_reported && signal.is_timed_out() {
                     return Poll::Ready(None);
                 }
-                // Register first, so that a signal during this poll leads to another one.
-                signal.register(task.waker());
                 let polled = call.as_mut().poll(task).map(Some);
-                if polled.is_pending() && signal.exceeded().is_some() && !signal.is_timed_out() {
-                    shared.with(|deliveries| deliveries.time_out(self.taken.key, Instant::now()));
+                if polled.is_pending() {
+                    signal.register(task.waker());
+                    // A signal during the poll may have found no waker.
+                    if signal.fired() != seen {
+                        task.waker().wake_by_ref();
+                    } else if signal.exceeded().is_some() && !signal.is_timed_out() {
+                        shared.with(|deliveries| deliveries.time_out(self.taken.key, Instant::now()));
+                    }
                 }
-                if polled.is_pending() && is_dropped() { Poll::Ready(None) } else { polled }
+                polled
             })
             .await
         };
