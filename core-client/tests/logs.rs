@@ -1,11 +1,15 @@
-//! Log output of a client during an outage.
+//! Log output of a client: outages, and warnings about options.
 
 use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_testkit::{eventually, simulated_test};
-use hstreamdb::ConsumerState;
+use hstreamdb::{
+    ConsumerState, FailureAction, OrderBy, ReceivedBatch, RunOptions, StartFrom, SubscriptionOptions,
+};
+use hstreamdb_proto::api;
 use std::{
     io::{self, Write},
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 /// Captured log output.
@@ -24,6 +28,18 @@ impl Write for Written {
 }
 
 impl Written {
+    /// Captures the output of this thread until the guard is dropped.
+    fn capture() -> (Self, impl Sized) {
+        let written = Written::default();
+        let output = written.clone();
+        let subscriber =
+            tracing_subscriber::fmt().with_ansi(false).with_writer(move || output.clone()).finish();
+        // With only one dispatcher, `tracing` asks the current thread whether an event is wanted and caches the answer for all threads.
+        // Another test in this process would then disable the events that this one counts.
+        let second_dispatcher = tracing::Dispatch::new(tracing_subscriber::registry());
+        (written, (tracing::subscriber::set_default(subscriber), second_dispatcher))
+    }
+
     /// Returns the client's lines at the usual log levels.
     fn lines(&self) -> Vec<String> {
         let text = String::from_utf8(self.0.lock().unwrap().clone()).unwrap();
@@ -33,13 +49,7 @@ impl Written {
 
 #[simulated_test]
 async fn outage_logs_one_line_for_the_client_and_one_for_all_consumers() {
-    let written = Written::default();
-    let output = written.clone();
-    let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || output.clone()).finish();
-    // With only one dispatcher, `tracing` asks the current thread whether an event is wanted and caches the answer for all threads.
-    // Another test in this process would then disable the events that this one counts.
-    let _second_dispatcher = tracing::Dispatch::new(tracing_subscriber::registry());
-    let _listening = tracing::subscriber::set_default(subscriber);
+    let (written, _listening) = Written::capture();
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
     let client = node.client().await;
@@ -69,4 +79,45 @@ async fn outage_logs_one_line_for_the_client_and_one_for_all_consumers() {
     .await;
     let lines = written.lines();
     assert!(lines.len() == 4 && lines[2..].iter().all(|line| line.contains(" INFO ")), "{lines:#?}");
+}
+
+#[simulated_test]
+async fn options_that_do_not_suit_the_subscription_are_warned_of_once() {
+    const SECOND: Duration = Duration::from_secs(1);
+    let mut node = TestNode::start().await;
+    let (shard_id, client) = (node.stream("s", 1).await[0], node.client().await);
+    node.stream("dead", 1).await;
+    let undecodable = api::BatchedRecord { batch_size: 1, payload: vec![0xff].into(), ..Default::default() };
+    let request = api::AppendRequest { stream_name: "s".into(), shard_id, records: Some(undecodable) };
+    node.wire.append(request).await.unwrap();
+    node.append_batches("s", shard_id, 10, 1).await;
+
+    let plain = || SubscriptionOptions::new().offset(StartFrom::Earliest);
+    let skip = || RunOptions::new().on_error(FailureAction::Skip).report_failures(|_, _| ());
+    let nack = || skip().on_error(FailureAction::Nack(None));
+    let cases = [
+        (plain(), nack(), Some("set backoff_base_ms")),
+        (plain().set("backoff_base_ms", 100).unwrap(), nack(), None),
+        (plain(), skip().concurrency(4), Some("handlers are idle")),
+        (plain(), skip().concurrency(4).order_by(OrderBy::Shard), None),
+        (plain().dead_letter("dead", 5), skip(), Some("on_unreadable is not set")),
+        (plain().dead_letter("dead", 5), skip().on_unreadable(FailureAction::Acknowledge), None),
+        (plain().strict_order(true), skip().batch_max_wait(SECOND), Some("one record per key")),
+        (plain(), skip().batch_max_wait(SECOND), None),
+    ];
+    for (number, (subscription, options, warning)) in cases.into_iter().enumerate() {
+        let ((written, _listening), id) = (Written::capture(), format!("sub{number}"));
+        client.create_subscription(&id, "s", subscription).await.unwrap();
+        let consumer = client.consumer(&id).start().await.unwrap();
+        let run = consumer.run_with(options, async |batch: ReceivedBatch, _| {
+            batch.decoded().map_err(|_| "undecodable")?;
+            tokio::time::sleep(SECOND).await;
+            Err("no stock")
+        });
+        tokio::time::timeout(4 * SECOND, run).await.unwrap_err();
+        let mut lines = written.lines();
+        lines.retain(|line| line.contains("::handler::"));
+        assert_eq!(lines.len(), usize::from(warning.is_some()), "{id}: {lines:#?}");
+        assert!(warning.is_none_or(|warning| lines[0].contains(warning)), "{lines:#?}");
+    }
 }
