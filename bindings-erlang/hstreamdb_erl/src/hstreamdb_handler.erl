@@ -310,9 +310,10 @@ is_shutdown({system, _, {terminate, _}}) -> true;
 is_shutdown(_Message) -> false.
 
 log(#handler{module = Module, subscription = Subscription}, Input, Tries, {Class, Reason, Stack}) ->
+    Failure = describe_failure(Input),
     ?LOG_ERROR(
         "~tp:~ts of subscription ~ts (try ~b)~n~ts",
-        [Module, describe_failure(Input), Subscription, Tries, hstreamdb_exception:format(Class, Reason, Stack)],
+        [Module, Failure, Subscription, Tries, hstreamdb_exception:format(Class, Reason, Stack)],
         #{crash_reason => {Reason, Stack}}
     ).
 

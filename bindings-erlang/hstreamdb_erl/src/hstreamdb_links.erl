@@ -53,7 +53,8 @@ is_fatal(Peer, Reason, State) ->
     _ = put(?OF_CALLS, maps:remove(Peer, OfCalls)),
     case Reason =/= normal andalso is_map_key(Peer, OfCalls) andalso not refers_to(Peer, [State | get()]) of
         true ->
-            ?LOG_WARNING("~p, which a handler call had linked to, has exited with ~ts", [Peer, hstreamdb_term:reason(Reason)]),
+            Text = hstreamdb_term:reason(Reason),
+            ?LOG_WARNING("~p, which a handler call had linked to, has exited with ~ts", [Peer, Text]),
             false;
         false ->
             Reason =/= normal
