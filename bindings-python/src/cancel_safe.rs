@@ -102,14 +102,14 @@ pub fn pull<'py, D: Into<Option<PendingDelivery>> + Send + 'static>(
     })
 }
 
-/// Waits for the next batch for at most `limit`. A batch that arrives later is kept for the next call.
+/// Fails if `next` has found no batch within its `limit`. A batch that arrives later is kept for the next call.
 pub async fn within(
     limit: Duration,
     operation: &'static str,
     resource: String,
-    next: impl Future<Output = PendingDelivery>,
+    next: impl Future<Output = Option<PendingDelivery>>,
 ) -> hstreamdb::Result<PendingDelivery> {
-    tokio::time::timeout(limit, next).await.map_err(|_| {
+    next.await.ok_or_else(|| {
         Error::new(ErrorKind::Timeout, operation)
             .with_resource(resource)
             .with_message(format!("no batch came within {limit:?}"))

@@ -109,8 +109,9 @@ impl ConsumerBase {
         let acker = delivery_source.source().acker();
         let limit = durations::time_limit(timeout)?;
         let (subscription, codec) = (self.subscription.clone(), self.codec.clone());
-        let next =
-            async move { cancel_safe::within(limit, "consume", subscription, delivery_source.next()).await };
+        let next = async move {
+            cancel_safe::within(limit, "consume", subscription, delivery_source.next_within(limit)).await
+        };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches.first() {
             Some(batch) => ReceivedBatch::new(batch.clone(), Some(acker.for_batch(batch)))
                 .with_codec(codec)

@@ -99,7 +99,7 @@ impl ReaderBase {
         let (slot, stream, codec) = (Arc::clone(&self.slot), self.stream.clone(), self.codec.clone());
         let next = async move {
             let delivery_source = slot.get_or_open(open).await?;
-            cancel_safe::within(limit, "read", stream, delivery_source.next()).await
+            cancel_safe::within(limit, "read", stream, delivery_source.next_within(limit)).await
         };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches.first() {
             Some(batch) => ReceivedBatch::new(batch.clone(), None).with_codec(codec).into_py_any(py),

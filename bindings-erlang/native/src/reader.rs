@@ -127,7 +127,7 @@ fn read<'a>(env: Env<'a>, reader: ResourceArc<ReaderResource>, timeout_ms: u64) 
     let reader = reader.0.clone();
     // A timeout loses nothing: the next call returns the batch.
     let in_time = async move {
-        tokio::time::timeout(Duration::from_millis(timeout_ms), reader.next()).await.map_err(|_| {
+        reader.next_within(Duration::from_millis(timeout_ms)).await.ok_or_else(|| {
             Error::new(ErrorKind::Timeout, "read").with_message(format!("no batch within {timeout_ms} ms"))
         })
     };

@@ -151,6 +151,23 @@ impl<S: Source> CancelSafe<S> {
         self.hand(max_batches).await
     }
 
+    /// Like [`next`](Self::next), but returns `None` if no record arrives within `limit`. That time also ends the wait for
+    /// a full batch.
+    pub async fn next_within(&self, limit: Duration) -> Option<PendingDelivery> {
+        let next = tokio::time::timeout(limit, self.next()).await;
+        next.ok().or_else(|| self.unfilled())
+    }
+
+    /// Returns the records that wait for a full batch, unless they would overtake others.
+    fn unfilled(&self) -> Option<PendingDelivery> {
+        let pull_lock = self.state.pull_lock.clone().try_lock_owned().ok()?;
+        if !self.state.returned.lock().queue.is_empty() {
+            return None;
+        }
+        let given = self.source.pull_unfilled().transpose()?.map(|batch| vec![batch]);
+        Some(self.deliver(self.state.number(&given), given, pull_lock))
+    }
+
     async fn hand(&self, max_batches: u32) -> PendingDelivery {
         let max_batches = max_batches.max(S::LEAST);
         let pull_lock = self.state.pull_lock().await;
@@ -169,6 +186,10 @@ impl<S: Source> CancelSafe<S> {
                 given = self.source.pull(max_batches) => break (self.state.number(&given), given),
             }
         };
+        self.deliver(number, given, pull_lock)
+    }
+
+    fn deliver(&self, number: u64, given: PullResult, pull_lock: OwnedMutexGuard<()>) -> PendingDelivery {
         let is_redelivered = match &given {
             Ok(batches) => !batches.is_empty(),
             Err(error) => S::is_reported_once(error),

@@ -16,6 +16,11 @@ pub trait Source: Send + Sync {
     /// Returns up to `max_batches` batches, or none if the source has ended or has no data. Cancel-safe.
     fn pull(&self, max_batches: u32) -> impl Future<Output = Result<Vec<ReceivedBatch>>> + Send;
 
+    /// Returns the records that wait for a full batch.
+    fn pull_unfilled(&self) -> Result<Option<ReceivedBatch>> {
+        Ok(None)
+    }
+
     /// Whether the source reports this error only once.
     fn is_reported_once(_error: &Error) -> bool {
         false
@@ -39,6 +44,10 @@ pub trait Source: Send + Sync {
 pub type OnArrival = Box<dyn Fn(&ReceivedBatch) + Send + Sync>;
 
 impl Source for Consumer {
+    fn pull_unfilled(&self) -> Result<Option<ReceivedBatch>> {
+        self.take_unfilled(false)
+    }
+
     async fn pull(&self, _: u32) -> Result<Vec<ReceivedBatch>> {
         Ok(self.next_unreported().await?.into_iter().collect())
     }
@@ -61,11 +70,15 @@ impl Source for Consumer {
 }
 
 impl Source for Reader {
+    fn pull_unfilled(&self) -> Result<Option<ReceivedBatch>> {
+        Ok(self.try_next_batch())
+    }
+
     async fn pull(&self, max_batches: u32) -> Result<Vec<ReceivedBatch>> {
         let first = self.next_batch().await?;
         let more = usize::try_from(max_batches.saturating_sub(1)).unwrap_or(usize::MAX);
-        // Do not read past the end.
-        let more = if first.is_some() { more } else { 0 };
+        // Do not read past the end, nor take a batch before it is full.
+        let more = if first.is_some() && !self.has_batch_limits() { more } else { 0 };
         Ok(first.into_iter().chain(std::iter::from_fn(|| self.try_next_batch()).take(more)).collect())
     }
 

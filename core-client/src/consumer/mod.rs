@@ -189,8 +189,15 @@ impl Consumer {
 
     /// Completes a pull. Its timeout also ends the wait for a full batch.
     fn batch_of(&self, pulled: Result<Option<Taken>>, starts: bool) -> Result<Option<ReceivedBatch>> {
-        let unfilled = pulled.as_ref().is_err_and(is_late).then(|| self.0.shared.pull_unfilled(starts));
-        Ok(unfilled.flatten().unwrap_or(pulled)?.as_ref().map(Taken::to_batch))
+        match pulled {
+            Err(error) if is_late(&error) => self.take_unfilled(starts)?.map(Some).ok_or(error),
+            pulled => Ok(pulled?.as_ref().map(Taken::to_batch)),
+        }
+    }
+
+    /// Returns the records that wait for a full batch. With `starts`, it starts their attempt.
+    pub(crate) fn take_unfilled(&self, starts: bool) -> Result<Option<ReceivedBatch>> {
+        Ok(self.0.shared.pull_unfilled(starts).unwrap_or(Ok(None))?.as_ref().map(Taken::to_batch))
     }
 
     async fn limited(&self, next: impl Future<Output = Result<Option<Taken>>>) -> Result<Option<Taken>> {

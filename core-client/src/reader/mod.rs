@@ -218,6 +218,10 @@ impl Reader {
         }
     }
 
+    pub(crate) fn has_batch_limits(&self) -> bool {
+        self.0.gathering.is_some()
+    }
+
     async fn next_in_time(&self) -> Result<Option<ReceivedBatch>> {
         let next = || CallLimit::keep(self.0.next(), || self.0.outage_cause.explain(self.0.timeout_error()));
         let Some(timeout) = self.0.timeout else { return next().await };

@@ -1,6 +1,7 @@
 //! Tests of consumers against a real node.
 
 mod attempts;
+mod batch_limits;
 mod calls;
 mod extension;
 mod failures;

@@ -12,6 +12,8 @@ use tokio::time::Instant;
 
 /// With a delivery limit, each failed attempt divides the size of a batch by this. The server does the same.
 const RETRY_GROUPS: usize = 8;
+/// The sizes of fewer records than this are too uncertain to raise the demand beyond it.
+const MIN_SIZE_SAMPLE: usize = 8;
 
 /// The next step towards a batch.
 #[derive(Debug)]
@@ -33,6 +35,11 @@ fn attempt_of(batch: &ReceivedBatch) -> u32 {
     batch.delivery_count().unwrap_or(1 + u32::from(batch.is_redelivered()))
 }
 
+/// Returns the number of records to prefetch per call while their size is unknown.
+pub(super) fn first_demand(stated: BatchLimits) -> usize {
+    stated.resolve(usize::MAX).filter(|_| stated.bytes == 0).map_or(1, |limits| limits.records)
+}
+
 impl Deliveries {
     /// Records the limits of the caller that asks for records, which the credit then follows. A handler for single
     /// records has none.
@@ -45,7 +52,7 @@ impl Deliveries {
         let limits = stated.resolve(self.settings.prefetch_bytes);
         self.waits.call_records = limits.map_or(0, |limits| limits.records as u64);
         if std::mem::replace(&mut self.waits.limits, limits) != limits {
-            self.waits.batch_records = limits.map_or(1, |limits| limits.records);
+            self.waits.batch_records = first_demand(stated);
             self.wakes.session = true;
         }
         // The server takes a consumer for stalled whose records wait for the ack timeout.
@@ -105,7 +112,7 @@ impl Deliveries {
         let due = since + limits.wait;
         let may_wait = now < due && self.can_buffer_more();
         let (records, bytes) = self.buffer.queued_size(shards);
-        if may_wait && records < space.records && bytes < space.bytes {
+        if may_wait && records < space.records.min(self.waits.batch_records) && bytes < space.bytes {
             return Some(Gathered::Wait(due));
         }
         let (mut parts, mut undecoded) = (Vec::new(), None::<Undecoded>);
@@ -139,12 +146,15 @@ impl Deliveries {
         }
         parts.retain(|(_, count)| *count > 0);
         let chosen: usize = parts.iter().map(|(_, count)| count).sum();
+        // Credit for more records than fit into the bytes would only keep them from other consumers.
+        let fitting = chosen.saturating_mul(limits.bytes) / (limits.bytes - space.bytes).max(1);
+        let trusted =
+            if chosen < MIN_SIZE_SAMPLE { self.waits.batch_records.max(MIN_SIZE_SAMPLE) } else { usize::MAX };
+        self.waits.batch_records =
+            fitting.saturating_add(1).min(trusted).min(self.waits.limits.unwrap_or(limits).records);
         if may_wait && !space.is_full() && chosen == records {
             return Some(Gathered::Wait(due));
         }
-        // If the bytes end a batch, credit for more records would only keep them from other consumers.
-        self.waits.batch_records =
-            if space.bytes == 0 { chosen + 1 } else { self.waits.limits.unwrap_or(limits).records };
         Some(Gathered::Parts(parts))
     }
 

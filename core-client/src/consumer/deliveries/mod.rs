@@ -146,7 +146,7 @@ pub(super) struct Deliveries {
 impl Deliveries {
     pub fn new(settings: Settings) -> Self {
         Deliveries {
-            waits: taking::Waits::new(settings.batch_limits.resolve(settings.prefetch_bytes)),
+            waits: taking::Waits::new(settings.batch_limits, settings.prefetch_bytes),
             settings,
             buffer: Buffer::default(),
             started: StartedRecords::default(),

@@ -6,7 +6,7 @@
 use super::buffer::{Candidate, Lane, Order};
 use super::call_clock::Handler;
 use super::call_signal::CallSignal;
-use super::gathering::{Gathered, is_mergeable};
+use super::gathering::{Gathered, first_demand, is_mergeable};
 use super::open_records::OpenRecords;
 use super::redelivery::RedeliveryTracker;
 use super::reports::{Kind, Receipt};
@@ -112,16 +112,16 @@ pub(super) struct Waits {
 }
 
 impl Waits {
-    pub fn new(limits: Option<BatchLimits>) -> Self {
+    pub fn new(stated: BatchLimits, prefetch_bytes: usize) -> Self {
         let (starved_since, owes_ready, offer, isolation, collects, taken) = Default::default();
         Waits {
             callers: 0,
             handlers: 1,
             order: Order::None,
-            limits,
+            limits: stated.resolve(prefetch_bytes),
             fill_wait: Duration::ZERO,
             call_records: 0,
-            batch_records: limits.map_or(1, |limits| limits.records),
+            batch_records: first_demand(stated),
             small_batches: SmallBatches::default(),
             reach: 1,
             starved_since,
@@ -444,6 +444,7 @@ impl Deliveries {
             open: OpenRecords::new(taken.ids()),
             is_offered: handler.is_none(),
             is_reported: false,
+            counted: Default::default(),
             since: now,
             extended_at: now,
             max_extension: handler
