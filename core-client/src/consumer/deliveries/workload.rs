@@ -73,7 +73,12 @@ impl Deliveries {
             Order::Shard => Some(Lanes::Shards),
             Order::Key => Some(Lanes::Keys),
         };
-        let backlog = lanes.filter(|_| self.workload.backlog_until > Some(now));
+        // During a stop, the records of a lane queue on the server. An application that pulls may rely on shard order.
+        let backlog = match activity {
+            Activity::Stopping if !self.started.pulled.is_empty() => Some(Lanes::Shards),
+            Activity::Stopping => lanes,
+            _ => lanes.filter(|_| self.workload.backlog_until > Some(now)),
+        };
         let sample = Workload {
             activity,
             overdue_calls: self.overdue_calls() as u64,

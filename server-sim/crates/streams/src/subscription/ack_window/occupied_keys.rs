@@ -1,18 +1,19 @@
-//! Holds back the records of keys on which an application still works, although the window has no delivery for that.
+//! Holds back the records of keys on which an application still works, after a crash or during its stop.
 
 use super::{AckWindow, Change};
 use crate::subscription::key_order::KeyHash;
 use crate::subscription::part::Part;
 use crate::subscription::record_state::Stage;
 use hstream_store::Lsn;
+use std::collections::BTreeSet;
 use std::collections::hash_map::Entry;
 use std::ops::Range;
 
 #[derive(Debug, Default)]
 pub(super) struct OccupiedKey {
     calls: usize,
-    /// The first record of the key, once it is held back.
-    head: Option<Part>,
+    /// The records that it has held back. Under strict order, only the first of the key can be due.
+    heads: BTreeSet<Part>,
 }
 
 impl AckWindow {
@@ -29,8 +30,8 @@ impl AckWindow {
     pub(in crate::subscription) fn vacate(&mut self, key: KeyHash) -> u64 {
         let Entry::Occupied(mut entry) = self.occupied.entry(key) else { return 0 };
         entry.get_mut().calls -= 1;
-        let head = if entry.get().calls == 0 { entry.remove().head } else { None };
-        head.map_or(0, |head| self.unblock(head))
+        let heads = if entry.get().calls == 0 { entry.remove().heads } else { BTreeSet::new() };
+        heads.into_iter().map(|head| self.unblock(head)).sum()
     }
 
     pub(in crate::subscription) fn block_all_occupied(&mut self) {
@@ -49,7 +50,7 @@ impl AckWindow {
             let Some(key) = self.order.key_of_head(head).and_then(|key| self.occupied.get_mut(&key)) else {
                 continue;
             };
-            key.head = Some(head);
+            key.heads.insert(head);
             self.change(lsn, head.first..head.first + 1, |_, state| {
                 if state.stage == Stage::Waiting { Change::To(state.blocked()) } else { Change::Keep }
             });

@@ -7,6 +7,7 @@ use crate::subscription::part::{Part, WHOLE_BATCH};
 use crate::subscription::record_state::{RecordState, Stage};
 use crate::subscription::shard::{NewRecords, Shard};
 use hstream_store::{Lsn, ShardId};
+use hstreamdb_proto::workload::Activity;
 
 /// Maximum number of records that one step admits.
 const MAX_ADMITTED: u32 = 4096;
@@ -28,7 +29,9 @@ impl State {
     pub(super) fn may_admit(&self, id: ShardId, to: ConsumerId) -> bool {
         let blocked = self.shards.get(&id).map_or(0, |shard| shard.window.records_in(Stage::Blocked));
         let share = self.rules.max_unacked.min(MAX_ROUTINELY_BLOCKED) / self.shards.len().max(1) as u64;
-        let is_idle = self.idle.contains(&to) || self.shares.holds_nothing(to);
+        let is_filling =
+            self.consumers.get(&to).is_some_and(|consumer| consumer.workload.activity == Activity::Filling);
+        let is_idle = is_filling || self.idle.contains(&to) || self.shares.holds_nothing(to);
         // Neither paced keys nor retries ever leave a consumer without records.
         let searches = is_idle || !self.queue.strict_order || self.retry_allowance(to) == 0;
         blocked < share.max(1) || (searches && blocked < MAX_BLOCKED && self.memory.has_room_to_search())
@@ -85,6 +88,8 @@ impl State {
         let mut batches: Vec<Lsn> = restored.take_while(is_near).collect();
         batches.dedup();
         shard.unkeyed = first;
+        // Due records may have waited for the last keys.
+        self.sent |= first.is_none();
         first.and_then(|_| self.turns.begin_job()).map(|()| Job::RestoreKeys { shard: id, batches })
     }
 
@@ -105,11 +110,10 @@ impl State {
         if !shard.unkeyed.is_some_and(is_next) {
             return;
         }
-        let is_strict = self.queue.strict_order;
-        let parts = shard
-            .window
-            .among(lsn, WHOLE_BATCH)
-            .filter(|(_, state)| is_strict || state.stage == Stage::Blocked);
+        let (is_strict, has_stop) = (self.queue.strict_order, self.stops.holds_keys_of(id));
+        let parts = shard.window.among(lsn, WHOLE_BATCH).filter(|(_, state)| {
+            is_strict || state.stage == Stage::Blocked || (has_stop && !state.stage.is_held())
+        });
         let records: Vec<u32> = parts.flat_map(|(indexes, _)| indexes).collect();
         for first in records {
             if keys.get(first as usize).is_none_or(|key| shard.window.enqueue(Part { lsn, first }, *key)) {

@@ -33,9 +33,15 @@ impl State {
         self.queue.shared || self.owner(id) == Some(consumer)
     }
 
+    /// Returns the idle consumers in turn, so that a record that one cannot run reaches another.
+    fn idle_in_turn(&self) -> impl Iterator<Item = &ConsumerId> {
+        let later = self.idle.range((Bound::Excluded(self.last_served), Bound::Unbounded));
+        later.chain(self.idle.range(..=self.last_served))
+    }
+
     /// Returns the idle consumers that hold no record.
     pub(super) fn idle_without_records(&self) -> impl Iterator<Item = &ConsumerId> {
-        self.idle.iter().filter(|id| self.shares.holds_nothing(**id))
+        self.idle_in_turn().filter(|id| self.shares.holds_nothing(**id))
     }
 
     /// Returns an idle consumer of a shared subscription, preferably one without records, or else the next one in turn
@@ -44,7 +50,7 @@ impl State {
         let later = self.consumers.range((Bound::Excluded(self.last_served), Bound::Unbounded));
         let in_turn = later.chain(self.consumers.range(..=self.last_served)).map(|(id, _)| id);
         self.idle_without_records()
-            .chain(&self.idle)
+            .chain(self.idle_in_turn())
             .chain(in_turn)
             .filter(|id| !self.is_outrun(**id))
             .find_map(|id| self.with_room(*id))
@@ -85,6 +91,7 @@ impl State {
                     .is_none_or(|consumer| consumer.is_resuming || consumer.is_stopping())
         };
         shard.retry_at.is_some()
+            || self.stops.holder_of(id).is_some()
             || self.awaits_claimed_keys(id)
             || shard.lane_limit.as_ref().is_some_and(|limit| !limit.returning.is_empty())
             || (shard.has_former_holders && self.leases.awaits_former())

@@ -2,7 +2,8 @@
 //!
 //! Without strict order, a claimed record enters the window as started. Under strict order, the crash may have lost the
 //! acknowledgement of an earlier record of its key, so its outcome cannot count. The claim then occupies the key: no
-//! record of it is delivered until the call has ended.
+//! record of it is delivered until the call has ended. The calls of a [stopping](super::stops) consumer occupy their keys
+//! in the same way.
 
 use super::admission::MAX_RESTORED_BATCHES;
 use super::{Job, State};
@@ -32,6 +33,8 @@ struct Claim {
     key: Option<KeyHash>,
     /// Whether it stems from an earlier call of its consumer, which has not repeated it yet.
     is_stale: bool,
+    /// Whether it stems from a stop. Its record is in the window, and it lasts while its consumer holds that.
+    is_held: bool,
 }
 
 #[derive(Debug, Default)]
@@ -81,7 +84,7 @@ impl Claims {
         self.ends.remove(&earlier);
         let passed: Vec<_> = self.records.extract_if(.., |(.., holder), _| *holder == earlier).collect();
         for ((shard, record, _), claim) in passed {
-            self.records.insert((shard, record, id), Claim { is_stale: true, ..claim });
+            self.records.insert((shard, record, id), Claim { is_stale: !claim.is_held, ..claim });
         }
     }
 
@@ -134,6 +137,38 @@ impl State {
                 limit = MAX_CLAIMS,
                 "too many records were running at a crash; the others may be delivered while they still run"
             );
+        }
+    }
+
+    /// Claims the keys of the records that a consumer has started in a shard. Returns false if they are too many.
+    pub(super) fn claim_started(&mut self, id: ShardId, holder: ConsumerId) -> bool {
+        let room = MAX_CLAIMS.saturating_sub(self.claims.records.len().max(self.claims.unread.len())) as u64;
+        let Some(shard) = self.shards.get(&id).filter(|shard| shard.window.load_of(holder).started <= room)
+        else {
+            return false;
+        };
+        for (lsn, indexes, _) in shard.window.held_by(holder) {
+            let claim = Claim { is_held: true, ..Claim::default() };
+            self.claims.records.extend(indexes.map(|first| ((id, Part { lsn, first }, holder), claim)));
+            self.claims.unread.insert((id, lsn));
+        }
+        true
+    }
+
+    /// Undoes [`State::claim_started`] for the records that the consumer no longer holds, or for all without a lease.
+    pub(super) fn end_finished_claims(&mut self, id: ShardId, holder: ConsumerId) {
+        let shard = self.shards.get(&id).filter(|_| self.leases.is_running(holder));
+        let runs = |Part { lsn, first }| {
+            shard.is_some_and(|shard| {
+                shard
+                    .window
+                    .among(lsn, first..first.saturating_add(1))
+                    .any(|(_, state)| state.holder == holder)
+            })
+        };
+        let claims = self.claims.records.range(in_batches(id, 0, Lsn::MAX)).map(|(claim, _)| *claim);
+        for ended in claims.filter(|(_, record, of)| *of == holder && !runs(*record)).collect::<Vec<_>>() {
+            self.end_claims(ended..=ended, |_, claim| claim.is_held);
         }
     }
 
@@ -194,8 +229,10 @@ impl State {
     pub(super) fn adopt_claims(&mut self, id: ShardId, records: &NewRecords) {
         let Some(shard) = self.shards.get_mut(&id).filter(|_| !self.queue.strict_order) else { return };
         let end = Part { lsn: records.lsn, first: records.indexes.end };
-        let reached =
-            self.claims.records.extract_if(in_batches(id, 0, end.lsn), |(_, record, _), _| *record < end);
+        let reached = self
+            .claims
+            .records
+            .extract_if(in_batches(id, 0, end.lsn), |(_, record, _), claim| *record < end && !claim.is_held);
         for ((_, Part { lsn, first }, holder), _) in reached {
             let Some(lease) = self.leases.get(holder).filter(|_| self.leases.is_running(holder)) else {
                 continue;

@@ -76,6 +76,7 @@ impl State {
             self.end_call(earlier, REPLACED, now);
             self.change_held(earlier, |state| Change::To(state.held_by(id)));
             self.claims.pass_on(earlier, id);
+            self.stops.pass_on(earlier, id);
         }
         if let Some((instance, duration)) = lease {
             self.leases.grant(id, instance, duration, now);

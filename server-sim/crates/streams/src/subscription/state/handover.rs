@@ -36,6 +36,9 @@ impl State {
         for id in shards.into_iter().filter(|_| !self.queue.shared).collect::<Vec<_>>() {
             let (foreign, owner) = (self.is_held_by_others(id), self.owner(id));
             self.recall(id, |holder| Some(holder) != owner);
+            if self.stops.holds_keys_of(id) {
+                self.announce_overtaking(id);
+            }
             if let Some(shard) = self.shards.get_mut(&id) {
                 shard.yields_until = foreign.then(|| now + HANDOVER_TIMEOUT);
                 self.note(id);

@@ -61,6 +61,7 @@ impl State {
             // Each reclaim sends records again, so it must at least halve the limit.
             let crowding = self.shards.iter().filter(|(shard, state)| {
                 self.is_receiver(**shard, id)
+                    && !self.stops.holds_keys_of(**shard)
                     && unstarted(**shard) > records
                     && state.lane_limit.as_ref().is_none_or(|limit| limit.records / 2 >= records)
             });

@@ -16,6 +16,7 @@ mod reports;
 mod retries;
 mod settling;
 mod status;
+mod stops;
 mod storage;
 mod temporary_shards;
 mod turns;
@@ -51,6 +52,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+use stops::Stops;
 use tokio::time::Instant;
 use turns::Turns;
 
@@ -167,6 +169,7 @@ pub(super) struct State {
     recall_at: Instant,
     comparison: Comparison,
     claims: Claims,
+    stops: Stops,
     ready_shards: ReadyShards,
     /// The shards with due retries, in the order of their turns.
     retrying: VecDeque<ShardId>,
@@ -218,6 +221,7 @@ impl State {
             recall_at: clock.instant,
             comparison: Comparison::default(),
             claims: Claims::default(),
+            stops: Stops::default(),
             ready_shards: ReadyShards::default(),
             retrying: VecDeque::new(),
             parts: 0,
@@ -376,6 +380,7 @@ impl State {
             if let Some(job) = self.next_rejections(now) {
                 return job;
             }
+            self.update_stops();
             self.sent = false;
             let must_wait = self.consumers.is_empty() || self.rejections.is_behind();
             let job = if must_wait { Job::Wait(None) } else { self.find_job(now) };

@@ -80,6 +80,8 @@ impl State {
             }
             Stage::Started if is_silent => Some(now + MAX_SILENCE / 2),
             _ if state.has_run() => {
+                // Records that have waited for these may be due now.
+                self.sent |= self.stops.holds(id, state.holder);
                 let at = state.deadline.unwrap_or(now);
                 return self.fail(
                     id,

@@ -60,13 +60,17 @@ impl State {
     }
 
     fn add_server_waits(&self, waits: &mut Waits, now: Instant) {
+        let mut held_shards = BTreeMap::<&str, u64>::new();
         for (id, shard) in self.ready_shards.with_data().filter_map(|id| Some((id, self.shards.get(&id)?))) {
             if shard.retry_at.is_some() {
                 waits.add(Cause::ReadFailed, None, 1);
+            } else if let Some(holder) = self.stops.holder_of(id).and_then(|id| self.consumers.get(&id)) {
+                *held_shards.entry(&holder.settings.name).or_default() += 1;
             } else if self.is_held_up(id, now) && !(shard.has_former_holders && self.leases.awaits_former()) {
                 waits.add(Cause::Handover, None, 0);
             }
         }
+        held_shards.into_iter().for_each(|(name, shards)| waits.add(Cause::StopOrder, Some(name), shards));
         if self.rejections.is_behind() {
             waits.add(Cause::DeadLettersBehind, None, 0);
         }

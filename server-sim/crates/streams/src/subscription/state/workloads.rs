@@ -20,9 +20,7 @@ impl State {
             consumer.retry_debt *= earlier_cost / failure_cost(&consumer.workload);
         }
         if consumer.is_stopping() && !was_stopping {
-            (consumer.suspended, consumer.waiting) = (true, None);
-            self.suspend(id, now);
-            self.ensure_owner(now);
+            self.begin_stop(id, now);
         }
     }
 }

@@ -1,18 +1,17 @@
 //! Tests that no retry, lane or departing consumer takes all the capacity, and that the status explains each wait.
 
 use super::*;
-use crate::subscription::state::handover::HANDOVER_TIMEOUT;
 use hstreamdb_proto::workload::{Activity, Lanes, Workload};
 
 impl Sim {
-    fn describe(&mut self, consumer: ConsumerId, change: impl FnOnce(&mut Workload)) {
+    pub(super) fn describe(&mut self, consumer: ConsumerId, change: impl FnOnce(&mut Workload)) {
         let earlier = self.state.consumers[&consumer].workload;
         let mut workload = earlier;
         change(&mut workload);
         self.send(consumer, &workload.changes_from(earlier).collect::<Vec<_>>());
     }
 
-    fn wait_reasons(&self) -> Vec<&'static str> {
+    pub(super) fn wait_reasons(&self) -> Vec<&'static str> {
         self.state.status(self.now).waits.reasons().map(|(name, _)| name).collect()
     }
 
@@ -108,24 +107,6 @@ fn other_keys_overtake_a_hot_key_whose_records_stay_in_order() {
         assert_eq!(sim.receive(consumer), [(1, 1, (6..17).collect()), (1, 2, vec![0, 2])]);
         sim.check_counters();
     }
-}
-
-#[test]
-fn a_stopping_consumer_keeps_only_its_started_records() {
-    let mut sim = Sim::limited(0, 1);
-    let (stopping, next) = (sim.attach_leased("stopping"), sim.attach_leased("next"));
-    sim.append(1, 2);
-    sim.receive(stopping);
-    sim.start(stopping, &(1, 1, vec![0]));
-    sim.describe(stopping, |workload| workload.activity = Activity::Stopping);
-    sim.append(1, 1);
-    assert_eq!(sim.receive_all(stopping), (vec![], vec![Directive::Revoked]));
-    sim.pass(HANDOVER_TIMEOUT, &[stopping, next]);
-    assert_eq!((sim.receive(next), sim.wait_reasons()), (vec![], vec!["consumers_stopping", "handover"]));
-    sim.say(stopping, Directive::Returned, &(1, 1, vec![1]));
-    assert_eq!(sim.receive(next), [(1, 1, vec![1]), (1, 2, vec![0])]);
-    sim.state.leave(next, sim.now);
-    assert_eq!((sim.receive(stopping), sim.wait_reasons()), (vec![], vec!["consumers_stopping"]));
 }
 
 #[test]

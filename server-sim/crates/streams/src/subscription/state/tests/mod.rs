@@ -15,6 +15,7 @@ mod rules;
 mod shared;
 mod sim;
 mod sim_consumers;
+mod stops;
 mod strict_order;
 mod timeouts;
 mod trims;
