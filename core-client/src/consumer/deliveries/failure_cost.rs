@@ -21,6 +21,13 @@ impl Mean {
     }
 }
 
+/// The earlier outcomes of one call.
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) struct CountedOutcomes {
+    records: u64,
+    has_failure: bool,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct FailureCost {
     failed: Mean,
@@ -32,12 +39,23 @@ pub(super) struct FailureCost {
 
 impl FailureCost {
     /// Counts the outcome of `records` of a call's `open` ones. The clock is not read before the first failure.
-    pub fn count(&mut self, has_failed: bool, records: u64, open: u64, elapsed: impl FnOnce() -> Duration) {
-        if records == 0 || (!has_failed && self.failed.records == 0.0) {
+    pub fn count(
+        &mut self,
+        call: &mut CountedOutcomes,
+        has_failed: bool,
+        records: u64,
+        open: u64,
+        elapsed: impl FnOnce() -> Duration,
+    ) {
+        let size = call.records + open;
+        call.records += records;
+        call.has_failure |= has_failed && records > 0;
+        // Successes after a failure in the same call have waited for it, so their own time is unknown.
+        if records == 0 || (!has_failed && (call.has_failure || self.failed.records == 0.0)) {
             return;
         }
         let call_secs = elapsed().as_secs_f64();
-        let secs = call_secs * records as f64 / open as f64;
+        let secs = call_secs * records as f64 / size as f64;
         let mean = if has_failed { &mut self.failed } else { &mut self.succeeded };
         *mean = Mean { secs: mean.secs * DECAY + secs, records: mean.records * DECAY + records as f64 };
         match has_failed {
@@ -60,13 +78,27 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_slow_failure_does_not_count_for_the_rest_of_its_batch() {
+        let mut cost = FailureCost::default();
+        for (has_failure, millis) in [(true, 1000), (false, 100)] {
+            let mut call = CountedOutcomes::default();
+            for open in (1..=4).rev() {
+                cost.count(&mut call, has_failure && open == 4, 1, open, || Duration::from_millis(millis));
+            }
+        }
+        assert_eq!(cost.ratio(), 10);
+    }
+
+    #[test]
     fn the_cost_is_per_record_and_fades_when_the_failures_end() {
         let mut cost = FailureCost::default();
-        cost.count(false, 1, 1, || unreachable!());
-        cost.count(true, 1, 1, || Duration::from_millis(200));
+        cost.count(&mut Default::default(), false, 1, 1, || unreachable!());
+        cost.count(&mut Default::default(), true, 1, 1, || Duration::from_millis(200));
         assert_eq!(cost.ratio(), 0);
         let mut after_successes = |records| {
-            cost.count(false, records, records, || Duration::from_millis(5 * records));
+            cost.count(&mut Default::default(), false, records, records, || {
+                Duration::from_millis(5 * records)
+            });
             cost.ratio()
         };
         assert_eq!([100, 3000, 30_000].map(&mut after_successes), [40, 20, 0]);

@@ -95,9 +95,13 @@ impl Deliveries {
                 let open = job.open.total();
                 job.open.remove(*run);
                 if let Some(has_failed) = has_failed {
-                    self.workload
-                        .failure_cost
-                        .count(has_failed, open - job.open.total(), open, || job.since.elapsed());
+                    self.workload.failure_cost.count(
+                        &mut job.counted,
+                        has_failed,
+                        open - job.open.total(),
+                        open,
+                        || job.since.elapsed(),
+                    );
                 }
             }
             for key in self.started.remove_finished(run.shard_id, run.batch_id) {
@@ -215,7 +219,7 @@ impl Deliveries {
         if self.detach(key, ending) {
             return Ok(());
         }
-        let Some(job) = self.started.remove(key) else { return Ok(()) };
+        let Some(mut job) = self.started.remove(key) else { return Ok(()) };
         match ending {
             Ending::Acknowledge if self.refuses_outcomes => {}
             Ending::Acknowledge => {
@@ -240,7 +244,9 @@ impl Deliveries {
             }
         }
         let open = if ending == Ending::Return { 0 } else { job.open.total() };
-        self.workload.failure_cost.count(ending == Ending::Leave, open, open, || job.since.elapsed());
+        self.workload
+            .failure_cost
+            .count(&mut job.counted, ending == Ending::Leave, open, open, || job.since.elapsed());
         if ending == Ending::Leave && open > 0 {
             self.workload.skipped_until =
                 self.workload.skipped_until.max(Some(job.extended_at + self.pulled_timeout()));

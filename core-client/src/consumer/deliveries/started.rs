@@ -1,6 +1,7 @@
 //! The records that the application has, and that have no outcome yet.
 
 use super::call_clock::Handler;
+use super::failure_cost::CountedOutcomes;
 use super::job_key::JobKey;
 use super::open_records::{BatchKey, OpenRecords, batch_of};
 use crate::record::RecordId;
@@ -27,6 +28,7 @@ pub(super) struct Started {
     pub redelivered: u64,
     /// When each pulled record began, if the application reports that.
     pub begun: Vec<(RecordId, Instant)>,
+    pub counted: CountedOutcomes,
     /// `None` for pulled records.
     pub handler: Option<Handler>,
 }

@@ -12,12 +12,15 @@ use super::{Deliveries, DeliveryId, Ending, JobKey, Refusal, Release};
 use crate::record::{ReceivedBatch, RecordId};
 use hstreamdb_proto::directives::Directive;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// Number of abandoned calls beyond which they count as overdue again.
 const MAX_ABANDONED_CALLS: usize = 1000;
-/// The delay of a redelivered record that an abandoned call still has.
-const ABANDONED_DELAY_MS: u64 = 1000;
+/// The delay of a redelivered record that an abandoned call still has is the time since the call was abandoned,
+/// within these limits. Each redelivery sends the record's bytes again.
+const MIN_ABANDONED_DELAY: Duration = Duration::from_secs(1);
+const MAX_ABANDONED_DELAY: Duration = Duration::from_secs(60);
 
 /// The nack or rejection that follows a failed call.
 #[derive(Debug)]
@@ -39,8 +42,8 @@ pub(super) struct UnendedCalls {
     kept: BTreeMap<JobKey, Kept>,
     /// The endings of those whose worker has moved on.
     detached: BTreeMap<JobKey, Ending>,
-    /// The calls that have lost their job.
-    abandoned: BTreeSet<JobKey>,
+    /// The calls that have lost their job, and when.
+    abandoned: BTreeMap<JobKey, Instant>,
     /// Their records that must not start again yet.
     barred: BTreeMap<RecordId, JobKey>,
     /// The number of jobs that only wait for the appends of their call.
@@ -55,7 +58,7 @@ impl Deliveries {
 
     /// Records that the code of a kept call has ended.
     pub fn end_call(&mut self, key: JobKey) {
-        if self.unended.abandoned.remove(&key) {
+        if self.unended.abandoned.remove(&key).is_some() {
             self.unended.barred.retain(|_, call| *call != key);
             self.buffer.resume(key);
         }
@@ -128,7 +131,7 @@ impl Deliveries {
             is_selected(handler).then_some((*key, handler.signal.run.limits.reruns_abandoned))
         });
         for (key, may_rerun) in selected.collect::<Vec<_>>() {
-            self.unended.abandoned.insert(key);
+            self.unended.abandoned.insert(key, Instant::now());
             if let Some(kept) = self.unended.kept.get(&key).filter(|_| !may_rerun) {
                 self.unended.barred.extend(kept.ids.iter().map(|id| (*id, key)));
                 if self.buffer.resume(key) {
@@ -153,16 +156,22 @@ impl Deliveries {
         if self.unended.barred.is_empty() {
             return batch;
         }
-        let mut postponed = Vec::new();
+        let (mut postponed, mut abandoned_at) = (Vec::new(), None);
         for (position, id) in batch.ids().iter().enumerate() {
             match self.unended.barred.get(id) {
-                Some(_) if self.kind().can_postpone() => postponed.push(*id),
+                Some(call) if self.kind().can_postpone() => {
+                    postponed.push(*id);
+                    abandoned_at = abandoned_at.max(self.unended.abandoned.get(call).copied());
+                }
                 Some(call) => self.buffer.hold(*call, batch.slice(position..position + 1), now),
                 None => {}
             }
         }
+        let delay = now
+            .saturating_duration_since(abandoned_at.unwrap_or(now))
+            .clamp(MIN_ABANDONED_DELAY, MAX_ABANDONED_DELAY);
         // Another consumer may get them next.
-        for kind in [Kind::Plain(Directive::Started), Kind::Postpone(ABANDONED_DELAY_MS)] {
+        for kind in [Kind::Plain(Directive::Started), Kind::Postpone(delay.as_millis() as u64)] {
             self.report(kind, runs_of(&postponed), None);
         }
         batch.select(|id| !self.unended.barred.contains_key(id))

@@ -222,6 +222,9 @@ fn with_a_byte_limit_the_credit_follows_the_size_of_the_records() {
     assert_eq!(session.deliveries.demanded_records(), 1);
     session.deliver_all(1, "a", &[]);
     assert_eq!(keys(&session.pull_all()), NONE);
+    assert_eq!(session.deliveries.demanded_records(), 12);
+    session.deliver_all(2, "bcdefgh", &[]);
+    assert_eq!(keys(&session.pull_all()), NONE);
     assert_eq!(session.deliveries.demanded_records(), 15);
 }
 
