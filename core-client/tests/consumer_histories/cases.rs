@@ -36,6 +36,9 @@ cases! {
     crash_keeps_keys_with_their_handlers: server_crash(false),
     crash_and_failover_keep_keys_with_their_handlers: server_crash(true),
     stopping_worker_gives_up_its_shards: stop_during_a_long_job(),
+    stopping_worker_keeps_a_busy_key: stop_with_a_backlog(Api::RunRecords, Ordering::Key),
+    stopping_worker_keeps_a_busy_shard: stop_with_a_backlog(Api::RunRecords, Ordering::Shard),
+    stopping_worker_keeps_the_shard_of_a_pulled_batch: stop_with_a_backlog(Api::Pull, Ordering::None),
     killed_worker_frees_the_window: killed_batch_worker(),
     hot_shard_leaves_room_in_the_buffer: hot_key(4, Ordering::Shard, 10_000, Some(64 << 10)),
     hot_shard_leaves_room_in_the_window: hot_key(4, Ordering::Shard, 40, None),
@@ -119,6 +122,19 @@ fn stop_during_a_long_job() -> Plan {
     plan.add_worker(ms(0), worker);
     plan.add_worker(ms(1000), worker);
     plan.steps.push((ms(2000), Step::Stop(0)));
+    plan
+}
+
+/// The owner of the only shard stops during a long job, and further records of that key follow.
+fn stop_with_a_backlog(api: Api, ordering: Ordering) -> Plan {
+    let mut plan = by_shard(1);
+    plan.add_records(8, |number| RecordPlan::new(number % 2, ms(10)));
+    plan.records[0].first_time = Some(ms(8000));
+    plan.add_worker(ms(0), WorkerPlan::new(api, 1, ordering));
+    plan.add_worker(ms(100), WorkerPlan::new(api, 1, ordering));
+    plan.steps.extend(
+        [Step::Append(1), Step::Append(4), Step::Stop(0), Step::Append(3)].map(|step| (ms(500), step)),
+    );
     plan
 }
 

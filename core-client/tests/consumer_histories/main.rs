@@ -19,22 +19,27 @@ mod tap;
 mod worker;
 
 use hstream_testkit::sample;
+use plan::FIRST_WORKLOAD_SEED;
 use std::collections::BTreeSet;
 
 /// Seeds that have found a fault.
-const KEPT_SEEDS: [u64; 2] = [1696, 2576];
+const KEPT_SEEDS: &[u64] = &[1696, 2576, 10_039, 10_062, 10_121, 10_228, 10_241, 10_311, 10_360];
 
 #[test]
 fn simulated_histories_hold() {
-    // The step is prime, because the remainders of a seed select parts of its plan.
-    let sampled = BTreeSet::from_iter(sample::every(89, 0..2700).chain(KEPT_SEEDS));
-    seeds::simulate(seeds::selected().unwrap_or_else(|| Vec::from_iter(sampled)));
+    // The steps are prime, because the remainders of a seed select parts of its plan.
+    let faults = sample::every(89, 0..2700);
+    let workloads = sample::every(61, FIRST_WORKLOAD_SEED..FIRST_WORKLOAD_SEED + 500);
+    let sampled = BTreeSet::from_iter(faults.chain(workloads).chain(KEPT_SEEDS.iter().copied()));
+    seeds::simulate(&seeds::selected().unwrap_or_else(|| Vec::from_iter(sampled)));
 }
 
 #[cfg(target_os = "linux")]
 #[test]
 fn a_simulated_seed_gives_the_same_history_twice() {
-    let [(_, first), (_, second)] = [sample::seed(); 2].map(|seed| seeds::run_child(&seed.to_string()));
-    assert!(first.contains("Finished"), "{first}");
-    assert_eq!(first, second);
+    for seed in [sample::seed() % FIRST_WORKLOAD_SEED, sample::seed().saturating_add(FIRST_WORKLOAD_SEED)] {
+        let [(_, first), (_, second)] = [seed; 2].map(|seed| seeds::run_child(&seed.to_string()));
+        assert!(first.contains("Finished"), "{first}");
+        assert_eq!(first, second);
+    }
 }

@@ -29,14 +29,16 @@ pub fn selected() -> Option<Vec<u64>> {
 }
 
 /// Simulates all seeds, and panics if any fails.
-pub fn simulate(seeds: Vec<u64>) {
+pub fn simulate(seeds: &[u64]) {
     // The few seeds of a sample run beside other tests. All seeds take much longer than those, and need every core.
     let workers = sample::some_or_all(1, thread::available_parallelism().map_or(1, usize::from));
     let reports = thread::scope(|scope| {
-        let run =
-            |seeds: &[u64]| Vec::from_iter(seeds.iter().map(|&seed| (seed, run_child(&seed.to_string()).0)));
-        let parts = seeds.chunks(seeds.len().div_ceil(workers).max(1));
-        let running = Vec::from_iter(parts.map(|part| scope.spawn(move || run(part))));
+        // The threads take turns, because later seeds cost more.
+        let run = move |first| {
+            let part = seeds.iter().skip(first).step_by(workers);
+            Vec::from_iter(part.map(|&seed| (seed, run_child(&seed.to_string()).0)))
+        };
+        let running = Vec::from_iter((0..workers).map(|first| scope.spawn(move || run(first))));
         running.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
     });
     report::conclude(reports);

@@ -17,9 +17,6 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// The deadline of pulled records is not extended, so they are held for less than the shortest ack timeout.
-const MAX_PULL_TIME: Duration = Duration::from_secs(1);
-
 pub struct Worker {
     pub machine: Machine,
     application: Arc<Application>,
@@ -34,6 +31,8 @@ struct Application {
     stop: CancellationToken,
     /// Long enough for any handler.
     stop_timeout: Duration,
+    /// The deadline of pulled records is not extended, so they are held for less than the ack timeout.
+    max_pull_time: Duration,
 }
 
 impl Worker {
@@ -45,6 +44,7 @@ impl Worker {
             history: history.clone(),
             stop: CancellationToken::new(),
             stop_timeout: if plan.is_observed { plan.longest_wait() } else { ms(20_000) },
+            max_pull_time: if plan.is_observed { plan.subscription.ack_timeout / 2 } else { ms(1000) },
         });
         application.note(WorkerEvent::Joined);
         let tap = plan.is_observed.then(|| Tap::new(number, history, plan.rate.is_some()));
@@ -167,7 +167,7 @@ impl Application {
         while let Some(batch) = consumer.next_batch().await? {
             let acker = consumer.acker().for_batch(&batch);
             let call = self.begin(batch.decoded()?, batch.delivery_count());
-            sleep_until(call.ends.min(Instant::now() + MAX_PULL_TIME)).await;
+            sleep_until(call.ends.min(Instant::now() + self.max_pull_time)).await;
             if call.finish(&acker).is_ok() {
                 consumer.ack_batch(&batch)?;
             }

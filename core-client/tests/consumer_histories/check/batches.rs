@@ -41,7 +41,9 @@ pub fn check(timeline: &Timeline<'_>, waits: &[Wait<'_>], found: &mut Vec<Violat
 
 /// Returns how many waiting records of a call's shards would have fitted into it.
 fn left_out(timeline: &Timeline<'_>, limits: BatchLimits, call: &[&Wait<'_>], waits: &[&Wait<'_>]) -> usize {
-    if call.iter().any(|wait| wait.previous.is_some()) {
+    // An application that outruns its credit and does not wait gets the records that have arrived.
+    let outruns_credit = call[0].run.end - call[0].run.start + limits.wait <= 2 * timeline.plan.latency;
+    if outruns_credit || call.iter().any(|wait| wait.previous.is_some()) {
         return 0;
     }
     let shard = |wait: &&Wait<'_>| timeline.records[wait.run.record].id.shard_id;

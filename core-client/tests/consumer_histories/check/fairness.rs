@@ -39,7 +39,7 @@ fn check_overtaking(timeline: &Timeline<'_>, waits: &[Wait<'_>], found: &mut Vec
         let overtakers = Vec::from_iter(before.iter().filter(|other| {
             other.run.record > run.record
                 && other.run.start > since
-                && other.since >= wait.since
+                && other.eligible >= wait.eligible
                 && other.previous.is_none()
                 && record(other.run).id.shard_id == record(run).id.shard_id
         }));

@@ -22,11 +22,18 @@ pub fn check(timeline: &Timeline<'_>, waits: &[Wait<'_>], found: &mut Vec<Violat
     if timeline.plan.subscription.shared {
         limit += moving_time(timeline);
     }
+    let filling =
+        |run: &Run| timeline.plan.workers[run.worker].batch.map_or(Duration::ZERO, |batch| batch.wait);
     let mut idle_since: BTreeMap<usize, Duration> = BTreeMap::new();
     let mut at = Duration::ZERO;
     while at < timeline.finished {
         at += SAMPLE_INTERVAL;
-        let waiting = Vec::from_iter(waits.iter().filter(|wait| wait.includes(at)).map(|wait| wait.run));
+        let waiting = Vec::from_iter(
+            waits
+                .iter()
+                .filter(|wait| wait.includes(at) && wait.since + filling(wait.run) <= at)
+                .map(|wait| wait.run),
+        );
         if waiting.is_empty() {
             idle_since.clear();
             continue;
@@ -126,13 +133,9 @@ fn missed_record<'a>(
         return None;
     }
     let shard = |run: &Run| timeline.records[run.record].id.shard_id;
-    let conflicts = |run: &Run, other: &Run| match plan.ordering {
-        Ordering::None => false,
-        Ordering::Shard => !shared && other.worker == worker && shard(run) == shard(other),
-        Ordering::Key => {
-            other.worker == worker && timeline.records[run.record].key == timeline.records[other.record].key
-        }
-    };
+    let lane = |run: &Run| timeline.lane(worker, run.record);
+    let conflicts =
+        |run: &Run, other: &Run| other.worker == worker && lane(run).is_some() && lane(run) == lane(other);
     let free: Vec<&Run> =
         waiting.iter().copied().filter(|run| !running.iter().any(|other| conflicts(run, other))).collect();
     // The worker owns its share of the shards, so it owns one of these if the other workers cannot own them all.

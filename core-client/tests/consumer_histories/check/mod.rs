@@ -4,6 +4,7 @@ mod batches;
 mod exclusion;
 mod fairness;
 mod idleness;
+mod lanes;
 mod order;
 mod outcomes;
 mod settlement;
@@ -39,6 +40,7 @@ pub enum Rule {
     Transfers,
     Batches,
     Status,
+    Lanes,
 }
 
 impl fmt::Display for Rule {
@@ -54,6 +56,7 @@ impl fmt::Display for Rule {
             Rule::Transfers => "rule 7, bytes are sent about once",
             Rule::Batches => "rule 8, batches follow their limits",
             Rule::Status => "rule 9, the status explains a wait",
+            Rule::Lanes => "rule 10, a worker keeps its order",
         })
     }
 }
@@ -95,7 +98,7 @@ pub fn violations(plan: &Plan, entries: &[Entry]) -> Vec<Violation> {
             check(&timeline, &mut found);
         }
         let waits = waits::of(&timeline);
-        for check in [idleness::check, fairness::check, batches::check, status::check] {
+        for check in [idleness::check, fairness::check, batches::check, status::check, lanes::check] {
             check(&timeline, &waits, &mut found);
         }
     }

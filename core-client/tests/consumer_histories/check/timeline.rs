@@ -3,7 +3,7 @@
 use super::LEASE;
 use crate::{
     history::{Entry, Event, Outcome, WorkerEvent},
-    plan::{Exit, Plan, ms},
+    plan::{Api, Exit, Ordering, Plan, ms},
 };
 use hstreamdb::RecordId;
 use std::time::Duration;
@@ -226,6 +226,27 @@ impl<'a> Timeline<'a> {
 
     pub fn runs_of(&self, record: usize) -> impl DoubleEndedIterator<Item = &Run> {
         self.runs_by_record[record].iter().map(|index| &self.runs[*index])
+    }
+
+    /// Returns the shard or the key of a record, if the worker runs one call at a time for it.
+    pub fn lane(&self, worker: usize, record: usize) -> Option<u64> {
+        match self.plan.workers[worker].ordering {
+            Ordering::None => None,
+            Ordering::Shard => (!self.plan.subscription.shared).then_some(self.records[record].id.shard_id),
+            Ordering::Key => Some(self.records[record].key as u64),
+        }
+    }
+
+    /// Returns whether `holder` ran when its worker began to stop, and keeps the shard's next owner from starting `run`.
+    pub fn holds_through_stop(&self, holder: &Run, run: &Run) -> bool {
+        let (worker, is_pulled) =
+            (&self.workers[holder.worker], self.plan.workers[holder.worker].api == Api::Pull);
+        let lane = |record: usize| {
+            if is_pulled { Some(self.records[record].id.shard_id) } else { self.lane(holder.worker, record) }
+        };
+        worker.left < holder.end.min(run.start)
+            && !self.plan.subscription.shared
+            && lane(holder.record).is_some_and(|held| lane(run.record) == Some(held))
     }
 
     /// Returns the periods of all faults, seeks and trims. An orderly stop of a worker is no fault.

@@ -3,10 +3,13 @@
 //! A transfer is unused if the record arrives again before it starts. That is expected at a fault, when its worker
 //! stops or loses the shard, and once for a record that an ordered worker returns to make room for other keys. Any other
 //! unused transfer is a move. The server cannot know when a job will end, so a tenth of the bytes may move in vain.
+//!
+//! A worker postpones the record of a call that it has abandoned, with growing delays, until an idle worker takes it.
 
 use super::{
     RECOVERY, Rule, Violation,
     timeline::{Arrival, Period, Timeline},
+    waits::barred_time,
 };
 use crate::plan::Ordering;
 use std::collections::BTreeSet;
@@ -31,8 +34,9 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
                 continue;
             }
             if timeline.workers[first.worker].left <= next.at
+                || is_postponed(timeline, record, *first, *next)
                 || excuses.iter().any(|excuse| excuse.overlaps(between))
-                || (is_ordered(timeline, first.worker) && has_made_room.insert(first.worker))
+                || (timeline.lane(first.worker, record).is_some() && has_made_room.insert(first.worker))
             {
                 continue;
             }
@@ -64,9 +68,21 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
     }
 }
 
-fn is_ordered(timeline: &Timeline<'_>, worker: usize) -> bool {
-    let ordering = timeline.plan.workers[worker].ordering;
-    ordering == Ordering::Key || (ordering == Ordering::Shard && !timeline.plan.subscription.shared)
+/// Returns whether a record was rightly postponed, because an abandoned call of the first worker still had it.
+fn is_postponed(timeline: &Timeline<'_>, record: usize, first: Arrival, next: Arrival) -> bool {
+    let is_idle = |worker: usize| {
+        (timeline.workers[worker].joined()..timeline.workers[worker].left).contains(&first.at)
+            && !timeline.runs.iter().any(|run| {
+                run.worker == worker && Period(run.start, run.end).overlaps(Period(first.at, next.at))
+            })
+    };
+    let mut running = timeline
+        .runs_of(record)
+        .filter(|run| run.worker == first.worker && (run.overdue..run.end).contains(&first.at));
+    running.any(|run| next.at - first.at + timeline.transit >= barred_time(run, first.at))
+        && !(timeline.plan.subscription.shared
+            && next.worker == first.worker
+            && (0..timeline.workers.len()).any(is_idle))
 }
 
 /// Returns whether the first worker could not have started a record before it arrived at another one: its handlers or

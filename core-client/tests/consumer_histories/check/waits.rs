@@ -13,12 +13,16 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// The resolution of the rules for waits.
 pub const SAMPLE_INTERVAL: Duration = ms(100);
+/// The default of `max_overdue_ms` without strict order.
+const MAX_OVERDUE_TIME: Duration = ms(30_000);
 
 /// The time before a run.
 pub struct Wait<'a> {
     pub run: &'a Run,
     /// The record's run before this one.
     pub previous: Option<&'a Run>,
+    /// When the record became eligible at the latest.
+    pub eligible: Duration,
     /// Since when no fault and no reassignment explains the wait.
     pub calm: Duration,
     /// Since when a worker could have had the record. It can be later than the start.
@@ -37,6 +41,8 @@ pub fn of<'a>(timeline: &'a Timeline<'_>) -> Vec<Wait<'a>> {
     let unsettled = Vec::from_iter(faults.chain(timeline.reassignments().map(|at| Period(at, at))));
     // The last run of each record with the time of its release, by key.
     let mut last_runs = vec![BTreeMap::<usize, (&Run, Duration)>::new(); timeline.plan.keys];
+    let at_stops =
+        Vec::from_iter(timeline.runs.iter().filter(|run| timeline.workers[run.worker].left < run.end));
     let wait = |run: &'a Run| {
         let record = &timeline.records[run.record];
         let of_key = &mut last_runs[record.key];
@@ -45,12 +51,18 @@ pub fn of<'a>(timeline: &'a Timeline<'_>) -> Vec<Wait<'a>> {
         let eligible = of_key
             .range(holders)
             .map(|(number, (other, released))| if *number <= run.record { *released } else { other.end })
+            .chain(
+                at_stops
+                    .iter()
+                    .filter(|other| timeline.holds_through_stop(other, run))
+                    .map(|other| other.end),
+            )
             .fold(record.appended, Duration::max);
         let previous =
             of_key.insert(run.record, (run, released(timeline, run))).map(|(previous, _)| previous);
         let begun = unsettled.iter().filter(|period| period.0 <= run.start + timeline.transit);
         let calm = begun.map(|period| period.1).max().unwrap_or_default();
-        Wait { run, previous, calm, since: calm.max(eligible + timeline.transit) }
+        Wait { run, previous, eligible, calm, since: calm.max(eligible + timeline.transit) }
     };
     timeline.runs.iter().map(wait).collect()
 }
@@ -67,6 +79,11 @@ pub fn moving_time(timeline: &Timeline<'_>) -> Duration {
     5 * (timeline.plan.transfer_time(batches.into_values().max().unwrap_or(0)) + filling.unwrap_or_default())
 }
 
+/// Returns the delay of a record that reaches its worker again at `at`, while an abandoned call runs it.
+pub fn barred_time(run: &Run, at: Duration) -> Duration {
+    at.saturating_sub(run.overdue + MAX_OVERDUE_TIME).min(ms(60_000))
+}
+
 /// Returns when a run no longer holds back its record or its key.
 pub fn released(timeline: &Timeline<'_>, run: &Run) -> Duration {
     let subscription = &timeline.plan.subscription;
@@ -79,7 +96,8 @@ pub fn released(timeline: &Timeline<'_>, run: &Run) -> Duration {
     if !waits_for_timeout(timeline, run) {
         return match run.outcome {
             Outcome::Nacked(Some(delay)) | Outcome::Postponed(delay) => run.end + delay,
-            Outcome::Nacked(None) => run.end + backoff,
+            Outcome::Nacked(None) if subscription.strict_order => run.end + backoff,
+            Outcome::Nacked(None) => run.end + backoff + barred_time(run, run.end),
             _ => run.end,
         };
     }
@@ -88,7 +106,7 @@ pub fn released(timeline: &Timeline<'_>, run: &Run) -> Duration {
         && run.outcome == Outcome::Dropped;
     let timeout = if returns_with_lease { LEASE } else { subscription.ack_timeout };
     // A new owner, or a worker that reconnects, may start the timeout again.
-    run.end.max(timeline.faults_ended + LEASE) + timeout.max(delay) + backoff
+    run.end.max(timeline.faults_ended + LEASE) + timeout.max(delay).max(barred_time(run, run.end)) + backoff
 }
 
 /// Returns whether the server may lack the outcome of a run.

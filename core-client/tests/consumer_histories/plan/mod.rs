@@ -76,7 +76,7 @@ pub enum Api {
     Pull,
 }
 
-/// The records that a worker does not run concurrently. `check::idleness` has one match on it.
+/// The records that a worker does not run concurrently.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Ordering {
     None,
