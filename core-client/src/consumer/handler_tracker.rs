@@ -51,17 +51,13 @@ impl HandlerTracker {
     }
 
     /// Begins a run, which lasts until the guard is dropped.
-    pub fn begin_run(&self) -> impl Drop + Send + Sync + use<> {
-        let runs = self.runs.clone();
-        runs.send_modify(|runs| *runs += 1);
-        Guard(move || runs.send_modify(|runs| *runs -= 1))
+    pub fn begin_run(&self) -> WorkGuard {
+        WorkGuard::new(&self.runs)
     }
 
     /// Counts a call that a handler of this consumer has made, until the guard is dropped.
-    pub fn begin_call(&self) -> impl Drop + Send + use<> {
-        let calls = self.calls.clone();
-        calls.send_modify(|calls| *calls += 1);
-        Guard(move || calls.send_modify(|calls| *calls -= 1))
+    pub fn begin_call(&self) -> WorkGuard {
+        WorkGuard::new(&self.calls)
     }
 
     /// Waits until all background calls of handlers have completed.
@@ -109,11 +105,20 @@ impl HandlerTracker {
     }
 }
 
-struct Guard<F: FnMut()>(F);
+/// Counts a run or a call until it is dropped.
+#[derive(Debug)]
+pub(super) struct WorkGuard(watch::Sender<usize>);
 
-impl<F: FnMut()> Drop for Guard<F> {
+impl WorkGuard {
+    fn new(count: &watch::Sender<usize>) -> Self {
+        count.send_modify(|count| *count += 1);
+        WorkGuard(count.clone())
+    }
+}
+
+impl Drop for WorkGuard {
     fn drop(&mut self) {
-        (self.0)();
+        self.0.send_modify(|count| *count -= 1);
     }
 }
 

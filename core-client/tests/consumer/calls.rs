@@ -125,6 +125,24 @@ async fn under_strict_order_an_overdue_call_keeps_its_key_until_it_ends() {
 }
 
 #[simulated_test]
+async fn under_strict_order_a_stop_waits_for_an_overdue_call_until_its_timeout() {
+    for ends in [true, false] {
+        let mut queue = Queue::new(1, limit(5).ack_timeout_secs(10).strict_order(true)).await;
+        let ids = queue.append_keys(1).await;
+        let mut first = Binding::start(&queue, limited("nack")).await;
+        let overdue = first.begin().await.hang().await;
+        let mut second = Binding::start(&queue, limited("nack")).await;
+        let stop = first.consumer.stop(30 * TIMEOUT);
+        second.assert_no_call_for(12).await;
+        if ends {
+            drop(overdue);
+        }
+        assert_eq!(stop.await.unwrap().unfinished_handlers, u64::from(!ends));
+        assert_eq!(second.begin().await.attempt(), (ids[0], 2));
+    }
+}
+
+#[simulated_test]
 async fn overdue_calls_are_replaced_up_to_the_concurrency_and_a_stop_reports_them() {
     let mut queue = Queue::new(1, limit(5)).await;
     let ids = queue.append(1, 5).await;

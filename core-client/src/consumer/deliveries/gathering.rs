@@ -84,6 +84,13 @@ impl Deliveries {
         self.tick_by(due);
     }
 
+    /// Ends a caller's wait for a full batch.
+    pub(super) fn end_filling(&mut self, now: Instant) {
+        if self.is_filling() {
+            (self.waits.fill_ended_at, self.wakes.all_takers) = (Some(now), true);
+        }
+    }
+
     /// Chooses the records of the next batch.
     pub(super) fn gather(&mut self, limits: BatchLimits, order: Order, now: Instant) -> Gathered {
         let shards = self.buffer.free_shards();
@@ -110,7 +117,7 @@ impl Deliveries {
         let mut space =
             BatchSpace::new(BatchLimits { records: self.max_merged(oldest, limits.records), ..limits });
         let due = since + limits.wait;
-        let may_wait = now < due && self.can_buffer_more();
+        let may_wait = now < due && self.waits.fill_ended_at < Some(since) && self.can_buffer_more();
         let (records, bytes) = self.buffer.queued_size(shards);
         if may_wait && records < space.records.min(self.waits.batch_records) && bytes < space.bytes {
             return Some(Gathered::Wait(due));

@@ -156,8 +156,9 @@ impl Deliveries {
         })
     }
 
-    /// Returns the records that another consumer would start sooner.
+    /// Starts the records that only wait for a full batch, and returns those that another consumer would start sooner.
     pub(super) fn recall(&mut self, now: Instant) {
+        self.end_filling(now);
         self.sample_outlook(now);
         let times = self.sharing_call().map(|call| self.waiting_times(call, now));
         let (Some([_, handler_wait, waited]), Some(call)) = (times, &mut self.call) else { return };

@@ -91,6 +91,8 @@ pub(super) struct Waits {
     pub limits: Option<BatchLimits>,
     /// How long a record waits for a full batch.
     pub fill_wait: Duration,
+    /// The records that had arrived by then no longer wait for a full batch.
+    pub fill_ended_at: Option<Instant>,
     /// The maximum number of records per call, or 0 if batches follow the appends.
     pub call_records: u64,
     /// The number of records to prefetch per call.
@@ -120,6 +122,7 @@ impl Waits {
             order: Order::None,
             limits: stated.resolve(prefetch_bytes),
             fill_wait: Duration::ZERO,
+            fill_ended_at: None,
             call_records: 0,
             batch_records: first_demand(stated),
             small_batches: SmallBatches::default(),

@@ -9,6 +9,7 @@ use super::call_signal::CallLimits;
 use super::pending_acks::runs_of;
 use super::reports::Kind;
 use super::{Deliveries, DeliveryId, Ending, JobKey, Refusal, Release};
+use crate::consumer::handler_tracker::{HandlerTracker, WorkGuard};
 use crate::record::{ReceivedBatch, RecordId};
 use hstreamdb_proto::directives::Directive;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +36,8 @@ pub(in crate::consumer) struct Verdict {
 struct Kept {
     ids: Vec<RecordId>,
     verdict: Option<Verdict>,
+    /// Under strict order, a stop waits for the call as for a run, because leaving would free its key.
+    _open: Option<WorkGuard>,
 }
 
 #[derive(Debug, Default)]
@@ -52,8 +55,9 @@ pub(super) struct UnendedCalls {
 
 impl Deliveries {
     /// Records that the code of a job's call runs until [`Deliveries::end_call`].
-    pub fn keep_call(&mut self, key: JobKey, ids: &[RecordId]) {
-        self.unended.kept.insert(key, Kept { ids: ids.to_vec(), verdict: None });
+    pub fn keep_call(&mut self, key: JobKey, ids: &[RecordId], handlers: &HandlerTracker) {
+        let open = self.terms.is_some_and(|terms| terms.has_strict_order).then(|| handlers.begin_run());
+        self.unended.kept.insert(key, Kept { ids: ids.to_vec(), verdict: None, _open: open });
     }
 
     /// Records that the code of a kept call has ended.
@@ -115,7 +119,7 @@ impl Deliveries {
 
     /// Applies the outcome that has waited for a call. If it is refused, the server redelivers the records.
     fn conclude(&mut self, key: JobKey) {
-        if let Some(Kept { ids, verdict: Some(verdict) }) = self.unended.kept.remove(&key) {
+        if let Some(Kept { ids, verdict: Some(verdict), .. }) = self.unended.kept.remove(&key) {
             let _ = self.fail(key, &ids, verdict);
         }
         if let Some(ending) = self.unended.detached.remove(&key) {

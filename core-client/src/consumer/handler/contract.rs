@@ -99,7 +99,7 @@ pub fn keep_call(context: &HandlerContext) -> UnendedCall {
         shared.with(|deliveries| {
             (signal.is_running() && !signal.is_kept()).then(|| {
                 shared.handlers.add_working(signal.set_kept(true));
-                deliveries.keep_call(context.job, context.ids());
+                deliveries.keep_call(context.job, context.ids(), &shared.handlers);
                 (context.scope.clone(), context.job)
             })
         })

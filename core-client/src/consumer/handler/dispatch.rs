@@ -11,6 +11,7 @@ use super::options::RunOptions;
 use crate::consumer::deliveries::{
     CallSignal, Deliveries, Ending, HandlerDemand, JobKey, RunSignals, Take, Taken,
 };
+use crate::consumer::handler_tracker::WorkGuard;
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, Result};
 use crate::lock::Mutex;
@@ -96,7 +97,7 @@ pub(super) struct Dispatcher<H> {
     pool: Mutex<Pool>,
     pool_changed: Notify,
     /// If the run is dropped, its workers end later, and return their records then. A stop must wait for that.
-    _open: Box<dyn Send + Sync>,
+    _open: WorkGuard,
     /// Takes the error that stops the consumer, or the one that has ended it. Each task sends at most one.
     endings: mpsc::UnboundedSender<Result<Option<Error>>>,
 }
@@ -126,7 +127,7 @@ impl<H> Dispatcher<H> {
             queued: QueuedJobs::default(),
             pool: Mutex::new(Pool::default()),
             pool_changed: Notify::new(),
-            _open: Box::new(shared.handlers.begin_run()),
+            _open: shared.handlers.begin_run(),
             endings,
         });
         tokio::spawn(tasks.add(async move {

@@ -57,9 +57,7 @@ fn holds_key(timeline: &Timeline<'_>, holder: &Run, run: &Run) -> bool {
         && timeline.records[holder.record].key == timeline.records[run.record].key
         && timeline.plan.workers[holder.worker].api != Api::Pull
         && timeline.records[holder.record.min(run.record)].trimmed > run.start
-        // A stop does not wait for an overdue call.
- && holder.overdue.max(worker.left) > run.start
- && !timeline.has_seek_in(Period(holder.session.min(run.session), run.start))
+        && !timeline.has_seek_in(Period(holder.session.min(run.session), run.start))
         && !worker.faults.iter().any(|fault| fault.overlaps(period))
         && timeline.outages.iter().all(|(_, outage)| !outage.overlaps(period) || reconnects(*outage))
 }

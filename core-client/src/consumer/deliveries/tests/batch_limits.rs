@@ -96,6 +96,19 @@ fn a_batch_waits_unstarted_until_it_is_full_or_its_oldest_record_is_due() {
 }
 
 #[test]
+fn a_recall_ends_the_wait_of_the_records_that_have_arrived() {
+    let mut session = limited(3, 0, WAIT);
+    session.deliver_all(1, "a b", &[]);
+    assert_eq!(keys(&session.pull_all()), NONE);
+    session.deliveries.set_waiting(true);
+    session.deliveries.apply_directives(&[LeaseDirective::Recall.entry()], session.now);
+    assert_eq!(keys(&session.pull_all()), ["ab"]);
+    session.wait(1);
+    session.deliver_all(1, "c", &[]);
+    assert_eq!(keys(&session.pull_all()), NONE);
+}
+
+#[test]
 fn a_batch_does_not_wait_if_it_cannot_grow() {
     let causes: [fn(&mut Deliveries); 3] = [
         |deliveries| deliveries.window = 2,

@@ -317,7 +317,7 @@ impl Outbox {
         wake(inner);
     }
 
-    /// Tells the consumer, before any batch, that another one would start its waiting records sooner.
+    /// Tells the consumer, before any batch, to start or return its waiting records.
     pub(super) fn recall(&self) {
         let mut inner = self.inner.lock();
         inner.is_recalled = true;

@@ -142,6 +142,12 @@ impl RecordState {
         RecordState { attempts: self.attempts.min(max_deliveries.checked_sub(1).unwrap_or(u32::MAX)), ..self }
     }
 
+    /// Limits the attempts of held records so that one follows their current delivery, if the limit allows two.
+    pub(super) fn with_further_attempt(self, max_deliveries: u32) -> Self {
+        let attempts = max_deliveries.saturating_sub(2) + u32::from(self.stage == Stage::Started);
+        RecordState { attempts: self.attempts.min(attempts), ..self }
+    }
+
     pub(super) fn sent(self, to: Delivery) -> Self {
         RecordState {
             stage: if to.reports { Stage::Sent } else { Stage::Started },

@@ -51,6 +51,8 @@ pub(super) struct Attached {
     pub(super) retry_debt: f64,
     /// When its lanes may next be limited.
     pub(super) limits_lanes_at: Instant,
+    /// When it is told that its batch cannot grow, unless it is sent a record first.
+    pub(super) fill_ends_at: Option<Instant>,
     /// It has a lease, and is still reporting what remains of its earlier calls.
     pub(super) is_resuming: bool,
 }

@@ -104,7 +104,8 @@ impl State {
 
     /// Queues a message for a consumer. Returns `None` if the consumer has left.
     pub(super) fn push(&mut self, to: ConsumerId, outgoing: Outgoing, now: Instant) -> Option<Delivery> {
-        let consumer = self.consumers.get(&to)?;
+        let consumer = self.consumers.get_mut(&to)?;
+        consumer.fill_ends_at = None;
         let message = consumer.outbox.push(outgoing.message, outgoing.bytes)?;
         self.turns.spend(outgoing.bytes);
         self.last_served = to;

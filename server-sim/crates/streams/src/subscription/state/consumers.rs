@@ -69,6 +69,7 @@ impl State {
             workload: Workload::default(),
             retry_debt: 0.0,
             limits_lanes_at: now,
+            fill_ends_at: None,
             is_resuming: kind.resumes(),
         };
         self.announce_rules(&attached);

@@ -28,6 +28,21 @@ impl State {
         self.rules.max_deliveries > 0
     }
 
+    /// Keeps a new or lower limit from making the current deliveries the last ones. Their records were not sent alone,
+    /// so a bad one would take the others to the dead-letter stream.
+    pub(super) fn prepare_delivery_limit(&mut self, limit: u32) {
+        if limit == 0 || (1..=limit).contains(&self.rules.max_deliveries) {
+            return;
+        }
+        for id in self.unsettled_shards() {
+            let spare = |state: RecordState| Change::To(state.with_further_attempt(limit));
+            let changed = self.change_window(id, |window| {
+                window.change_all(Lsn::MAX, |state| state.stage.is_held(), spare)
+            });
+            self.must_save |= changed > 0;
+        }
+    }
+
     /// Ends an attempt as failed. The records are redelivered after the delay, or dead-lettered if it was their last.
     pub(super) fn nack(
         &mut self,

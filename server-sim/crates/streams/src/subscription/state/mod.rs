@@ -6,6 +6,7 @@ mod capacity;
 mod claims;
 mod consumers;
 mod failures;
+mod filling;
 mod handover;
 mod lanes;
 mod new_records;
@@ -260,6 +261,7 @@ impl State {
                 });
             }
         }
+        self.prepare_delivery_limit(rules.max_deliveries);
         self.shares.resize(rules.max_unacked);
         self.rules = rules;
         self.reassigned(Vec::new(), now);
@@ -443,7 +445,12 @@ impl State {
             return job;
         }
         let window_deadline = self.window_wait_deadline(now);
-        let timers = [self.ready_shards.next_timer(now), window_deadline, self.limit_lanes(now)];
+        let timers = [
+            self.ready_shards.next_timer(now),
+            window_deadline,
+            self.limit_lanes(now),
+            self.end_fill_waits(now),
+        ];
         Job::Wait(timers.into_iter().flatten().min())
     }
 

@@ -10,6 +10,8 @@ use tokio::time::Instant;
 
 /// The keys and delays that a status examines in all shards together. It holds the lock meanwhile.
 const MAX_EXAMINED: usize = 50_000;
+/// The most started records whose keys a status reads to find the cause of a backlog.
+const MAX_RUNNING_CANDIDATES: usize = 32;
 
 impl State {
     /// Returns the counters. The time does not depend on the number of records.
@@ -64,7 +66,25 @@ impl State {
             let (lsn, indexes, _) = shard.window.parts_from(Part::default()).next()?;
             Some((Part { lsn, first: indexes.start }, 0))
         };
-        let (record, held_back) = shard.window.key_order().most_blocking(limit).or_else(oldest)?;
+        let is_blocking = |(_, held_back): &(Part, u64)| *held_back > 0;
+        let (record, held_back) =
+            shard.window.key_order().most_blocking(limit).filter(is_blocking).or_else(oldest)?;
+        let mut blocker = self.as_blocker(id, record, held_back, now)?;
+        if shard.window.key_order().is_paced() {
+            let parts = shard.window.parts_from(Part::default()).take(limit);
+            blocker.started_earlier = parts
+                .filter(|(.., state)| state.stage == Stage::Started)
+                .flat_map(|(lsn, indexes, _)| indexes.map(move |first| Part { lsn, first }))
+                .take_while(|started| *started < record)
+                .take(MAX_RUNNING_CANDIDATES)
+                .filter_map(|started| self.as_blocker(id, started, held_back, now))
+                .collect();
+        }
+        Some(blocker)
+    }
+
+    fn as_blocker(&self, id: ShardId, record: Part, held_back: u64, now: Instant) -> Option<Blocker> {
+        let shard = self.shards.get(&id)?;
         let (_, state) = shard.window.among(record.lsn, record.first..record.first + 1).next()?;
         let is_due = state.stage == Stage::Delayed && state.deadline.is_some_and(|due| due <= now);
         let state = if is_due { state.waiting() } else { state };
@@ -76,6 +96,7 @@ impl State {
             consumer: self.consumers.get(&state.holder).map(|consumer| consumer.settings.name.clone()),
             due_ms: state.deadline.map(|due| self.clock.ms_at(due)),
             held_back,
+            started_earlier: Vec::new(),
         })
     }
 }

@@ -79,7 +79,7 @@ impl WindowStatus {
 }
 
 /// The record of a shard that holds back the most others, or else its oldest one.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Blocker {
     pub(super) shard: ShardId,
     pub(super) record: Part,
@@ -88,6 +88,8 @@ pub(super) struct Blocker {
     pub(super) consumer: Option<String>,
     pub(super) due_ms: Option<u64>,
     pub(super) held_back: u64,
+    /// If the keys are paced, the window lacks those of started records. The first of these with the same key is the cause.
+    pub(super) started_earlier: Vec<Blocker>,
 }
 
 impl Blocker {
@@ -136,7 +138,10 @@ impl Subscriptions {
             let lag = lags.iter().find(|lag| lag.value.shard == blocker.shard);
             (Reverse(blocker.held_back), lag.and_then(|lag| lag.value.lag.oldest_ms).unwrap_or(u64::MAX))
         };
-        let blocker = blockers.into_iter().min_by_key(rank);
+        let blocker = match blockers.into_iter().min_by_key(rank) {
+            Some(blocker) => Some(self.started_blocker(&blocker).await.unwrap_or(blocker)),
+            None => None,
+        };
         let key = match blocker.as_ref().filter(|_| request.may_read) {
             Some(blocker) => self.key_of(blocker.shard, blocker.record).await,
             None => None,
@@ -193,15 +198,36 @@ impl Subscriptions {
         running.collect()
     }
 
-    /// Reads the key of a record. Returns `None` if the record is gone or cannot be decoded.
+    /// Returns the started record for which a blocker waits itself.
+    async fn started_blocker(&self, blocker: &Blocker) -> Option<Blocker> {
+        blocker.started_earlier.first()?;
+        let key = self.key_of(blocker.shard, blocker.record).await?;
+        for of_batch in blocker.started_earlier.chunk_by(|a, b| a.record.lsn == b.record.lsn) {
+            let records = of_batch.iter().map(|started| started.record).collect();
+            let keys = self.keys_of(blocker.shard, records).await.unwrap_or_default();
+            if let Some(position) = keys.iter().position(|other| *other == key) {
+                return of_batch.get(position).cloned();
+            }
+        }
+        None
+    }
+
     async fn key_of(&self, shard: ShardId, record: Part) -> Option<String> {
-        let limits = ReadLimits { max_batches: 1, max_bytes: 1 << 20 };
-        let chunk = self.log.read(shard, record.lsn, limits).await.ok()?;
+        self.keys_of(shard, vec![record]).await?.pop()
+    }
+
+    /// Reads the keys of records of one batch. Returns `None` if one is gone or cannot be decoded.
+    async fn keys_of(&self, shard: ShardId, records: Vec<Part>) -> Option<Vec<String>> {
+        let (lsn, limits) = (records.first()?.lsn, ReadLimits { max_batches: 1, max_bytes: 1 << 20 });
+        let chunk = self.log.read(shard, lsn, limits).await.ok()?;
         let decode = move || {
-            let batch =
-                Unpacked::open(chunk.batches.first().filter(|batch| batch.lsn == record.lsn)?).ok()?;
-            let decoded = HStreamRecord::decode(batch.records().get(record.first as usize)?.clone()).ok()?;
-            Some(decoded.header.unwrap_or_default().key)
+            let batch = Unpacked::open(chunk.batches.first().filter(|batch| batch.lsn == lsn)?).ok()?;
+            let key = |record: &Part| {
+                let decoded =
+                    HStreamRecord::decode(batch.records().get(record.first as usize)?.clone()).ok()?;
+                Some(decoded.header.unwrap_or_default().key)
+            };
+            records.iter().map(key).collect::<Option<Vec<_>>>()
         };
         tokio::task::spawn_blocking(decode).await.ok()?
     }

@@ -84,7 +84,16 @@ impl Subscriptions {
             status.blockers.extend(open.iter().find(has_record).map(|records| {
                 let (stage, attempts) = (stage_of(records, now_ms), records.attempts);
                 let due_ms = (stage == Stage::Delayed).then_some(records.due_ms);
-                Blocker { shard, record, stage, attempts, consumer: None, due_ms, held_back }
+                Blocker {
+                    shard,
+                    record,
+                    stage,
+                    attempts,
+                    consumer: None,
+                    due_ms,
+                    held_back,
+                    started_earlier: Vec::new(),
+                }
             }));
         }
         Ok(status)

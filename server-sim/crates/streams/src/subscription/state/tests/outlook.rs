@@ -1,6 +1,7 @@
 //! Tests of the rule that moves records between the consumers of a shared subscription.
 
 use super::*;
+use hstreamdb_proto::workload::Activity;
 
 /// Reports the lead time, the wait for a handler and the wait of the oldest record, in milliseconds.
 fn report(sim: &mut Sim, consumer: ConsumerId, [lead, wait, waited]: [u64; 3]) {
@@ -70,5 +71,22 @@ fn a_new_consumer_relieves_one_holder_at_a_time_once_it_has_stayed_idle() {
             [is_recalled_after(&mut sim, ms, first), is_recalled_after(&mut sim, 0, second)],
             expected
         );
+    }
+}
+
+#[test]
+fn a_consumer_that_fills_a_batch_is_recalled_if_the_window_keeps_records_from_it() {
+    for settings in [PLAIN, SHARED] {
+        for (activity, batches, is_recalled) in
+            [(Activity::Filling, 3, true), (Activity::Filling, 1, false), (Activity::Busy, 3, false)]
+        {
+            let mut sim = Sim::new(2, 1).with(settings);
+            let consumer = sim.attach_leased("worker");
+            (0..batches).for_each(|_| _ = sim.append(1, 1));
+            sim.receive(consumer);
+            sim.describe(consumer, |workload| workload.activity = activity);
+            let recalls = [0, 99, 1, 99, 1].map(|ms| is_recalled_after(&mut sim, ms, consumer));
+            assert_eq!(recalls, [false, false, is_recalled, false, is_recalled]);
+        }
     }
 }

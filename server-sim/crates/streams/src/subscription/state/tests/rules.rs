@@ -74,6 +74,27 @@ fn a_lowered_delivery_limit_leaves_a_delayed_record_one_attempt() {
 }
 
 #[test]
+fn a_new_or_lowered_delivery_limit_leaves_held_records_an_attempt_alone() {
+    for (earlier_limit, has_started) in [(0, true), (0, false), (9, true), (9, false)] {
+        let mut sim = Sim::limited(earlier_limit, 1);
+        sim.append(1, 16);
+        let consumer = sim.attach_worker("a");
+        let batch = sim.receive(consumer).remove(0);
+        sim.say(consumer, Directive::Nack(None), &batch);
+        sim.receive(consumer);
+        if has_started {
+            sim.start(consumer, &batch);
+        }
+        sim.set_policy(false, 2);
+        sim.say(consumer, Directive::Nack(None), &batch);
+        assert_eq!(sim.receive(consumer).len(), 16);
+        sim.say(consumer, Directive::Nack(None), &(1, 1, vec![7]));
+        sim.run();
+        assert_eq!(sim.dead_lettered, [(1, 1, vec![7], 2)]);
+    }
+}
+
+#[test]
 fn a_changed_back_off_applies_to_the_next_failure() {
     let fixed = |ms| QueueSettings { backoff_base_ms: ms, backoff_max_ms: ms, ..PLAIN };
     let mut sim = Sim::limited(0, 1).with(QueueSettings { strict_order: true, shared: true, ..fixed(500) });
