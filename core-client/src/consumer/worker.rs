@@ -418,6 +418,13 @@ impl Drop for Finish {
                 "the stop timed out while handlers were running; their records will be delivered again"
             );
         }
+        if unsent_acks > 0 && !self.clean && error.is_none() {
+            tracing::warn!(
+                subscription = %self.shared.subscription,
+                unsent_acks,
+                "the consumer stopped before the server confirmed all acknowledgements; their records may be delivered again"
+            );
+        }
         let report = StopReport { unsent_acks, clean: self.clean, unfinished_handlers };
         self.shared.set_state(ConsumerState::Closed);
         self.shared.report.send_replace(Some(report));

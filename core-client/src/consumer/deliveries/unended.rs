@@ -196,6 +196,11 @@ impl Deliveries {
         self.handlers().filter(|handler| handler.is_overdue()).count() + self.unended.abandoned.len()
     }
 
+    /// Returns whether a worker has not reacted to the time limit of its call.
+    pub fn has_blocking_call(&self) -> bool {
+        self.handlers().any(|handler| handler.is_overdue() && !handler.signal.is_kept())
+    }
+
     /// Returns whether the overdue calls that are not replaced occupy all free slots.
     pub fn lacks_slot(&self, concurrency: usize, limits: &CallLimits) -> bool {
         let overdue =

@@ -113,6 +113,9 @@ async fn warn_of_stalls(shared: &ConsumerShared, options: &RunOptions) {
             if deliveries.lacks_slot(options.concurrency, &options.limits) {
                 return Some(Usage::NoSlot);
             }
+            if deliveries.has_blocking_call() {
+                return Some(Usage::BlockingCall);
+            }
             if deliveries.overdue_calls() > 0 {
                 return Some(Usage::UnendedCall);
             }

@@ -23,6 +23,8 @@ pub enum Usage {
     IdleBehindShards,
     /// An overdue call has not ended.
     UnendedCall,
+    /// An overdue call blocks the thread that would fail it.
+    BlockingCall,
     /// Overdue calls occupy all slots.
     NoSlot,
     /// A batch handler has `expect`.
@@ -79,6 +81,10 @@ fn warning(usage: Usage, terms: SessionTerms) -> Option<&'static str> {
         Usage::UnendedCall => {
             "a handler still runs after its time limit, and keeps its records for up to {max_overdue_ms}; make it \
              follow its cancellation signal, or set {rerun_abandoned} to retry them beside it"
+        }
+        Usage::BlockingCall => {
+            "a handler still runs after its time limit, and cannot fail until it returns, because it blocks the thread \
+             of its run; keep blocking code off an event loop, and give a blocking client a {concurrency} above 1"
         }
         Usage::NoSlot => {
             "no handler can start, because more than {max_overdue_handlers} still run after their time limit"

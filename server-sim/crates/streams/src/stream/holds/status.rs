@@ -69,7 +69,10 @@ pub(in crate::stream) fn refusal(
     }
     let oldest_ms = holders.iter().filter_map(|holder| holder.oldest_ms).min();
     let earlier = oldest_ms.map_or_else(String::new, |ms| {
-        format!(", trim before the time {ms} to remove only processed records")
+        format!(
+            ", trim before the time {ms} ({}) to remove only processed records",
+            hstream_records::decoder::timestamp(ms)
+        )
     });
     let text = format!(
         "records of stream {stream} are held by {}, and nothing was trimmed; let the holders catch up{earlier}, or trim with \

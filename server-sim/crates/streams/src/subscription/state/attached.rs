@@ -1,6 +1,7 @@
 //! The settings and state of one attached consumer.
 
 use super::outlook::Outlook;
+use super::retries::RetryPace;
 use crate::limits::Budget;
 use crate::subscription::outbox::Outbox;
 use hstream_store::ShardId;
@@ -49,6 +50,7 @@ pub(super) struct Attached {
     pub(super) outlook: Option<Outlook>,
     /// The number of retries that it has received beyond their share. It is negative while they are owed a turn.
     pub(super) retry_debt: f64,
+    pub(super) retry_pace: RetryPace,
     /// When its lanes may next be limited.
     pub(super) limits_lanes_at: Instant,
     /// When it is told that its batch cannot grow, unless it is sent a record first.

@@ -2,6 +2,7 @@
 
 use super::State;
 use super::attached::{Attached, ConsumerSettings};
+use super::retries::RetryPace;
 use crate::error::{Class, ServerError};
 use crate::subscription::ConsumerId;
 use crate::subscription::ack_window::{Change, Load};
@@ -68,6 +69,7 @@ impl State {
             outlook: None,
             workload: Workload::default(),
             retry_debt: 0.0,
+            retry_pace: RetryPace::default(),
             limits_lanes_at: now,
             fill_ends_at: None,
             is_resuming: kind.resumes(),

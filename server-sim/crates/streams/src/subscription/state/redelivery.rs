@@ -216,7 +216,7 @@ impl State {
         }
         let Some(delivery) = self.push(to, outgoing, now) else { return self.stats.not_resent(records) };
         match plan.open.last().filter(|_| plan.is_retry()) {
-            Some(last) => self.count_retries(id, to, records, Part { lsn, first: last.end }),
+            Some(last) => self.count_retries(id, to, records, Part { lsn, first: last.end }, now),
             None => self.count_others(to, records),
         }
         if state.deliveries > 0 || state.attempts > 0 {

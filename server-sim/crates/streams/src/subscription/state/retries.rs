@@ -8,7 +8,8 @@ use crate::subscription::ConsumerId;
 use crate::subscription::ack_window::Queue;
 use crate::subscription::part::Part;
 use hstream_store::ShardId;
-use hstreamdb_proto::workload::Workload;
+use hstreamdb_proto::workload::{Activity, Lanes, Workload};
+use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 /// Other records get this multiple of the time of retries.
@@ -16,6 +17,22 @@ const OTHERS_PER_RETRY: f64 = 2.0;
 /// Retries may exceed their share by the time of this many successful records, so that a rare one never waits.
 const BURST_RECORDS: f64 = 32.0;
 const MAX_FAILURE_COST: u64 = 1_000_000;
+/// A consumer gets retries beyond their share while it has fewer unstarted records than this, whatever its pace.
+const MIN_SPARE_RECORDS: u64 = 16;
+
+/// The number of retries that a consumer was sent in about the last second.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct RetryPace(Option<(f64, Instant)>);
+
+impl RetryPace {
+    fn at(self, now: Instant) -> f64 {
+        self.0.map_or(0.0, |(records, at)| records / now.saturating_duration_since(at).as_secs_f64().exp())
+    }
+
+    fn count(&mut self, records: usize, now: Instant) {
+        self.0 = Some((self.at(now) + records as f64, now));
+    }
+}
 
 pub(super) fn failure_cost(workload: &Workload) -> f64 {
     workload.failure_cost.clamp(1, MAX_FAILURE_COST) as f64
@@ -75,8 +92,41 @@ impl State {
     pub(super) fn spare_retry(&mut self, now: Instant) -> Option<Job> {
         self.retrying.front()?;
         self.consumers.keys().find_map(|id| self.with_room(*id))?;
-        let position = self.retrying.iter().position(|id| self.capacity(*id, now).is_some())?;
-        self.plan_retry(position, u64::MAX, now)
+        let mut unstarted = BTreeMap::new();
+        let (position, max) = self.retrying.iter().enumerate().find_map(|(position, id)| {
+            let (to, _) = self.capacity(*id, now)?;
+            if !self.paces_retries(*id, to) {
+                return Some((position, u64::MAX));
+            }
+            let count = || self.shards.values().map(|shard| shard.window.load_of(to).sent).sum::<u64>();
+            Some((position, self.spare_room(to, *unstarted.entry(to).or_insert_with(count), now)?))
+        })?;
+        self.plan_retry(position, max, now)
+    }
+
+    /// Returns whether a shard's retries would queue in a consumer, ahead of the records that are appended next. On a
+    /// shared subscription, the credit prevents that.
+    fn paces_retries(&self, id: ShardId, to: ConsumerId) -> bool {
+        let consumer = self.consumers.get(&to).filter(|_| !self.queue.shared);
+        consumer.is_some_and(|consumer| match consumer.workload.activity {
+            Activity::Unknown | Activity::Filling => false,
+            // The idle handler may be able to run them.
+            Activity::Ordered | Activity::Crowded => {
+                consumer.workload.backlog == Some(Lanes::Shards)
+                    && self.shards.get(&id).is_some_and(|shard| shard.window.load_of(to).sent > 0)
+            }
+            Activity::Idle | Activity::Busy | Activity::Paused | Activity::Stopping => true,
+        })
+    }
+
+    /// Returns the most retries for the next message, unless the consumer has work for half a second. The limit doubles
+    /// with each round trip in which it starts all of them.
+    fn spare_room(&self, to: ConsumerId, unstarted: u64, now: Instant) -> Option<u64> {
+        let consumer = self.consumers.get(&to)?;
+        let per_call = consumer.workload.call_records;
+        let least = MIN_SPARE_RECORDS.max(per_call.saturating_mul(2));
+        let room = least.saturating_add(consumer.retry_pace.at(now) as u64 / 2).saturating_sub(unstarted);
+        (room > 0).then_some(if per_call == 1 { room.max(MIN_SPARE_RECORDS) } else { u64::MAX })
     }
 
     /// Plans the next retries of the shard at `position` in `retrying`. Shards take turns, and so do their records.
@@ -90,10 +140,18 @@ impl State {
     }
 
     /// Counts retries that were sent, up to the record before `end`. Those beyond the allowance delayed no other record.
-    pub(super) fn count_retries(&mut self, id: ShardId, to: ConsumerId, records: usize, end: Part) {
+    pub(super) fn count_retries(
+        &mut self,
+        id: ShardId,
+        to: ConsumerId,
+        records: usize,
+        end: Part,
+        now: Instant,
+    ) {
         let is_charged = !self.keeps_record_order(to) && self.retry_allowance(to) > 0;
-        if let Some(consumer) = self.consumers.get_mut(&to).filter(|_| is_charged) {
-            consumer.retry_debt += records as f64;
+        if let Some(consumer) = self.consumers.get_mut(&to) {
+            consumer.retry_debt += if is_charged { records as f64 } else { 0.0 };
+            consumer.retry_pace.count(records, now);
         }
         if let Some(shard) = self.shards.get_mut(&id) {
             shard.retry_sweep.start = end;

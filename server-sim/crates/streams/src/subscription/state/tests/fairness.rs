@@ -77,6 +77,38 @@ fn retries_get_all_the_time_if_nothing_else_waits_or_the_window_is_one() {
 }
 
 #[test]
+fn retries_are_prefetched_at_the_pace_of_their_consumer_so_that_new_records_pass_them() {
+    let mut sim = Sim::limited(0, 1);
+    let consumer = sim.attach_leased("worker");
+    sim.describe(consumer, |workload| (workload.activity, workload.call_records) = (Activity::Busy, 1));
+    sim.append(1, 1000);
+    let batch = sim.receive(consumer).remove(0);
+    sim.start(consumer, &batch);
+    sim.say(consumer, Directive::Nack(None), &batch);
+    let count = |sim: &mut Sim| sim.receive(consumer).iter().map(|batch| batch.2.len()).sum::<usize>();
+    assert_eq!(count(&mut sim), 32);
+    sim.ack_as(consumer, &(1, 1, (0..32).collect()));
+    assert_eq!(count(&mut sim), 64);
+    assert!(sim.wait_reasons().contains(&"retries"));
+    sim.append(1, 1);
+    assert_eq!(sim.receive(consumer)[0], (1, 2, vec![0]));
+}
+
+#[test]
+fn a_record_that_one_idle_consumer_postpones_reaches_another() {
+    let mut sim = Sim::limited(0, 1).with(SHARED);
+    let consumers = [sim.attach_leased("a"), sim.attach_leased("b")];
+    let record = (1, sim.append(1, 1), vec![0]);
+    for receiver in consumers {
+        consumers.into_iter().for_each(|consumer| sim.send(consumer, &[Directive::Ready.entry()]));
+        assert_eq!(sim.receive(receiver).len(), 1);
+        sim.start(receiver, &record);
+        sim.send(receiver, &naming(LeaseDirective::Postpone(1).entry(), &record));
+        sim.now += MS;
+    }
+}
+
+#[test]
 fn a_hot_shard_keeps_a_quarter_until_its_backlog_ends() {
     let mut sim = Sim::new(17, 2);
     let consumer = sim.crowd(Lanes::Shards, |sim| _ = sim.append(2, 1));
