@@ -72,7 +72,7 @@ test-system)
     system_test_tools
     ;;
 test-all)
-    dev/system-packages.sh "${for_system[@]}" erlang-{crypto,dialyzer,edoc,inets,tools} chromium nginx
+    dev/system-packages.sh "${for_system[@]}" erlang-{common_test,crypto,dialyzer,edoc,inets,tools} chromium nginx
     system_test_tools
     dev/setup.sh dist
     dev/rebar3.sh

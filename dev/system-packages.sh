@@ -56,7 +56,7 @@ for need in "$@"; do
         ;;
     erlang) has_erlang_file compiler ebin/compiler.app || missing erlang-base erlang-compiler erlang ;;
     erlang-headers) has_erlang_file eunit include/eunit.hrl || missing erlang-dev erlang-eunit erlang ;;
-    erlang-*) has_erlang_file "${need#erlang-}" 'ebin/*.app' || missing "$need" "$need" erlang ;;
+    erlang-*) has_erlang_file "${need#erlang-}" 'ebin/*.app' || missing "${need//_/-}" "$need" erlang ;;
     kill) type -P kill >/dev/null || missing procps util-linux ;;
     ps) has ps || missing procps procps-ng ;;
     ip) has ip || missing iproute2 iproute ;;
