@@ -219,7 +219,7 @@ export interface HandlerOptions {
   callTimeoutMs?: number | undefined
   /** How long a handler that still runs after its time limit keeps its records. It is then abandoned, and its failure action applies. Default: 30000, and no limit under strict order. Unit: milliseconds. */
   maxOverdueMs?: number | undefined
-  /** Number of handlers that may still run after their time limit without counting towards concurrency. Default: as many as concurrency. Unit: handlers. */
+  /** Number of handlers that may still run after their time limit without counting towards concurrency. Default: as many as concurrency, and 1000 more without a call timeout. Unit: handlers. */
   maxOverdueHandlers?: number | undefined
   /** Run a redelivered record although an abandoned handler of this consumer still has it. false: postpone it until that handler ends. Default: false. */
   rerunAbandoned?: boolean | undefined

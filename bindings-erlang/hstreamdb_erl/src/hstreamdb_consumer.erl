@@ -28,9 +28,8 @@
 %%
 %% A call that exceeds `call_timeout_ms' or `max_ack_extension_ms' is logged with its stack trace, and fails. The process
 %% that runs it is killed without `terminate/2', and a worker is replaced with a new one. A `concurrency' of 1 therefore
-%% also gets a worker if you set `call_timeout_ms' or `on_crash => continue', or lower `max_ack_extension_ms' under a
-%% supervisor. That worker has the consumer's registered name. For the other reasons to give up a call, see {@link
-%% hstreamdb:is_cancelled/0}.
+%% also gets a worker if you set `call_timeout_ms' or `on_crash => continue'. That worker has the consumer's registered
+%% name. For the other reasons to give up a call, see {@link hstreamdb:is_cancelled/0}.
 %%
 %% An exception in `handle_record/2' is logged with its stack trace, and then treated like `{error, Reason, State}'. An
 %% exception in `handle_records/2', or the death of a worker during its call, is a crash: see {@type on_crash()}. After

@@ -33,6 +33,7 @@ new(Options) ->
             true -> 1;
             false -> 0
         end,
+    _ = Workers =:= 0 andalso Chosen =:= default andalso is_supervisor() andalso warn_of_short_limit(Handler),
     #policy{on_crash = on_crash(Chosen, text(on_error, Handler)), workers = Workers}.
 
 on_crash(default, OnError) when OnError =:= <<"nack">>; OnError =:= <<"reject">> ->
@@ -45,13 +46,18 @@ on_crash(default, _OnError) ->
 on_crash(Chosen, _OnError) ->
     Chosen.
 
-%% Only killing its process ends an overdue call. One restart in an hour exhausts no supervisor.
-needs_worker(default, Handler) ->
+%% Only killing its process ends an overdue call. A worker needs one of these options, because it changes `self()'.
+needs_worker(default, Handler) -> integer(call_timeout_ms, Handler) > 0;
+needs_worker(Chosen, _Handler) -> Chosen =:= continue.
+
+%% One restart in an hour exhausts no supervisor.
+warn_of_short_limit(Handler) ->
     LimitMs = integer(max_ack_extension_ms, Handler),
-    IsShort = LimitMs > 0 andalso LimitMs < ?DEFAULT_LIMIT_MS andalso text(cancel_overdue, Handler) =/= <<"false">>,
-    integer(call_timeout_ms, Handler) > 0 orelse (IsShort andalso is_supervisor());
-needs_worker(Chosen, _Handler) ->
-    Chosen =:= continue.
+    LimitMs > 0 andalso LimitMs < ?DEFAULT_LIMIT_MS andalso text(cancel_overdue, Handler) =/= <<"false">> andalso
+        ?LOG_WARNING(
+            "a call that exceeds max_ack_extension_ms ends this consumer, so one slow record can use up the restarts of "
+            "its supervisor; set on_crash to continue to fail only the call, or to exit to keep the restart"
+        ).
 
 is_supervisor() -> element(1, proc_lib:translate_initial_call(self())) =:= supervisor.
 

@@ -29,7 +29,7 @@ crash_test_() ->
         {"a process that the module depends on ends the consumer", fun link_of_module/1},
         {"crashed batches take one restart from a supervisor, and keep their cause", fun supervised_batches/1},
         {"a crashed batch is retried, and never acknowledged", fun continued_batches/1},
-        {"a short time limit takes no restart from a supervisor", fun short_limit/1},
+        {"a short time limit gets a worker only on request, and then takes no restart", fun short_limit/1},
         {"a single worker stands in for its consumer, and is replaced", fun stand_in/1}
     ]).
 
@@ -115,8 +115,12 @@ continued_batches(Url) ->
 
 short_limit(Url) ->
     Queue = new(Url, #{}),
+    Options = #{module => ?MODULE, argument => self(), handler => #{max_ack_extension_ms => 300}},
+    Default = supervise(Queue, Options),
+    ?assertEqual([await(init)], [Child || {_, Child, _, _} <- supervisor:which_children(Default)]),
+    ok = gen_server:stop(Default),
     append(Queue, [<<"a">>]),
-    Supervisor = supervise(Queue, #{module => ?MODULE, argument => self(), handler => #{max_ack_extension_ms => 300}}),
+    Supervisor = supervise(Queue, Options#{on_crash => continue}),
     Children = supervisor:which_children(Supervisor),
     ?assertEqual({await(init), 1}, await(call)),
     ?assertEqual({await(init), 2}, await(call)),

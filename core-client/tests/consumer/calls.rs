@@ -143,10 +143,25 @@ async fn under_strict_order_a_stop_waits_for_an_overdue_call_until_its_timeout()
 }
 
 #[simulated_test]
+async fn without_a_call_timeout_many_overdue_calls_are_replaced() {
+    let mut queue = Queue::new(1, limit(5)).await;
+    queue.append(1, 6).await;
+    let options = limited("reject");
+    let mut binding = Binding::start(&queue, options.set("max_overdue_ms", 3_600_000).unwrap()).await;
+    let mut overdue = Vec::new();
+    for _ in 0..5 {
+        overdue.push(binding.begin().await.hang().await);
+    }
+    let _running = binding.begin().await;
+    assert_eq!(binding.counts(), (6, 5, 5));
+}
+
+#[simulated_test]
 async fn overdue_calls_are_replaced_up_to_the_concurrency_and_a_stop_reports_them() {
     let mut queue = Queue::new(1, limit(5)).await;
     let ids = queue.append(1, 5).await;
-    let mut binding = Binding::start(&queue, limited("reject").concurrency(2).ordered(false)).await;
+    let options = RunOptions::new().call_timeout(TIMEOUT).set("on_error", "reject").unwrap();
+    let mut binding = Binding::start(&queue, options.concurrency(2).ordered(false)).await;
     let mut overdue = Vec::new();
     for _ in 0..4 {
         overdue.push(binding.begin().await.hang().await);

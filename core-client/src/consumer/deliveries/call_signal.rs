@@ -49,6 +49,16 @@ pub(in crate::consumer) struct CallLimits {
     pub is_end_reported: bool,
 }
 
+impl CallLimits {
+    /// Returns the number of overdue calls that do not count towards `concurrency`.
+    pub fn replaced_calls(&self, concurrency: usize) -> usize {
+        // Programs from before `call_timeout` rely on hung calls not pausing their consumer.
+        const WITHOUT_CALL_TIMEOUT: usize = 1000;
+        let further = if self.call_timeout.is_zero() { WITHOUT_CALL_TIMEOUT } else { 0 };
+        self.max_overdue_handlers.unwrap_or(concurrency + further)
+    }
+}
+
 impl Default for CallLimits {
     fn default() -> Self {
         CallLimits {

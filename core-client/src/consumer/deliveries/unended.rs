@@ -205,7 +205,7 @@ impl Deliveries {
     pub fn lacks_slot(&self, concurrency: usize, limits: &CallLimits) -> bool {
         let overdue =
             self.unended.detached.len() + self.unended.abandoned.len().saturating_sub(MAX_ABANDONED_CALLS);
-        let unreplaced = overdue.saturating_sub(limits.max_overdue_handlers.unwrap_or(concurrency));
+        let unreplaced = overdue.saturating_sub(limits.replaced_calls(concurrency));
         unreplaced > 0
             && self.busy_handlers() + unreplaced >= concurrency
             && !self.is_closed

@@ -236,6 +236,7 @@ impl WorkerPlan {
         let options =
             RunOptions::new().concurrency(self.concurrency).on_error(on_error).report_failures(|_, _| {});
         let options = self.time_limit.into_iter().fold(options, RunOptions::max_ack_extension);
+        let options = options.set("max_overdue_handlers", self.concurrency as i64).unwrap();
         match self.ordering {
             Ordering::None => options.ordered(false),
             Ordering::Shard => options.ordered(true),
