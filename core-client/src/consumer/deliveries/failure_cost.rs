@@ -56,8 +56,11 @@ impl FailureCost {
         }
         let call_secs = elapsed().as_secs_f64();
         let secs = call_secs * records as f64 / size as f64;
+        // A success counts as one failure at most. Otherwise one long job would make the next retries look cheap.
+        let limit = self.failed.per_record().filter(|_| !has_failed);
+        let counted = limit.map_or(secs, |limit| secs.min(limit * records as f64));
         let mean = if has_failed { &mut self.failed } else { &mut self.succeeded };
-        *mean = Mean { secs: mean.secs * DECAY + secs, records: mean.records * DECAY + records as f64 };
+        *mean = Mean { secs: mean.secs * DECAY + counted, records: mean.records * DECAY + records as f64 };
         match has_failed {
             true => (self.last_failure_secs, self.secs_since_failure) = (call_secs.max(MIN_RECORD_SECS), 0.0),
             false => self.secs_since_failure += secs,

@@ -55,6 +55,12 @@ fn left_out(timeline: &Timeline<'_>, limits: BatchLimits, call: &[&Wait<'_>], wa
         .filter(|wait| {
             wait.previous.is_none() && wait.includes(call[0].run.start) && shards.contains(&shard(wait))
         })
+        .filter(|wait| {
+            // Rule 6 limits the wait of a record that another worker has prefetched.
+            let arrivals = timeline.arrivals[wait.run.record].iter();
+            let last = arrivals.take_while(|arrival| arrival.at <= call[0].run.start).last();
+            last.is_none_or(|arrival| arrival.worker == wait.run.worker)
+        })
         .take(limits.records.saturating_sub(call.len()))
         .take_while(|wait| {
             bytes += size(wait);

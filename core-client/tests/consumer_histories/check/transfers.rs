@@ -2,7 +2,8 @@
 //!
 //! A transfer is unused if the record arrives again before it starts. That is expected at a fault, when its worker
 //! stops or loses the shard, and once for a record that an ordered worker returns to make room for other keys. Any other
-//! unused transfer is a move. The server cannot know when a job will end, so a tenth of the bytes may move in vain.
+//! unused transfer is a move. The server cannot know when a job will end, so one job or a tenth of the bytes may move
+//! in vain.
 //!
 //! A worker postpones the record of a call that it has abandoned, with growing delays, until an idle worker takes it.
 
@@ -12,7 +13,7 @@ use super::{
     waits::barred_time,
 };
 use crate::plan::Ordering;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// About what a record takes on the wire apart from its padding.
 const OVERHEAD_BYTES: usize = 30;
@@ -25,6 +26,8 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
     let excuses = Vec::from_iter(faults.chain(reassignments));
     let bytes = |record: usize| plan.records[record].bytes + OVERHEAD_BYTES;
     let mut vain = Vec::new();
+    // The sizes of those records, by the worker and the time of their unused arrival.
+    let mut jobs = BTreeMap::<_, Vec<usize>>::new();
     for (record, arrivals) in timeline.arrivals.iter().enumerate() {
         let (mut moves, mut has_made_room) = (0, BTreeSet::new());
         for (first, next) in arrivals.iter().zip(arrivals.iter().skip(1)) {
@@ -43,6 +46,7 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
             moves += 1;
             if !is_occupied(timeline, record, *first, *next) {
                 vain.push((next.at, record));
+                jobs.entry((first.worker, first.at)).or_default().push(bytes(record));
             }
             // Each worker may have begun a long job just before the record's turn.
             if moves == plan.workers.len() + 2 {
@@ -59,7 +63,11 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
         }
     }
     let needed = timeline.runs.iter().map(|run| bytes(run.record));
-    let (largest, needed) = (needed.clone().max().unwrap_or(0), needed.sum::<usize>());
+    let batches = jobs.iter().filter_map(|((worker, _), sizes)| {
+        let limits = plan.workers[*worker].batch?;
+        Some(sizes.iter().take(limits.records).sum::<usize>().min(limits.bytes))
+    });
+    let (largest, needed) = (needed.clone().chain(batches).max().unwrap_or(0), needed.sum::<usize>());
     let wasted: usize = vain.iter().map(|(_, record)| bytes(*record)).sum();
     if let Some(&(at, record)) = vain.iter().min().filter(|_| wasted > largest.max(needed / 10)) {
         let detail = format!("{} moves of {wasted} bytes gain nothing; the runs need {needed}", vain.len());
