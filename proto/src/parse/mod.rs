@@ -6,6 +6,8 @@
 pub mod duration;
 pub mod encoding;
 pub mod json;
+#[doc(hidden)]
+pub mod json_fields;
 pub mod lines;
 pub mod name;
 pub mod number;

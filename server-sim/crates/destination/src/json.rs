@@ -4,50 +4,23 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hstreamdb_proto::label::name::{DECIMAL, FLOAT, INTEGER};
-use serde::{
-    Deserialize, Deserializer as _,
-    de::{MapAccess, Visitor},
-};
+use hstreamdb_proto::parse::json_fields::{self, BadEscapes};
 use serde_json::value::RawValue;
-use std::{borrow::Cow, fmt};
+use std::borrow::Cow;
+
+pub use json_fields::members;
 
 /// Maximum digits of an expanded integer, so that `1e999999999` is not expanded.
 const MAX_DIGITS: i64 = 400;
-
-#[derive(Deserialize)]
-struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
-
-struct Members<F>(F);
-
-impl<'de, F: FnMut(Cow<'de, str>, &'de str)> Visitor<'de> for Members<F> {
-    type Value = ();
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<(), A::Error> {
-        while let Some((Name(name), value)) = map.next_entry::<Name<'de>, &'de RawValue>()? {
-            (self.0)(name, value.get());
-        }
-        Ok(())
-    }
-}
-
-/// Calls `each` with the name and text of every field of an object, in order.
-///
-/// # Errors
-/// The text is not a JSON object.
-pub fn members<'a>(object: &'a str, each: impl FnMut(Cow<'a, str>, &'a str)) -> serde_json::Result<()> {
-    serde_json::Deserializer::from_str(object).deserialize_map(Members(each))
-}
 
 /// Returns the text of every element of an array.
 ///
 /// # Errors
 /// The text is not a JSON array.
 pub fn elements(array: &str) -> serde_json::Result<Vec<&str>> {
-    Ok(serde_json::from_str::<Vec<&RawValue>>(array)?.into_iter().map(RawValue::get).collect())
+    let mut elements = Vec::new();
+    json_fields::elements(array, |element| elements.push(element))?;
+    Ok(elements)
 }
 
 /// Decodes a quoted JSON string. `replaced` counts the characters that [`storable`] replaces.
@@ -68,32 +41,7 @@ pub fn bytes(json: &str) -> Option<Vec<u8>> {
 /// Replaces NUL and unpaired surrogates, which text columns cannot hold, with U+FFFD. Adds their
 /// number to `replaced`.
 pub fn storable<'a>(json: &'a str, replaced: &mut u64) -> Cow<'a, str> {
-    if !json.contains("\\u") {
-        return Cow::Borrowed(json);
-    }
-    let unit = |at: usize| {
-        let digits = json.get(at..at + 6)?.strip_prefix("\\u")?;
-        u32::from_str_radix(digits, 16).ok()
-    };
-    let mut result = String::with_capacity(json.len());
-    let (mut copied, mut at) = (0, 0);
-    while let Some(found) = json.get(at..).and_then(|rest| rest.find('\\')) {
-        at += found;
-        at += match (unit(at), unit(at + 6)) {
-            (Some(0xD800..0xDC00), Some(0xDC00..0xE000)) => 12,
-            (Some(0 | 0xD800..0xE000), _) => {
-                result.push_str(&json[copied..at]);
-                result.push_str("\\ufffd");
-                *replaced += 1;
-                copied = at + 6;
-                6
-            }
-            // Skip any other escape. Its second character is ASCII and may be a backslash.
-            _ => 2,
-        };
-    }
-    result.push_str(&json[copied..]);
-    Cow::Owned(result)
+    BadEscapes::UnpairedSurrogatesAndNul.replace(json, replaced)
 }
 
 /// Unwraps a number of MongoDB's extended JSON, such as `{"$numberInt": "1"}`. Returns any other
@@ -187,21 +135,6 @@ impl Decimal {
 mod tests {
     use super::*;
     use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
-
-    #[test]
-    fn members_keep_order_and_text() {
-        let mut seen = Vec::new();
-        members(r#"{"b": 1.2500, "a\n": [1, {"x": 2}], "c":null}"#, |name, value| {
-            seen.push((name.into_owned(), value))
-        })
-        .unwrap();
-        assert_eq!(
-            seen,
-            [("b".to_owned(), "1.2500"), ("a\n".to_owned(), r#"[1, {"x": 2}]"#), ("c".to_owned(), "null")]
-        );
-        assert!(members("[1]", |_, _| {}).is_err());
-        assert!(members(r#"{"a":"#, |_, _| {}).is_err());
-    }
 
     #[test]
     fn string_decoding_replaces_only_nul_and_lone_surrogates() {

@@ -2,16 +2,12 @@
 //!
 //! Records pass through as their original text, so numbers keep all their digits.
 
-use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use serde_json::value::RawValue;
-use std::borrow::Cow;
-use std::fmt;
+use hstreamdb_proto::parse::json_fields::{self, BadEscapes::UnpairedSurrogates};
+use serde::de::IgnoredAny;
 
 /// Maximum nesting depth that is passed on as JSON. Python's parser stops at 1,000 levels, and
 /// destinations skip lines that they cannot parse.
 const MAX_DEPTH: usize = 500;
-/// The escape of U+FFFD.
-const REPLACEMENT: &str = r"\ufffd";
 
 /// The text is not JSON, or not of the expected type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,9 +17,8 @@ pub(super) struct Malformed;
 ///
 /// # Errors
 /// [`Malformed`], possibly after some calls.
-pub(super) fn members<'a>(object: &'a str, each: impl FnMut(&str, &'a str)) -> Result<(), Malformed> {
-    let mut text = serde_json::Deserializer::from_str(object);
-    text.deserialize_map(Members(each)).and_then(|()| text.end()).map_err(|_| Malformed)
+pub(super) fn members<'a>(object: &'a str, mut each: impl FnMut(&str, &'a str)) -> Result<(), Malformed> {
+    json_fields::members(object, |name, value| each(&name, value)).map_err(|_| Malformed)
 }
 
 /// Calls `each` with the text of every element of an array, in their order.
@@ -31,46 +26,23 @@ pub(super) fn members<'a>(object: &'a str, each: impl FnMut(&str, &'a str)) -> R
 /// # Errors
 /// [`Malformed`], possibly after some calls.
 pub(super) fn elements<'a>(array: &'a str, each: impl FnMut(&'a str)) -> Result<(), Malformed> {
-    let mut text = serde_json::Deserializer::from_str(array);
-    text.deserialize_seq(Elements(each)).and_then(|()| text.end()).map_err(|_| Malformed)
+    json_fields::elements(array, each).map_err(|_| Malformed)
 }
 
 /// Returns whether all JSON parsers accept this valid text. Some reject unpaired surrogates, and
 /// all limit the depth.
 pub(super) fn is_portable(json: &str) -> bool {
     // Each level takes two bytes, so a shorter text cannot be too deep.
-    unpaired_surrogate(json).is_none() && (json.len() < 2 * MAX_DEPTH || depth(json) <= MAX_DEPTH)
+    UnpairedSurrogates.find(json).is_none() && (json.len() < 2 * MAX_DEPTH || depth(json) <= MAX_DEPTH)
 }
 
 /// Sets `out` to the text with U+FFFD for each unpaired surrogate. Returns `false` if there is none, or if the text is not JSON.
 pub(super) fn replace_unpaired_surrogates(json: &str, out: &mut String) -> bool {
-    if unpaired_surrogate(json).is_none() || serde_json::from_str::<IgnoredAny>(json).is_err() {
+    if UnpairedSurrogates.find(json).is_none() || serde_json::from_str::<IgnoredAny>(json).is_err() {
         return false;
     }
-    out.clear();
-    let mut rest = json;
-    while let Some(at) = unpaired_surrogate(rest) {
-        out.push_str(rest.get(..at).unwrap_or_default());
-        out.push_str(REPLACEMENT);
-        rest = rest.get(at + REPLACEMENT.len()..).unwrap_or_default();
-    }
-    out.push_str(rest);
+    *out = UnpairedSurrogates.replace(json, &mut 0).into_owned();
     true
-}
-
-/// Returns the position of the first escape that is half of a surrogate pair.
-fn unpaired_surrogate(json: &str) -> Option<usize> {
-    let unit = |at: usize| u16::from_str_radix(json.get(at..at + 6)?.strip_prefix("\\u")?, 16).ok();
-    let mut at = 0;
-    loop {
-        at += memchr::memchr(b'\\', json.as_bytes().get(at..)?)?;
-        at += match unit(at) {
-            Some(0xD800..=0xDBFF) if matches!(unit(at + 6), Some(0xDC00..=0xDFFF)) => 12,
-            Some(0xD800..=0xDFFF) => return Some(at),
-            // The second character of any other escape may be a backslash.
-            _ => 2,
-        };
-    }
 }
 
 fn depth(json: &str) -> usize {
@@ -90,68 +62,6 @@ fn depth(json: &str) -> usize {
         }
     }
     deepest
-}
-
-struct Members<F>(F);
-
-impl<'de, F: FnMut(&str, &'de str)> Visitor<'de> for Members<F> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut members: A) -> Result<(), A::Error> {
-        while let Some(name) = members.next_key_seed(Name)? {
-            let value: &'de RawValue = members.next_value()?;
-            (self.0)(&name, value.get());
-        }
-        Ok(())
-    }
-}
-
-struct Elements<F>(F);
-
-impl<'de, F: FnMut(&'de str)> Visitor<'de> for Elements<F> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an array")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(mut self, mut elements: A) -> Result<(), A::Error> {
-        while let Some(value) = elements.next_element::<&'de RawValue>()? {
-            (self.0)(value.get());
-        }
-        Ok(())
-    }
-}
-
-/// A name, copied only if it is written with escapes.
-struct Name;
-
-impl<'de> DeserializeSeed<'de> for Name {
-    type Value = Cow<'de, str>;
-
-    fn deserialize<D: Deserializer<'de>>(self, name: D) -> Result<Self::Value, D::Error> {
-        name.deserialize_str(self)
-    }
-}
-
-impl<'de> Visitor<'de> for Name {
-    type Value = Cow<'de, str>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a name")
-    }
-
-    fn visit_borrowed_str<E>(self, name: &'de str) -> Result<Self::Value, E> {
-        Ok(Cow::Borrowed(name))
-    }
-
-    fn visit_str<E>(self, name: &str) -> Result<Self::Value, E> {
-        Ok(Cow::Owned(name.to_owned()))
-    }
 }
 
 #[cfg(test)]
