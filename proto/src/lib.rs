@@ -29,6 +29,8 @@ pub mod partition;
 mod record_id;
 #[doc(hidden)]
 pub mod sessions;
+#[doc(hidden)]
+pub mod sql_value;
 pub mod structure;
 mod unary;
 #[doc(hidden)]

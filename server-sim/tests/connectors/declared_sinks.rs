@@ -64,6 +64,32 @@ async fn a_sink_keeps_the_columns_that_it_has_inferred() {
     assert_eq!(node.until_delivered("lake", 2).await[1].members["price"], r#""secret""#);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sink_follows_the_shared_vectors() {
+    let vectors: Value =
+        serde_json::from_str(include_str!("../../../tests/conformance/vectors/declared.json")).unwrap();
+    let mut cases: Vec<&Value> = vectors["cases"].as_array().unwrap().iter().collect();
+    // The last delivery then shows that the sink has passed all misfits.
+    cases.sort_by_key(|case| case["text"].is_string());
+    let part = |name: &'static str| {
+        cases.iter().enumerate().filter_map(move |(n, case)| Some((n, case[name].as_str()?)))
+    };
+    let node = IoNode::start().await;
+    let columns: Vec<_> = part("type").map(|(n, name)| format!("c{n} {name}")).collect();
+    node.sql(&format!("CREATE STREAM cases ({});", columns.join(", "))).await;
+    let records: Vec<_> = part("stored").map(|(n, json)| format!(r#"{{"c{n}":{json}}}"#)).collect();
+    append_texts(&node, "cases", records).await;
+    node.sink("lake", "cases", json!({}), json!({"state_every": "100ms", "error_stream": "wrong"})).await;
+    let delivered = node.until_delivered("lake", part("text").count()).await;
+    for ((n, text), row) in part("text").zip(&delivered) {
+        let value = row.members[&format!("c{n}")].trim_matches('"');
+        let digits = |text: &str| hstreamdb_proto::sql_value::decimal::Decimal::parse(text);
+        let is_same_number = digits(text).is_some() && digits(text) == digits(value);
+        assert!(value == text || value == text.to_lowercase() || is_same_number, "{}: {value}", cases[n]);
+    }
+    assert_eq!(node.stored("wrong").await.len(), cases.len() - delivered.len());
+}
+
 mod system {
     use super::*;
 

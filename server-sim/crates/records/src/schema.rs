@@ -1,5 +1,6 @@
 //! The known columns of a stream, a table or a view.
 
+use hstreamdb_proto::sql_value::declared::{ColumnType, DeclaredColumn};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -132,6 +133,18 @@ impl SchemaColumn {
     /// Returns the name as its declaration has it.
     pub fn spelling(&self) -> String {
         if self.is_quoted { in_quotes(&self.name) } else { self.name.clone() }
+    }
+}
+
+/// Fails if the column's type is unknown.
+impl TryFrom<&SchemaColumn> for DeclaredColumn {
+    type Error = String;
+
+    fn try_from(column: &SchemaColumn) -> Result<DeclaredColumn, String> {
+        let SchemaColumn { name, data_type, not_null, is_quoted } = column;
+        let data_type = (!data_type.is_empty()).then(|| ColumnType::parse(data_type)).transpose();
+        let data_type = data_type.map_err(|why| format!("column {name}: {why}"))?;
+        Ok(DeclaredColumn { name: name.clone(), data_type, not_null: *not_null, is_quoted: *is_quoted })
     }
 }
 

@@ -151,7 +151,13 @@ impl Engine for Sql {
 
     fn table(&self, query: &Query, _: &Context) -> Option<TableInfo> {
         let table = binding::table::is_table(query).then(|| binding::table::plan(&query.text))?.ok()?;
-        Some(TableInfo { schema: Schema::clone(&table.schema), follows: table.follows })
+        let with_default = table.columns.into_iter().filter(|column| column.default.is_some());
+        Some(TableInfo {
+            schema: Schema::clone(&table.schema),
+            follows: table.follows,
+            default_columns: with_default.map(|column| column.declared.name).collect(),
+            change_column: table.change_column,
+        })
     }
 
     fn partitioner(&self, table: &Query) -> Option<Partitioner> {

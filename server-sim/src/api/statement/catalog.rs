@@ -135,6 +135,11 @@ fn describe_query(node: &Access, definition: &Definition, kind: &str, name: &str
     }
     if let Some(table) = schema.filter(|schema| schema.kind == SchemaKind::Table) {
         (description["isTable"], description["primaryKey"]) = (true.into(), json!(table.primary_key));
+        let (query, context) = queries.stored(definition)?;
+        if let Some(table) = queries.context().engine()?.table(&query, &context) {
+            description["defaultColumns"] = json!(table.default_columns);
+            description["changeColumn"] = json!(table.change_column);
+        }
     }
     Ok(description)
 }

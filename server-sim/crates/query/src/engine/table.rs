@@ -14,6 +14,10 @@ pub struct TableInfo {
     pub schema: Schema,
     /// The stream after `FROM`. `None` if the table has a stream of its own name.
     pub follows: Option<String>,
+    /// The names of the columns that have a default.
+    pub default_columns: Vec<String>,
+    /// The option `CHANGE_COLUMN`.
+    pub change_column: Option<String>,
 }
 
 /// The part of a view that a stored `SELECT` needs, as the clauses of `SELECT {items} FROM view{filter}`.

@@ -100,7 +100,7 @@ impl Binder<'_> {
 /// # Errors
 /// The reason why it does not fit.
 pub(crate) fn check_record(schema: &Schema, record: &Bytes) -> Result<(), String> {
-    let columns = schema.columns.iter().map(DeclaredColumn::new).collect::<Result<Vec<_>, _>>()?;
+    let columns = schema.columns.iter().map(DeclaredColumn::try_from).collect::<Result<Vec<_>, _>>()?;
     let batch =
         [Rows { source: 0, shard: 0, lsn: 0, time_ms: 0, first: 0, records: std::slice::from_ref(record) }];
     let mut unreadable = None;

@@ -56,7 +56,7 @@ impl Binder<'_> {
             }
         }
         let fields = schema.columns.iter().zip(given).map(|(column, value)| {
-            let column = DeclaredColumn::new(column).map_err(|why| self.bind_error(at, &why))?;
+            let column = DeclaredColumn::try_from(column).map_err(|why| self.bind_error(at, &why))?;
             let value = match value.filter(|value| !is_default(&value.expr)) {
                 Some(value) => self.assigned(value, &column)?,
                 None => column.fit(Value::Null).map_err(|why| self.bind_error(at, &why))?,

@@ -25,7 +25,7 @@ impl Binder<'_> {
 }
 
 fn check(name: &str, target: &Schema, results: &[(Option<ColumnType>, String)]) -> Result<(), String> {
-    let columns = target.columns.iter().map(DeclaredColumn::new).collect::<Result<Vec<_>, _>>()?;
+    let columns = target.columns.iter().map(DeclaredColumn::try_from).collect::<Result<Vec<_>, _>>()?;
     let is_table = target.kind == SchemaKind::Table;
     for (data_type, result) in results {
         let Some(column) = columns.iter().find(|column| column.accepts_name(result.as_bytes())) else {

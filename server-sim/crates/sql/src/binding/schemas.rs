@@ -143,7 +143,8 @@ impl Binder<'_> {
             Rows::Source(source) => {
                 let Some(schema) = self.declaration_of(*source) else { return Ok(columns) };
                 for (known, column) in columns.iter_mut().zip(&schema.columns) {
-                    let declared = DeclaredColumn::new(column).map_err(|why| self.bind_error(at, &why))?;
+                    let declared =
+                        DeclaredColumn::try_from(column).map_err(|why| self.bind_error(at, &why))?;
                     (known.types, known.is_declared) = (declared.types(), true);
                     if schema.kind == SchemaKind::Stream {
                         known.column = Column::Declared(Arc::new(declared));

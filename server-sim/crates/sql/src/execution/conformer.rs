@@ -8,7 +8,7 @@ use hstream_query::internal::{Conformer, Schema};
 
 /// See [`Engine::conformer`](hstream_query::Engine::conformer).
 pub(crate) fn conformer(schema: &Schema) -> Result<Conformer, SqlError> {
-    let columns: Result<Vec<_>, _> = schema.columns.iter().map(DeclaredColumn::new).collect();
+    let columns: Result<Vec<_>, _> = schema.columns.iter().map(DeclaredColumn::try_from).collect();
     let columns = columns.map_err(|why| refused(&why))?;
     Ok(Box::new(move |stored, out| {
         let batch = [Rows {

@@ -1,27 +1,14 @@
-//! The logical plan of a table, and the names in its change records.
+//! The logical plan of a table.
 
 use crate::expressions::Expression;
 use crate::state::state_codec;
 use crate::values::declared::DeclaredColumn;
-use crate::values::{Value, record};
+use crate::values::{Value, change, record};
 use chrono::{DateTime, Utc};
 use hstream_query::internal::Schema;
 use std::sync::Arc;
 
-/// The field names of a change record. They are stored, and `docs/reference/sql/tables.md` describes them.
-pub(crate) mod field {
-    pub(crate) const KEY: &str = "key";
-    pub(crate) const VALUE: &str = "value";
-    pub(crate) const UNCHANGED: &str = "unchanged";
-    pub(crate) const UPDATE: &str = "update";
-    pub(crate) const DELETE: &str = "delete";
-    /// The fields within [`UPDATE`] and [`DELETE`].
-    pub(crate) const VALUES: &str = "values";
-    pub(crate) const SET: &str = "set";
-    pub(crate) const WHERE: &str = "where";
-    pub(crate) const PARAMETERS: &str = "parameters";
-    pub(crate) const NOW: &str = "now";
-}
+pub(crate) use crate::values::change::field;
 
 /// A bound `CREATE TABLE`.
 #[derive(Debug, Clone)]
@@ -64,6 +51,24 @@ impl TablePlan {
     /// The columns that rows hold, with their indexes.
     pub(crate) fn kept(&self) -> impl Iterator<Item = (usize, &TableColumn)> {
         self.columns.iter().enumerate().filter(|(_, column)| column.is_kept)
+    }
+}
+
+impl change::Table for TablePlan {
+    fn columns(&self) -> impl Iterator<Item = &DeclaredColumn> {
+        self.columns.iter().map(|column| &column.declared)
+    }
+
+    fn primary_key(&self) -> &[String] {
+        &self.schema.primary_key
+    }
+
+    fn change_column(&self) -> Option<&str> {
+        self.change_column.as_deref()
+    }
+
+    fn follows_stream(&self) -> bool {
+        self.follows.is_some()
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::expressions::window::MAX_TIME_MS;
 use crate::values::Value;
 use crate::values::decimal::Rounding;
-use crate::values::time;
+use crate::values::{checked_millis, time};
 use hstreamdb_proto::parse::time::check;
 
 /// Converts a value to milliseconds since the Unix epoch.
@@ -11,7 +11,7 @@ use hstreamdb_proto::parse::time::check;
 /// # Errors
 /// The value is not a valid time, or is a number that is evidently not in milliseconds.
 pub(crate) fn time_of(value: &Value<'_>) -> Result<i64, String> {
-    read(value, time::checked_millis)
+    read(value, checked_millis)
 }
 
 /// Like [`time_of`], but as in release bcdba41e, a number that looks like a date counts as milliseconds.

@@ -2,18 +2,11 @@
 
 use crate::values::interval::Interval;
 use crate::values::{Type, Value, from_millis, midnight, plausible_millis};
-use chrono::{
-    DateTime, FixedOffset, Months, NaiveDate, NaiveDateTime, Offset as _, TimeDelta, TimeZone as _, Utc,
-};
+use chrono::{DateTime, FixedOffset, Months, NaiveDateTime, Offset as _, TimeDelta, TimeZone as _, Utc};
 use chrono_tz::{TZ_VARIANTS, Tz};
-use hstreamdb_proto::parse::time::check;
 use std::fmt;
-use std::ops::RangeInclusive;
 
 pub(crate) const OUT_OF_RANGE: &str = "there is no such time";
-
-/// The day numbers of 1990 to 2059 in spreadsheets.
-const SPREADSHEET_DAYS: RangeInclusive<i64> = 32_874..=58_440;
 
 /// Converts a TIMESTAMP, a DATE, a string, or milliseconds since the Unix epoch.
 pub(crate) fn to_timestamp(value: &Value<'_>) -> Result<DateTime<Utc>, String> {
@@ -31,26 +24,6 @@ pub(crate) fn to_timestamp(value: &Value<'_>) -> Result<DateTime<Utc>, String> {
 /// Like [`to_timestamp`], but refuses a number that is probably not in milliseconds.
 pub(crate) fn to_plausible_timestamp(value: &Value<'_>) -> Result<DateTime<Utc>, String> {
     value.to_float().map_or_else(|| to_timestamp(value), plausible_millis)
-}
-
-/// Refuses a number that is evidently not in milliseconds since the Unix epoch.
-pub(crate) fn checked_millis(number: i64) -> Result<i64, String> {
-    let looks_like = match number {
-        _ if SPREADSHEET_DAYS.contains(&number) => "the day number of a spreadsheet",
-        19_000_101..=20_991_231 if is_date(number) => "a date written as YYYYMMDD",
-        19_000_101_000_000..=20_991_231_235_959 if is_date(number / 1_000_000) => {
-            "a time written as YYYYMMDDhhmmss"
-        }
-        _ => return check(number).map(|()| number),
-    };
-    Err(format!(
-        "{number} looks like {looks_like}, milliseconds since 1970 are expected: convert it to a TIMESTAMP"
-    ))
-}
-
-fn is_date(number: i64) -> bool {
-    NaiveDate::from_ymd_opt((number / 10_000) as i32, (number / 100 % 100) as u32, (number % 100) as u32)
-        .is_some()
 }
 
 /// Adds the months, then the days, then the rest. A day beyond the end of a month becomes its last day.

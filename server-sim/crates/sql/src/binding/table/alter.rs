@@ -63,7 +63,7 @@ impl Binder<'_> {
     /// Binds a new column, whose default is also the value in the existing rows.
     fn added_column(&mut self, written: &ColumnDefinition) -> Result<SchemaColumn, SqlError> {
         let column = self.schema_column(written)?;
-        let declared = DeclaredColumn::new(&column).map_err(|why| self.error(written.at, &why))?;
+        let declared = DeclaredColumn::try_from(&column).map_err(|why| self.error(written.at, &why))?;
         let default =
             written.default.as_ref().map(|value| self.column_default(value, &declared)).transpose()?;
         let problem = match default {

@@ -87,7 +87,7 @@ pub(super) fn bind(
     let options = binder.table_options(table, &schema)?;
     let mut columns = Vec::new();
     for (column, written) in schema.columns.iter().zip(&table.columns.columns) {
-        let declared = DeclaredColumn::new(column).map_err(|why| binder.error(written.at, &why))?;
+        let declared = DeclaredColumn::try_from(column).map_err(|why| binder.error(written.at, &why))?;
         let types = declared.types();
         if schema.primary_key.contains(&column.name)
             && (types.may_be(Type::Json) || types.may_be(Type::Interval))

@@ -1,14 +1,14 @@
 //! Binds and applies the clauses of an `UPDATE` or a `DELETE`, as a change record has them.
 
-use super::change::{Action, Change, Fields, fields_of, find, object};
 use crate::binding::table::{Clause, is_volatile, row_expression};
 use crate::expressions::Expression;
 use crate::logical::table::{TableColumn, TablePlan, field};
 use crate::operators::results::{Refusal, WHERE_FAILED};
+use crate::values::change::{Action, Change, Fields, fields_of, find, object};
 use crate::values::declared::DeclaredColumn;
 use crate::values::record::{self, WRONG_TYPE};
 use crate::values::{Value, struct_codec};
-use hstream_query::internal::Schema;
+use hstream_query::internal::{Schema, SchemaColumn};
 use std::sync::Arc;
 
 /// The reason for a change that the table cannot apply.
@@ -113,8 +113,12 @@ impl Clauses {
 /// # Errors
 /// They read or compute another column.
 pub(crate) fn check_change(schema: &Schema, record: &[u8]) -> Result<(), String> {
-    let column = |column| {
-        DeclaredColumn::new(column).map(|declared| TableColumn { declared, default: None, is_kept: true })
+    let column = |column: &SchemaColumn| {
+        DeclaredColumn::try_from(column).map(|declared| TableColumn {
+            declared,
+            default: None,
+            is_kept: true,
+        })
     };
     let table = TablePlan {
         // Stored clauses have no qualifiers, so any name serves.

@@ -1,6 +1,5 @@
 //! Keeps the current rows of an updating flow, or of a table.
 
-mod change;
 mod changelog;
 mod clauses;
 mod current_rows;

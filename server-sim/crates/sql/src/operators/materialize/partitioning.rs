@@ -1,8 +1,8 @@
 //! Partitions the results of a query by the primary key of the table that they change.
 
-use super::change::{Change, is_truncation};
 use super::table::{change_fields, set_row_id};
 use crate::logical::table::{TablePlan, partition_key};
+use crate::values::change::{Change, is_truncation};
 use crate::values::record::{Records, write_with_key};
 use bytes::Bytes;
 use hstream_query::engine::{Output, Rows};

@@ -3,7 +3,6 @@
 //! Its state is that of [`StoredRows`]. The id of a row is its primary key, and its fields are the columns in order.
 //! [`Truncation`] and [`IncompleteChanges`] add entries of their own.
 
-use super::change::{Action, Change, Fields, is_truncation};
 use super::clauses::{Clauses, FAILED_CHANGE};
 use super::current_rows::{CurrentRows, Lookup};
 use super::incomplete::{INCOMPLETE, IncompleteChanges};
@@ -14,6 +13,7 @@ use crate::operators::flow::{END, Input, Origin};
 use crate::operators::node::{MAX_OUTPUT_BYTES, Node, Outcome};
 use crate::operators::results::{NO_ROW, Refusal, refused, unreadable_state, write_field};
 use crate::operators::view_rows::Source;
+use crate::values::change::{Action, Change, Fields, is_truncation};
 use crate::values::record::{Records, WRONG_TYPE};
 use crate::values::{Value, struct_codec};
 use chrono::DateTime;

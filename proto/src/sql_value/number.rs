@@ -3,11 +3,11 @@
 use super::decimal::Decimal;
 
 /// Integers up to this magnitude are exact as floats.
-pub(crate) const MAX_EXACT: u64 = 1 << 53;
+pub const MAX_EXACT: u64 = 1 << 53;
 
 /// Converts a float to an integer if no precision is lost.
 #[inline]
-pub(crate) fn whole(number: f64) -> Option<i64> {
+pub fn whole(number: f64) -> Option<i64> {
     const RANGE: std::ops::Range<f64> = -9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0;
     // The sum of 1.5 * 2^52 and a smaller number has the rounded number in its low bits. This is faster than a cast.
     const SHIFT: f64 = (3_u64 << 51) as f64;
@@ -22,17 +22,18 @@ pub(crate) fn whole(number: f64) -> Option<i64> {
 }
 
 /// A whole number as an integer.
-pub(crate) fn integer(number: f64) -> Result<i64, String> {
+pub fn integer(number: f64) -> Result<i64, String> {
     whole(number).ok_or_else(|| format!("{number:?} is too large for an INTEGER"))
 }
 
 /// Returns `None` unless the result is finite, and normalises -0 to 0.
-pub(crate) fn finite(result: f64) -> Option<f64> {
+#[inline]
+pub fn finite(result: f64) -> Option<f64> {
     result.is_finite().then_some(result + 0.0)
 }
 
 /// The float that is nearest to a decimal.
-pub(crate) fn to_float(number: Decimal) -> f64 {
+pub fn to_float(number: Decimal) -> f64 {
     // Both operands are exact, so the division rounds correctly.
     if number.mantissa().unsigned_abs() <= u128::from(MAX_EXACT) && number.scale() <= 18 {
         return number.mantissa() as f64 / 10_u64.pow(number.scale()) as f64;
@@ -41,7 +42,7 @@ pub(crate) fn to_float(number: Decimal) -> f64 {
 }
 
 /// Converts a float by its shortest text, so `0.1` is exactly 0.1. Returns `None` if that has too many digits.
-pub(crate) fn to_decimal(number: f64) -> Option<Decimal> {
+pub fn to_decimal(number: f64) -> Option<Decimal> {
     if number.abs() >= MAX_EXACT as f64 {
         return Decimal::new(number as i128, 0);
     }

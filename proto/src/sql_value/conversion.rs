@@ -4,9 +4,8 @@
 
 use super::decimal::{Decimal, MAX_SCALE};
 use super::number::finite;
-use super::time::checked_millis;
 use super::types::{ColumnType, Scalar, Type};
-use super::{Value, midnight, plausible_millis, time_text};
+use super::{Value, checked_millis, midnight, plausible_millis, time_text};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use chrono::{DateTime, Utc};
 use std::borrow::Cow;
@@ -20,7 +19,7 @@ const LAST_DAY_MILLIS: std::ops::Range<f64> = 253_402_214_400_000.0..253_402_300
 impl ColumnType {
     /// Whether a value is certain to need no conversion. NULL is not.
     #[inline(always)]
-    pub(crate) fn holds(self, value: &Value<'_>) -> bool {
+    pub fn holds(self, value: &Value<'_>) -> bool {
         self.levels == 0
             && match (self.scalar, value) {
                 (Scalar::BigInt, Value::Integer(_))
@@ -52,7 +51,7 @@ impl ColumnType {
     ///
     /// # Errors
     /// The value does not fit. The message shows it and names the type.
-    pub(crate) fn convert<'a>(self, value: Value<'a>) -> Result<Value<'a>, String> {
+    pub fn convert<'a>(self, value: Value<'a>) -> Result<Value<'a>, String> {
         if self.holds(&value) {
             return Ok(value);
         }
@@ -240,7 +239,7 @@ fn uuid(value: &Value<'_>) -> Option<String> {
 }
 
 /// Decodes pairs of hexadecimal digits.
-pub(crate) fn from_hex(digits: &str) -> Option<Vec<u8>> {
+pub fn from_hex(digits: &str) -> Option<Vec<u8>> {
     let digit = |digit: &u8| char::from(*digit).to_digit(16);
     let byte = |pair: &[u8]| u8::try_from(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?).ok();
     digits.as_bytes().chunks(2).map(byte).collect()
@@ -259,65 +258,17 @@ mod tests {
     }
 
     #[test]
-    fn a_column_accepts_the_forms_that_producers_store() {
-        for (name, json, expected) in [
-            ("BIGINT", r#""9007199254740993""#, "9007199254740993"),
-            ("BIGINT", r#"{"$numberDecimal":"7.00"}"#, "7"),
-            ("SMALLINT", "-32768", "-32768"),
-            ("DOUBLE", "7", "7"),
-            ("DOUBLE", r#""2.5""#, "2.5"),
-            ("NUMERIC", "0.1", "0.1"),
-            ("NUMERIC", r#""12.50""#, "12.50"),
-            ("DECIMAL(5,2)", "12.5", "12.50"),
-            ("DECIMAL(5,2)", "-1.005", "-1.01"),
-            ("DECIMAL(5,2)", "999", "999.00"),
-            ("DECIMAL(5,2)", "1e-300", "0.00"),
-            ("TEXT", "10115", "10115"),
-            ("VARCHAR(2)", r#""üö  ""#, "üö"),
-            ("CHAR(4)", r#""ab  ""#, "ab"),
-            ("UUID", r#""67E5504410B1426F9247BB680E5FE0C8""#, "67e55044-10b1-426f-9247-bb680e5fe0c8"),
-            ("BOOLEAN", "1", "TRUE"),
-            ("BOOLEAN", r#""f""#, "FALSE"),
-            ("TIMESTAMP", "1705312800500", "2024-01-15T10:00:00.500Z"),
-            ("TIMESTAMPTZ", r#""2024-01-15T12:00:00+02:00""#, "2024-01-15T10:00:00Z"),
-            ("TIMESTAMP", "253402300799000", "9999-12-31T23:59:59Z"),
-            ("DATE", r#""2024-01-15T00:00:00Z""#, "2024-01-15"),
-            ("TIME", r#""10:30""#, "10:30:00"),
-            ("INTERVAL", r#""90 minutes""#, "PT1H30M"),
-            ("BYTEA", r#""\\x0001""#, "AAE="),
-            ("BYTEA", r#""AAE=""#, "AAE="),
-            ("JSON", r#""text""#, "text"),
-            ("INT[][]", r#"[["1",null],[]]"#, "[[1,null],[]]"),
-            ("DATE", "null", "NULL"),
-        ] {
-            assert_eq!(convert(name, json).as_deref(), Ok(expected), "{name} {json}");
+    fn the_shared_vectors_hold() {
+        let vectors = std::fs::read_to_string("../tests/conformance/vectors/declared.json").unwrap();
+        let vectors: serde_json::Value = serde_json::from_str(&vectors).unwrap();
+        for case in vectors["cases"].as_array().unwrap() {
+            let converted = convert(case["type"].as_str().unwrap(), case["stored"].as_str().unwrap());
+            assert_eq!(converted.ok().as_deref(), case["text"].as_str(), "{case}");
         }
     }
 
     #[test]
-    fn a_value_that_would_lose_information_does_not_fit() {
-        for (name, json) in [
-            ("BIGINT", "9223372036854775808"),
-            ("BIGINT", "true"),
-            ("INTEGER", "2147483648"),
-            ("SMALLINT", "32768"),
-            ("DOUBLE", r#""NaN""#),
-            ("DECIMAL(5,2)", "999.995"),
-            ("DECIMAL(38,0)", "1e300"),
-            ("TEXT", "{}"),
-            ("VARCHAR(2)", r#""abc""#),
-            ("UUID", r#""üüüüüüüüüüüüüüüü""#),
-            ("BOOLEAN", "2"),
-            ("TIMESTAMP", "1705312800"),
-            ("TIMESTAMP", "1774692000000000"),
-            ("TIMESTAMPTZ", "20260328103000"),
-            ("DATE", r#""2024-01-15T10:00:00Z""#),
-            ("TIME", r#""2024-01-15T10:00:00Z""#),
-            ("INT[]", "[1.5]"),
-            ("INT[]", "1"),
-        ] {
-            assert!(convert(name, json).is_err(), "{name} {json}");
-        }
+    fn the_error_shows_the_value_and_the_type() {
         assert_eq!(convert("BIGINT", "2.5").unwrap_err(), "2.5 (FLOAT) does not fit BIGINT");
         assert_eq!(convert("INT", "\"\"").unwrap_err(), "\"\" (STRING) does not fit INTEGER");
     }

@@ -2,10 +2,10 @@
 
 use super::json_scanner::{MAX_SHORT_FRACTION, Scanner, Token, is_long_number};
 use super::wire::{begin_member, bytes, field_len, nested, text};
-use crate::values::Value;
-use crate::values::number::MAX_EXACT;
+use crate::sql_value::Value;
+use crate::sql_value::number::MAX_EXACT;
+use crate::structure::MAX_DEPTH;
 use chrono::{DateTime, Datelike as _, Timelike as _, Utc};
-use hstreamdb_proto::structure::MAX_DEPTH;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use std::fmt;
 
@@ -14,7 +14,7 @@ use std::fmt;
 /// # Errors
 /// The value is nested too deep.
 #[inline]
-pub(crate) fn write_field(out: &mut Vec<u8>, name: &str, value: &Value<'_>) -> Result<(), serde_json::Error> {
+pub fn write_field(out: &mut Vec<u8>, name: &str, value: &Value<'_>) -> Result<(), serde_json::Error> {
     // The lengths of the most common values are known in advance, so nothing is patched or moved.
     match value {
         Value::Integer(value) => {
@@ -38,8 +38,8 @@ fn write_any_member(out: &mut Vec<u8>, name: &str, value: &Value<'_>) -> Result<
     nested(out, 1, |out| {
         text(out, 1, name);
         nested(out, 2, |out| match value {
-            Value::Json(json) => write_json(out, json),
-            Value::Bytes(_) => write_json(out, &value.to_json()),
+            Value::Json(json) => write_json(out, json, Form::Stored),
+            Value::Bytes(_) => write_json(out, &value.to_json(), Form::Stored),
             scalar => {
                 write_scalar(out, scalar);
                 Ok(())
@@ -48,13 +48,30 @@ fn write_any_member(out: &mut Vec<u8>, name: &str, value: &Value<'_>) -> Result<
     })
 }
 
-fn write_json(out: &mut Vec<u8>, json: &str) -> Result<(), serde_json::Error> {
+/// Like [`write_field`], in the form that clients store: a number has a label only if it needs one.
+///
+/// # Errors
+/// The value is nested too deep.
+pub fn write_plain_field(out: &mut Vec<u8>, name: &str, value: &Value<'_>) -> Result<(), serde_json::Error> {
+    nested(out, 1, |out| {
+        text(out, 1, name);
+        nested(out, 2, |out| match value {
+            Value::Json(_) | Value::Bytes(_) => write_json(out, &value.to_json(), Form::Read),
+            scalar => {
+                Form::Read.write(out, scalar);
+                Ok(())
+            }
+        })
+    })
+}
+
+fn write_json(out: &mut Vec<u8>, json: &str, form: Form) -> Result<(), serde_json::Error> {
     let (start, mut scanner) = (out.len(), Scanner::new(json.as_bytes()));
-    if write_scanned_tree(out, &mut scanner, 0, Form::Stored).is_some() {
+    if write_scanned_tree(out, &mut scanner, 0, form).is_some() {
         return Ok(());
     }
     out.truncate(start);
-    Tree { out, depth: 0, form: Form::Stored }.deserialize(&mut serde_json::Deserializer::from_str(json))
+    Tree { out, depth: 0, form }.deserialize(&mut serde_json::Deserializer::from_str(json))
 }
 
 fn write_scalar(out: &mut Vec<u8>, value: &Value<'_>) {
@@ -142,16 +159,16 @@ fn write_timestamp(out: &mut Vec<u8>, time: &DateTime<Utc>) -> Option<()> {
 ///
 /// # Errors
 /// The text is not a JSON object, or is nested too deeply. Nothing is written in that case.
-pub(crate) fn write_object_of_text(out: &mut Vec<u8>, json: &[u8]) -> Result<(), serde_json::Error> {
+pub fn write_object_of_text(out: &mut Vec<u8>, json: &[u8]) -> Result<(), serde_json::Error> {
     write_members(out, json, Form::Stored, &|_| true).map(drop)
 }
 
-/// Encodes only the wanted fields of a JSON object. The output is for in-process use and must not be stored.
+/// Encodes only the wanted fields of a JSON object. Unlike those of results, its numbers have no labels.
 /// Returns whether a number may have lost digits.
 ///
 /// # Errors
 /// As [`write_object_of_text`].
-pub(crate) fn write_wanted(
+pub fn write_wanted(
     out: &mut Vec<u8>,
     json: &[u8],
     is_wanted: &impl Fn(&[u8]) -> bool,
@@ -253,7 +270,7 @@ pub(super) fn write_parsed(
 pub(super) enum Form {
     /// Numbers have type labels.
     Stored,
-    /// For in-process use. Numbers have no label unless they would lose precision, because labels are expensive.
+    /// For in-process use and for clients. Numbers have no label unless they would lose precision, because labels are expensive.
     Read,
 }
 

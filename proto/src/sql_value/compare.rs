@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 impl Value<'_> {
     /// Whether two non-NULL values are equal.
     #[inline]
-    pub(crate) fn is(&self, other: &Value<'_>) -> Result<bool, String> {
+    pub fn is(&self, other: &Value<'_>) -> Result<bool, String> {
         match (self, other) {
             (Value::Json(left), Value::Json(right)) if left == right => Ok(true),
             (Value::Json(_), Value::Json(_)) => Ok(self.oversized_order(other).is_some_and(Ordering::is_eq)),
@@ -17,7 +17,7 @@ impl Value<'_> {
 
     /// Compares two non-NULL values. A string or a number that is compared with a time is converted to one.
     #[inline]
-    pub(crate) fn order(&self, other: &Value<'_>) -> Result<Ordering, String> {
+    pub fn order(&self, other: &Value<'_>) -> Result<Ordering, String> {
         match self.plain_order(other) {
             Some(order) => Ok(order),
             None => self.check_digits().and(other.check_digits()).and_then(|()| self.converted_order(other)),
@@ -25,7 +25,7 @@ impl Value<'_> {
     }
 
     /// Orders all values: booleans, numbers, times, intervals, strings, bytes, JSON, and NULL last.
-    pub(crate) fn total_order(&self, other: &Value<'_>) -> Ordering {
+    pub fn total_order(&self, other: &Value<'_>) -> Ordering {
         let rank = |value: &Value<'_>| match value.kind() {
             Type::Boolean => 0,
             Type::Integer | Type::Float | Type::Decimal => 1,

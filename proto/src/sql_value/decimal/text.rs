@@ -7,12 +7,12 @@ use std::fmt;
 
 impl Decimal {
     /// Parses digits with an optional exponent. Returns `None` if a digit other than a trailing zero would be lost.
-    pub(crate) fn parse(text: &str) -> Option<Decimal> {
+    pub fn parse(text: &str) -> Option<Decimal> {
         read(text, MAX_SCALE).and_then(|(number, is_exact)| is_exact.then_some(number))
     }
 
     /// Like [`Decimal::parse`], but rounds the fraction to at most `scale` digits, with a tie going away from zero.
-    pub(crate) fn parse_rounded(text: &str, scale: u32) -> Option<Decimal> {
+    pub fn parse_rounded(text: &str, scale: u32) -> Option<Decimal> {
         read(text, scale).map(|(number, _)| number)
     }
 }
@@ -78,7 +78,7 @@ impl fmt::Display for Decimal {
 }
 
 /// Compares two numbers of any length that are written without an exponent. Neither is a negative zero.
-pub(crate) fn digits_order(left: &str, right: &str) -> Ordering {
+pub fn digits_order(left: &str, right: &str) -> Ordering {
     fn magnitude(text: &str) -> (usize, &str, &str) {
         let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
         let whole = whole.trim_start_matches(['-', '0']);

@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 
 /// Encodes a string as JSON.
-pub(crate) fn quoted(text: &str) -> String {
+pub fn quoted(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     write_quoted(&mut out, text);
     out
 }
 
-pub(crate) fn write_quoted(out: &mut String, text: &str) {
+pub fn write_quoted(out: &mut String, text: &str) {
     if text.bytes().any(|byte| matches!(byte, ..b' ' | b'"' | b'\\')) {
         // Serialising a string cannot fail.
         out.push_str(&serde_json::to_string(text).unwrap_or_default());
@@ -19,13 +19,13 @@ pub(crate) fn write_quoted(out: &mut String, text: &str) {
 }
 
 /// Decodes a JSON string.
-pub(crate) fn unquoted(json: &str) -> Option<Cow<'_, str>> {
+pub fn unquoted(json: &str) -> Option<Cow<'_, str>> {
     let text = json.strip_prefix('"')?.strip_suffix('"')?;
     if text.contains('\\') { serde_json::from_str(json).ok().map(Cow::Owned) } else { Some(text.into()) }
 }
 
 /// Iterates over the elements of an array. For an object, it yields names and values alternately.
-pub(crate) fn elements(json: &str) -> impl Iterator<Item = &str> {
+pub fn elements(json: &str) -> impl Iterator<Item = &str> {
     let mut rest = json.get(1..json.len().saturating_sub(1)).unwrap_or_default();
     std::iter::from_fn(move || {
         let (element, after) = rest.split_at_checked(value_length(rest.as_bytes()))?;
@@ -35,13 +35,13 @@ pub(crate) fn elements(json: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Iterates over the names and values of an object.
-pub(crate) fn fields(json: &str) -> impl Iterator<Item = (Cow<'_, str>, &str)> {
+pub fn fields(json: &str) -> impl Iterator<Item = (Cow<'_, str>, &str)> {
     let mut parts = elements(if json.starts_with('{') { json } else { "" });
     std::iter::from_fn(move || Some((unquoted(parts.next()?)?, parts.next()?)))
 }
 
 /// The value of one field of an object.
-pub(crate) fn field<'a>(json: &'a str, name: &str) -> Option<&'a str> {
+pub fn field<'a>(json: &'a str, name: &str) -> Option<&'a str> {
     fields(json).find(|(found, _)| found == name).map(|(_, value)| value)
 }
 

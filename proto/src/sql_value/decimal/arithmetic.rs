@@ -12,30 +12,30 @@ use rust_decimal::Decimal as Narrow;
 const MIN_NARROW_QUOTIENT: Decimal = Decimal { mantissa: 1, scale: 12 };
 
 impl Decimal {
-    pub(crate) fn checked_add(self, other: Decimal) -> Option<Decimal> {
+    pub fn checked_add(self, other: Decimal) -> Option<Decimal> {
         let narrow = self.narrow(other, Narrow::checked_add);
         let is_exact = |sum: Decimal| sum.scale() == self.scale().max(other.scale());
         choose(narrow, is_exact, || Unrounded::from(self).plus(other.into())?.rounded())
     }
 
-    pub(crate) fn checked_sub(self, other: Decimal) -> Option<Decimal> {
+    pub fn checked_sub(self, other: Decimal) -> Option<Decimal> {
         self.checked_add(Decimal { mantissa: -other.mantissa, ..other })
     }
 
-    pub(crate) fn checked_mul(self, other: Decimal) -> Option<Decimal> {
+    pub fn checked_mul(self, other: Decimal) -> Option<Decimal> {
         let scale = self.scale + other.scale;
         let product = || Unrounded { mantissa: I256::new(self.mantissa) * other.mantissa, scale }.rounded();
         choose(self.narrow(other, Narrow::checked_mul), |product| product.scale() == scale, product)
     }
 
     /// The quotient of narrow operands has 28 digits, unless it is very small or large.
-    pub(crate) fn checked_div(self, other: Decimal) -> Option<Decimal> {
+    pub fn checked_div(self, other: Decimal) -> Option<Decimal> {
         let is_precise = |quotient: Decimal| quotient.abs() >= MIN_NARROW_QUOTIENT;
         choose(self.narrow(other, Narrow::checked_div), is_precise, || Unrounded::from(self).divided(other))
     }
 
     /// The remainder has the sign of `self`.
-    pub(crate) fn checked_rem(self, other: Decimal) -> Option<Decimal> {
+    pub fn checked_rem(self, other: Decimal) -> Option<Decimal> {
         let divisor = other.divisor_for(self)?;
         let mut remainder = I256::new(self.mantissa) % divisor;
         // Shifting in two steps stays within 256 bits.
@@ -48,7 +48,7 @@ impl Decimal {
     }
 
     /// The whole part of the exact quotient.
-    pub(crate) fn checked_div_whole(self, other: Decimal) -> Option<Decimal> {
+    pub fn checked_div_whole(self, other: Decimal) -> Option<Decimal> {
         let dividend = I256::new(self.mantissa).checked_mul(power(other.scale.saturating_sub(self.scale)))?;
         Decimal::new((dividend / other.divisor_for(self)?).try_into().ok()?, 0)
     }

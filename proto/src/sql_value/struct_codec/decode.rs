@@ -2,22 +2,22 @@
 
 use super::encode::integer_front;
 use super::wire::{member, members};
-use crate::values::number::whole;
-use crate::values::{Value, json};
-use hstreamdb_proto::structure::MAX_DEPTH;
-use hstreamdb_proto::structure::wire::number::{BOOL, FIRST_FIELD, LIST, NULL, NUMBER, OBJECT, TEXT};
-use hstreamdb_proto::structure::wire::{Field, field, tag};
+use crate::sql_value::number::whole;
+use crate::sql_value::{Value, json};
+use crate::structure::MAX_DEPTH;
+use crate::structure::wire::number::{BOOL, FIRST_FIELD, LIST, NULL, NUMBER, OBJECT, TEXT};
+use crate::structure::wire::{Field, field, tag};
 
 /// Reads a `google.protobuf.Value`.
 #[inline(always)]
-pub(crate) fn read(value: &[u8]) -> Option<Value<'_>> {
+pub fn read(value: &[u8]) -> Option<Value<'_>> {
     let mut read = Value::Null;
     read_into(value, &mut read).map(|()| read)
 }
 
 /// Like [`read`], but writes the value in place. Moving it through an `Option` takes a sixth of a simple query's time.
 #[inline(always)]
-pub(crate) fn read_into<'a>(value: &'a [u8], slot: &mut Value<'a>) -> Option<()> {
+pub fn read_into<'a>(value: &'a [u8], slot: &mut Value<'a>) -> Option<()> {
     if let [tag::NUMBER, number @ ..] = value
         && let Ok(number) = number.try_into().map(f64::from_le_bytes)
     {

@@ -3,8 +3,8 @@
 use super::decode::{read_within, write_object};
 use super::encode::{Form, write_parsed};
 use super::*;
-use crate::values::Value;
-use hstreamdb_proto::structure::{MAX_DEPTH, Object, parse as struct_of};
+use crate::sql_value::Value;
+use crate::structure::{MAX_DEPTH, Object, parse as struct_of};
 use proptest::prelude::*;
 use prost::Message as _;
 use prost_types::Struct;

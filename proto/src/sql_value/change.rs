@@ -1,30 +1,55 @@
 //! Recognises the forms of a table's change records. `docs/reference/sql/tables.md` describes them.
 
-use crate::logical::table::{TablePlan, field};
-use crate::values::Value;
-use crate::values::struct_codec::{self, Field};
+use crate::sql_value::Value;
+use crate::sql_value::declared::DeclaredColumn;
+use crate::sql_value::struct_codec::{self, Field};
 use smallvec::SmallVec;
 
 /// Airbyte sets this field in the record of a deleted row.
-const DELETED_AT: &[u8] = b"_ab_cdc_deleted_at";
+pub const DELETED_AT: &[u8] = b"_ab_cdc_deleted_at";
 /// The only field of the record that removes all rows, and its value.
 const TRUNCATE: (&[u8], &str) = (b"_hstream_change", "truncate");
 /// The field number of an object in `google.protobuf.Value`.
 const STRUCT_VALUE: u64 = 5;
 
+/// The field names of a change record. They are stored, and `docs/reference/sql/tables.md` describes them.
+pub mod field {
+    pub const KEY: &str = "key";
+    pub const VALUE: &str = "value";
+    pub const UNCHANGED: &str = "unchanged";
+    pub const UPDATE: &str = "update";
+    pub const DELETE: &str = "delete";
+    /// The fields within [`UPDATE`] and [`DELETE`].
+    pub const VALUES: &str = "values";
+    pub const SET: &str = "set";
+    pub const WHERE: &str = "where";
+    pub const PARAMETERS: &str = "parameters";
+    pub const NOW: &str = "now";
+}
+
+/// The parts of a table's definition that determine the meaning of a record.
+pub trait Table {
+    fn columns(&self) -> impl Iterator<Item = &DeclaredColumn>;
+    fn primary_key(&self) -> &[String];
+    /// The option `CHANGE_COLUMN`.
+    fn change_column(&self) -> Option<&str>;
+    /// Whether the table was created with `FROM`.
+    fn follows_stream(&self) -> bool;
+}
+
 /// The names and encoded values of an object's fields.
-pub(super) type Fields<'r> = SmallVec<[(&'r [u8], &'r [u8]); 16]>;
+pub type Fields<'r> = SmallVec<[(&'r [u8], &'r [u8]); 16]>;
 
 /// One change of one row.
 #[derive(Debug)]
-pub(super) struct Change<'r> {
+pub struct Change<'r> {
     /// The key, and the new row if there is one. Of two fields with the same name, the later one counts.
-    pub(super) fields: Fields<'r>,
-    pub(super) action: Action<'r>,
+    pub fields: Fields<'r>,
+    pub action: Action<'r>,
 }
 
 #[derive(Debug)]
-pub(super) enum Action<'r> {
+pub enum Action<'r> {
     /// Replaces the row, apart from the named columns.
     Upsert { unchanged: Vec<String> },
     /// Applies the encoded clauses of an `UPDATE` to the row. `inserts` says whether a missing row is created instead.
@@ -38,7 +63,7 @@ const DELETE: Action<'static> = Action::Delete { clauses: &[] };
 impl<'r> Change<'r> {
     /// # Errors
     /// The record has none of the forms.
-    pub(super) fn parse(table: &TablePlan, record: &'r [u8]) -> Result<Change<'r>, String> {
+    pub fn parse(table: &impl Table, record: &'r [u8]) -> Result<Change<'r>, String> {
         let fields = fields_of(record)?;
         let names = [field::KEY, field::VALUE, field::UNCHANGED, field::UPDATE, field::DELETE];
         let is_wrapper = fields.len() > 1
@@ -46,8 +71,7 @@ impl<'r> Change<'r> {
         // A primary key is never an object, so a plain row that has only such names has no object as its `key`.
         let has_own_key = || {
             table
-                .schema
-                .primary_key
+                .primary_key()
                 .iter()
                 .any(|name| name != field::KEY && find(&fields, name).is_some_and(is_scalar))
         };
@@ -57,7 +81,7 @@ impl<'r> Change<'r> {
         }
     }
 
-    fn wrapped(table: &TablePlan, key: &'r [u8], wrapper: &Fields<'r>) -> Result<Change<'r>, String> {
+    fn wrapped(table: &impl Table, key: &'r [u8], wrapper: &Fields<'r>) -> Result<Change<'r>, String> {
         let part = |name| match find(wrapper, name) {
             Some(value) if !is_null(value) => {
                 object(value).map(Some).ok_or_else(|| format!("\"{name}\" must be an object or null"))
@@ -65,7 +89,7 @@ impl<'r> Change<'r> {
             _ => Ok(None),
         };
         let (value, update, delete) = (part(field::VALUE)?, part(field::UPDATE)?, part(field::DELETE)?);
-        if table.follows.is_some() && update.or(delete).is_some() {
+        if table.follows_stream() && update.or(delete).is_some() {
             return Err("\"update\" and \"delete\" are only for the stream of a table".to_owned());
         }
         let action = match (value, update, delete) {
@@ -82,20 +106,20 @@ impl<'r> Change<'r> {
 }
 
 /// Whether a record removes all rows. In a table whose key is that field, it is an ordinary row.
-pub(super) fn is_truncation(table: &TablePlan, record: &[u8]) -> bool {
+pub fn is_truncation(table: &impl Table, record: &[u8]) -> bool {
     let (mut fields, (name, text)) = (struct_codec::entries(record), TRUNCATE);
     let Some(Some((first, value))) = fields.next() else { return false };
     first == name
         && fields.next().is_none()
         && matches!(struct_codec::read(value), Some(Value::Text(value)) if value == text)
-        && !table.key.iter().any(|column| table.columns[*column].declared.accepts_name(name))
+        && !table
+            .columns()
+            .any(|column| column.accepts_name(name) && table.primary_key().contains(&column.name))
 }
 
-fn plain_action(table: &TablePlan, fields: &Fields<'_>) -> Result<Action<'static>, String> {
+fn plain_action(table: &impl Table, fields: &Fields<'_>) -> Result<Action<'static>, String> {
     let upsert = Action::Upsert { unchanged: Vec::new() };
-    if let Some((name, change)) =
-        table.change_column.as_ref().and_then(|name| Some((name, find(fields, name)?)))
-    {
+    if let Some((name, change)) = table.change_column().and_then(|name| Some((name, find(fields, name)?))) {
         return match struct_codec::read(change).unwrap_or(Value::Null) {
             Value::Text(change) if change == "delete" => Ok(DELETE),
             Value::Text(change) if change == "insert" || change == "update" => Ok(upsert),
@@ -104,7 +128,7 @@ fn plain_action(table: &TablePlan, fields: &Fields<'_>) -> Result<Action<'static
     }
     // A table that declares Airbyte's field keeps the deleted rows.
     let is_deleted = fields.iter().any(|(name, value)| *name == DELETED_AT && !is_null(value))
-        && !table.columns.iter().any(|column| column.declared.accepts_name(DELETED_AT));
+        && !table.columns().any(|column| column.accepts_name(DELETED_AT));
     Ok(if is_deleted { DELETE } else { upsert })
 }
 
@@ -118,16 +142,18 @@ fn unchanged(wrapper: &Fields<'_>) -> Result<Vec<String>, String> {
 
 /// # Errors
 /// The Struct is damaged.
-pub(super) fn fields_of(object: &[u8]) -> Result<Fields<'_>, String> {
+#[inline]
+pub fn fields_of(object: &[u8]) -> Result<Fields<'_>, String> {
     struct_codec::entries(object).collect::<Option<_>>().ok_or_else(|| "the record is damaged".to_owned())
 }
 
-pub(super) fn find<'r>(fields: &Fields<'r>, name: &str) -> Option<&'r [u8]> {
+#[inline]
+pub fn find<'r>(fields: &Fields<'r>, name: &str) -> Option<&'r [u8]> {
     fields.iter().rfind(|(known, _)| *known == name.as_bytes()).map(|(_, value)| *value)
 }
 
 /// The Struct in an encoded value, unless that is a type label.
-pub(super) fn object(mut value: &[u8]) -> Option<&[u8]> {
+pub fn object(mut value: &[u8]) -> Option<&[u8]> {
     let (STRUCT_VALUE, Field::Bytes(object)) = struct_codec::field(&mut value)? else { return None };
     let is_label = matches!(struct_codec::entries(object).next(), Some(Some(([b'$', ..], _))));
     (!is_label).then_some(object)

@@ -2,7 +2,7 @@
 
 /// The type of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Type {
+pub enum Type {
     Null,
     Boolean,
     Integer,
@@ -20,7 +20,7 @@ pub(crate) enum Type {
 
 impl Type {
     /// Its name in SQL.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Type::Null => "NULL",
             Type::Boolean => "BOOLEAN",
@@ -40,14 +40,14 @@ impl Type {
 
 /// The type of a declared column: `scalar`, possibly nested in arrays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct ColumnType {
-    pub(crate) scalar: Scalar,
-    pub(crate) levels: u8,
+pub struct ColumnType {
+    pub scalar: Scalar,
+    pub levels: u8,
 }
 
 /// A declared type other than an array.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Scalar {
+pub enum Scalar {
     Boolean,
     SmallInt,
     Integer,
@@ -87,7 +87,7 @@ impl From<Scalar> for ColumnType {
 ///
 /// Two sets are equal if they have the same members, whatever their declared types.
 #[derive(Debug, Clone, Copy, Eq)]
-pub(crate) struct Types(u16, Option<ColumnType>);
+pub struct Types(u16, Option<ColumnType>);
 
 impl PartialEq for Types {
     fn eq(&self, other: &Types) -> bool {
@@ -97,7 +97,7 @@ impl PartialEq for Types {
 
 impl Types {
     /// Every type but NULL.
-    pub(crate) const LIST: [Type; 11] = [
+    pub const LIST: [Type; 11] = [
         Type::Boolean,
         Type::Integer,
         Type::Float,
@@ -110,17 +110,17 @@ impl Types {
         Type::Timestamp,
         Type::Interval,
     ];
-    pub(crate) const ANY: Types = Types((2 << Types::LIST.len()) - 1, None);
+    pub const ANY: Types = Types((2 << Types::LIST.len()) - 1, None);
     /// The types of an expression that is always NULL.
-    pub(crate) const NULL: Types = Types::of(Type::Null);
-    pub(crate) const NUMBER: Types =
+    pub const NULL: Types = Types::of(Type::Null);
+    pub const NUMBER: Types =
         Types::of(Type::Integer).or(Types::of(Type::Float)).or(Types::of(Type::Decimal));
 
-    pub(crate) const fn of(kind: Type) -> Types {
+    pub const fn of(kind: Type) -> Types {
         Types(1 << kind as u16 | 1 << Type::Null as u16, None)
     }
 
-    pub(crate) const fn or(self, other: Types) -> Types {
+    pub const fn or(self, other: Types) -> Types {
         Types(self.0 | other.0, None)
     }
 
@@ -130,26 +130,26 @@ impl Types {
     }
 
     /// The declared type that all values fit, such as `DECIMAL(12,2)`.
-    pub(crate) fn declared(self) -> Option<ColumnType> {
+    pub fn declared(self) -> Option<ColumnType> {
         self.1
     }
 
     /// The only type in the set, apart from NULL.
-    pub(crate) fn only(self) -> Option<Type> {
+    pub fn only(self) -> Option<Type> {
         self.iter().next().filter(|kind| self == Types::of(*kind))
     }
 
-    pub(crate) fn may_be(self, kind: Type) -> bool {
+    pub fn may_be(self, kind: Type) -> bool {
         self.0 & 1 << kind as u16 != 0
     }
 
     /// The types in the set, without NULL.
-    pub(crate) fn iter(self) -> impl Iterator<Item = Type> {
+    pub fn iter(self) -> impl Iterator<Item = Type> {
         Types::LIST.into_iter().filter(move |kind| self.may_be(*kind))
     }
 
     /// The set in words, such as `a number or STRING`.
-    pub(crate) fn names(self) -> String {
+    pub fn names(self) -> String {
         let is_number = self.or(Types::NUMBER) == self;
         let others = self.iter().filter(|kind| !(is_number && Types::NUMBER.may_be(*kind))).map(Type::name);
         let names: Vec<&str> = is_number.then_some("a number").into_iter().chain(others).collect();

@@ -5,9 +5,9 @@
 use super::encode::{write_field, write_wanted};
 use super::json_scanner::{Scanner, is_long_number};
 use super::wire::{bytes, nested};
-use crate::values::Value;
-use crate::values::decimal::Decimal;
-use hstreamdb_proto::structure::MAX_DEPTH;
+use crate::sql_value::Value;
+use crate::sql_value::decimal::Decimal;
+use crate::structure::MAX_DEPTH;
 use serde_json::value::RawValue;
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 type Fields<'j> = SmallVec<[(Cow<'j, [u8]>, &'j [u8]); 32]>;
 
 /// Writes those fields of a JSON object that `is_exact` accepts and that have a long number.
-pub(crate) fn write_exact_fields(out: &mut Vec<u8>, json: &[u8], is_exact: &dyn Fn(&[u8]) -> bool) {
+pub fn write_exact_fields(out: &mut Vec<u8>, json: &[u8], is_exact: &dyn Fn(&[u8]) -> bool) {
     let fields = fields_of(json);
     for (index, (name, json)) in fields.iter().enumerate().filter(|(_, (name, _))| is_exact(name)) {
         if let Some(value) = std::str::from_utf8(json).ok().and_then(|json| exact(json, 0))
@@ -32,12 +32,7 @@ pub(crate) fn write_exact_fields(out: &mut Vec<u8>, json: &[u8], is_exact: &dyn 
 }
 
 /// Like [`write_exact_fields`], for the objects in the named fields. It writes nothing unless the first of them is an object.
-pub(crate) fn write_exact_parts(
-    out: &mut Vec<u8>,
-    json: &[u8],
-    parts: &[&str],
-    is_exact: &dyn Fn(&[u8]) -> bool,
-) {
+pub fn write_exact_parts(out: &mut Vec<u8>, json: &[u8], parts: &[&str], is_exact: &dyn Fn(&[u8]) -> bool) {
     let fields = fields_of(json);
     let objects = parts.iter().map_while(|part| {
         let (name, json) = fields.iter().rfind(|(name, _)| **name == *part.as_bytes())?;
@@ -68,7 +63,7 @@ fn fields_of(json: &[u8]) -> Fields<'_> {
 }
 
 /// Converts a long number, or an array that has one. A number that no DECIMAL holds becomes a string, which columns also read.
-fn exact(json: &str, depth: usize) -> Option<Value<'_>> {
+pub fn exact(json: &str, depth: usize) -> Option<Value<'_>> {
     if is_long_number(json) {
         return Some(Decimal::parse(json).map_or(Value::text(json), Value::Decimal));
     }

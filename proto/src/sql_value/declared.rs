@@ -1,34 +1,24 @@
 //! Declared columns, and the conversion of records to them. Decision 0071 has the reasons for their rules.
 
-pub(crate) use super::types::{ColumnType, Scalar};
+pub use super::types::{ColumnType, Scalar};
 
 use super::{Type, Types, Value, struct_codec};
-use hstream_query::internal::SchemaColumn;
 
 /// A column of a declared stream or a table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct DeclaredColumn {
+pub struct DeclaredColumn {
     /// The name of the column and of its field.
-    pub(crate) name: String,
+    pub name: String,
     /// `None` if the column takes any value.
-    pub(crate) data_type: Option<ColumnType>,
-    pub(crate) not_null: bool,
+    pub data_type: Option<ColumnType>,
+    pub not_null: bool,
     /// Whether only a field with exactly this name has the column's value.
-    pub(crate) is_quoted: bool,
+    pub is_quoted: bool,
 }
 
 impl DeclaredColumn {
-    /// # Errors
-    /// The column's type is unknown.
-    pub(crate) fn new(column: &SchemaColumn) -> Result<DeclaredColumn, String> {
-        let SchemaColumn { name, data_type, not_null, is_quoted } = column;
-        let data_type = (!data_type.is_empty()).then(|| ColumnType::parse(data_type)).transpose();
-        let data_type = data_type.map_err(|why| format!("column {name}: {why}"))?;
-        Ok(DeclaredColumn { name: name.clone(), data_type, not_null: *not_null, is_quoted: *is_quoted })
-    }
-
     /// The types of the column's values.
-    pub(crate) fn types(&self) -> Types {
+    pub fn types(&self) -> Types {
         self.data_type.map_or(Types::ANY, ColumnType::types)
     }
 
@@ -36,7 +26,7 @@ impl DeclaredColumn {
     ///
     /// # Errors
     /// The value does not fit, or is a NULL that the column refuses. The message names the column.
-    pub(crate) fn fit<'a>(&self, value: Value<'a>) -> Result<Value<'a>, String> {
+    pub fn fit<'a>(&self, value: Value<'a>) -> Result<Value<'a>, String> {
         match self.data_type {
             _ if value.is_null() && self.not_null => {
                 Err(format!("column {}: the value is missing or NULL, but the column is NOT NULL", self.name))
@@ -50,7 +40,7 @@ impl DeclaredColumn {
     ///
     /// # Errors
     /// The column takes none of the types.
-    pub(crate) fn check_assignment(&self, types: Types) -> Result<(), String> {
+    pub fn check_assignment(&self, types: Types) -> Result<(), String> {
         let Some((data_type, to)) = self.data_type.zip(self.types().only()) else { return Ok(()) };
         let fits = |from: Type| match (to, from) {
             (Type::Text, _) if data_type.scalar == Scalar::Uuid => matches!(from, Type::Text | Type::Bytes),
@@ -70,14 +60,13 @@ impl DeclaredColumn {
     }
 
     /// Whether the column needs all digits of a number, instead of the nearest float.
-    pub(crate) fn keeps_digits(&self) -> bool {
-        let kind = self.data_type.map(|data_type| data_type.scalar.kind());
-        matches!(kind, Some(Type::Integer | Type::Decimal | Type::Text))
+    pub fn keeps_digits(&self) -> bool {
+        self.data_type.is_some_and(ColumnType::keeps_digits)
     }
 
     /// Whether a field with this name can have the column's value.
     #[inline]
-    pub(crate) fn accepts_name(&self, name: &[u8]) -> bool {
+    pub fn accepts_name(&self, name: &[u8]) -> bool {
         if self.is_quoted {
             name == self.name.as_bytes()
         } else {
@@ -89,16 +78,13 @@ impl DeclaredColumn {
     ///
     /// # Errors
     /// As [`DeclaredColumn::fit`], or the field is damaged.
-    pub(crate) fn read<'a>(
-        &self,
-        fields: impl Iterator<Item = (&'a [u8], &'a [u8])>,
-    ) -> Result<Value<'a>, String> {
+    pub fn read<'a>(&self, fields: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Result<Value<'a>, String> {
         self.fit(self.find(fields).ok_or_else(|| format!("{} is damaged", self.name))?)
     }
 
     /// Reads NaN or an infinity for a column of floats or decimals. The result is the type label, which SQL passes on but does
     /// not compute with.
-    pub(crate) fn read_non_finite<'a>(
+    pub fn read_non_finite<'a>(
         &self,
         fields: impl Iterator<Item = (&'a [u8], &'a [u8])>,
     ) -> Option<Value<'static>> {
@@ -114,10 +100,17 @@ impl DeclaredColumn {
 
     /// Returns `None` if the field is damaged.
     fn find<'a>(&self, fields: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Option<Value<'a>> {
+        self.field(fields).map_or(Some(Value::Null), |(_, value)| struct_codec::read(value))
+    }
+
+    /// Returns the name and the encoded value of the field that the column reads.
+    pub fn field<'a>(
+        &self,
+        fields: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+    ) -> Option<(&'a [u8], &'a [u8])> {
         let candidates = fields.filter(|(name, _)| self.accepts_name(name));
         // The order of a record's fields is arbitrary, so the name decides between several other spellings.
-        let found = candidates.max_by_key(|(name, _)| (*name == self.name.as_bytes(), *name));
-        found.map_or(Some(Value::Null), |(_, value)| struct_codec::read(value))
+        candidates.max_by_key(|(name, _)| (*name == self.name.as_bytes(), *name))
     }
 }
 
@@ -125,7 +118,7 @@ impl DeclaredColumn {
 ///
 /// # Errors
 /// A value does not fit, or the Struct is damaged. Nothing is written in that case.
-pub(crate) fn conform(columns: &[DeclaredColumn], fields: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
+pub fn conform(columns: &[DeclaredColumn], fields: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
     let fields: Option<smallvec::SmallVec<[_; 32]>> = struct_codec::entries(fields).collect();
     let (fields, start) = (fields.ok_or("the record is damaged")?, out.len());
     let written = columns.iter().try_for_each(|column| {

@@ -7,7 +7,7 @@ use ethnum::I256;
 const CAPACITY: u32 = 76;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Rounding {
+pub enum Rounding {
     ToZero,
     Floor,
     Ceiling,
@@ -21,9 +21,9 @@ pub(crate) enum Rounding {
 
 /// The number `mantissa / 10^scale`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Unrounded {
-    pub(crate) mantissa: I256,
-    pub(crate) scale: u32,
+pub struct Unrounded {
+    pub mantissa: I256,
+    pub scale: u32,
 }
 
 impl From<Decimal> for Unrounded {
@@ -63,13 +63,13 @@ fn divide(dividend: I256, divisor: I256, rounding: Rounding) -> I256 {
 
 impl Unrounded {
     /// Returns `None` unless the parts can be those of a sum.
-    pub(crate) fn new(mantissa: I256, scale: u32) -> Option<Unrounded> {
+    pub fn new(mantissa: I256, scale: u32) -> Option<Unrounded> {
         let limit = power(CAPACITY) * 2;
         (scale <= MAX_SCALE && (-limit..=limit).contains(&mantissa)).then_some(Unrounded { mantissa, scale })
     }
 
     /// The mantissa for another scale. It must fit in 256 bits.
-    pub(crate) fn mantissa_at(self, scale: u32, rounding: Rounding) -> I256 {
+    pub fn mantissa_at(self, scale: u32, rounding: Rounding) -> I256 {
         match self.scale.checked_sub(scale) {
             Some(0) => self.mantissa,
             Some(dropped) => divide(self.mantissa, power(dropped.min(CAPACITY)), rounding),
@@ -78,7 +78,7 @@ impl Unrounded {
     }
 
     /// Adds, and gives up digits after the point if a term would need more than 76. Returns `None` if that is not enough.
-    pub(crate) fn plus(self, other: Unrounded) -> Option<Unrounded> {
+    pub fn plus(self, other: Unrounded) -> Option<Unrounded> {
         let room = |term: Unrounded| (term.scale + CAPACITY).checked_sub(digits(term.mantissa));
         let scale = self.scale.max(other.scale).min(room(self)?).min(room(other)?);
         let mantissa = self.mantissa_at(scale, Rounding::ToOdd) + other.mantissa_at(scale, Rounding::ToOdd);
@@ -86,7 +86,7 @@ impl Unrounded {
     }
 
     /// Rounds to 38 digits. Returns `None` if the whole part has more.
-    pub(crate) fn rounded(self) -> Option<Decimal> {
+    pub fn rounded(self) -> Option<Decimal> {
         let excess = digits(self.mantissa).saturating_sub(MAX_DIGITS);
         let scale = self.scale.checked_sub(excess)?.min(MAX_SCALE);
         let mantissa = self.mantissa_at(scale, Rounding::HalfEven).as_i128();
@@ -95,7 +95,7 @@ impl Unrounded {
     }
 
     /// The quotient, rounded to 38 digits. Returns `None` if its whole part has more, or the divisor is zero.
-    pub(crate) fn divided(self, divisor: Decimal) -> Option<Decimal> {
+    pub fn divided(self, divisor: Decimal) -> Option<Decimal> {
         if divisor.is_zero() {
             return None;
         }

@@ -5,7 +5,7 @@ use super::types::{ColumnType, Scalar, Type, Types};
 use std::fmt;
 
 /// Maximum nesting of array types.
-pub(crate) const MAX_ARRAY_LEVELS: u8 = 29;
+pub const MAX_ARRAY_LEVELS: u8 = 29;
 
 /// The spellings of each type. The first is canonical.
 const NAMES: [(Scalar, &[&str]); 17] = [
@@ -30,7 +30,7 @@ const NAMES: [(Scalar, &[&str]); 17] = [
 
 impl ColumnType {
     /// Parses any accepted spelling, such as `numeric(12, 2)`, `INT[]` or `ARRAY<STRING>`.
-    pub(crate) fn parse(text: &str) -> Result<ColumnType, String> {
+    pub fn parse(text: &str) -> Result<ColumnType, String> {
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ").to_ascii_uppercase();
         let (mut name, mut levels) = (text.as_str(), 0);
         while let Some(element) = element_name(name) {
@@ -43,7 +43,7 @@ impl ColumnType {
     }
 
     /// The types of the column's values.
-    pub(crate) fn types(self) -> Types {
+    pub fn types(self) -> Types {
         let types = match (self.levels, self.scalar) {
             // A JSON column also holds strings and numbers.
             (0, Scalar::Json) => Types::ANY,
@@ -54,7 +54,7 @@ impl ColumnType {
     }
 
     /// The type of a column that holds every value of these types. `None` if they are several.
-    pub(crate) fn of_types(types: Types) -> Option<ColumnType> {
+    pub fn of_types(types: Types) -> Option<ColumnType> {
         let widest = |kind| match kind {
             Type::Boolean => Scalar::Boolean,
             Type::Integer => Scalar::BigInt,
@@ -72,7 +72,7 @@ impl ColumnType {
     }
 
     /// The type of an array with these elements.
-    pub(crate) fn array(self) -> ColumnType {
+    pub fn array(self) -> ColumnType {
         match self.levels {
             ..MAX_ARRAY_LEVELS => ColumnType { levels: self.levels + 1, ..self },
             _ => ColumnType { scalar: Scalar::Json, levels: 1 },
@@ -80,7 +80,7 @@ impl ColumnType {
     }
 
     /// The type without its limit on range, digits or length.
-    pub(crate) fn unlimited(self) -> ColumnType {
+    pub fn unlimited(self) -> ColumnType {
         let scalar = match self.scalar {
             Scalar::SmallInt | Scalar::Integer => Scalar::BigInt,
             Scalar::Decimal { .. } => Scalar::Numeric,
@@ -91,8 +91,13 @@ impl ColumnType {
         ColumnType { scalar, ..self }
     }
 
+    /// Whether the type needs all digits of a number, instead of the nearest float.
+    pub fn keeps_digits(self) -> bool {
+        matches!(self.scalar.kind(), Type::Integer | Type::Decimal | Type::Text)
+    }
+
     /// The type of an array's elements.
-    pub(crate) fn element(self) -> Option<ColumnType> {
+    pub fn element(self) -> Option<ColumnType> {
         Some(ColumnType { levels: self.levels.checked_sub(1)?, ..self })
     }
 }
@@ -139,7 +144,7 @@ impl Scalar {
     }
 
     /// A greater precision than a DECIMAL has is accepted, as in `DECIMAL(65, 2)`. A value that does not fit then fails.
-    pub(crate) fn decimal(precision: u32, scale: u32) -> Result<Scalar, String> {
+    pub fn decimal(precision: u32, scale: u32) -> Result<Scalar, String> {
         match precision.min(MAX_DIGITS) {
             precision if precision > 0 && scale <= precision => {
                 Ok(Scalar::Decimal { precision: precision as u8, scale: scale as u8 })
@@ -151,11 +156,11 @@ impl Scalar {
     }
 
     /// See [`ColumnType::types`].
-    pub(crate) fn types(self) -> Types {
+    pub fn types(self) -> Types {
         ColumnType::from(self).types()
     }
 
-    pub(crate) fn kind(self) -> Type {
+    pub fn kind(self) -> Type {
         match self {
             Scalar::Boolean => Type::Boolean,
             Scalar::SmallInt | Scalar::Integer | Scalar::BigInt => Type::Integer,

@@ -1,7 +1,7 @@
 //! Tests of decimals. `tests/sql/decimals.py` compares their arithmetic with Python's.
 
 use super::{Decimal, Rounding, digits_order};
-use crate::values::Value;
+use crate::sql_value::Value;
 use proptest::prelude::*;
 use rust_decimal::{Decimal as Narrow, RoundingStrategy};
 

@@ -1,23 +1,23 @@
 //! Intervals, whose months and days have no fixed length.
 
-use crate::values::number::whole;
+use crate::sql_value::number::whole;
 use std::fmt;
 use std::str::FromStr;
 
-pub(crate) const SECOND: i64 = 1_000_000;
-pub(crate) const DAY: i64 = 86_400 * SECOND;
+pub const SECOND: i64 = 1_000_000;
+pub const DAY: i64 = 86_400 * SECOND;
 
 /// A duration with separate months, days and microseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Interval {
-    pub(crate) months: i32,
-    pub(crate) days: i32,
-    pub(crate) micros: i64,
+pub struct Interval {
+    pub months: i32,
+    pub days: i32,
+    pub micros: i64,
 }
 
 /// A unit of time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Unit {
+pub enum Unit {
     Microsecond,
     Millisecond,
     Second,
@@ -33,7 +33,7 @@ pub(crate) enum Unit {
 
 impl Unit {
     /// Looks up a unit by its singular, its plural or an abbreviation, ignoring case.
-    pub(crate) fn named(name: &str) -> Option<Unit> {
+    pub fn named(name: &str) -> Option<Unit> {
         Some(match name.to_ascii_lowercase().as_str() {
             "microsecond" | "microseconds" | "usec" | "usecs" | "us" => Unit::Microsecond,
             "millisecond" | "milliseconds" | "msec" | "msecs" | "ms" => Unit::Millisecond,
@@ -51,7 +51,7 @@ impl Unit {
     }
 
     /// An interval of one unit.
-    pub(crate) fn interval(self) -> Interval {
+    pub fn interval(self) -> Interval {
         let (months, days, micros) = match self {
             Unit::Microsecond => (0, 0, 1),
             Unit::Millisecond => (0, 0, 1000),
@@ -71,18 +71,18 @@ impl Unit {
 
 impl Interval {
     /// Creates an interval of `count` units, such as `MINUTE`.
-    pub(crate) fn of(count: i64, unit: &str) -> Option<Interval> {
+    pub fn of(count: i64, unit: &str) -> Option<Interval> {
         Unit::named(unit)?.interval().repeated(count)
     }
 
     /// The difference of two timestamps: whole days, and the rest.
-    pub(crate) fn of_difference(micros: i128) -> Option<Interval> {
+    pub fn of_difference(micros: i128) -> Option<Interval> {
         let (days, micros) = (micros / i128::from(DAY), micros % i128::from(DAY));
         Some(Interval { months: 0, days: days.try_into().ok()?, micros: micros.try_into().ok()? })
     }
 
     /// Parses `1 hour 30 minutes`, `1.5h`, `2 days 01:30:00`, `3 days ago` or ISO 8601.
-    pub(crate) fn parse(text: &str) -> Option<Interval> {
+    pub fn parse(text: &str) -> Option<Interval> {
         let text = text.trim();
         if text.starts_with('P') {
             return text.parse().ok();
@@ -119,7 +119,7 @@ impl Interval {
         if text.starts_with('-') { sum.negative() } else { Some(sum) }
     }
 
-    pub(crate) fn plus(self, other: Interval) -> Option<Interval> {
+    pub fn plus(self, other: Interval) -> Option<Interval> {
         Some(Interval {
             months: self.months.checked_add(other.months)?,
             days: self.days.checked_add(other.days)?,
@@ -127,7 +127,7 @@ impl Interval {
         })
     }
 
-    pub(crate) fn repeated(self, count: i64) -> Option<Interval> {
+    pub fn repeated(self, count: i64) -> Option<Interval> {
         let times = |part: i32| count.checked_mul(part.into())?.try_into().ok();
         Some(Interval {
             months: times(self.months)?,
@@ -136,12 +136,12 @@ impl Interval {
         })
     }
 
-    pub(crate) fn times(self, factor: f64) -> Option<Interval> {
+    pub fn times(self, factor: f64) -> Option<Interval> {
         whole(factor).map_or_else(|| self.scaled(|part| part * factor), |count| self.repeated(count))
     }
 
     /// Scales each part. A fraction of a month becomes days, and a fraction of a day becomes microseconds.
-    pub(crate) fn scaled(self, scale: impl Fn(f64) -> f64) -> Option<Interval> {
+    pub fn scaled(self, scale: impl Fn(f64) -> f64) -> Option<Interval> {
         // A third of a month is 10 days, and not a microsecond less.
         let snapped = |part: f64| if (part - part.round()).abs() < 1e-12 { part.round() } else { part };
         let months = snapped(scale(self.months.into()));
@@ -152,11 +152,11 @@ impl Interval {
     }
 
     /// The length, counting a month as 30 days.
-    pub(crate) fn length_micros(self) -> i128 {
+    pub fn length_micros(self) -> i128 {
         (i128::from(self.months) * 30 + i128::from(self.days)) * i128::from(DAY) + i128::from(self.micros)
     }
 
-    pub(crate) fn negative(self) -> Option<Interval> {
+    pub fn negative(self) -> Option<Interval> {
         self.repeated(-1)
     }
 }

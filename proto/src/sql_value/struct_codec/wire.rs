@@ -1,8 +1,9 @@
 //! Writes the Protocol Buffers wire format, and reads the entries of a Struct with their names as text.
 
-use hstreamdb_proto::structure::wire::{DELIMITED, entries, entry, tag};
+use crate::structure::wire::{DELIMITED, entries, entry, tag};
 
-pub(crate) fn write_varint(out: &mut Vec<u8>, mut value: u64) {
+#[inline]
+pub fn write_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
         value >>= 7;
@@ -11,29 +12,31 @@ pub(crate) fn write_varint(out: &mut Vec<u8>, mut value: u64) {
 }
 
 /// Iterates over a Struct's field names and encoded values. Yields `None` for corrupt data.
-pub(crate) fn members(fields: &[u8]) -> impl Iterator<Item = Option<(&str, &[u8])>> {
+pub fn members(fields: &[u8]) -> impl Iterator<Item = Option<(&str, &[u8])>> {
     entries(fields).map(|entry| entry.and_then(with_text))
 }
 
 /// Name and value of an entry of a map.
-pub(crate) fn member(found: &[u8]) -> Option<(&str, &[u8])> {
+#[inline]
+pub fn member(found: &[u8]) -> Option<(&str, &[u8])> {
     entry(found).and_then(with_text)
 }
 
+#[inline]
 fn with_text<'a>((name, value): (&'a [u8], &'a [u8])) -> Option<(&'a str, &'a [u8])> {
     Some((std::str::from_utf8(name).ok()?, value))
 }
 
 /// Writes a length-delimited field. `write` adds its content.
 #[inline(always)]
-pub(crate) fn nested<R>(out: &mut Vec<u8>, number: u8, write: impl FnOnce(&mut Vec<u8>) -> R) -> R {
+pub fn nested<R>(out: &mut Vec<u8>, number: u8, write: impl FnOnce(&mut Vec<u8>) -> R) -> R {
     out.push(number << 3 | DELIMITED as u8);
     sized(out, write)
 }
 
 /// Writes the output of `write` with a length prefix.
 #[inline(always)]
-pub(crate) fn sized<R>(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> R) -> R {
+pub fn sized<R>(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> R) -> R {
     let start = out.len();
     out.push(0);
     let result = write(out);
@@ -59,7 +62,7 @@ fn put_long_length(out: &mut Vec<u8>, at: usize, length: usize) {
 
 /// Writes a field of a Struct whose value is encoded already. Its length is known, so long values are not moved.
 #[inline]
-pub(crate) fn copy_member(out: &mut Vec<u8>, name: impl AsRef<[u8]>, value: &[u8]) {
+pub fn copy_member(out: &mut Vec<u8>, name: impl AsRef<[u8]>, value: &[u8]) {
     begin_member(out, name.as_ref(), value.len());
     out.extend_from_slice(value);
 }
@@ -88,7 +91,7 @@ pub(super) fn field_len(content: usize) -> usize {
 
 /// Writes a string field.
 #[inline(always)]
-pub(crate) fn text(out: &mut Vec<u8>, number: u8, text: &str) {
+pub fn text(out: &mut Vec<u8>, number: u8, text: &str) {
     bytes(out, number, text.as_bytes());
 }
 

@@ -6,52 +6,52 @@ mod tests;
 mod text;
 mod unrounded;
 
-pub(crate) use text::digits_order;
-pub(crate) use unrounded::{Rounding, Unrounded};
+pub use text::digits_order;
+pub use unrounded::{Rounding, Unrounded};
 
 use std::cmp::Ordering;
 
 /// The number of digits that a DECIMAL can hold.
-pub(crate) const MAX_DIGITS: u32 = 38;
+pub const MAX_DIGITS: u32 = 38;
 /// The last position after the point that can have a digit.
-pub(crate) const MAX_SCALE: u32 = 76;
+pub const MAX_SCALE: u32 = 76;
 /// The digits of a DECIMAL in release `ecff041c`, and its largest scale. See [`Decimal::is_narrow`].
-pub(crate) const NARROW_DIGITS: u32 = 28;
+pub const NARROW_DIGITS: u32 = 28;
 
 /// The number `mantissa / 10^scale`. Equal numbers with different scales compare as equal.
 // The alignment of an `i128` would enlarge every `Value`.
 #[derive(Debug, Clone, Copy)]
 #[repr(C, packed(8))]
-pub(crate) struct Decimal {
+pub struct Decimal {
     mantissa: i128,
     scale: u32,
 }
 
 impl Decimal {
     /// Returns `None` if the mantissa or the scale is too large.
-    pub(crate) fn new(mantissa: i128, scale: u32) -> Option<Decimal> {
+    pub fn new(mantissa: i128, scale: u32) -> Option<Decimal> {
         const LIMIT: u128 = 10_u128.pow(MAX_DIGITS);
         (mantissa.unsigned_abs() < LIMIT && scale <= MAX_SCALE).then_some(Decimal { mantissa, scale })
     }
 
-    pub(crate) fn mantissa(self) -> i128 {
+    pub fn mantissa(self) -> i128 {
         self.mantissa
     }
 
-    pub(crate) fn scale(self) -> u32 {
+    pub fn scale(self) -> u32 {
         self.scale
     }
 
     /// Whether release `ecff041c` can hold the number with its scale. Such numbers keep that release's results and stored forms.
-    pub(crate) fn is_narrow(self) -> bool {
+    pub fn is_narrow(self) -> bool {
         self.mantissa.unsigned_abs() < 1 << 96 && self.scale <= NARROW_DIGITS
     }
 
-    pub(crate) fn is_zero(self) -> bool {
+    pub fn is_zero(self) -> bool {
         self.mantissa() == 0
     }
 
-    pub(crate) fn abs(self) -> Decimal {
+    pub fn abs(self) -> Decimal {
         Decimal { mantissa: self.mantissa.abs(), ..self }
     }
 
@@ -62,7 +62,7 @@ impl Decimal {
 
     /// Whether the mantissa has at most this many digits.
     #[inline]
-    pub(crate) fn has_at_most(self, digits: u8) -> bool {
+    pub fn has_at_most(self, digits: u8) -> bool {
         const POWERS: [u128; MAX_DIGITS as usize] = {
             let (mut powers, mut exponent) = ([1; MAX_DIGITS as usize], 1);
             while exponent < MAX_DIGITS as usize {
@@ -75,7 +75,7 @@ impl Decimal {
     }
 
     /// Gives the number a scale. Returns `None` if it then has more digits than `precision`.
-    pub(crate) fn fitted(self, precision: u8, scale: u8) -> Option<Decimal> {
+    pub fn fitted(self, precision: u8, scale: u8) -> Option<Decimal> {
         let number = match self.scale() == u32::from(scale) {
             true => self,
             false => self.round(scale.into(), Rounding::HalfAway).padded(scale.into()),
@@ -84,7 +84,7 @@ impl Decimal {
     }
 
     /// The number as an integer, if it is whole.
-    pub(crate) fn to_whole(self) -> Option<i128> {
+    pub fn to_whole(self) -> Option<i128> {
         match 10_i128.checked_pow(self.scale) {
             Some(unit) => (self.mantissa % unit == 0).then(|| self.mantissa / unit),
             None => self.is_zero().then_some(0),
@@ -92,7 +92,7 @@ impl Decimal {
     }
 
     /// Removes the trailing zeros of the fraction.
-    pub(crate) fn normalize(self) -> Decimal {
+    pub fn normalize(self) -> Decimal {
         self.trimmed(0)
     }
 
@@ -106,13 +106,13 @@ impl Decimal {
     }
 
     /// Appends zeros to the fraction, up to `scale` or until the number has 38 digits.
-    pub(crate) fn padded(self, scale: u32) -> Decimal {
+    pub fn padded(self, scale: u32) -> Decimal {
         let zeros = scale.min(MAX_SCALE).saturating_sub(self.scale).min(MAX_DIGITS - self.digits());
         Decimal { mantissa: self.mantissa * 10_i128.pow(zeros), scale: self.scale + zeros }
     }
 
     /// Rounds to at most `scale` digits after the point.
-    pub(crate) fn round(self, scale: u32, rounding: Rounding) -> Decimal {
+    pub fn round(self, scale: u32, rounding: Rounding) -> Decimal {
         if scale >= self.scale {
             return self;
         }
@@ -121,7 +121,7 @@ impl Decimal {
     }
 
     /// Rounds to a multiple of `10^zeros`. Returns `None` if the result is too large.
-    pub(crate) fn round_whole(self, zeros: u32, rounding: Rounding) -> Option<Decimal> {
+    pub fn round_whole(self, zeros: u32, rounding: Rounding) -> Option<Decimal> {
         let shifted = Unrounded { scale: self.scale + zeros, ..self.into() };
         match shifted.mantissa_at(0, rounding).as_i128() {
             0 => Some(0_i64.into()),
