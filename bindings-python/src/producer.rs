@@ -19,6 +19,7 @@ use crate::{
     tracer::Append,
     unseen::Failures,
 };
+use hstreamdb::bindings::declared::TargetLookup;
 use hstreamdb::{
     AppendOutcome, CloseReport, Completion, ErrorKind, Posted, Producer as CoreProducer, ProducerBuilder,
     RecordBatch,
@@ -45,6 +46,7 @@ pub struct ProducerBase {
     slot: ForkGuard<Arc<LazyHandle<ProducerBuilder, CoreProducer>>>,
     pub(crate) caller: Caller,
     pub(crate) stream: String,
+    pub(crate) declaration: ForkGuard<Arc<TargetLookup>>,
     codec: Option<Codec>,
     on_batch: Callback,
     /// Calls `on_batch`. Set when the producer opens.
@@ -85,6 +87,7 @@ impl ProducerBase {
     pub fn make(
         py: Python<'_>,
         builder: ProducerBuilder,
+        client: &hstreamdb::Client,
         caller: &Caller,
         stream: &str,
         codec: Option<Codec>,
@@ -94,6 +97,7 @@ impl ProducerBase {
             slot: ForkGuard::new(Arc::new(LazyHandle::new("producer", "open", caller, builder))),
             caller: caller.clone(),
             stream: stream.to_owned(),
+            declaration: ForkGuard::new(Arc::new(TargetLookup::new(client, stream))),
             codec,
             on_batch: Callback::new(on_batch),
             listener: OnceLock::new(),

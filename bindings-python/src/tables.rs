@@ -1,7 +1,8 @@
 //! The methods with which readers, queries and producers exchange Arrow tables.
 
 use crate::{
-    arrow::{SampleSize, TableAppend, TableOptions},
+    arrow::{FitRequest, SampleSize, TableAppend, TableOptions},
+    fork_guard::ForkGuard,
     producer::ProducerBase,
     reader::ReaderBase,
     rows::RowsBase,
@@ -18,10 +19,12 @@ impl ReaderBase {
     /// that need other types. A field that is not in the schema is an error, unless
     /// `ignore_extra` is set. `metadata` adds the columns `@id`, `@key` and `@time`.
     ///
+    /// With `exact`, declared columns keep their SQL values: `TIMESTAMP` has no zone, and `JSON` is `arrow.json`.
+    ///
     /// Raises `InvalidArgumentError` for a type as which records cannot be read.
     #[pyo3(
-        signature = (schema = None, *, infer_records = SampleSize::Adaptive, ignore_extra = false, metadata = false),
-        text_signature = "($self, schema=None, *, infer_records=..., ignore_extra=False, metadata=False)"
+        signature = (schema = None, *, infer_records = SampleSize::Adaptive, ignore_extra = false, metadata = false, exact = false),
+        text_signature = "($self, schema=None, *, infer_records=..., ignore_extra=False, metadata=False, exact=False)"
     )]
     fn as_table<'py>(
         slf: Bound<'py, Self>,
@@ -29,8 +32,9 @@ impl ReaderBase {
         infer_records: SampleSize,
         ignore_extra: bool,
         metadata: bool,
+        exact: bool,
     ) -> PyResult<Bound<'py, Self>> {
-        let (this, options) = (slf.get(), TableOptions { infer_records, ignore_extra, metadata });
+        let (this, options) = (slf.get(), TableOptions { infer_records, ignore_extra, metadata, exact });
         this.table.configure(slf.py(), &this.caller, schema, options)?;
         Ok(slf)
     }
@@ -56,16 +60,18 @@ impl RowsBase {
     ///
     /// Raises `InvalidArgumentError` for a type as which rows cannot be read.
     #[pyo3(
-        signature = (schema = None, *, infer_records = SampleSize::Adaptive, ignore_extra = false),
-        text_signature = "($self, schema=None, *, infer_records=..., ignore_extra=False)"
+        signature = (schema = None, *, infer_records = SampleSize::Adaptive, ignore_extra = false, exact = false),
+        text_signature = "($self, schema=None, *, infer_records=..., ignore_extra=False, exact=False)"
     )]
     fn as_table<'py>(
         slf: Bound<'py, Self>,
         schema: Option<&Bound<'py, PyAny>>,
         infer_records: SampleSize,
         ignore_extra: bool,
+        exact: bool,
     ) -> PyResult<Bound<'py, Self>> {
-        let (this, options) = (slf.get(), TableOptions { infer_records, ignore_extra, metadata: false });
+        let (this, options) =
+            (slf.get(), TableOptions { infer_records, ignore_extra, metadata: false, exact });
         this.table.configure(slf.py(), &this.caller, schema, options)?;
         Ok(slf)
     }
@@ -87,6 +93,12 @@ impl RowsBase {
 
 #[pymethods]
 impl ProducerBase {
+    /// Internal: the check of a frame against the declared columns.
+    fn _fit_request(&self, convert: bool, on_misfit: Option<String>) -> FitRequest {
+        let lookup = ForkGuard::new(self.declaration.clone());
+        FitRequest { lookup, caller: self.caller.clone(), stream: self.stream.clone(), convert, on_misfit }
+    }
+
     /// Appends each row of a table as a structured record, and returns the number of rows once all are stored.
     ///
     /// Use it for data that is already in a table. For Python objects, prefer `append_many`.
@@ -95,26 +107,30 @@ impl ProducerBase {
     /// reader. `key` names the partition key column, which stays in the record. Times, decimals, bytes and large
     /// integers keep their types. NaN and infinities are an error, unless `nan` is `"keep"` or `"null"`.
     ///
+    /// Rows that do not fit the declared columns of the stream or table are stored with a logged warning. `convert` converts
+    /// the values to those columns, and stops at such a row. `on_misfit` is `"warn"`, `"refuse"` or `"ignore"`.
+    ///
     /// A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`: the number of
     /// rows, with `stored`, `skipped` and `last_sequence`.
     ///
     /// Raises `InvalidArgumentError` for a column or value that cannot be stored, and the errors of `append`. The
     /// error's `errors` lists the failed and the unsent rows as `(start, end, error)`. All other rows are stored.
-    #[pyo3(signature = (table, *, key = None, first_sequence = None, nan = Cow::Borrowed("error")),
-        text_signature = "($self, table, *, key=None, first_sequence=None, nan='error')")]
+    #[pyo3(signature = (table, *, key = None, first_sequence = None, nan = Cow::Borrowed("error"), convert = false, on_misfit = None),
+        text_signature = "($self, table, *, key=None, first_sequence=None, nan='error', convert=False, on_misfit=None)")]
     fn append_table<'py>(
         &self,
-        py: Python<'py>,
         table: &Bound<'py, PyAny>,
         key: Option<String>,
         first_sequence: Option<&Bound<'py, PyAny>>,
         nan: Cow<'_, str>,
+        convert: bool,
+        on_misfit: Option<String>,
     ) -> PyResult<Bound<'py, PyAny>> {
+        let py = table.py();
         self.caller.check_loop(py)?;
         let first_sequence = self.sequence(first_sequence)?;
-        let nan = nan.into_owned();
-        let append =
-            TableAppend::new(py, self.core(py)?, &self.caller, &self.stream, key, nan, first_sequence)?;
+        let (nan, fit) = (nan.into_owned(), self._fit_request(convert, on_misfit));
+        let append = TableAppend::new(py, self.core(py)?, &self.caller, fit, key, nan, first_sequence)?;
         if self.caller.is_blocking() {
             return append.run(py, table);
         }

@@ -103,3 +103,53 @@ fn a_rounded_fraction_is_noted_once() {
     assert_eq!((code, notes.matches("is rounded to").count()), (Some(0), 1), "{notes}");
     assert!(notes.contains("in line 2") && notes.contains("--types x=text keeps them"), "{notes}");
 }
+
+const PARTS: &str = "CREATE TABLE parts (id BIGINT PRIMARY KEY, size TEXT, qty INT, day DATE, price DECIMAL(22,2) NOT NULL DEFAULT 0);";
+
+#[test]
+fn lines_that_do_not_fit_the_declaration_are_reported_or_refused() {
+    let cluster = Cluster::start(&[("s", 1)]);
+    cluster.printed(&["sql", "-e", PARTS]);
+    cluster.file("f.csv", "id,size,qty,day\n1,1.50,,2026-01-05\n2,2.25,3,13.02.2026\n");
+    cluster.file("g.csv", "id,quantity\n1,2\n");
+    cluster.file("f.jsonl", "{\"id\":1}\n{\"id\":2,\"qty\":2.5}\n");
+    for (words, code, stored, says) in [
+        ("parts f.csv", 0, 2, r#"line 2: warning: column qty: "" (STRING) does not fit INTEGER"#),
+        ("parts f.csv --typed", 0, 2, r#"line 2: warning: column size: the text "1.50" becomes 1.5"#),
+        ("parts f.csv --convert", 1, 1, "line 3: not stored: it does not fit the declaration: column day"),
+        ("parts f.csv --convert --on-misfit warn", 0, 2, "1 record did not fit"),
+        ("parts f.csv --on-misfit ignore", 0, 2, ""),
+        ("parts g.csv", 0, 1, r#""quantity" is not a declared column; the input lacks size, qty"#),
+        ("parts g.csv --convert", 1, 0, r#"line 1: "quantity" is not a declared column"#),
+        ("parts f.jsonl --format lines", 0, 2, "line 2: warning: column qty"),
+        ("parts f.jsonl --on-misfit refuse", 1, 1, "--lines 2 appends what is missing"),
+    ] {
+        let words: Vec<_> = ["append"].into_iter().chain(words.split(' ')).collect();
+        let (ended, stdout, stderr) = cluster.run(&words);
+        assert!(
+            ended == Some(code) && stdout.starts_with(&format!("{stored} record")),
+            "{words:?}: {stdout}{stderr}"
+        );
+        assert!(stderr.contains(says) && stderr.is_empty() == says.is_empty(), "{words:?}: {stderr}");
+    }
+    let (code, _, stderr) = cluster.run(&["append", "s", "f.csv", "--convert"]);
+    assert!(code == Some(1) && stderr.contains("declare them with ALTER STREAM"), "{stderr}");
+}
+
+#[test]
+fn csv_and_json_are_converted_to_the_same_record() {
+    let cluster = Cluster::start(&[]);
+    cluster.printed(&["sql", "-e", PARTS]);
+    cluster.file("f.csv", "ID;size;qty;day;price\n1;1.50;;2026/01/05;12.345.678.901.234.567,891\n");
+    cluster.file(
+        "f.jsonl",
+        r#"{"id":"1","size":"1.50","qty":null,"day":"2026-01-05","price":12345678901234567.891}"#,
+    );
+    cluster.printed(&["append", "parts", "f.csv", "f.jsonl", "--convert"]);
+    let price = json!({"$numberDecimal": "12345678901234567.89"});
+    let expected =
+        json!({"id": 1, "size": "1.50", "qty": null, "day": {"$date": "2026-01-05"}, "price": price});
+    let records = cluster.printed(&["read", "parts", "-o", "json"]);
+    let values = records.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["value"].take());
+    assert_eq!(values.collect::<Vec<_>>(), [expected.clone(), expected]);
+}

@@ -38,7 +38,13 @@ pub mod handlers {
 /// Internal: the declared columns of streams and query results.
 #[doc(hidden)]
 pub mod declared {
-    pub use crate::declared::{Coerced, ColumnType, DeclaredColumn, Stored, stream_columns};
+    pub use crate::declared::{
+        FitOptions, Fitter, InputKind, Misfit, MisfitLog, OnMisfit, Target, TargetLookup, stream_columns,
+    };
+    pub use hstreamdb_proto::sql_value::{
+        self,
+        declared::{ColumnType, DeclaredColumn, Scalar},
+    };
 }
 
 use crate::{

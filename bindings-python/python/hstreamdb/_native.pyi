@@ -1085,6 +1085,8 @@ class Producer(Generic[_P]):
         key: Optional[str] = None,
         first_sequence: int,
         nan: Literal["error", "keep", "null"] = "error",
+        convert: bool = False,
+        on_misfit: Optional[Literal["warn", "refuse", "ignore"]] = None,
     ) -> Future[TableReport]:
         """Appends each row of a table as a structured record, and returns the number of rows once all are
         stored.
@@ -1095,6 +1097,10 @@ class Producer(Generic[_P]):
         DuckDB, or a reader. `key` names the partition key column, which stays in the record. Times,
         decimals, bytes and large integers keep their types. NaN and infinities are an error, unless `nan`
         is `"keep"` or `"null"`.
+
+        Rows that do not fit the declared columns of the stream or table are stored with a logged warning.
+        `convert` converts the values to those columns, and stops at such a row. `on_misfit` is `"warn"`,
+        `"refuse"` or `"ignore"`.
 
         A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`:
         the number of rows, with `stored`, `skipped` and `last_sequence`.
@@ -1112,6 +1118,8 @@ class Producer(Generic[_P]):
         key: Optional[str] = None,
         first_sequence: Optional[int] = None,
         nan: Literal["error", "keep", "null"] = "error",
+        convert: bool = False,
+        on_misfit: Optional[Literal["warn", "refuse", "ignore"]] = None,
     ) -> Future[int]: ...
     def flush(self) -> Future[None]:
         """Sends all open batches and waits until every earlier record is stored or has failed.
@@ -1262,6 +1270,8 @@ class SyncProducer(Generic[_P]):
         key: Optional[str] = None,
         first_sequence: int,
         nan: Literal["error", "keep", "null"] = "error",
+        convert: bool = False,
+        on_misfit: Optional[Literal["warn", "refuse", "ignore"]] = None,
     ) -> TableReport:
         """Appends each row of a table as a structured record, and returns the number of rows once all are
         stored.
@@ -1272,6 +1282,10 @@ class SyncProducer(Generic[_P]):
         DuckDB, or a reader. `key` names the partition key column, which stays in the record. Times,
         decimals, bytes and large integers keep their types. NaN and infinities are an error, unless `nan`
         is `"keep"` or `"null"`.
+
+        Rows that do not fit the declared columns of the stream or table are stored with a logged warning.
+        `convert` converts the values to those columns, and stops at such a row. `on_misfit` is `"warn"`,
+        `"refuse"` or `"ignore"`.
 
         A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`:
         the number of rows, with `stored`, `skipped` and `last_sequence`.
@@ -1289,6 +1303,8 @@ class SyncProducer(Generic[_P]):
         key: Optional[str] = None,
         first_sequence: Optional[int] = None,
         nan: Literal["error", "keep", "null"] = "error",
+        convert: bool = False,
+        on_misfit: Optional[Literal["warn", "refuse", "ignore"]] = None,
     ) -> int: ...
     def flush(self) -> None:
         """Sends all open batches and waits until every earlier record is stored or has failed.
@@ -1866,6 +1882,7 @@ class Reader(Generic[_T]):
         infer_records: Optional[int] = ...,
         ignore_extra: bool = False,
         metadata: bool = False,
+        exact: bool = False,
     ) -> "Reader[_T]":
         """Sets how records become the columns of a table, and returns this reader.
 
@@ -1873,6 +1890,9 @@ class Reader(Generic[_T]):
         `infer_records` records (`None`: all) determine it. By default these are 10,000, and those of the
         first million that need other types. A field that is not in the schema is an error, unless
         `ignore_extra` is set. `metadata` adds the columns `@id`, `@key` and `@time`.
+
+        With `exact`, declared columns keep their SQL values: `TIMESTAMP` has no zone, and `JSON` is
+        `arrow.json`.
 
         Raises `InvalidArgumentError` for a type as which records cannot be read.
         """
@@ -1946,6 +1966,7 @@ class SyncReader(Generic[_T]):
         infer_records: Optional[int] = ...,
         ignore_extra: bool = False,
         metadata: bool = False,
+        exact: bool = False,
     ) -> "SyncReader[_T]":
         """Sets how records become the columns of a table, and returns this reader.
 
@@ -1953,6 +1974,9 @@ class SyncReader(Generic[_T]):
         `infer_records` records (`None`: all) determine it. By default these are 10,000, and those of the
         first million that need other types. A field that is not in the schema is an error, unless
         `ignore_extra` is set. `metadata` adds the columns `@id`, `@key` and `@time`.
+
+        With `exact`, declared columns keep their SQL values: `TIMESTAMP` has no zone, and `JSON` is
+        `arrow.json`.
 
         Raises `InvalidArgumentError` for a type as which records cannot be read.
         """
@@ -2159,6 +2183,7 @@ class Rows:
         *,
         infer_records: Optional[int] = ...,
         ignore_extra: bool = False,
+        exact: bool = False,
     ) -> "Rows":
         """Sets how rows become the columns of a table, and returns this iterator. The arguments are as for a
         reader.
@@ -2249,6 +2274,7 @@ class SyncRows:
         *,
         infer_records: Optional[int] = ...,
         ignore_extra: bool = False,
+        exact: bool = False,
     ) -> "SyncRows":
         """Sets how rows become the columns of a table, and returns this iterator. The arguments are as for a
         reader.

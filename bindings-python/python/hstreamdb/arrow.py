@@ -9,6 +9,7 @@ import pyarrow as pa
 
 from ._frame_index import with_index
 from ._native import Producer, ReceivedBatch, SyncProducer
+from ._plain_rows import OnMisfit, append_rows
 from .cells import values_of
 from .columns import names_of
 from .keys import key_of
@@ -69,10 +70,18 @@ def rows_from_batches(
     return pa.table({name: pa.array([row.get(name) for row in rows]) for name in names})
 
 
-def append(producer: Union[Producer, SyncProducer], table: Any, *, key: Optional[str] = None) -> Any:
+def append(
+    producer: Union[Producer, SyncProducer],
+    table: Any,
+    *,
+    key: Optional[str] = None,
+    convert: bool = False,
+    on_misfit: OnMisfit = None,
+) -> Any:
     """Appends each row of a table or record batch as a structured record.
 
     Prefer `producer.append_table`, which keeps the types of the columns. Use this function for plain JSON values.
+    `convert` and `on_misfit` are as for `append_table`.
 
     Returns the result of `producer.append_many`. `key` names the partition key column, which stays in the record. A
     whole number gives the same key in an integer and a float column. Numbers become floats; times and decimals become
@@ -91,7 +100,7 @@ def append(producer: Union[Producer, SyncProducer], table: Any, *, key: Optional
     columns = [values_of(name, column.to_pylist(), nan_is_missing=False) for name, column in zip(names, table.columns)]
     rows = [dict(zip(names, row)) for row in zip(*columns)]
     keys = None if key is None else [None if row[key] is None else key_of(key, row[key]) for row in rows]
-    return producer.append_many(rows, keys)
+    return append_rows(producer, rows, keys, convert, on_misfit)
 
 
 def _each(batches: Union[ReceivedBatch, Iterable[ReceivedBatch]]) -> Iterable[ReceivedBatch]:

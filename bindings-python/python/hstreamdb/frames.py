@@ -5,6 +5,7 @@ from typing import Any, Dict, Iterable, List, Optional, Union
 import pandas as pd
 
 from ._native import Producer, ReceivedBatch, SyncProducer
+from ._plain_rows import OnMisfit, append_rows
 from .cells import values_of
 from .columns import names_of
 from .keys import key_of
@@ -52,10 +53,18 @@ def rows_from_batches(batches: Union[ReceivedBatch, Iterable[ReceivedBatch]]) ->
     return pd.DataFrame.from_records(rows)
 
 
-def append(producer: Union[Producer, SyncProducer], frame: "pd.DataFrame", *, key: Optional[str] = None) -> Any:
+def append(
+    producer: Union[Producer, SyncProducer],
+    frame: "pd.DataFrame",
+    *,
+    key: Optional[str] = None,
+    convert: bool = False,
+    on_misfit: OnMisfit = None,
+) -> Any:
     """Appends each row of a frame as a structured record and returns the result of `producer.append_many`.
 
     Prefer `producer.append_table`, which keeps the types of the columns. Use this function for plain JSON values.
+    `convert` and `on_misfit` are as for `append_table`.
 
     `key` names the partition key column, which stays in the record. A whole number gives the same key in an integer and
     a float column; pandas stores integers with missing values as floats. Missing values and NaN become null, numbers
@@ -70,7 +79,7 @@ def append(producer: Union[Producer, SyncProducer], frame: "pd.DataFrame", *, ke
     }
     keys = None if key is None else [None if cell is None else key_of(key, cell) for cell in _cells(frame[key])]
     rows = [dict(zip(columns, row)) for row in zip(*columns.values())]
-    return producer.append_many(rows, keys)
+    return append_rows(producer, rows, keys, convert, on_misfit)
 
 
 def _cells(series: Any) -> List[Any]:

@@ -1,6 +1,13 @@
 //! [`TableAppend`]: appends the rows of an Arrow stream, with a bounded number in flight.
 
-use super::{capsule, cells::NonFinite, import::ImportedStream, mismatch::Mismatch, row_encoder::RowEncoder};
+use super::{
+    capsule,
+    cells::NonFinite,
+    fitting::{FitRequest, Fitting},
+    import::ImportedStream,
+    mismatch::Mismatch,
+    row_encoder::RowEncoder,
+};
 use crate::{blocking, caller::Caller, errors, fork_guard::ForkGuard, gate, lock::lock, tracer::SendSpan};
 use hstreamdb::{
     AppendOutcome, Error, ErrorKind, Posted, Producer, RecordBatch,
@@ -21,7 +28,7 @@ const UNKNOWN_END: usize = isize::MAX.unsigned_abs();
 pub struct TableAppend {
     producer: ForkGuard<Producer>,
     caller: Caller,
-    stream: String,
+    fit: FitRequest,
     key: Option<String>,
     /// The argument `nan`. It is checked by `run`, whose errors stop a named producer.
     nan: String,
@@ -95,17 +102,17 @@ impl TableAppend {
         py: Python<'_>,
         producer: Producer,
         caller: &Caller,
-        stream: &str,
+        fit: FitRequest,
         key: Option<String>,
         nan: String,
         first_sequence: Option<u64>,
     ) -> PyResult<Self> {
         let (attributes, span) =
-            caller.tracer().map(|tracer| tracer.start_table(py, stream)).transpose()?.unzip();
+            caller.tracer().map(|tracer| tracer.start_table(py, &fit.stream)).transpose()?.unzip();
         Ok(TableAppend {
             producer: ForkGuard::new(producer),
             caller: caller.clone(),
-            stream: stream.to_owned(),
+            fit,
             key,
             nan,
             first_sequence,
@@ -123,7 +130,8 @@ impl TableAppend {
     }
 
     fn error(&self, kind: ErrorKind, message: impl Display) -> Error {
-        let error = Error::new(kind, "append table").with_resource(format!("to stream {:?}", self.stream));
+        let error =
+            Error::new(kind, "append table").with_resource(format!("to stream {:?}", self.fit.stream));
         error.with_message(message.to_string())
     }
 
@@ -133,6 +141,7 @@ impl TableAppend {
         py: Python<'_>,
         batches: &mut ImportedStream,
         non_finite: NonFinite,
+        fitting: &mut Option<Fitting>,
         window: &mut Window,
     ) -> PyResult<Option<Error>> {
         let invalid = |reason: &dyn Display| Some(self.error(ErrorKind::InvalidArgument, reason));
@@ -160,7 +169,7 @@ impl TableAppend {
                 self.check_interrupts(py)?;
                 let filled = gate::detach(py, || {
                     let mut records = RecordBatch::default();
-                    let filled = rows.fill(&mut records);
+                    let filled = rows.fill(&mut records, fitting);
                     if !records.is_empty() {
                         window.post(&self.producer, records, self.first_sequence);
                     }
@@ -227,17 +236,20 @@ impl TableAppend {
             window.failures.push((0..UNKNOWN_END, error));
             return Ok(());
         }
+        self.check_interrupts(py)?;
+        let mut fitting = self.fit.begin(py, self.cancel.clone())?;
         let table = py.import("hstreamdb._frame_index")?.call_method1("with_index", (table,))?;
         let stream = capsule::stream(&table)?;
         let mut batches = gate::detach(py, || ImportedStream::new(stream))
             .map_err(|error| invalid(&format_args!("the table cannot be read: {error}")))?;
         let empty = arrow_array::RecordBatch::new_empty(batches.schema.clone());
         let stopped = match RowEncoder::new(&empty, self.key.as_deref(), &[], non_finite) {
-            Ok(_) => self.post_rows(py, &mut batches, non_finite, window),
+            Ok(_) => self.post_rows(py, &mut batches, non_finite, &mut fitting, window),
             Err(mismatch) => Ok(Some(self.error(ErrorKind::InvalidArgument, mismatch))),
         };
         gate::detach(py, || drop(batches));
         let stopped = stopped?;
+        self.fit.end(py, fitting)?;
         while !window.parts.is_empty() {
             self.wait_for_oldest(py, window)?;
         }

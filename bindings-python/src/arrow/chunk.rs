@@ -88,7 +88,8 @@ impl Chunk {
         let LayoutOptions { has_metadata, rules } = layout.options;
         // A table with metadata columns may have been appended. The columns describe the new records.
         let hidden: &[&str] = if has_metadata { &METADATA_NAMES } else { &[] };
-        let columns = Columns::new(&layout.fields, rules)?.skipping(hidden).following(&layout.declared);
+        let columns =
+            Columns::new(&layout.fields, rules)?.skipping(hidden).following(&layout.declared, rules);
         Ok(Chunk {
             schema: layout.schema.clone(),
             max_rows: (MAX_CELLS / columns.cells_per_row().max(1)).clamp(1, MAX_ROWS),

@@ -14,7 +14,7 @@ use arrow_buffer::{ArrowNativeType, BooleanBufferBuilder, Buffer, NullBufferBuil
 use arrow_data::ArrayData;
 use arrow_schema::{ArrowError, DataType, FieldRef, Fields};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use hstreamdb::bindings::declared::{ColumnType, DeclaredColumn};
+use hstreamdb::bindings::declared::{ColumnType, DeclaredColumn, Scalar, sql_value::Type};
 use std::collections::HashMap;
 
 /// The settings for values that a schema does not describe exactly.
@@ -25,6 +25,8 @@ pub struct Rules {
     /// Whether the application gave the schema. Only then does an integer column take digits in a string, and
     /// a float column round a decimal.
     pub is_declared: bool,
+    /// The argument `exact`.
+    pub is_exact: bool,
 }
 
 /// The columns of a record or of a struct.
@@ -67,10 +69,10 @@ impl Columns {
     }
 
     /// Lets the columns of a declared stream take the names and the values that SQL accepts for them.
-    pub fn following(mut self, declared: &[DeclaredColumn]) -> Self {
-        for DeclaredColumn { name, column_type, is_quoted, .. } in declared {
+    pub fn following(mut self, declared: &[DeclaredColumn], rules: Rules) -> Self {
+        for column @ DeclaredColumn { name, is_quoted, .. } in declared {
             let Some(position) = self.index.find(name, None) else { continue };
-            self.columns[position].follow(column_type);
+            self.columns[position].follow(declared::type_of(column), rules);
             self.caseless.extend((!is_quoted).then_some(position));
         }
         self
@@ -140,6 +142,8 @@ struct Column {
     content: Content,
     /// Set if the column belongs to a declared stream.
     declared: Option<ColumnType>,
+    /// Whether the declared type is narrower than the Arrow type.
+    converts_all: bool,
 }
 
 enum Content {
@@ -189,11 +193,16 @@ enum Notation {
     RoundedDecimal,
     Boolean,
     Period(Frequency),
+    /// SQL writes a `TIMESTAMP` as a time in UTC.
+    WallClock,
 }
 
 impl Notation {
     fn of(field: &FieldRef, rules: Rules) -> Self {
         match field.extension_type_name() {
+            _ if matches!(field.data_type(), DataType::Timestamp(_, None)) && rules.is_exact => {
+                Notation::WallClock
+            }
             _ if field.data_type().is_floating() && rules.is_declared => Notation::RoundedDecimal,
             _ if !field.data_type().is_integer() || !rules.is_declared => Notation::None,
             Some(extensions::BOOL8) => Notation::Boolean,
@@ -207,6 +216,7 @@ impl Notation {
     fn resolve(self, value: Value<'_>) -> Result<Value<'_>, Refusal> {
         match (self, value) {
             (Notation::Boolean, Value::Bool(truth)) => Ok(Value::Integer(truth.into())),
+            (Notation::WallClock, Value::Timestamp(text)) => Ok(Value::Timestamp(text.trim_end_matches('Z'))),
             (Notation::Period(frequency), Value::Text(text)) => {
                 frequency.number(text).map(Value::Integer).ok_or(MALFORMED)
             }
@@ -302,28 +312,43 @@ impl Column {
                 Content::Fixed(FixedValues::new(width), Notation::of(field, rules))
             }
         };
-        Ok(Column { field: field.clone(), nulls: NullBufferBuilder::new(0), content, declared: None })
+        Ok(Column {
+            field: field.clone(),
+            nulls: NullBufferBuilder::new(0),
+            content,
+            declared: None,
+            converts_all: false,
+        })
     }
 
-    fn follow(&mut self, column_type: &ColumnType) {
-        match (&mut self.content, column_type) {
-            (Content::List { items, .. }, ColumnType::Array(element)) => items.follow(element),
-            _ => self.declared = Some(column_type.clone()),
+    fn follow(&mut self, column_type: ColumnType, rules: Rules) {
+        if let (Content::List { items, .. }, Some(element)) = (&mut self.content, column_type.element()) {
+            return items.follow(element, rules);
         }
+        let is_text = column_type.scalar.kind() == Type::Text;
+        self.converts_all = is_text && rules.is_exact;
+        self.declared = Some(if is_text && !rules.is_exact { Scalar::Text.into() } else { column_type });
     }
 
     /// Adds the next value of the cursor. A column that refuses a scalar is unchanged, and can try its converted form.
     #[inline]
     fn push_next(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Mismatch> {
         let value = cursor.value();
-        self.push(value, cursor).or_else(|mismatch| {
-            let Some(column_type) = self.declared.clone() else { return Err(mismatch) };
-            let coerced = declared::coerce(&column_type, value);
-            match coerced.map(|coerced| self.push(declared::value_of(&column_type, &coerced), cursor)) {
-                Some(Ok(())) => Ok(()),
-                _ => Err(mismatch),
-            }
-        })
+        if self.converts_all {
+            let refusal = Refusal::Value("does not fit the declared type");
+            return self
+                .push_converted(value, cursor)
+                .unwrap_or_else(|| Err(refused(&self.field, value, refusal)));
+        }
+        self.push(value, cursor)
+            .or_else(|mismatch| self.push_converted(value, cursor).and_then(Result::ok).ok_or(mismatch))
+    }
+
+    /// Returns `None` unless the value fits a declared type.
+    #[inline(never)]
+    fn push_converted(&mut self, value: Value<'_>, cursor: &mut Cursor<'_>) -> Option<Result<(), Mismatch>> {
+        let converted = declared::convert(self.declared?, value)?;
+        Some(declared::with_value(&converted, |value| self.push(value, cursor)))
     }
 
     fn cells_per_row(&self) -> usize {

@@ -6,13 +6,13 @@ use super::{
 };
 use arrow_schema::{DECIMAL128_MAX_PRECISION, DataType, Field, IntervalUnit, Schema, TimeUnit};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use hstreamdb::{
-    Interval,
-    bindings::{
-        Token,
-        chrono::DateTime,
-        declared::{Coerced, ColumnType, DeclaredColumn, Stored},
+use hstreamdb::bindings::{
+    Token,
+    declared::{
+        ColumnType, DeclaredColumn, Scalar,
+        sql_value::{Value as SqlValue, struct_codec},
     },
+    label::name,
 };
 
 /// The scale of a `DECIMAL` that declares none, as in Spark.
@@ -30,23 +30,24 @@ struct Extent {
 
 impl Extent {
     /// Adds the next value. One that does not fit the type is reported later, at its row.
-    fn add(&mut self, column_type: &ColumnType, mut cursor: Cursor<'_>) {
-        match (column_type, cursor.value()) {
-            (ColumnType::Array(element), Value::List(count)) => {
+    fn add(&mut self, column_type: ColumnType, mut cursor: Cursor<'_>) {
+        match (column_type.element(), cursor.value()) {
+            (Some(element), Value::List(count)) => {
                 for _ in 0..count {
                     self.add(element, cursor);
                     cursor.skip();
                 }
             }
-            (ColumnType::Numeric, value) => {
-                let (whole_digits, places) = fixed_width::digit_counts(value).unwrap_or_default();
-                self.whole_digits = self.whole_digits.max(whole_digits);
-                self.places = self.places.max(places);
-            }
-            (ColumnType::Interval, Value::Interval(text) | Value::Text(text)) => {
-                self.has_months |= text.parse().is_ok_and(|interval: Interval| interval.months != 0);
-            }
-            _ => {}
+            (_, value) => match convert(column_type, value) {
+                Some(SqlValue::Interval(interval)) => self.has_months |= interval.months != 0,
+                Some(number @ SqlValue::Decimal(_)) => {
+                    let (whole_digits, places) =
+                        with_value(&number, fixed_width::digit_counts).unwrap_or_default();
+                    self.whole_digits = self.whole_digits.max(whole_digits);
+                    self.places = self.places.max(places);
+                }
+                _ => {}
+            },
         }
     }
 
@@ -67,13 +68,8 @@ pub struct Extents<'c> {
 
 impl<'c> Extents<'c> {
     pub fn new(columns: &'c [DeclaredColumn]) -> Self {
-        let is_measured = |index: &usize| {
-            let mut column_type = &columns[*index].column_type;
-            while let ColumnType::Array(element) = column_type {
-                column_type = element;
-            }
-            matches!(column_type, ColumnType::Numeric | ColumnType::Interval)
-        };
+        let is_measured =
+            |index: &usize| matches!(type_of(&columns[*index]).scalar, Scalar::Numeric | Scalar::Interval);
         let open = (0..columns.len()).filter(is_measured).map(|index| (index, Extent::default())).collect();
         Extents { columns, open }
     }
@@ -87,58 +83,67 @@ impl<'c> Extents<'c> {
         for _ in 0..count {
             let field = cursor.name();
             for (index, extent) in &mut self.open {
-                let DeclaredColumn { name, column_type, is_quoted, .. } = &self.columns[*index];
-                if name == field || !is_quoted && name.eq_ignore_ascii_case(field) {
-                    extent.add(column_type, cursor);
+                let column = &self.columns[*index];
+                if column.accepts_name(field.as_bytes()) {
+                    extent.add(type_of(column), cursor);
                 }
             }
             cursor.skip();
         }
     }
 
-    pub fn schema(&self) -> Schema {
+    pub fn schema(&self, is_exact: bool) -> Schema {
         let field = |(index, column): (usize, &DeclaredColumn)| {
             let extent = self.open.iter().find(|(open, _)| *open == index).map(|(_, extent)| *extent);
-            field_of(&column.name, &column.column_type, extent.unwrap_or_default())
+            field_of(&column.name, type_of(column), extent.unwrap_or_default(), is_exact)
                 .with_nullable(!column.not_null)
         };
         Schema::new(self.columns.iter().enumerate().map(field).collect::<Vec<_>>())
     }
 }
 
+/// A type that this client does not know is read as JSON.
+pub fn type_of(column: &DeclaredColumn) -> ColumnType {
+    column.data_type.unwrap_or(Scalar::Json.into())
+}
+
 /// Returns the nullable field of a query's column.
-pub fn field(column: &DeclaredColumn) -> Field {
-    field_of(&column.name, &column.column_type, Extent::default())
+pub fn field(column: &DeclaredColumn, is_exact: bool) -> Field {
+    field_of(&column.name, type_of(column), Extent::default(), is_exact)
 }
 
-/// Whether the values of a query's column give a better type than its declaration.
-pub fn is_open(column_type: &ColumnType) -> bool {
-    match column_type {
-        ColumnType::Array(element) => is_open(element),
-        other => matches!(other, ColumnType::Numeric | ColumnType::Interval | ColumnType::Json),
+/// Whether the values of a query's column determine its type.
+pub fn is_open(column: &DeclaredColumn) -> bool {
+    matches!(type_of(column).scalar, Scalar::Numeric | Scalar::Interval | Scalar::Json)
+}
+
+fn field_of(name: &str, column_type: ColumnType, extent: Extent, is_exact: bool) -> Field {
+    if let Some(element) = column_type.element() {
+        return Field::new_list(
+            name,
+            field_of(Field::LIST_FIELD_DEFAULT_NAME, element, extent, is_exact),
+            true,
+        );
     }
-}
-
-fn field_of(name: &str, column_type: &ColumnType, extent: Extent) -> Field {
-    let data_type = match column_type {
-        ColumnType::Boolean => DataType::Boolean,
-        ColumnType::SmallInt => DataType::Int16,
-        ColumnType::Integer => DataType::Int32,
-        ColumnType::BigInt => DataType::Int64,
-        ColumnType::Float => DataType::Float64,
-        ColumnType::Decimal(precision, scale) => DataType::Decimal128(*precision, *scale),
-        ColumnType::Numeric => DataType::Decimal128(DECIMAL128_MAX_PRECISION, extent.scale()),
-        ColumnType::Text => DataType::Utf8,
-        ColumnType::Bytes => DataType::Binary,
-        ColumnType::Date => DataType::Date32,
-        ColumnType::Time => DataType::Time64(TimeUnit::Microsecond),
-        ColumnType::Timestamp => DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())),
-        ColumnType::Interval if extent.has_months => DataType::Interval(IntervalUnit::MonthDayNano),
-        ColumnType::Interval => DataType::Duration(TimeUnit::Microsecond),
-        ColumnType::Array(element) => {
-            DataType::List(field_of(Field::LIST_FIELD_DEFAULT_NAME, element, extent).into())
+    let data_type = match column_type.scalar {
+        Scalar::Boolean => DataType::Boolean,
+        Scalar::SmallInt => DataType::Int16,
+        Scalar::Integer => DataType::Int32,
+        Scalar::BigInt => DataType::Int64,
+        Scalar::Real | Scalar::Double => DataType::Float64,
+        Scalar::Decimal { precision, scale } => DataType::Decimal128(precision, scale.cast_signed()),
+        Scalar::Numeric => DataType::Decimal128(DECIMAL128_MAX_PRECISION, extent.scale()),
+        Scalar::Text | Scalar::VarChar(_) | Scalar::Char(_) | Scalar::Uuid => DataType::Utf8,
+        Scalar::Bytes => DataType::Binary,
+        Scalar::Date => DataType::Date32,
+        Scalar::Time => DataType::Time64(TimeUnit::Microsecond),
+        Scalar::Timestamp if is_exact => DataType::Timestamp(TimeUnit::Microsecond, None),
+        Scalar::Timestamp | Scalar::TimestampTz => {
+            DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into()))
         }
-        _ => {
+        Scalar::Interval if extent.has_months => DataType::Interval(IntervalUnit::MonthDayNano),
+        Scalar::Interval => DataType::Duration(TimeUnit::Microsecond),
+        Scalar::Json => {
             let metadata = [("ARROW:extension:name", extensions::JSON), ("ARROW:extension:metadata", "")];
             let metadata: std::collections::HashMap<_, _> =
                 metadata.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
@@ -148,55 +153,42 @@ fn field_of(name: &str, column_type: &ColumnType, extent: Extent) -> Field {
     Field::new(name, data_type, true)
 }
 
-/// Converts a scalar that a column has refused, as SQL would.
-#[cold]
-pub fn coerce(column_type: &ColumnType, value: Value<'_>) -> Option<Coerced> {
-    match value {
-        Value::Bool(truth) => column_type.coerce(Stored::Bool(truth)),
-        Value::Integer(number) => column_type.coerce(Stored::Number(&number.to_string())),
-        Value::Float(number, _) => column_type.coerce(Stored::Number(&number.to_string())),
-        Value::Decimal(digits) => column_type.coerce(Stored::Number(digits)),
-        Value::Text(text) if *column_type == ColumnType::Bytes => {
-            base64(text.trim_ascii()).map(Coerced::Text)
+/// Passes a scalar through SQL's conversion. Returns `None` if it does not fit.
+pub fn convert(column_type: ColumnType, value: Value<'_>) -> Option<SqlValue<'_>> {
+    let stored = match value {
+        Value::Null => SqlValue::Null,
+        Value::Bool(truth) => SqlValue::Boolean(truth),
+        Value::Integer(number) => SqlValue::Integer(number),
+        Value::Float(number, text) if number.is_finite() => {
+            let exact =
+                text.filter(|_| column_type.keeps_digits()).and_then(|text| struct_codec::exact(text, 0));
+            exact.unwrap_or_else(|| SqlValue::of_number(number))
         }
-        Value::Text(text) if matches!(column_type, ColumnType::Date | ColumnType::Timestamp) => {
-            let iso = || column_type.coerce(Stored::Text(&iso_time(text.trim_ascii())?));
-            column_type.coerce(Stored::Text(text)).or_else(iso)
-        }
-        Value::Text(text)
-        | Value::Date(text)
-        | Value::Time(text)
-        | Value::Timestamp(text)
-        | Value::Interval(text) => column_type.coerce(Stored::Text(text)),
-        Value::Null | Value::Binary(_) | Value::List(_) | Value::Object(_) => None,
-    }
+        Value::Decimal(digits) => SqlValue::of_label(name::DECIMAL, digits).unwrap_or(SqlValue::text(digits)),
+        Value::Text(text) => SqlValue::text(text),
+        Value::Date(text) => SqlValue::of_label(name::DATE, text)?,
+        Value::Time(text) => SqlValue::of_label(name::TIME, text)?,
+        Value::Timestamp(text) => SqlValue::of_label(name::TIMESTAMP, text)?,
+        Value::Interval(text) => SqlValue::of_label(name::INTERVAL, text)?,
+        Value::Binary(text) => SqlValue::Bytes(BASE64_STANDARD.decode(text).ok()?.into()),
+        Value::Float(..) | Value::List(_) | Value::Object(_) => return None,
+    };
+    column_type.convert(stored).ok()
 }
 
-/// Returns bytes in Base64. They are given in Base64, or as hexadecimal digits after `\x`.
-fn base64(text: &str) -> Option<String> {
-    let Some(digits) = text.strip_prefix("\\x") else { return Some(text.to_owned()) };
-    let nibbles: Vec<u8> =
-        digits.chars().map(|digit| digit.to_digit(16)?.try_into().ok()).collect::<Option<_>>()?;
-    let bytes: Vec<u8> = nibbles.chunks_exact(2).map(|pair| (pair[0] << 4) | pair[1]).collect();
-    (bytes.len() * 2 == nibbles.len()).then(|| BASE64_STANDARD.encode(bytes))
-}
-
-/// Rewrites a time in RFC 2822, or one that ends with the name of UTC.
-fn iso_time(text: &str) -> Option<String> {
-    if let Ok(time) = DateTime::parse_from_rfc2822(text) {
-        return Some(time.to_rfc3339());
-    }
-    let (time, zone) = text.split_at_checked(text.len().checked_sub("UTC".len())?)?;
-    ["UTC", "GMT"].iter().any(|name| zone.eq_ignore_ascii_case(name)).then(|| time.to_owned())
-}
-
-/// Returns the result of [`coerce`] as the value of a record.
-pub fn value_of<'a>(column_type: &ColumnType, coerced: &'a Coerced) -> Value<'a> {
-    match coerced {
-        Coerced::Text(text) if *column_type == ColumnType::Bytes => Value::Binary(text),
-        Coerced::Bool(truth) => Value::Bool(*truth),
-        Coerced::Number(digits) => Value::Decimal(digits),
-        Coerced::Text(text) => Value::Text(text),
-        _ => Value::Null,
+/// Passes the result of [`convert`] to `take` as the value of a record.
+pub fn with_value<T>(converted: &SqlValue<'_>, take: impl FnOnce(Value<'_>) -> T) -> T {
+    match converted {
+        SqlValue::Null => take(Value::Null),
+        SqlValue::Boolean(truth) => take(Value::Bool(*truth)),
+        SqlValue::Integer(number) => take(Value::Integer(*number)),
+        SqlValue::Float(number) => take(Value::Float(*number, None)),
+        SqlValue::Text(text) | SqlValue::Json(text) => take(Value::Text(text)),
+        SqlValue::Decimal(_) => take(Value::Decimal(&converted.to_text())),
+        SqlValue::Bytes(_) => take(Value::Binary(&converted.to_text())),
+        SqlValue::Date(_) => take(Value::Date(&converted.to_text())),
+        SqlValue::Time(_) => take(Value::Time(&converted.to_text())),
+        SqlValue::Timestamp(_) => take(Value::Timestamp(&converted.to_text())),
+        SqlValue::Interval(_) => take(Value::Interval(&converted.to_text())),
     }
 }

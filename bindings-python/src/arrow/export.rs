@@ -4,6 +4,7 @@ use super::{
     capsule,
     chunk::{Layout, LayoutOptions},
     column::Rules,
+    fitting::warn,
     sample::{Inferred, SampleSize, infer},
     source::{OPERATION, Origin, Source},
     stream::{SharedSource, TableStream, already_read},
@@ -24,13 +25,14 @@ pub struct TableOptions {
     pub infer_records: SampleSize,
     pub ignore_extra: bool,
     pub metadata: bool,
+    pub exact: bool,
 }
 
 impl TableOptions {
     fn of_layout(&self, is_declared: bool) -> LayoutOptions {
         LayoutOptions {
             has_metadata: self.metadata,
-            rules: Rules { ignores_extra: self.ignore_extra, is_declared },
+            rules: Rules { ignores_extra: self.ignore_extra, is_declared, is_exact: self.exact },
         }
     }
 }
@@ -53,8 +55,12 @@ pub struct TableExport {
 
 impl Default for TableExport {
     fn default() -> Self {
-        let options =
-            TableOptions { infer_records: SampleSize::Adaptive, ignore_extra: false, metadata: false };
+        let options = TableOptions {
+            infer_records: SampleSize::Adaptive,
+            ignore_extra: false,
+            metadata: false,
+            exact: false,
+        };
         TableExport {
             settings: Mutex::new(Settings { options, schema: None, inferred: None }),
             source: ForkGuard::new(SharedSource::default()),
@@ -116,6 +122,15 @@ impl TableExport {
         let prepared = gate::detach(py, || self.prepare(caller, origin, requested));
         self.is_preparing.store(false, SeqCst);
         let (layout, advice) = prepared.map_err(|failure| failure.into_exception(py))?;
+        let padded =
+            lock(&self.settings).inferred.as_mut().map(|inferred| std::mem::take(&mut inferred.padded));
+        for name in padded.unwrap_or_default() {
+            let remedy = "as_table(exact=True) keeps the objects as they are";
+            warn(
+                py,
+                &format!("the JSON column {name:?} is read as a struct, which adds null fields; {remedy}"),
+            )?;
+        }
         let stream = TableStream::new(caller.runtime().clone(), self.source.clone(), layout, advice);
         capsule::of_stream(py, Box::new(stream))
     }
@@ -139,7 +154,7 @@ impl TableExport {
         if let Some(schema) = requested.or(schema) {
             return Ok((layout(&schema, options.of_layout(true))?, String::new()));
         }
-        let Inferred { schema, records, declared } = if let Some(inferred) = inferred {
+        let Inferred { schema, records, declared, .. } = if let Some(inferred) = inferred {
             inferred
         } else {
             // The lock is not held while waiting. The sample stays in the source, also after a failure.
@@ -151,8 +166,7 @@ impl TableExport {
         if !declared.is_empty() {
             let options = TableOptions { ignore_extra: true, ..options };
             let mut advice =
-                "; the stream declares this column; client.select converts on the server, which reads more \
-                              spellings, and skips a record that still does not fit with a warning"
+                "; the stream declares this column; client.select skips a record that does not fit, with a warning"
                     .to_owned();
             if records > 0 {
                 advice += &format!(

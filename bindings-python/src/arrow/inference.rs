@@ -10,7 +10,10 @@ use super::{
 use arrow_schema::{DECIMAL128_MAX_PRECISION, DataType, Field, Fields, IntervalUnit, TimeUnit};
 use hstreamdb::{
     Interval,
-    bindings::{Token, declared::DeclaredColumn},
+    bindings::{
+        Token,
+        declared::{DeclaredColumn, Scalar},
+    },
 };
 
 /// Maximum number of inferred fields at all levels. Objects whose names are data would each add columns.
@@ -23,12 +26,15 @@ pub struct Inference {
     field_count: usize,
     /// The columns of a query whose types the server knows.
     declared: Vec<DeclaredColumn>,
+    is_exact: bool,
 }
 
 #[derive(Debug, Default)]
 struct ObjectShape {
     index: FieldIndex,
     shapes: Vec<Shape>,
+    /// The smallest number of fields in an object.
+    fewest: Option<usize>,
 }
 
 /// The narrowest type that holds the values so far.
@@ -39,11 +45,26 @@ enum Shape {
     Scalar(DataType, &'static str),
     List(Box<Shape>),
     Object(ObjectShape),
+    /// A declared `JSON` column. Without a shape that all values have, it is read as JSON text.
+    Json(Option<Box<Shape>>),
 }
 
 impl Inference {
-    pub fn new(declared: Vec<DeclaredColumn>) -> Self {
-        Inference { declared, ..Inference::default() }
+    pub fn new(declared: Vec<DeclaredColumn>, is_exact: bool) -> Self {
+        let mut record = ObjectShape::default();
+        for column in declared.iter().filter(|column| declared::type_of(column).scalar == Scalar::Json) {
+            record.index.add(&column.name);
+            record.shapes.push(Shape::Json((!is_exact).then(|| Box::new(Shape::Null))));
+        }
+        Inference { record, field_count: 0, declared, is_exact }
+    }
+
+    /// Returns the `JSON` columns in which an object gains the fields of other rows, as nulls.
+    pub fn padded_columns(&self) -> Vec<String> {
+        let columns = self.record.index.names().iter().zip(&self.record.shapes);
+        let padded =
+            columns.filter(|(_, shape)| matches!(shape, Shape::Json(Some(shape)) if shape.is_padded()));
+        padded.map(|(name, _)| name.clone()).collect()
     }
 
     pub fn add(&mut self, tokens: &[Token<'_>]) -> Result<(), Mismatch> {
@@ -63,8 +84,8 @@ impl Inference {
         }
         let with_declared_type =
             |field: Field| match self.declared.iter().find(|column| column.name == *field.name()) {
-                Some(column) if !declared::is_open(&column.column_type) || field.data_type().is_null() => {
-                    declared::field(column)
+                Some(column) if !declared::is_open(column) || field.data_type().is_null() => {
+                    declared::field(column, self.is_exact)
                 }
                 _ => field,
             };
@@ -79,6 +100,7 @@ impl ObjectShape {
         cursor: &mut Cursor<'_>,
         field_count: &mut usize,
     ) -> Result<(), Mismatch> {
+        self.fewest = Some(self.fewest.unwrap_or(count).min(count));
         let mut previous = None;
         for _ in 0..count {
             let name = cursor.name();
@@ -108,6 +130,15 @@ impl ObjectShape {
 
 impl Shape {
     fn add(&mut self, cursor: &mut Cursor<'_>, field_count: &mut usize) -> Result<(), Mismatch> {
+        if let Shape::Json(common) = self {
+            let (mut value, mut count) = (*cursor, *field_count);
+            match common.as_mut().map(|shape| shape.add(&mut value, &mut count)) {
+                Some(Ok(())) => *field_count = count,
+                _ => *common = None,
+            }
+            cursor.skip();
+            return Ok(());
+        }
         let value = cursor.value();
         let value = invalid_label_text(value).map_or(value, Value::Text);
         if matches!(self, Shape::Null) {
@@ -119,7 +150,7 @@ impl Shape {
             };
         }
         let earlier = match (self, value) {
-            (Shape::Null, _) | (_, Value::Null) => return Ok(()),
+            (Shape::Null | Shape::Json(_), _) | (_, Value::Null) => return Ok(()),
             (Shape::Object(object), Value::Object(count)) => return object.add(count, cursor, field_count),
             (Shape::List(item), Value::List(count)) => {
                 return (0..count).try_for_each(|index| {
@@ -143,9 +174,20 @@ impl Shape {
         Err(Mismatch::new(format!("the value is {}, but an earlier one was {earlier}", value.noun())))
     }
 
+    fn is_padded(&self) -> bool {
+        match self {
+            Shape::List(item) => item.is_padded(),
+            Shape::Object(object) => {
+                object.fewest < Some(object.shapes.len()) || object.shapes.iter().any(Shape::is_padded)
+            }
+            _ => false,
+        }
+    }
+
     fn data_type(&self) -> DataType {
         match self {
-            Shape::Null => DataType::Null,
+            Shape::Null | Shape::Json(None) => DataType::Null,
+            Shape::Json(Some(shape)) => shape.data_type(),
             Shape::Scalar(DataType::Timestamp(unit, _), _) => DataType::Timestamp(*unit, Some("UTC".into())),
             Shape::Scalar(data_type, _) => data_type.clone(),
             Shape::List(item) => DataType::new_list(item.data_type(), true),

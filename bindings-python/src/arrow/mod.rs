@@ -2,7 +2,7 @@
 //!
 //! Reading: `source` pulls batches, `tokens` and `value` decode them, `declared`, or else `sample` and `inference`, find
 //! the schema, and `column` builds the arrays that `export` and `stream` hand out.
-//! Appending: `import` pulls batches, `row_encoder` encodes their rows, and `append` posts them.
+//! Appending: `import` pulls batches, `row_encoder` encodes their rows, `fitting` checks them, and `append` posts them.
 
 mod append;
 mod capsule;
@@ -13,6 +13,7 @@ mod declared;
 mod export;
 mod extensions;
 mod field_index;
+mod fitting;
 mod fixed_width;
 mod import;
 mod inference;
@@ -29,5 +30,6 @@ mod waiting;
 
 pub use append::TableAppend;
 pub use export::{TableExport, TableOptions};
+pub use fitting::FitRequest;
 pub use sample::SampleSize;
 pub use source::Origin;

@@ -2,6 +2,7 @@
 
 use super::{
     cells::{Cells, NonFinite, Output, decoded_type, is_map_key},
+    fitting::Fitting,
     mismatch::Mismatch,
     scalar::Scalar,
 };
@@ -59,7 +60,7 @@ impl<'a> RowEncoder<'a> {
     }
 
     /// Adds the next rows until the part is full. After an error, the part has all rows before the invalid one.
-    pub fn fill(&mut self, part: &mut RecordBatch) -> Result<(), Mismatch> {
+    pub fn fill(&mut self, part: &mut RecordBatch, fitting: &mut Option<Fitting>) -> Result<(), Mismatch> {
         while self.has_rows() && part.len() < MAX_PART_RECORDS && part.flow_bytes() < MAX_PART_BYTES {
             self.rows.write(self.next_row, &mut self.output)?;
             let key = match &self.key {
@@ -67,7 +68,10 @@ impl<'a> RowEncoder<'a> {
                     .map_err(|error| error.in_field(name))?,
                 None => "",
             };
-            let payload = self.output.encoder.finish();
+            let mut payload = self.output.encoder.finish();
+            if let Some(fitting) = fitting {
+                payload = fitting.apply(PayloadKind::HRecord, payload)?.unwrap_or(payload);
+            }
             part.push_view(RecordView {
                 key,
                 payload,

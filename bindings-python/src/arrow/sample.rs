@@ -57,6 +57,8 @@ pub struct Inferred {
     pub records: usize,
     /// The columns of a declared stream. They give the schema, apart from the [`Extents`] of their values.
     pub declared: Vec<DeclaredColumn>,
+    /// See [`Inference::padded_columns`].
+    pub padded: Vec<String>,
 }
 
 impl SampleSize {
@@ -111,9 +113,14 @@ pub fn infer(source: &mut Source, size: SampleSize, options: LayoutOptions) -> R
                 Ok(())
             })?;
         }
-        return Ok(Inferred { schema: extents.schema(), records, declared });
+        return Ok(Inferred {
+            schema: extents.schema(options.rules.is_exact),
+            records,
+            declared,
+            padded: Vec::new(),
+        });
     }
-    let mut inference = Inference::new(declared);
+    let mut inference = Inference::new(declared, options.rules.is_exact);
     let records = examine(source, size, |tokens| inference.add(tokens))?;
     let columns = source.columns();
     let mut fields = inference.fields(&columns);
@@ -131,7 +138,7 @@ pub fn infer(source: &mut Source, size: SampleSize, options: LayoutOptions) -> R
         let ahead = LookAhead { inference, columns, options, schema, layout, chunk, kept, kept_bytes: 0 };
         return ahead.run(source, records);
     }
-    Ok(Inferred { schema, records, declared: Vec::new() })
+    Ok(Inferred { schema, records, declared: Vec::new(), padded: inference.padded_columns() })
 }
 
 /// Converts records before the schema is final. It ends at any error, which the stream reports at its row.
@@ -172,7 +179,12 @@ impl LookAhead {
         }
         let layout = self.layout;
         source.converted = self.kept.map(|chunks| ConvertedPrefix { layout, chunks, batches });
-        Ok(Inferred { schema: self.schema, records: records.max(sampled), declared: Vec::new() })
+        Ok(Inferred {
+            schema: self.schema,
+            records: records.max(sampled),
+            declared: Vec::new(),
+            padded: self.inference.padded_columns(),
+        })
     }
 
     /// Converts the records of a batch, and returns their size.

@@ -50,7 +50,7 @@ impl ClientBase {
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
         let builder = arguments::apply(py, self.core.producer(stream), options, ProducerBuilder::set)?;
-        ProducerBase::make(py, builder, &self.caller, stream, Codec::of(codec)?, on_batch)
+        ProducerBase::make(py, builder, &self.core, &self.caller, stream, Codec::of(codec)?, on_batch)
     }
 
     /// Creates a consumer for a subscription.

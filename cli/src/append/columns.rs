@@ -1,6 +1,7 @@
 //! The columns of a CSV table, and the conversion of rows to records.
 
 use super::object;
+use super::outbox::Outbox;
 use super::record_mapping::{Key, RecordMapping, undecodable};
 use super::types::{self, Column};
 use crate::formula::unguarded;
@@ -66,6 +67,9 @@ impl Columns {
         for (name, _) in &recipe.typing.named {
             index_of(name).map_err(|reason| format!("--types: {reason}"))?;
         }
+        if let Some(declared) = &recipe.typing.declared {
+            declared.check_header(line, &names)?;
+        }
         let columns = names.into_iter().map(|name| Column::new(name, &recipe.typing)).collect();
         Ok(Columns { line, columns, key, delimiter, decoded, observed_rows: 0 })
     }
@@ -107,23 +111,25 @@ impl Columns {
         line: u64,
         row: &ByteRecord,
         recipe: &RecordMapping,
-        notes: &mut Vec<String>,
+        outbox: &mut Outbox,
     ) -> Result<Record, String> {
         if row.len() != self.columns.len() {
             let (columns, names) = (row.len(), self.columns.len());
             return Err(format!("has {columns} columns, but line {} names {names}", self.line));
         }
-        let mut object = Map::new();
+        let (mut object, mut misfits) = (Map::new(), Vec::new());
         let mut key = match &recipe.key {
             Key::Same(key) => key.clone(),
             _ => String::new(),
         };
         for (at, (column, text)) in self.columns.iter_mut().zip(cells(row, self.decoded)).enumerate() {
             let text = &*text?;
-            let value = column.value(line, text, notes)?;
+            let value = column.value(line, text, outbox.notes())?;
+            misfits.extend(column.changed_text(text, &value));
             if self.key == Some(at) {
                 key = match &value {
                     Value::Number(number) => number::key(&number.to_string()).into_owned(),
+                    Value::String(digits) if column.keeps_digits() => number::key(digits).into_owned(),
                     _ => number::key_of_cell(text).to_owned(),
                 };
             }
@@ -135,6 +141,9 @@ impl Columns {
             // Its numbers are exact.
             false => Record::hrecord(&object::hrecord(&object, "")?),
         };
+        if let Some(check) = &mut outbox.check {
+            check.of_cells = misfits;
+        }
         Ok(record.with_key(key))
     }
 }

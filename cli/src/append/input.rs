@@ -1,6 +1,7 @@
 //! Reads and decodes files and stdin on a dedicated thread.
 
 use super::columns::Columns;
+use super::declared::Check;
 use super::outbox::{Chunk, Outbox};
 use super::record_mapping::{Format, InvalidInput, Key, MAX_LINE_BYTES, RecordMapping};
 use super::sample::Sampled;
@@ -82,6 +83,8 @@ impl Input {
 
     fn parse(&self, recipe: &RecordMapping, outbox: &Rc<RefCell<Outbox>>) -> Result<()> {
         let format = self.format(recipe);
+        outbox.borrow_mut().check =
+            recipe.typing.declared.as_ref().map(|declared| Check::new(declared, format));
         let (input, profiled) = match format {
             Format::File => {
                 return whole::parse(

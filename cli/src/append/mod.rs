@@ -3,6 +3,7 @@
 mod binary_formats;
 mod columns;
 mod csv_header;
+mod declared;
 mod input;
 mod json;
 mod line_numbers;
@@ -26,7 +27,9 @@ use crate::text::{plain, records};
 use crate::waiting;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
+use declared::Declared;
 use encoding_rs::Encoding;
+use hstreamdb::bindings::declared::{FitOptions, OnMisfit};
 use hstreamdb::{AppendOutcome, Client, Error, ErrorKind, ManyReceipt, Producer};
 use input::Input;
 use line_numbers::LineNumbers;
@@ -68,13 +71,19 @@ pub(crate) struct Append {
     /// Store JSON text as it is instead of as an HRecord, whose numbers are doubles
     #[arg(long)]
     raw: bool,
+    /// Convert the values to the declared columns of the stream or table; an empty CSV cell is null
+    #[arg(long, conflicts_with = "raw")]
+    convert: bool,
+    /// For a line that does not fit the declared columns: warn, refuse or ignore [default: warn, or refuse with --convert]
+    #[arg(long, value_name = "ACTION")]
+    on_misfit: Option<OnMisfit>,
     /// CSV: infer one type per column (number, boolean or text), and store empty cells as null
     #[arg(long)]
     typed: bool,
     /// CSV: types of columns, as in amount=number,zip=text,paid=boolean [default: text, or inferred with --typed]
     #[arg(long, value_name = "COLUMN=TYPE,...")]
     types: Vec<NamedTypes>,
-    /// CSV: decimal mark of numbers, for --typed and --types [default: detected per column]
+    /// CSV: decimal mark of numbers, for --convert, --typed and --types [default: detected per column]
     #[arg(long, value_name = "MARK", value_enum)]
     decimal: Option<DecimalMark>,
     /// CSV: column delimiter [default: the most frequent one in the first line]
@@ -141,6 +150,8 @@ impl Append {
             key_from: None,
             separator: Some(separator.to_owned()),
             raw: false,
+            convert: false,
+            on_misfit: None,
             typed: false,
             types: Vec::new(),
             decimal: None,
@@ -157,7 +168,7 @@ impl Append {
     }
 
     pub(crate) async fn run(&self, client: &Client, show: Show) -> Result<ExitCode> {
-        let recipe = self.record_mapping()?;
+        let mut recipe = self.record_mapping()?;
         let stdin = [PathBuf::from("-")];
         let files = if self.files.is_empty() { &stdin[..] } else { &self.files };
         if self.lines.is_some() && files.len() > 1 {
@@ -186,6 +197,8 @@ impl Append {
             ErrorKind::NotFound => anyhow!("{error}; `hstream stream create {}` creates it", self.stream),
             _ => error.into(),
         })?;
+        let options = FitOptions::new(self.convert, self.on_misfit);
+        recipe.typing.declared = Declared::find(client, &self.stream, options).await?;
         let typed = inputs.iter().any(Input::is_typed);
         if typed && self.format == Some(Format::File) {
             eprintln!("hstream: all input is one record; Ctrl-D ends");
@@ -224,14 +237,15 @@ impl Append {
             }
             _ => {}
         }
-        let has_types = self.typed || !self.types.is_empty();
+        let has_types = self.convert || self.typed || !self.types.is_empty();
         if self.decimal.is_some() && !has_types {
             bail!("--decimal: all cells are text without --typed or --types");
         }
         Ok(RecordMapping {
             format: self.format,
             key,
-            raw: self.raw,
+            // The conversion starts from the text, which has all digits.
+            raw: self.raw || self.convert,
             objects: self.objects,
             // Only suggest types on a terminal, so that scripts get no unsolicited output on stderr.
             suggests_types: !has_types && std::io::stderr().is_terminal(),
@@ -239,6 +253,7 @@ impl Append {
                 infers: self.typed,
                 named: self.types.iter().flat_map(|types| types.0.clone()).collect(),
                 mark: self.decimal,
+                declared: None,
             },
             delimiter: self.delimiter,
             header: self.header,
@@ -262,7 +277,7 @@ impl Append {
         tally.unclear_lines.sort();
         let unclear = Some(tally.unclear_lines.to_string())
             .filter(|lines| is_single && !lines.is_empty() && !tally.unclear_lines.is_cut());
-        let json = json!({
+        let mut json = json!({
             "stored": tally.stored,
             "not_stored": tally.missing,
             "unclear": tally.unclear,
@@ -271,6 +286,15 @@ impl Append {
             "failure": tally.failure,
             "interrupted": interrupted,
         });
+        if tally.misfits > 0 {
+            json["misfits"] = tally.misfits.into();
+            let convert =
+                if self.convert { "" } else { "--convert converts values by the declaration, and " };
+            eprintln!(
+                "hstream: warning: {} did not fit the declared columns, so SQL can miss rows or values; {convert}--on-misfit refuse stores only lines that fit",
+                records(tally.misfits)
+            );
+        }
         show.either(json, || format!("{} stored", records(tally.stored)))?;
         if let (Some(separator), None) = (&self.separator, self.retry)
             && tally.keyed == 0

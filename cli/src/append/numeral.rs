@@ -113,23 +113,25 @@ impl<'a> Numeral<'a> {
 
     /// The value, or `None` if it is out of range or is an integer that a double would round.
     pub fn value(&self) -> Option<Number> {
-        let mut text =
-            String::with_capacity(self.whole.len() + self.fraction.len() + self.exponent.len() + 3);
-        if self.is_negative {
-            text.push('-');
-        }
-        let whole = self.whole.trim_start_matches('0');
-        text.extend(whole.chars().filter(char::is_ascii_digit).chain(whole.is_empty().then_some('0')));
+        let text = self.digits();
         let is_whole = self.fraction.bytes().all(|digit| digit == b'0');
-        if is_whole && self.exponent.is_empty() && !number::is_exact(&text) {
+        let whole = text.split_once('.').map_or(text.as_str(), |(whole, _)| whole);
+        if is_whole && self.exponent.is_empty() && !number::is_exact(whole) {
             return None;
         }
-        if !self.fraction.is_empty() {
-            text.extend([".", self.fraction]);
-        }
-        text.push_str(self.exponent);
-        let is_zero = is_whole && whole.is_empty();
+        let is_zero = is_whole && self.whole.bytes().all(|digit| digit == b'0');
         text.parse().ok().filter(|number: &Number| is_zero || number.as_f64() != Some(0.0))
+    }
+
+    /// The number in SQL's notation, with all its digits.
+    pub fn digits(&self) -> String {
+        let mut text =
+            String::with_capacity(self.whole.len() + self.fraction.len() + self.exponent.len() + 3);
+        text.extend(self.is_negative.then_some('-'));
+        let whole = self.whole.trim_start_matches('0');
+        text.extend(whole.chars().filter(char::is_ascii_digit).chain(whole.is_empty().then_some('0')));
+        text.extend([if self.fraction.is_empty() { "" } else { "." }, self.fraction, self.exponent]);
+        text
     }
 
     /// Whether its double loses written digits. The 17 digits with which programs print a double lose nothing.

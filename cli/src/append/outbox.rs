@@ -1,5 +1,6 @@
 //! Passes parsed records from the input thread to the producer.
 
+use super::declared::Check;
 use super::line_numbers::LineNumbers;
 use hstreamdb::{Record, RecordBatch};
 use std::io;
@@ -18,6 +19,8 @@ pub(super) struct Chunk {
     pub refused: Vec<(u64, String)>,
     /// Remarks about the types of columns.
     pub notes: Vec<String>,
+    /// Number of records that are sent although they do not fit the declared columns.
+    pub misfits: u64,
     /// Number of input bytes that this chunk covers.
     pub bytes: u64,
     /// Number of records that had a key before the separator.
@@ -34,6 +37,8 @@ pub(super) struct Chunk {
 pub(super) struct Outbox {
     pieces: mpsc::Sender<Chunk>,
     piece: Chunk,
+    /// Set if the stream has declared columns.
+    pub check: Option<Check>,
     /// Lines to append; `None` for all.
     wanted: Option<LineNumbers>,
     /// Starting line of the last record.
@@ -42,7 +47,13 @@ pub(super) struct Outbox {
 
 impl Outbox {
     pub fn new(input: &str, pieces: mpsc::Sender<Chunk>, wanted: Option<LineNumbers>) -> Self {
-        Outbox { pieces, piece: Chunk { input: input.into(), ..Chunk::default() }, wanted, last_line: 0 }
+        Outbox {
+            pieces,
+            piece: Chunk { input: input.into(), ..Chunk::default() },
+            check: None,
+            wanted,
+            last_line: 0,
+        }
     }
 
     pub fn wants(&self, line: u64) -> bool {
@@ -50,6 +61,7 @@ impl Outbox {
     }
 
     pub fn push(&mut self, line: u64, record: Result<Record, String>) {
+        let record = record.and_then(|record| self.checked(line, record));
         self.piece.has_no_lines |= line == self.last_line;
         self.last_line = line;
         match record {
@@ -63,8 +75,18 @@ impl Outbox {
 
     /// Adds a raw record, copying its payload once.
     pub fn push_bytes(&mut self, line: u64, key: &str, payload: &[u8]) {
+        if self.check.is_some() {
+            return self.push(line, Ok(Record::raw(payload.to_vec()).with_key(key)));
+        }
         self.piece.records.push(key, payload);
         self.piece.lines.push(line);
+    }
+
+    fn checked(&mut self, line: u64, mut record: Record) -> Result<Record, String> {
+        if let Some(check) = &mut self.check {
+            self.piece.misfits += u64::from(check.apply(line, &mut record, &mut self.piece.notes)?);
+        }
+        Ok(record)
     }
 
     /// Notes to print on stderr.

@@ -52,6 +52,7 @@ pub(super) fn parse(
     outbox: &RefCell<Outbox>,
 ) -> Result<()> {
     let mut columns: Option<Columns> = None;
+    let suggests_types = recipe.suggests_types && recipe.typing.declared.is_none();
     each_row(input, recipe, |line, row, delimiter| {
         let mut outbox = outbox.borrow_mut();
         let Some(columns) = &mut columns else {
@@ -60,16 +61,16 @@ pub(super) fn parse(
             outbox.notes().extend(found.decide_types().map_err(InvalidInput)?);
             return Ok(());
         };
-        if recipe.suggests_types && columns.observed_rows() < MAX_HINT_ROWS {
+        if suggests_types && columns.observed_rows() < MAX_HINT_ROWS {
             columns.observe(line, row);
         }
         if outbox.wants(line) {
-            let record = columns.record(line, row, recipe, outbox.notes());
+            let record = columns.record(line, row, recipe, &mut outbox);
             outbox.push(line, record);
         }
         Ok(())
     })?;
-    let hint = columns.filter(|_| recipe.suggests_types).and_then(|columns| columns.hint());
+    let hint = columns.filter(|_| suggests_types).and_then(|columns| columns.hint());
     outbox.borrow_mut().notes().extend(hint);
     Ok(())
 }

@@ -23,6 +23,8 @@ pub(super) struct Tally {
     pub last_line: u64,
     /// Number of records that had a key before the separator.
     pub keyed: u64,
+    /// Number of records that were sent although they do not fit the declared columns.
+    pub misfits: u64,
     /// Whether the input has errors that a retry would hit again.
     pub is_input_wrong: bool,
     /// Why the rest of the input was not read.
@@ -36,6 +38,7 @@ impl Tally {
     pub fn settle(&mut self, piece: &Chunk, outcome: &AppendOutcome, progress: &Progress) -> bool {
         self.stored += outcome.ids.iter().flatten().count() as u64;
         self.keyed += piece.keyed;
+        self.misfits += piece.misfits;
         self.is_input_wrong |= !piece.refused.is_empty() || piece.end.is_some();
         if piece.has_no_lines {
             self.missing_lines.cut();

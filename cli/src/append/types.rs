@@ -1,7 +1,9 @@
-//! Gives each CSV column one type, as named by the user or inferred from its cells, and converts cells to it.
+//! Gives each CSV column one type, as named by the user, declared or inferred from its cells, and converts cells to it.
 
+use super::declared::Declared;
 use super::numeral::{DecimalMark, Reading};
 use super::profile::{Example, Profile, boolean, is_missing};
+use hstreamdb::bindings::declared::{ColumnType, Misfit, sql_value};
 use serde_json::Value;
 use std::str::FromStr;
 
@@ -11,6 +13,19 @@ pub(super) enum Type {
     Text,
     Number,
     Boolean,
+    /// Any other declared type. The conversion of the record reads its text.
+    Other,
+}
+
+impl Type {
+    fn of_declared(declared: ColumnType) -> Type {
+        use sql_value::Type::{Bytes, Decimal, Float, Integer, Text};
+        match declared.types().only() {
+            Some(Integer | Float | Decimal) => Type::Number,
+            Some(Text | Bytes) => Type::Text,
+            _ => Type::Other,
+        }
+    }
 }
 
 /// The value of one `--types`: `amount=number,zip=text`.
@@ -47,12 +62,18 @@ pub(super) struct Typing {
     pub infers: bool,
     pub named: Vec<(String, Type)>,
     pub mark: Option<DecimalMark>,
+    pub declared: Option<Declared>,
 }
 
 impl Typing {
     /// Whether the cells must be profiled before the first record is made.
     pub fn needs_profiles(&self) -> bool {
-        self.infers || (self.mark.is_none() && self.named.iter().any(|(_, kind)| *kind == Type::Number))
+        let has_numbers = self.converts() || self.named.iter().any(|(_, kind)| *kind == Type::Number);
+        self.infers || (self.mark.is_none() && has_numbers)
+    }
+
+    fn converts(&self) -> bool {
+        self.declared.as_ref().is_some_and(|declared| declared.options.converts)
     }
 }
 
@@ -73,6 +94,9 @@ pub(super) struct Column {
     /// `None` until a cell with a value was seen.
     kind: Option<Type>,
     is_inferred: bool,
+    /// Whether the declaration gave the type.
+    is_converted: bool,
+    is_declared_text: bool,
     /// Whether empty cells become null.
     has_nulls: bool,
     /// `None` until the user or a cell determines it.
@@ -86,11 +110,17 @@ pub(super) struct Column {
 impl Column {
     pub fn new(name: String, typing: &Typing) -> Self {
         let named = typing.named.iter().rev().find(|(named, _)| *named == name).map(|(_, kind)| *kind);
-        let kind = named.or((!typing.infers).then_some(Type::Text));
+        let declared =
+            typing.declared.as_ref().and_then(|declared| declared.target.column(name.as_bytes())?.data_type);
+        let declared = declared.map(Type::of_declared);
+        let converted = declared.filter(|_| typing.converts() && named.is_none());
+        let kind = named.or(converted).or((!typing.infers).then_some(Type::Text));
         Column {
             kind,
             is_inferred: kind.is_none(),
-            has_nulls: typing.infers || kind != Some(Type::Text),
+            is_converted: converted.is_some(),
+            is_declared_text: declared == Some(Type::Text),
+            has_nulls: typing.infers || converted.is_some() || kind != Some(Type::Text),
             mark: typing.mark,
             fallback: Fallback::default(),
             profile: Profile::new(&name),
@@ -111,6 +141,21 @@ impl Column {
     /// Whether the observed cells are numbers.
     pub fn looks_numeric(&self) -> bool {
         self.profile.is_numeric()
+    }
+
+    /// Whether the values are numbers in strings, which the conversion of the record reads without rounding.
+    pub fn keeps_digits(&self) -> bool {
+        self.is_converted && self.kind == Some(Type::Number)
+    }
+
+    /// Reports a cell such as `1.50` that a declared text column would not get back from its value.
+    pub fn changed_text(&self, cell: &str, value: &Value) -> Option<Misfit> {
+        if !self.is_declared_text || value.is_string() || cell.is_empty() {
+            return None;
+        }
+        let (name, read) = (&self.name, sql_value::Value::of_json(&value.to_string())?.to_json());
+        let reason = || format!("column {name}: the text {cell:?} becomes {read}, unless it is converted");
+        (read != cell || value.is_null()).then(|| Misfit::of_layout(name, reason()))
     }
 
     /// Infers the type from the profile. A note says why a column that has mostly numbers is text.
@@ -197,6 +242,7 @@ impl Column {
                 (None, "0" | "1") if !self.is_inferred => Ok((trimmed == "1").into()),
                 _ => Err(self.conversion_error("is neither true nor false")),
             },
+            Some(Type::Other) => Ok(trimmed.into()),
             Some(Type::Number) => self.number(line, trimmed, notes),
         };
         value.map_err(|reason| {
@@ -209,6 +255,12 @@ impl Column {
             Reading::Number(numeral, mark) if self.is_inferred && self.profile.is_code(&numeral, mark) => {
                 Err(self.conversion_error("looks like a code"))
             }
+            Reading::Number(numeral, mark) if self.is_converted => {
+                self.mark = self.mark.or(mark);
+                Ok(numeral.digits().into())
+            }
+            // The conversion of the record reports it.
+            Reading::Text if self.is_converted && Reading::of(cell, None) == Reading::Text => Ok(cell.into()),
             Reading::Number(numeral, mark) => {
                 let number = numeral.value().ok_or_else(|| self.conversion_error("a double cannot hold"))?;
                 self.mark = self.mark.or(mark);

@@ -1,8 +1,17 @@
-//! The declared columns of streams and query results, for bindings that build typed tables.
+//! The declared columns of streams, tables and query results, for readers and writers of files and frames.
 
-mod column_type;
+mod fitter;
+mod lookup;
+mod misfits;
+mod target;
+#[cfg(test)]
+mod tests;
 
-pub use column_type::{Coerced, ColumnType, Stored};
+pub use fitter::{Fitter, InputKind};
+pub(crate) use hstreamdb_proto::sql_value::declared::DeclaredColumn;
+pub use lookup::{FitOptions, OnMisfit, TargetLookup};
+pub use misfits::{Misfit, MisfitLog};
+pub use target::Target;
 
 use crate::{
     client::Client,
@@ -10,43 +19,16 @@ use crate::{
     push_query::Parameters,
 };
 use hstreamdb_proto::parse::sql::quote_name;
+use hstreamdb_proto::sql_value::declared::ColumnType;
 use serde_json::Value as Json;
-
-/// A column with a known type.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct DeclaredColumn {
-    /// The name.
-    pub name: String,
-    /// The type.
-    pub column_type: ColumnType,
-    /// Whether every record must have a value.
-    pub not_null: bool,
-    /// Whether a field in another letter case is not this column.
-    pub is_quoted: bool,
-}
-
-impl DeclaredColumn {
-    fn of(column: &Json) -> Option<DeclaredColumn> {
-        let is_set = |flag| column.get(flag) == Some(&Json::Bool(true));
-        Some(DeclaredColumn {
-            name: column.get("name")?.as_str()?.to_owned(),
-            column_type: ColumnType::parse(column.get("type")?.as_str()?),
-            not_null: is_set("notNull"),
-            is_quoted: is_set("isQuoted"),
-        })
-    }
-}
 
 /// Returns the declared columns of a stream. There are none if the server has no declarations.
 ///
 /// # Errors
 /// `Unavailable`, `Timeout`, `Closed`.
 pub async fn stream_columns(client: &Client, stream: &str) -> Result<Vec<DeclaredColumn>> {
-    // A quoted name is never a keyword.
-    let name =
-        Some(quote_name(stream)).filter(|name| name != stream).unwrap_or_else(|| format!("\"{stream}\""));
-    describe(client, &format!("DESCRIBE STREAM {name};"), &Parameters::default(), "declaredColumns").await
+    let sql = format!("DESCRIBE STREAM {};", quoted(stream));
+    Ok(columns_of(&describe(client, &sql, &Parameters::default()).await?, "declaredColumns"))
 }
 
 /// Returns the result columns of a `SELECT` whose types follow from declarations.
@@ -55,21 +37,36 @@ pub(crate) async fn result_columns(
     select: &str,
     parameters: &Parameters,
 ) -> Result<Vec<DeclaredColumn>> {
-    describe(client, &format!("DESCRIBE {select}"), parameters, "columns").await
+    Ok(columns_of(&describe(client, &format!("DESCRIBE {select}"), parameters).await?, "columns"))
 }
 
-async fn describe(
-    client: &Client,
-    sql: &str,
-    parameters: &Parameters,
-    list: &str,
-) -> Result<Vec<DeclaredColumn>> {
+/// A quoted name is never a keyword.
+fn quoted(name: &str) -> String {
+    Some(quote_name(name)).filter(|quoted| quoted != name).unwrap_or_else(|| format!("\"{name}\""))
+}
+
+/// Reads a list of a description. A type that this client does not know takes any value.
+fn columns_of(description: &Json, list: &str) -> Vec<DeclaredColumn> {
+    let column = |column: &Json| {
+        let is_set = |flag| column.get(flag) == Some(&Json::Bool(true));
+        Some(DeclaredColumn {
+            name: column.get("name")?.as_str()?.to_owned(),
+            data_type: ColumnType::parse(column.get("type")?.as_str()?).ok(),
+            not_null: is_set("notNull"),
+            is_quoted: is_set("isQuoted"),
+        })
+    };
+    description.get(list).and_then(Json::as_array).into_iter().flatten().filter_map(column).collect()
+}
+
+/// Returns null if the server gives no description.
+async fn describe(client: &Client, sql: &str, parameters: &Parameters) -> Result<Json> {
     use ErrorKind::{InvalidArgument, NotFound, PermissionDenied, Unimplemented};
     if !client.cluster.any_node_has(|capabilities| capabilities.select).await? {
-        return Ok(Vec::new());
+        return Ok(Json::Null);
     }
     let rows = match client.execute_query_with(sql, parameters).await {
-        // The node lacks the statement, or the read itself reports the problem.
+        // The node lacks the statement, or the read or the append itself reports the problem.
         Err(error)
             if matches!(error.kind(), InvalidArgument | Unimplemented | NotFound | PermissionDenied) =>
         {
@@ -77,6 +74,5 @@ async fn describe(
         }
         rows => rows?,
     };
-    let columns = rows.iter().filter_map(|row| row.get("description")?.get(list)?.as_array()).flatten();
-    Ok(columns.filter_map(DeclaredColumn::of).collect())
+    Ok(rows.into_iter().find_map(|mut row| row.remove("description")).unwrap_or_default())
 }

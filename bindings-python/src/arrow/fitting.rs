@@ -1,0 +1,133 @@
+//! Applies the declared columns of a stream to the rows of a frame.
+
+use super::mismatch::Mismatch;
+use crate::{blocking, caller::Caller, errors, fork_guard::ForkGuard, gate};
+use hstreamdb::{
+    Error, ErrorKind, PayloadKind,
+    bindings::{
+        CancelToken,
+        declared::{
+            FitOptions, Fitter, InputKind, MisfitLog, OnMisfit, TargetLookup,
+            sql_value::{Value, struct_codec},
+        },
+    },
+};
+use pyo3::prelude::*;
+use std::sync::Arc;
+
+/// The arguments `convert` and `on_misfit` of one call.
+#[pyclass(frozen, module = "hstreamdb._native", name = "_FitRequest")]
+pub struct FitRequest {
+    pub lookup: ForkGuard<Arc<TargetLookup>>,
+    pub caller: Caller,
+    pub stream: String,
+    pub convert: bool,
+    pub on_misfit: Option<String>,
+}
+
+impl FitRequest {
+    /// Waits for the declaration. Returns `None` if there is nothing to check, or after a cancellation.
+    pub fn begin(&self, py: Python<'_>, cancel: CancelToken) -> PyResult<Option<Fitting>> {
+        let on_misfit = self.on_misfit.as_deref().map(str::parse::<OnMisfit>).transpose();
+        let on_misfit = on_misfit.map_err(|why| self.invalid(py, format!("on_misfit: {why}")))?;
+        let (options, lookup) = (FitOptions::new(self.convert, on_misfit), Arc::clone(&self.lookup));
+        let found = blocking::run(py, self.caller.runtime(), async move {
+            tokio::select! {
+                found = lookup.find(options) => found,
+                () = cancel.cancelled() => Ok(None),
+            }
+        })?;
+        let target = match found {
+            Ok(target) => target,
+            Err(error) if options.needs_declaration() => return Err(errors::raise(py, &error)),
+            Err(error) if error.kind() == ErrorKind::Closed => None,
+            Err(error) => warn(py, &format!("the rows are not checked: {error}")).map(|()| None)?,
+        };
+        Ok(target.map(|target| Fitting {
+            fitter: Fitter::new(target, InputKind::Rows, options.converts),
+            on_misfit: options.on_misfit,
+            log: MisfitLog::default(),
+            warnings: Vec::new(),
+            rows: 0,
+            misfits: 0,
+        }))
+    }
+
+    /// Logs one warning about all rows that did not fit.
+    pub fn end(&self, py: Python<'_>, fitting: Option<Fitting>) -> PyResult<()> {
+        let Some(Fitting { warnings, rows, misfits: misfits @ 1.., .. }) = fitting else { return Ok(()) };
+        let (stream, warnings) = (&self.stream, warnings.join("\n  "));
+        let convert = if self.convert { "" } else { "convert=True converts values by the declaration, and " };
+        let message = format!(
+            "{misfits} of {rows} rows do not fit the declared columns of {stream:?}, so SQL can miss rows or values; \
+             {convert}on_misfit=\"refuse\" stops at such a row\n  {warnings}"
+        );
+        warn(py, &message)
+    }
+
+    fn invalid(&self, py: Python<'_>, message: String) -> PyErr {
+        let error = Error::new(ErrorKind::InvalidArgument, "append table");
+        errors::raise(py, &error.with_resource(format!("to stream {:?}", self.stream)).with_message(message))
+    }
+}
+
+#[pymethods]
+impl FitRequest {
+    /// Checks rows of JSON text, which it reads only if there is a declaration. Returns the converted rows.
+    fn run(&self, py: Python<'_>, rows: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
+        self.caller.check(py)?;
+        let (_staying, mut converted) = (gate::stay(py), Vec::new());
+        let Some(mut fitting) = self.begin(py, CancelToken::new())? else { return Ok(converted) };
+        for (index, row) in rows.try_iter()?.enumerate() {
+            let row: String = row?.extract()?;
+            let payload = fitting.apply(PayloadKind::Raw, row.as_bytes());
+            let payload = payload.map_err(|mismatch| self.invalid(py, format!("row {index}: {mismatch}")))?;
+            if self.convert {
+                converted.push(payload.and_then(json_of).unwrap_or(row));
+            }
+        }
+        self.end(py, Some(fitting))?;
+        Ok(converted)
+    }
+}
+
+/// Returns a structured payload as JSON with its type labels.
+fn json_of(payload: &[u8]) -> Option<String> {
+    let fields =
+        struct_codec::members(payload).map(|field| Some((field?.0, struct_codec::read(field?.1)?.to_json())));
+    Some(Value::object(fields.collect::<Option<Vec<_>>>()?).to_json())
+}
+
+/// The check of one frame.
+pub struct Fitting {
+    fitter: Fitter,
+    on_misfit: OnMisfit,
+    log: MisfitLog,
+    warnings: Vec<String>,
+    rows: usize,
+    misfits: usize,
+}
+
+impl Fitting {
+    /// Checks the next row. Returns its structured payload if it was converted.
+    pub fn apply(&mut self, kind: PayloadKind, payload: &[u8]) -> Result<Option<&[u8]>, Mismatch> {
+        self.fitter.fit(kind, payload);
+        match (self.fitter.misfits(), self.on_misfit) {
+            ([], _) | (_, OnMisfit::Ignore) => {}
+            ([first, ..], OnMisfit::Refuse) => return Err(Mismatch::new(&first.reason)),
+            (misfits, OnMisfit::Warn) => {
+                let reported = misfits.iter().filter(|misfit| self.log.admits(misfit));
+                self.warnings.extend(reported.map(|misfit| format!("row {}: {}", self.rows, misfit.reason)));
+                self.misfits += 1;
+            }
+        }
+        self.rows += 1;
+        Ok(self.fitter.converted())
+    }
+}
+
+/// Logs before the call returns, unlike the core's log queue.
+pub fn warn(py: Python<'_>, message: &str) -> PyResult<()> {
+    let logger = py.import("logging")?.call_method1("getLogger", ("hstreamdb",))?;
+    logger.call_method1("warning", ("%s", message)).map(drop)
+}

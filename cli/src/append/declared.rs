@@ -1,0 +1,84 @@
+//! Applies the declared columns of the stream to the input.
+
+use super::record_mapping::Format;
+use anyhow::Result;
+use hstreamdb::bindings::declared::{
+    FitOptions, Fitter, InputKind, Misfit, MisfitLog, OnMisfit, Target, TargetLookup,
+};
+use hstreamdb::{Client, PayloadKind, Record};
+use std::sync::Arc;
+
+/// The declaration of the stream, and the options for it.
+#[derive(Debug, Clone)]
+pub(super) struct Declared {
+    pub target: Arc<Target>,
+    pub options: FitOptions,
+}
+
+impl Declared {
+    /// # Errors
+    /// The options need a declaration, and the server gives none.
+    pub async fn find(client: &Client, stream: &str, options: FitOptions) -> Result<Option<Declared>> {
+        match TargetLookup::new(client, stream).find(options).await {
+            Err(error) if !options.needs_declaration() => {
+                eprintln!("hstream: the input is not checked: {}", crate::text::plain(&error.to_string()));
+                Ok(None)
+            }
+            found => Ok(found?.map(|target| Declared { target, options })),
+        }
+    }
+
+    /// # Errors
+    /// Every row under this CSV header would be refused.
+    pub fn check_header(&self, line: u64, names: &[String]) -> Result<(), String> {
+        let unknown = self.target.unknown_fields(names.iter().map(String::as_bytes));
+        match unknown.first().filter(|_| self.options.on_misfit == OnMisfit::Refuse) {
+            Some(Misfit { reason, .. }) => Err(format!(
+                "line {line}: {reason}; --header {line} --columns NAME,... renames the columns, and --on-misfit warn stores it as an extra field"
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Checks the records of one input.
+#[derive(Debug)]
+pub(super) struct Check {
+    fitter: Fitter,
+    on_misfit: OnMisfit,
+    log: MisfitLog,
+    /// The misfits of the next record that only its CSV cells show.
+    pub of_cells: Vec<Misfit>,
+}
+
+impl Check {
+    pub fn new(Declared { target, options }: &Declared, format: Format) -> Check {
+        let input = if format == Format::Csv { InputKind::Rows } else { InputKind::Objects };
+        let fitter = Fitter::new(target.clone(), input, options.converts);
+        Check { fitter, on_misfit: options.on_misfit, log: MisfitLog::default(), of_cells: Vec::new() }
+    }
+
+    /// Converts a record if that was requested. Returns whether it deserves a warning; the first ones are added to `notes`.
+    ///
+    /// # Errors
+    /// The record is refused. The message completes a sentence that starts with the line number.
+    pub fn apply(&mut self, line: u64, record: &mut Record, notes: &mut Vec<String>) -> Result<bool, String> {
+        self.fitter.fit(record.kind, &record.payload);
+        if let Some(payload) = self.fitter.converted() {
+            (record.kind, record.payload) = (PayloadKind::HRecord, payload.to_vec().into());
+        }
+        let of_cells = std::mem::take(&mut self.of_cells);
+        let mut misfits = self.fitter.misfits().iter().chain(&of_cells).peekable();
+        match (misfits.peek().copied(), self.on_misfit) {
+            (None, _) | (_, OnMisfit::Ignore) => Ok(false),
+            (Some(first), OnMisfit::Refuse) => {
+                Err(format!("does not fit the declaration: {}", first.detailed()))
+            }
+            (Some(_), OnMisfit::Warn) => {
+                let reported = misfits.filter(|misfit| self.log.admits(misfit));
+                notes.extend(reported.map(|misfit| format!("line {line}: warning: {}", misfit.detailed())));
+                Ok(true)
+            }
+        }
+    }
+}
