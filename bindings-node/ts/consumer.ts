@@ -165,11 +165,12 @@ export class Consumer<T = unknown>
    * Prefer `runRecords`, which retries and acknowledges each record on its own. Use `run` if the handler works on whole
    * batches, as a bulk insert does. `batchMaxRecords`, `batchMaxBytes` and `batchMaxWaitMs` set their size.
    *
-   * Resolves when the consumer is stopped, and rejects with the error that ended it. If a handler failure stopped it,
-   * the error's `cause` is the handler's exception.
+   * Resolves when the consumer is stopped, or with `untilCaughtUp` when no record is left. Rejects with the error that
+   * ended the consumer. If a handler failure stopped it, the error's `cause` is the handler's exception.
    *
    * The options set the concurrency and the failure policy. By default one handler runs at a time, and a failed batch
-   * is logged and redelivered after the ack timeout. Handlers see the `AsyncLocalStorage` context of this call.
+   * is logged and redelivered after the ack timeout, or on a job queue after its back-off.
+   * Handlers see the `AsyncLocalStorage` context of this call.
    *
    * A handler that could never run, such as a generator function, is refused with `InvalidArgumentError`.
    */

@@ -26,7 +26,8 @@ export type FailureAction = 'skip' | 'acknowledge' | 'nack' | 'reject' | 'stop' 
 export function logFailure(actor: string, subscription: string, { error, batch, tries }: HandlerFailure): void {
   const [first] = batch.ids
   const subject = batch.length === 1 ? `record ${first}` : `${batch.length} records from ${first}`
-  log('error', `${actor} of subscription "${subscription}" failed on ${subject} (attempt ${tries}): ${inspect(error)}`)
+  const attempt = `${(batch.deliveryCount ?? 1) > 1 ? `delivery ${batch.deliveryCount}, ` : ''}attempt ${tries}`
+  log('error', `${actor} of subscription "${subscription}" failed on ${subject} (${attempt}): ${inspect(error)}`)
 }
 
 /** Returns the messages of an exception's causes, including the errors of an `AggregateError`, the nearest first. */

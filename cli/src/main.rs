@@ -22,6 +22,7 @@ mod node;
 mod node_problems;
 mod pipe;
 mod progress;
+mod queue;
 mod read;
 mod show;
 mod sql;
@@ -89,6 +90,9 @@ enum Command {
     /// Manage subscriptions and list their consumers
     #[command(subcommand, visible_alias = "sub")]
     Subscription(subscription::Subscription),
+    /// Create and delete job queues; `append` adds jobs, and `subscription` shows and changes a queue
+    #[command(subcommand)]
+    Queue(queue::Queue),
     /// Show statistics for streams, subscriptions and connectors
     Stats(stats::Stats),
     /// Find the node that serves a resource
@@ -172,6 +176,7 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
         Command::Copy(command) => command.run(&client, show).await,
         Command::Stream(command) => command.run(&client, show).await,
         Command::Subscription(command) => command.run(&client, show).await,
+        Command::Queue(command) => command.run(&client, show).await,
         Command::Stats(command) => command.run(&client, show).await,
         Command::Lookup(command) => command.run(&client, show).await,
         Command::Bench(command) => command.run(&client, show).await,

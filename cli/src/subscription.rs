@@ -143,7 +143,7 @@ struct Settings {
     hold_records: Option<bool>,
 }
 
-fn milliseconds(text: &str) -> Result<u32, String> {
+pub(crate) fn milliseconds(text: &str) -> Result<u32, String> {
     let ms = duration::parse(text)?.as_micros().div_ceil(1000);
     u32::try_from(ms).map_err(|_| "it must be at most one day".to_owned())
 }
@@ -263,6 +263,8 @@ fn status_text(status: &SubscriptionStatus) -> String {
         ("Waiting", number(status.waiting_records)),
         ("Delayed", number(status.delayed_records)),
         ("Next Due", time(status.next_due_ms)),
+        ("Scheduled", number(status.scheduled_records).filter(|_| status.scheduled_records > 0)),
+        ("Next Scheduled", time(status.next_scheduled_ms)),
         ("Held Back", number(status.held_back_records)),
         ("Rejected", number(status.rejected_records)),
         ("Dead Letters", number(status.dead_letters)),

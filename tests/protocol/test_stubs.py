@@ -21,6 +21,7 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoRe
 from hstream.extension import append_pb2, connector_pb2, push_query_pb2, read_pb2, select_pb2
 from hstream.extension import service_pb2 as service
 from hstream.extension.service_pb2_grpc import ExtensionsStub
+from hstream.management import queue_pb2 as queues
 from hstream.management import stream_pb2 as streams
 from hstream.management import subscription_pb2 as subscriptions
 from hstream.server import offset_pb2, reader_pb2, record_pb2, stream_pb2, subscription_pb2
@@ -180,7 +181,7 @@ class Stubs(unittest.TestCase):
         self.assertEqual((redriven.records, redriven.is_complete), (0, True))
 
     def test_stream_calls(self) -> None:
-        limits = {"backlog_duration_secs": 3600, "retention_bytes": 1 << 30}
+        limits = {"backlog_duration_secs": 3600, "retention_bytes": 1 << 30, "idempotency_window_secs": 600}
         altered = self.stub.AlterStream(streams.AlterStreamRequest(stream_name="s", **limits))
         self.assertEqual(altered, streams.StreamRetention(**limits))
         storage = self.stub.GetStreamStorage(streams.GetStreamStorageRequest(stream_name="s"))
@@ -200,6 +201,11 @@ class Stubs(unittest.TestCase):
         self.assertEqual(list(self.stub.LowerReplicas(streams.LowerReplicasRequest(stream_name="s")).streams), [])
         self.assertEqual(list(self.stub.CheckStreams(streams.CheckStreamsRequest()).notices), [])
         self.assertEqual(list(self.stub.CheckRetention(streams.CheckRetentionRequest()).holds), [])
+
+    def test_queues(self) -> None:
+        created = self.stub.CreateQueue(queues.CreateQueueRequest(name="jobs", order_by_key=True))
+        self.assertEqual((created.dead_letter_stream, created.order_by_key), ("jobs-dead-letters", True))
+        self.stub.DeleteQueue(queues.DeleteQueueRequest(name="jobs"))
 
     def test_reflection_needs_a_token_and_describes_the_services(self) -> None:
         with self.assertRaises(grpc.RpcError) as refused:

@@ -20,6 +20,7 @@
 %% A record that the codec refuses is logged and does not enter the pipeline; `on_failure' applies to it. With
 %% `on_invalid => handle_failed', the producer first passes it to `handle_failed/2', with its payload as `data' and the
 %% status `{failed, Error}'. A batch that cannot be decoded is logged and acknowledged.
+%% On a job queue, it is rejected instead, and so is an invalid record unless `on_failure' is set.
 %%
 %% A redelivered record on its last attempt is alone in the pipeline, and has `batch_mode: :flush'.
 %%
@@ -37,7 +38,7 @@
 -export_type([options/0, action/0]).
 
 %% A map or a keyword list. `options' are the consumer's options, including `codec'; `auto_extend_ms' defaults to ten
-%% minutes. `on_failure' defaults to `nack', and `on_invalid' to `log'.
+%% minutes, or an hour on a job queue. `on_failure' defaults to `nack', and `on_invalid' to `log'.
 %% `when_refused' and `close_ms' are those of {@link hstreamdb_consumer}.
 -type options() ::
     #{
@@ -71,8 +72,6 @@
 %% How long the subscription's settings are used before they are read again, and how long reading them may take.
 -define(SETTINGS_MS, 10000).
 -define(SETTINGS_TIMEOUT_MS, 2000).
-%% A message that has begun and is never acknowledged returns after this time.
--define(AUTO_EXTEND_MS, 600000).
 %% Attempts that are used up within this time get a warning.
 -define(SHORT_OUTAGE_MS, 60000).
 
@@ -115,7 +114,7 @@ init(Given) ->
     {Module, Broadway} = {maps:get(pipeline, All, undefined), maps:get(broadway, All, [])},
     Own = hstreamdb_options:of_process(?MODULE, [client, subscription, on_failure, on_invalid], maps:without([pipeline, broadway], All)),
     OnInvalid = on_invalid(maps:get(on_invalid, Own, log), Module, proplists:get_value(context, Broadway)),
-    Options = maps:merge(#{on_failure => nack}, Own#{on_invalid => OnInvalid}),
+    Options = maps:merge(#{on_failure => nack}, Own#{on_invalid => OnInvalid, has_default_action => not is_map_key(on_failure, Own)}),
     _ = hstreamdb_options:required(client, Options),
     Subscription = hstreamdb_term:text(hstreamdb_options:required(subscription, Options)),
     ok = check_action(maps:get(on_failure, Options)),
@@ -279,9 +278,8 @@ retry({again, Retry, _Error}, State) -> {noreply, [], State#state{retry = Retry}
 retry({stop, Error}, State) -> {stop, {shutdown, Error}, State}.
 
 consumer_options(Options) ->
-    case hstreamdb_core:split_options([active, auto_extend_ms], maps:get(options, Options, #{})) of
-        {[undefined, undefined], Rest} -> Rest#{auto_extend_ms => ?AUTO_EXTEND_MS};
-        {[undefined, ExtendMs], Rest} -> Rest#{auto_extend_ms => ExtendMs};
+    case hstreamdb_core:split_options([active], maps:get(options, Options, #{})) of
+        {[undefined], Rest} -> Rest;
         %% The pipeline's demand decides.
         _ -> error({wrong_option, active})
     end.
@@ -290,7 +288,12 @@ subscription(#state{options = #{subscription := Subscription}}) -> Subscription.
 
 messages(#{records := {error, #{message := Reason}}} = Batch, State) ->
     ?LOG_ERROR("skipping a batch of subscription ~ts: ~ts", [subscription(State), Reason], #{domain => [hstreamdb]}),
-    _ = hstreamdb_consuming:ack_batch(Batch),
+    #{consumer := Consumer, handle := Handle} = Batch,
+    _ =
+        case is_job_queue(State) of
+            true -> hstreamdb_consuming:reject(Consumer, Handle, Reason) =:= ok orelse hstreamdb_consuming:nack(Consumer, Handle, nil, Reason);
+            false -> hstreamdb_consuming:ack_batch(Batch)
+        end,
     [];
 messages(#{records := Records}, State) ->
     lists:filtermap(fun(Record) -> message(Record, State) end, Records).
@@ -303,7 +306,7 @@ message(#{codec := Codec, id := Id} = Record, #state{consumer = Consumer} = Stat
             Arguments = [hstreamdb_term:id_to_binary(Id), subscription(State), Reason],
             ?LOG_WARNING("record ~ts of subscription ~ts is invalid: ~ts", Arguments, #{domain => [hstreamdb]}),
             _ = hstreamdb_nif:begin_record(element(1, Consumer), Id),
-            Invalid = (message(maps:get(payload, Record), Record, State))#{status := {failed, Error}},
+            Invalid = (message(maps:get(payload, Record), Record, with_invalid_action(State)))#{status := {failed, Error}},
             ok = ack(Consumer, [], handle_failed(Invalid, State)),
             false
     end;
@@ -315,6 +318,14 @@ message(Data, #{delivery_count := Count} = Record, #state{consumer = Consumer} =
         consumer => Consumer, subscription => subscription(State), delivery_count := hstreamdb_elixir:from_native(Count)
     },
     (State#state.template)#{data := Data, metadata := Metadata, acknowledger := {?MODULE, Consumer, ack_data(Record, State)}}.
+
+with_invalid_action(#state{options = #{has_default_action := IsDefault} = Options} = State) ->
+    case IsDefault andalso is_job_queue(State) of
+        true -> State#state{options = Options#{on_failure := reject}};
+        false -> State
+    end.
+
+is_job_queue(#state{consumer = {Consumer, _}}) -> hstreamdb_nif:is_job_queue(Consumer).
 
 %% Returns the message unless the callback has acknowledged it. A processor would pass it to `handle_message/3' first.
 handle_failed(Message, #state{options = #{on_invalid := log}}) ->

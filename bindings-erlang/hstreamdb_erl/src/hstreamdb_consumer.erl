@@ -68,6 +68,8 @@
 %% or `stop'), `on_unreadable' (`acknowledge'), `max_ack_extension_ms' (3600000) and `stop_timeout_ms' (30000).
 %% These are off by default: `call_timeout_ms', `stop_grace_ms', and for `handle_records/2' the limits
 %% `batch_max_records', `batch_max_bytes' and `batch_max_wait_ms'.
+%% On a job queue, failures are nacked by default, and invalid records are rejected. With `until_caught_up', the process
+%% exits normally when the subscription has no lag.
 %% `name' registers the process with {@link
 %% hstreamdb_names}. `{local, Atom}', `{global, Term}' and `{via, Module, Term}' are also registered as for a
 %% `gen_server', and so is an atom if the module takes messages. With `when_refused => stop' (default `wait'), the process exits with `{shutdown, Error}' after a
@@ -154,7 +156,8 @@ when
 -spec child_spec(options()) -> supervisor:child_spec().
 child_spec(Given) ->
     Options = hstreamdb_options:to_map(Given),
-    hstreamdb_handle_owner:child_spec(?MODULE, maps:get(name, Options, hstreamdb_options:required(subscription, Options)), Options).
+    Id = maps:get(name, Options, hstreamdb_options:required(subscription, Options)),
+    maps:merge(hstreamdb_handle_owner:child_spec(?MODULE, Id, Options), hstreamdb_crash_policy:restart(Options)).
 
 %% @doc Starts the consumer's process, linked to the caller. Under a supervisor, use {@link child_spec/1}.
 -spec start_link(options() | hstreamdb_secret:hidden()) -> gen_server:start_ret().
@@ -376,7 +379,8 @@ ended(Reason, #state{client = {Client, _}, options = Options} = State) ->
         _ when not IsClientThere ->
             subscribe(detached(State));
         normal ->
-            {stop, normal, detached(State)};
+            %% After `until_caught_up', the consumer is still attached.
+            {stop, normal, detached(leave(State))};
         %% A handler has failed and its options say `stop'.
         #{kind := Kind} when Kind =:= closed; Kind =:= codec ->
             {stop, {shutdown, Reason}, detached(State)};

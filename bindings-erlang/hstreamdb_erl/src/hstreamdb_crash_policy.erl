@@ -4,7 +4,7 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([new/1, workers/1, should_exit/1]).
+-export([new/1, workers/1, should_exit/2, restart/1]).
 -export_type([t/0]).
 
 %% The core's limit of `concurrency', and its default of `max_ack_extension_ms'.
@@ -16,6 +16,8 @@
 -record(policy, {
     %% The atomic has the time from which the supervisor may see the next crash.
     on_crash :: continue | exit | unsupervised | {supervised, atomics:atomics_ref()},
+    %% Whether neither `on_crash' nor `on_error' is set. The consumer of a job queue then continues.
+    is_default :: boolean(),
     workers :: non_neg_integer()
 }).
 -opaque t() :: #policy{}.
@@ -34,7 +36,9 @@ new(Options) ->
             false -> 0
         end,
     _ = Workers =:= 0 andalso Chosen =:= default andalso is_supervisor() andalso warn_of_short_limit(Handler),
-    #policy{on_crash = on_crash(Chosen, text(on_error, Handler)), workers = Workers}.
+    OnError = text(on_error, Handler),
+    IsDefault = Chosen =:= default andalso lists:member(OnError, [<<"undefined">>, <<"nil">>]),
+    #policy{on_crash = on_crash(Chosen, OnError), is_default = IsDefault, workers = Workers}.
 
 on_crash(default, OnError) when OnError =:= <<"nack">>; OnError =:= <<"reject">> ->
     continue;
@@ -73,12 +77,20 @@ restart_clock() ->
             Clock
     end.
 
+%% Returns the supervisor's restart type for a consumer with these options. One that has caught up stays ended.
+-spec restart(map()) -> #{restart => transient}.
+restart(Options) ->
+    maps:from_list([{restart, transient} || text(until_caught_up, maps:get(handler, Options, #{})) =:= <<"true">>]).
+
 %% Returns the number of workers. With 0, the consumer's process makes the calls.
 -spec workers(t()) -> non_neg_integer().
 workers(#policy{workers = Workers}) -> Workers.
 
 %% Returns whether the consumer's process exits after the crash that has just happened.
--spec should_exit(t()) -> boolean().
+-spec should_exit(t(), hstreamdb:consumer()) -> boolean().
+should_exit(#policy{is_default = IsDefault} = Policy, {Consumer, _}) ->
+    not (IsDefault andalso hstreamdb_nif:is_job_queue(Consumer)) andalso should_exit(Policy).
+
 should_exit(#policy{on_crash = {supervised, Clock}}) ->
     {Due, Now} = {atomics:get(Clock, 1), erlang:monotonic_time(millisecond)},
     Now >= Due andalso atomics:compare_exchange(Clock, 1, Due, Now + ?RESTART_INTERVAL_MS) =:= ok andalso warn_of_exit();

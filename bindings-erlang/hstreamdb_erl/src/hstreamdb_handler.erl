@@ -83,7 +83,7 @@ exited(#handler{crash_policy = Policy} = Handler, {hstreamdb_handle, Consumer, T
         overdue ->
             true;
         Progress ->
-            case Progress =/= running orelse hstreamdb_crash_policy:should_exit(Policy) of
+            case Progress =/= running orelse hstreamdb_crash_policy:should_exit(Policy, Consumer) of
                 true ->
                     ok = abandon(Task, Consumer, exiting, Text),
                     false;
@@ -200,7 +200,7 @@ raised(Handler, Task, #{consumer := Consumer} = Input, Tries, {Class, Reason, St
             true -> linked;
             false -> raised
         end,
-    case Cause =:= crashed andalso hstreamdb_crash_policy:should_exit(Handler#handler.crash_policy) of
+    case Cause =:= crashed andalso hstreamdb_crash_policy:should_exit(Handler#handler.crash_policy, Consumer) of
         true ->
             %% `gen_server' logs the exception.
             ok = abandon(Task, Consumer, exiting, Text),
@@ -310,10 +310,11 @@ is_shutdown({system, _, {terminate, _}}) -> true;
 is_shutdown(_Message) -> false.
 
 log(#handler{module = Module, subscription = Subscription}, Input, Tries, {Class, Reason, Stack}) ->
+    Delivery = [io_lib:format("delivery ~b, ", [Count]) || #{delivery_count := Count} <- [Input], is_integer(Count), Count > 1],
     Failure = describe_failure(Input),
     ?LOG_ERROR(
-        "~tp:~ts of subscription ~ts (try ~b)~n~ts",
-        [Module, Failure, Subscription, Tries, hstreamdb_exception:format(Class, Reason, Stack)],
+        "~tp:~ts of subscription ~ts (~tstry ~b)~n~ts",
+        [Module, Failure, Subscription, Delivery, Tries, hstreamdb_exception:format(Class, Reason, Stack)],
         #{crash_reason => {Reason, Stack}}
     ).
 

@@ -16,10 +16,11 @@
     producer/5,
     append/3,
     append_large/3,
-    append_converted/4,
+    append_converted/5,
     append_no_reply/2,
     append_no_reply_small/2,
-    append_batch/4,
+    append_batch/6,
+    withdraw/1,
     flush/1,
     flush_key/2,
     flush_shard/2,
@@ -47,6 +48,7 @@
     set_granted/2,
     set_paused/2,
     is_paused/1,
+    is_job_queue/1,
     ack/2,
     ack_many/2,
     ack_batch/2,
@@ -107,10 +109,11 @@
     producer/5,
     append/3,
     append_large/3,
-    append_converted/4,
+    append_converted/5,
     append_no_reply/2,
     append_no_reply_small/2,
-    append_batch/4,
+    append_batch/6,
+    withdraw/1,
     flush/1,
     flush_key/2,
     flush_shard/2,
@@ -138,6 +141,7 @@
     set_granted/2,
     set_paused/2,
     is_paused/1,
+    is_job_queue/1,
     ack/2,
     ack_many/2,
     ack_batch/2,
@@ -241,8 +245,8 @@ append(_Producer, _Records, _Asks) -> erlang:nif_error(not_loaded).
 -spec append_large(reference(), [hstreamdb:record()], boolean()) -> handed() | not_plain.
 append_large(_Producer, _Records, _Asks) -> erlang:nif_error(not_loaded).
 
--spec append_converted(reference(), [tuple()], [non_neg_integer()], boolean()) -> handed().
-append_converted(_Producer, _Records, _Sequences, _Asks) -> erlang:nif_error(not_loaded).
+-spec append_converted(reference(), [tuple()], [non_neg_integer()], hstreamdb_append_options:annotations(), boolean()) -> handed().
+append_converted(_Producer, _Records, _Sequences, _Annotations, _Asks) -> erlang:nif_error(not_loaded).
 
 -spec append_no_reply(reference(), [tuple()]) -> ok | failed().
 append_no_reply(_Producer, _Records) -> erlang:nif_error(not_loaded).
@@ -250,9 +254,11 @@ append_no_reply(_Producer, _Records) -> erlang:nif_error(not_loaded).
 -spec append_no_reply_small(reference(), [tuple()]) -> ok | busy | failed().
 append_no_reply_small(_Producer, _Records) -> erlang:nif_error(not_loaded).
 
--spec append_batch(reference(), binary(), [tuple()], map()) -> started().
-append_batch(_Client, _Stream, _Records, _Options) -> erlang:nif_error(not_loaded).
+-spec append_batch(reference(), binary(), [tuple()], hstreamdb_append_options:annotations(), map(), non_neg_integer() | nil) -> started().
+append_batch(_Client, _Stream, _Records, _Annotations, _Options, _TimeoutMs) -> erlang:nif_error(not_loaded).
 
+-spec withdraw(reference()) -> boolean().
+withdraw(_Receipt) -> erlang:nif_error(not_loaded).
 
 -spec flush(reference()) -> started().
 flush(_Producer) -> erlang:nif_error(not_loaded).
@@ -334,6 +340,9 @@ set_paused(_Consumer, _IsPaused) -> erlang:nif_error(not_loaded).
 
 -spec is_paused(reference()) -> boolean().
 is_paused(_Consumer) -> erlang:nif_error(not_loaded).
+
+-spec is_job_queue(reference()) -> boolean().
+is_job_queue(_Consumer) -> erlang:nif_error(not_loaded).
 
 -spec ack(reference(), [#record_id{}]) -> ok | failed().
 ack(_Consumer, _Ids) -> erlang:nif_error(not_loaded).

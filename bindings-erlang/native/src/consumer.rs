@@ -313,6 +313,11 @@ fn is_paused(consumer: ResourceArc<ConsumerResource>) -> bool {
     consumer.get().is_ok_and(|consumer| consumer.is_paused())
 }
 
+#[rustler::nif]
+fn is_job_queue(consumer: ResourceArc<ConsumerResource>) -> bool {
+    consumer.get().is_ok_and(|consumer| handlers::is_job_queue(&consumer))
+}
+
 /// Sets the demand to `batches`; -1 means unlimited.
 #[rustler::nif]
 fn set_granted<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>, batches: i64) -> Term<'a> {

@@ -160,5 +160,6 @@ class Handling:
             name = "record %s" % (work.id,)
         else:
             name = "the batch of record %s" % (work.ids[0],) if len(work) else "an empty batch"
-        text = '%s on %s of subscription "%s" (attempt %d)'
-        logger.error(text, event, name, self._subscription, call.context.tries, exc_info=error)
+        delivery = "delivery %d, " % work.delivery_count if (work.delivery_count or 1) > 1 else ""
+        text = '%s on %s of subscription "%s" (%sattempt %d)'
+        logger.error(text, event, name, self._subscription, delivery, call.context.tries, exc_info=error)

@@ -32,6 +32,8 @@ described! {
         pub shared: bool,
         /// Whether the stream keeps its records until the subscription has acknowledged them.
         pub hold_records: bool,
+        /// Whether `create_queue` has created the subscription. There is no such option.
+        pub job_queue: bool,
     }
 }
 
@@ -99,6 +101,7 @@ impl SubscriptionPolicy {
             strict_order: queue.strict_order,
             shared: queue.shared,
             hold_records: policy.hold_records,
+            job_queue: queue.job_queue,
         };
         (policy.subscription_id, settings)
     }

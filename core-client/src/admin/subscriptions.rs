@@ -32,6 +32,15 @@ named_enum! {
     }
 }
 
+impl StartFrom {
+    pub(super) fn to_wire(self) -> SpecialOffset {
+        match self {
+            StartFrom::Earliest => SpecialOffset::Earliest,
+            StartFrom::Latest => SpecialOffset::Latest,
+        }
+    }
+}
+
 /// Options for [`Client::create_subscription`].
 ///
 /// By default a subscription starts after the latest record, has an ack timeout of 600 s, allows 10,000
@@ -92,10 +101,7 @@ impl SubscriptionOptions {
 
     /// Sets where the subscription starts. Default: [`StartFrom::Latest`].
     pub fn offset(mut self, offset: StartFrom) -> Self {
-        self.chosen.offset = Some(match offset {
-            StartFrom::Earliest => SpecialOffset::Earliest,
-            StartFrom::Latest => SpecialOffset::Latest,
-        });
+        self.chosen.offset = Some(offset.to_wire());
         self
     }
 
@@ -212,6 +218,7 @@ impl SubscriptionOptions {
             strict_order: chosen.strict_order.unwrap_or(false),
             shared: chosen.shared.unwrap_or(false),
             hold_records: chosen.hold_records.unwrap_or(false),
+            job_queue: false,
         };
         (subscription, policy)
     }
@@ -365,21 +372,7 @@ impl Client {
         policy: &SubscriptionPolicy,
         id: &str,
     ) -> Result<Target<'static>> {
-        let describe = Operation::read(operation);
-        let (node, response) = self
-            .cluster
-            .call_response(describe, Some(id), Target::Any, |mut client| async move {
-                client.describe_cluster(()).await
-            })
-            .await?;
-        self.cluster.note_capabilities(&node, response.metadata());
-        match policy.unsupported_by(self.cluster.capabilities(&node).await?) {
-            None => Ok(Target::Node(node)),
-            Some(reason) => Err(Error::new(ErrorKind::Unimplemented, operation)
-                .with_resource(id)
-                .with_node(&node)
-                .with_message(reason)),
-        }
+        self.supporting_node(operation, id, |node| policy.unsupported_by(node)).await
     }
 
     /// Deletes a subscription. With `force`, it is deleted even if consumers are attached.

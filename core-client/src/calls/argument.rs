@@ -2,7 +2,8 @@
 
 use crate::{
     admin::{
-        Column, ConnectorKind, ResourceKind, Schema, Stat, StreamOptions, StreamRate, SubscriptionOptions,
+        Column, ConnectorKind, ResourceKind, Schema, StartFrom, Stat, StreamOptions, StreamRate,
+        SubscriptionOptions,
     },
     cluster::NodeAddress,
     error::{Error, ErrorKind, Result},
@@ -291,6 +292,7 @@ macro_rules! named {
 named! {
     ConnectorKind, "kind of connector": &["source", "sink"];
     ResourceKind, "kind of resource": ResourceKind::NAMES;
+    StartFrom, "start position": StartFrom::NAMES;
     StreamRate, "rate": StreamRate::NAMES;
 }
 

@@ -17,10 +17,10 @@ use crate::{
     admin::{
         AlterStreamOptions, AlterSubscriptionOptions, ClusterDescription, ClusterRates, ClusterStats,
         ConnectorInfo, ConnectorKind, ConnectorTest, ConsumerInfo, DeleteStreamOptions, NodeStats, ParsedSql,
-        ProducerName, QueryInfo, ResourceKind, RetentionReport, Row, Schema, ShardInfo, SourceStream, Stat,
-        StreamInfo, StreamOptions, StreamRate, StreamReplicas, StreamRetention, StreamStorage,
-        SubscriptionLag, SubscriptionOptions, SubscriptionSettings, SubscriptionStatus, TrimOptions,
-        ViewInfo,
+        ProducerName, QueryInfo, QueueInfo, QueueOptions, ResourceKind, RetentionReport, Row, Schema,
+        ShardInfo, SourceStream, StartFrom, Stat, StreamInfo, StreamOptions, StreamRate, StreamReplicas,
+        StreamRetention, StreamStorage, SubscriptionLag, SubscriptionOptions, SubscriptionSettings,
+        SubscriptionStatus, TrimOptions, ViewInfo,
         subscription_results::{self, SubscriptionDetails, SubscriptionInfo},
     },
     client::Client,
@@ -261,14 +261,20 @@ calls! {
         /// Changes the retention of a stream: by age with `backlog_duration_secs`, and by the size of the whole stream
         /// with `retention_bytes`. 0 removes a limit, and an omitted limit stays unchanged. A shorter time or a lower
         /// size deletes stored records immediately. The result says whether a longer time applies only to new records.
-        alter_stream(name: String; backlog_duration_secs: Option<u32>, retention_bytes: Option<Count>) -> StreamRetention,
+        /// `idempotency_window_secs` is the time for which the stream remembers an idempotency key.
+        alter_stream(
+            name: String;
+            backlog_duration_secs: Option<u32>, retention_bytes: Option<Count>, idempotency_window_secs: Option<u32>
+        ) -> StreamRetention,
         [
             NotFound, InvalidArgument "if no limit is given or one is too large",
             Unimplemented "on an upstream server or before `ecff041c`", OutcomeUnknown
         ],
         |client| client.alter_stream(
             &name,
-            AlterStreamOptions { backlog_duration_secs, retention_bytes: retention_bytes.map(u64::from) },
+            AlterStreamOptions {
+                backlog_duration_secs, retention_bytes: retention_bytes.map(u64::from), idempotency_window_secs,
+            },
         );
 
         /// Returns the size of a stream, its size limit, and the readers that hold its records.
@@ -393,6 +399,37 @@ calls! {
         delete_subscription(subscription: String; force: bool = false) -> (),
         [NotFound, FailedPrecondition "if consumers are attached and `force` is not set", OutcomeUnknown],
         |client| client.delete_subscription(&subscription, force);
+
+        /// Creates a job queue unless it exists: a stream and a subscription of this name, and a dead-letter stream. It
+        /// keeps each job until it is done, and its consumers need no options to retry failures for more than an hour. With
+        /// `order_by_key`, a job waits for the earlier jobs of its key. If the stream already has records, `offset` must say
+        /// whether they become jobs. An existing queue keeps its settings.
+        create_queue(
+            name: String;
+            order_by_key: Option<bool>, max_deliveries: Option<u32>, backoff_base_ms: Option<u32>,
+            backoff_max_ms: Option<u32>, ack_timeout_secs: Option<u32>, backlog_duration_secs: Option<u32>,
+            shard_count: Option<u32>, replication_factor: Option<u32>, offset: Option<StartFrom>
+        ) -> QueueInfo,
+        [
+            FailedPrecondition "if an existing stream, subscription or queue of this name does not fit",
+            InvalidArgument, Unimplemented "unless all nodes run 0.8 or later"
+        ],
+        |client| client.create_queue(
+            &name,
+            QueueOptions {
+                order_by_key, max_deliveries, backoff_base_ms, backoff_max_ms, ack_timeout_secs, backlog_duration_secs,
+                shard_count, replication_factor, offset,
+            },
+        );
+
+        /// Deletes a job queue with its stream and its dead letters. With `force`, it is deleted even if it has unfinished
+        /// jobs, dead letters, workers or other subscriptions.
+        delete_queue(name: String; force: bool = false) -> (),
+        [
+            NotFound, FailedPrecondition "if the subscription is not a queue, or is in use and `force` is not set",
+            Unimplemented "on an upstream server or before 0.8", OutcomeUnknown
+        ],
+        |client| client.delete_queue(&name, force);
 
         /// Returns the settings and the position of a subscription.
         get_subscription(subscription: String) -> SubscriptionDetails,

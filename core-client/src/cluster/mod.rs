@@ -45,7 +45,7 @@ pub use write_barrier::WriteBarrier;
 pub(crate) use admission::AdmissionKind;
 pub(crate) use background_runtime::{BoundCall, with_timers};
 pub(crate) use call::{ForNode, unary, unresponsive_error};
-pub(crate) use coalescing::{CoalesceOutcome, MAX_COALESCED_BATCH_BYTES};
+pub(crate) use coalescing::{CoalesceOutcome, MAX_COALESCED_BATCH_BYTES, outcome_to_result};
 pub(crate) use dns::Resolver;
 pub(crate) use event::EventSender;
 pub(crate) use link_estimate::BATCHES_PER_WINDOW;
@@ -75,9 +75,10 @@ use connection_state::ConnectionTracker;
 use dialer::Dialer;
 use futures::future::{BoxFuture, join_all, pending};
 use hstreamdb_proto::metadata::{
-    CAPABILITIES, CAPABILITY_ACK_CONFIRMATION, CAPABILITY_APPEND_BATCHES, CAPABILITY_BATCH_CREDIT,
-    CAPABILITY_HOLDS, CAPABILITY_PRODUCER_SEQUENCE, CAPABILITY_PUSH_QUERY, CAPABILITY_READ_SHARDS,
-    CAPABILITY_SELECT, CAPABILITY_SESSION_LEASES, CAPABILITY_SUBSCRIPTION_POLICY, CAPABILITY_WORK_QUEUES,
+    CAPABILITIES, CAPABILITY_ACK_CONFIRMATION, CAPABILITY_ANNOTATED_APPENDS, CAPABILITY_APPEND_BATCHES,
+    CAPABILITY_BATCH_CREDIT, CAPABILITY_HOLDS, CAPABILITY_PRODUCER_SEQUENCE, CAPABILITY_PUSH_QUERY,
+    CAPABILITY_READ_SHARDS, CAPABILITY_SELECT, CAPABILITY_SESSION_LEASES, CAPABILITY_SUBSCRIPTION_POLICY,
+    CAPABILITY_WORK_QUEUES,
 };
 use identity::Identity;
 use members::Members;
@@ -129,6 +130,8 @@ pub(crate) struct Capabilities {
     pub session_leases: bool,
     /// Accepts `hold_records` for a subscription.
     pub holds: bool,
+    /// Accepts idempotency keys, their window, and delivery times.
+    pub annotated_appends: bool,
 }
 
 impl Capabilities {
@@ -148,6 +151,7 @@ impl Capabilities {
             work_queues: has(CAPABILITY_WORK_QUEUES),
             session_leases: has(CAPABILITY_SESSION_LEASES),
             holds: has(CAPABILITY_HOLDS),
+            annotated_appends: has(CAPABILITY_ANNOTATED_APPENDS),
         })
     }
 }
@@ -206,6 +210,19 @@ pub(crate) struct Inner {
     outages: OutageLog,
     outage_cause: Arc<OutageCause>,
     random: Mutex<StdRng>,
+}
+
+/// A [`Cluster`] that does not keep its tasks and connections alive.
+pub(crate) struct WeakCluster(Weak<Inner>);
+
+impl WeakCluster {
+    pub(crate) fn of(cluster: &Cluster) -> Self {
+        WeakCluster(Arc::downgrade(&cluster.0))
+    }
+
+    pub(crate) fn upgrade(&self) -> Option<Cluster> {
+        self.0.upgrade().map(Cluster::of)
+    }
 }
 
 impl Drop for Inner {

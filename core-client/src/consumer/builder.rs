@@ -183,9 +183,10 @@ impl ConsumerBuilder {
     }
 
     /// Sets how long the consumer keeps extending the ack deadline of pulled records that have no outcome yet. Default:
-    /// zero, which extends none. Handlers use [`RunOptions::max_ack_extension`](crate::RunOptions::max_ack_extension).
+    /// zero, which extends none, or one hour on a job queue. Handlers use
+    /// [`RunOptions::max_ack_extension`](crate::RunOptions::max_ack_extension).
     pub fn auto_extend(mut self, limit: Duration) -> Self {
-        self.settings.auto_extend = limit.min(MAX_WAIT);
+        self.settings.auto_extend = Some(limit.min(MAX_WAIT));
         self
     }
 

@@ -41,7 +41,7 @@ pub use handler::{
 pub use stream::ConsumerStream;
 
 use crate::client::Client;
-use crate::cluster::{Closable, HandlerSpawner, NodeAddress, OutageCause, with_timers};
+use crate::cluster::{Closable, HandlerSpawner, NodeAddress, OutageCause, WeakCluster, with_timers};
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{ReceivedBatch, RecordId};
 use crate::runtime::CallLimit;
@@ -119,6 +119,8 @@ struct Handle {
     /// The runtime of the consumer's tasks.
     runtime: tokio::runtime::Handle,
     outage_cause: Arc<OutageCause>,
+    /// Weak, so that a consumer that has ended keeps no connection open.
+    cluster: WeakCluster,
 }
 
 impl Drop for Handle {
@@ -469,7 +471,13 @@ async fn start(
     // From here on, dropping this future stops the consumer.
     let runtime = cluster.background().runtime().clone();
     let (credits, outage_cause) = (Arc::default(), cluster.outage_cause());
-    let handle = Arc::new(Handle { shared: Arc::clone(&shared), credits, runtime, outage_cause });
+    let handle = Arc::new(Handle {
+        shared: Arc::clone(&shared),
+        credits,
+        runtime,
+        outage_cause,
+        cluster: WeakCluster::of(cluster),
+    });
     let closable: Weak<Handle> = Arc::downgrade(&handle);
     cluster.register(closable)?;
     let control = shared.control.subscribe();

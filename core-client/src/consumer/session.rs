@@ -305,6 +305,7 @@ impl Session {
             has_strict_order: text(metadata::STRICT_ORDER) == "true",
             has_backoff: keys.contains_key(metadata::BACKOFF_BASE_MS),
             is_shared: text(metadata::SHARED) == "true",
+            is_job_queue: text(metadata::JOB_QUEUE) == "true",
             is_continued: text(metadata::SESSION_CONTINUED) == "true",
             sets_message_size: self.assembler.is_usable(),
         };

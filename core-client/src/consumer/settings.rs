@@ -30,8 +30,8 @@ pub(super) struct Settings {
     pub probe_interval: Duration,
     /// The duration of the lease to ask for; zero asks for none.
     pub lease: Duration,
-    /// How long the ack deadline of pulled records is extended.
-    pub auto_extend: Duration,
+    /// How long the ack deadline of pulled records is extended. The default depends on the subscription.
+    pub auto_extend: Option<Duration>,
     /// Whether the application reports when each pulled record begins.
     pub is_queued: bool,
     pub subscription_span_names: bool,
@@ -53,7 +53,7 @@ impl Default for Settings {
             reconnect_timeout: Duration::ZERO,
             probe_interval: Duration::from_secs(15),
             lease: Duration::from_secs(5),
-            auto_extend: Duration::ZERO,
+            auto_extend: None,
             is_queued: false,
             subscription_span_names: false,
             listener: None,
@@ -90,7 +90,7 @@ impl Settings {
             "reconnect_timeout_ms" => self.reconnect_timeout = setting.millis()?,
             "probe_interval_ms" => self.probe_interval = setting.millis()?,
             "lease_ms" => self.lease = setting.millis()?,
-            "auto_extend_ms" => self.auto_extend = setting.millis()?,
+            "auto_extend_ms" => self.auto_extend = Some(setting.millis()?),
             "subscription_span_names" => self.subscription_span_names = setting.bool()?,
             _ => self.batch_limits.set(setting)?,
         }
@@ -119,6 +119,7 @@ mod tests {
             assert_ne!(format!("{changed:?}"), plain, "{} does nothing", row.name);
             from_table.set(row.name, row.default.into()).unwrap();
         }
+        assert_eq!(from_table.auto_extend.take(), Some(Duration::ZERO));
         assert_eq!(format!("{from_table:?}"), plain);
     }
 }

@@ -208,6 +208,7 @@ static TABLE: &[OptionSpec] = &[
     spec(Stream, "shard_count", integer(1, MAX_U32), "", "1", "Number of shards. Each shard stores the records of one range of key hashes."),
     spec(Stream, "retention_bytes", integer(0, (1 << 53) - 1), "bytes", "0", "Size of the whole stream above which its oldest records are deleted. 0: no limit. Requires server support."),
     spec(Stream, "if_not_exists", Bool, "", "false", "Succeed if the stream exists, and leave it unchanged. If a given shard_count differs, the call fails. If another given option differs, the client logs a warning."),
+    spec(Stream, "idempotency_window_secs", integer(1, 604_800), "seconds", "", "Time for which the stream remembers an idempotency key; at most the retention time. Default: 120. Requires server support."),
 
     spec(Subscription, "ack_timeout_secs", integer(1, MAX_I32), "seconds", "600", "If a delivered record is not acknowledged within this time, the server redelivers it."),
     spec(Subscription, "max_unacked_records", integer(0, MAX_I32), "records", "10000", "Maximum number of delivered, unacknowledged records across all consumers. The server splits larger batches. 0: nothing is delivered."),
@@ -253,7 +254,7 @@ static TABLE: &[OptionSpec] = &[
     spec(Consumer, "reconnect_timeout_ms", integer(0, MAX_MS), "milliseconds", "0", "After this long without a working session, the consumer stops with the last error. 0: no limit."),
     spec(Consumer, "probe_interval_ms", integer(0, MAX_MS), "milliseconds", "15000", "If the server sends nothing for this long, the consumer checks that its session still exists. 0: never."),
     spec(Consumer, "lease_ms", integer(0, 600_000), "milliseconds", "5000", "Time after which the server gives the unstarted records of a silent consumer to others. At most 600000; the server raises values below 1000. 0: no lease, so these records wait for the ack timeout and strict order does not survive a lost session. Requires server support."),
-    spec(Consumer, "auto_extend_ms", integer(0, MAX_MS), "milliseconds", "0", "How long the consumer keeps extending the ack deadline of records that the application has pulled and not yet acknowledged. 0: no extension. Requires server support."),
+    spec(Consumer, "auto_extend_ms", integer(0, MAX_MS), "milliseconds", "0", "How long the consumer keeps extending the ack deadline of records that the application has pulled and not yet acknowledged. 0: no extension. On a job queue, the default is one hour. Requires server support."),
     spec(Consumer, "subscription_span_names", Bool, "", "false", "With tracing, name the spans of handlers after the subscription instead of the stream. Erlang creates no spans."),
 
     spec(Handler, "concurrency", integer(1, 100_000), "handlers", "1", "Maximum number of handlers that run concurrently."),
@@ -265,8 +266,8 @@ static TABLE: &[OptionSpec] = &[
     spec(Handler, "retries", integer(0, MAX_I32), "", "0", "Number of retries after the handler fails for a batch or record."),
     spec(Handler, "retry_base_ms", integer(0, MAX_MS), "milliseconds", "100", "Initial back-off before a retry. It doubles with each further retry. The actual delay is random, between half and all of the back-off."),
     spec(Handler, "retry_max_ms", integer(0, MAX_MS), "milliseconds", "5000", "Maximum back-off between retries."),
-    spec(Handler, "on_error", Choice(&["skip", "acknowledge", "stop", "nack", "reject"]), "", "skip", "Action after the last retry fails. skip: leave the records unacknowledged, so that the server redelivers them after the ack timeout; acknowledge: acknowledge them; stop: stop the consumer; nack: have them redelivered after the subscription's back-off; reject: move them to the dead-letter stream, with the error as the reason."),
-    spec(Handler, "on_unreadable", Choice(&["acknowledge", "skip", "stop", "nack", "reject"]), "", "acknowledge", "Action for a batch that cannot be decoded. The choices are those of on_error."),
+    spec(Handler, "on_error", Choice(&["skip", "acknowledge", "stop", "nack", "reject"]), "", "skip", "Action after the last retry fails. skip: leave the records unacknowledged, so that the server redelivers them after the ack timeout; acknowledge: acknowledge them; stop: stop the consumer; nack: have them redelivered after the subscription's back-off; reject: move them to the dead-letter stream, with the error as the reason. On a job queue, the default is nack, and reject for an invalid record."),
+    spec(Handler, "on_unreadable", Choice(&["acknowledge", "skip", "stop", "nack", "reject"]), "", "acknowledge", "Action for a batch that cannot be decoded. The choices are those of on_error. On a job queue, the default is reject."),
     spec(Handler, "expect", Choice(&["any", "raw", "hrecord"]), "", "any", "Payload kind that a per-record handler accepts. A record of another kind counts as a failure."),
     spec(Handler, "max_ack_extension_ms", integer(0, MAX_MS), "milliseconds", "3600000", "How long the consumer keeps extending the ack deadline of a batch or record while its handler runs or waits for a retry. The handler is then cancelled, and its attempt fails. 0: no extension and no limit. Requires server support."),
     spec(Handler, "cancel_overdue", Bool, "", "true", "Cancel a handler that exceeds max_ack_extension_ms. false: it keeps running, and the server redelivers its records after the ack timeout."),
@@ -274,6 +275,7 @@ static TABLE: &[OptionSpec] = &[
     spec(Handler, "max_overdue_ms", integer(0, MAX_MS), "milliseconds", "", "How long a handler that still runs after its time limit keeps its records. It is then abandoned, and its failure action applies. Default: 30000, and no limit under strict order."),
     spec(Handler, "max_overdue_handlers", integer(0, 100_000), "handlers", "", "Number of handlers that may still run after their time limit without counting towards concurrency. Default: as many as concurrency, and 1000 more without a call timeout."),
     spec(Handler, "rerun_abandoned", Bool, "", "false", "Run a redelivered record although an abandoned handler of this consumer still has it. false: postpone it until that handler ends."),
+    spec(Handler, "until_caught_up", Bool, "", "false", "End the run when the subscription has no lag: every record that is due is acknowledged or dead-lettered. Except on a job queue, on_error then defaults to stop. Requires server support."),
     spec(Handler, "stop_grace_ms", integer(0, MAX_MS), "milliseconds", "0", "How long running handlers may continue after a stop has begun, before they are signalled to give up. It does not extend the timeout of the stop."),
     spec(Handler, "stop_timeout_ms", integer(0, MAX_MS), "milliseconds", "30000", "Timeout for stopping the consumer after a failure, and for handlers that are still running when the consumer has ended."),
 
@@ -514,7 +516,8 @@ mod tests {
         assert_eq!(
             error.to_string(),
             "set stream option \"shards\": invalid argument: unknown option; the options are \
-             replication_factor, backlog_duration_secs, shard_count, retention_bytes, if_not_exists"
+             replication_factor, backlog_duration_secs, shard_count, retention_bytes, if_not_exists, \
+             idempotency_window_secs"
         );
     }
 

@@ -8,6 +8,8 @@ mod connectors;
 mod every_rpc;
 mod push_query;
 mod queries;
+mod queues;
+mod scheduled_records;
 mod schemas;
 mod stats;
 mod subscription_status;

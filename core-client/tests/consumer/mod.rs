@@ -3,11 +3,13 @@
 mod attempts;
 mod batch_limits;
 mod calls;
+mod caught_up;
 mod extension;
 mod failures;
 mod first_outcome;
 mod from_handlers;
 mod interruptions;
+mod job_queues;
 mod leases;
 mod many_consumers;
 mod nacks;

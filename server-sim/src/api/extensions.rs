@@ -1,8 +1,8 @@
 //! The `Extensions` service: maps each RPC to its handler.
 
-use super::append_batches::append_batches;
+use super::append_batches::{append_annotated, append_batches};
 use super::forwarding::OwnedCall;
-use super::management::{producer_names, storage, streams, subscriptions};
+use super::management::{producer_names, queues, storage, streams, subscriptions};
 use super::open_producer::open_producer;
 use super::peer::untyped_client;
 use super::push_query::push_query;
@@ -47,6 +47,7 @@ macro_rules! service {
 service! {
     streams {
         AppendBatchesStream = wire::AppendBatchesResponse;
+        AppendAnnotatedStream = wire::AppendAnnotatedResponse;
         ReadShardsStream = ReadStreamResponse;
         PushQueryStream = wire::PushQueryResponse;
         SelectStream = wire::SelectResponse;
@@ -54,6 +55,8 @@ service! {
     calls {
         append_batches(wire::AppendBatchesRequest) -> Self::AppendBatchesStream
             = |node, request| append_batches(node, request).map_err(status);
+        append_annotated(wire::AppendAnnotatedRequest) -> Self::AppendAnnotatedStream
+            = |node, request| append_annotated(node, request).map_err(status);
         open_producer(wire::OpenProducerRequest) -> wire::OpenProducerResponse
             = |node, request| open_producer(node, request).await.map_err(status);
         read_shards(wire::ReadShardsRequest) -> Self::ReadShardsStream
@@ -108,6 +111,13 @@ service! {
         };
         get_subscription_status(management::GetSubscriptionStatusRequest) -> management::SubscriptionStatus
             = |node, request| response(subscriptions::status(node, request).await);
+
+        create_queue(management::CreateQueueRequest) -> management::CreateQueueResponse
+            = |node, request| response(queues::create(node, request.get_ref()).await);
+        delete_queue(management::DeleteQueueRequest) -> () = |node, request| {
+            let call = OwnedCall::new(Kind::Subscription, &request.get_ref().name, &request);
+            management_call(node, call, queues::delete(node, request.get_ref()).await).await
+        };
 
         create_limited_stream(management::CreateLimitedStreamRequest) -> Stream
             = |node, request| response(stream::create_limited(node, request.into_inner()).await);

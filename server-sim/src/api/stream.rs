@@ -35,6 +35,7 @@ pub(super) async fn create(node: &Access, request: Request<wire::Stream>) -> Res
         backlog_duration_secs: stream.backlog_duration,
         shard_count: stream.shard_count,
         retention_bytes: 0,
+        idempotency_window_secs: None,
     };
     create_limited(node, request).await.map(Response::new)
 }
@@ -61,6 +62,19 @@ pub(super) async fn create_declared(
     request: CreateLimitedStreamRequest,
     schema: Option<Arc<Schema>>,
 ) -> Result<wire::Stream> {
+    let new = checked(node, &request)?;
+    run_detached(node, move |node| async move {
+        let Resources { streams, .. } = node.stream(Right::Manage, &new.name)?;
+        streams
+            .create_with_window(new, request.retention_bytes, request.idempotency_window_secs, schema)
+            .await
+            .map(|stream| describe(&stream))
+    })
+    .await
+}
+
+/// Checks the settings of a new stream, and the caller's right to create it.
+pub(super) fn checked(node: &Access, request: &CreateLimitedStreamRequest) -> Result<NewStream> {
     let replicas = request.replication_factor.unwrap_or(1);
     check_name(Class::InvalidStreamName, &request.stream_name)?;
     node.stream(Right::Manage, &request.stream_name)?;
@@ -78,17 +92,12 @@ pub(super) async fn create_declared(
     }
     check_shard_count(request.shard_count)?;
     check_size_limit(request.retention_bytes)?;
-    run_detached(node, move |node| async move {
-        let new = NewStream {
-            name: request.stream_name,
-            replication_factor: request.replication_factor,
-            backlog_secs: request.backlog_duration_secs,
-            shard_count: request.shard_count,
-        };
-        let Resources { streams, .. } = node.stream(Right::Manage, &new.name)?;
-        streams.create_declared(new, request.retention_bytes, schema).await.map(|stream| describe(&stream))
+    Ok(NewStream {
+        name: request.stream_name.clone(),
+        replication_factor: request.replication_factor,
+        backlog_secs: request.backlog_duration_secs,
+        shard_count: request.shard_count,
     })
-    .await
 }
 
 pub(super) async fn delete(node: &Access, request: wire::DeleteStreamRequest) -> Result<()> {

@@ -215,17 +215,20 @@ pub(super) async fn delete(node: &Access, request: DeleteSubscriptionRequest) ->
     check_name(Class::InvalidSubscriptionId, &id)?;
     let Resources { subscriptions, .. } = node.subscription(Right::Read, &id)?;
     subscriptions.get(&id)?;
-    match placement::here(node, Kind::Subscription, &id).await {
+    check_deletable_here(node, &id).await?;
+    subscriptions.delete(&id, request.force).await
+}
+
+/// Fails with `WrongServer` if another node has to delete the subscription.
+pub(super) async fn check_deletable_here(node: &Access, id: &str) -> Result<()> {
+    match placement::here(node, Kind::Subscription, id).await {
         // Until a node claims the subscription, nodes with different member lists disagree about its owner.
         // Any of them may delete it then.
         Err(error) if error.class() == Some(Class::WrongServer) && !node.is_isolated() => {
-            if node.ownership.stored_owner_of(Kind::Subscription, &id).await?.is_some() {
-                return Err(error);
-            }
+            node.ownership.stored_owner_of(Kind::Subscription, id).await?.map_or(Ok(()), |_| Err(error))
         }
-        placed => placed?,
+        placed => placed,
     }
-    subscriptions.delete(&id, request.force).await
 }
 
 /// Receives a consumer's first message, which names its subscription. Later messages acknowledge records.

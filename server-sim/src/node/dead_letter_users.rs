@@ -40,6 +40,10 @@ impl DeadLetterUsers {
         users
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.named.len() + self.hidden
+    }
+
     /// Checks that a stream has no such users. Reflects all earlier writes of any node.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! Tests of a node's HTTP port, over real connections.
 
+mod annotations;
 mod backlog;
 #[cfg(target_os = "linux")]
 mod connectors;
@@ -9,6 +10,7 @@ mod console_tools;
 mod cross_origin;
 mod large;
 mod metrics;
+mod queues;
 mod request;
 mod rest;
 mod stream_changes;

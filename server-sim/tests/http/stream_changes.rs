@@ -9,7 +9,13 @@ use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-async fn call_as(address: SocketAddr, token: &str, method: Method, path: &str, body: Value) -> (u16, Value) {
+pub(super) async fn call_as(
+    address: SocketAddr,
+    token: &str,
+    method: Method,
+    path: &str,
+    body: Value,
+) -> (u16, Value) {
     let (token, body) =
         (format!("Bearer {token}"), if body.is_null() { String::new() } else { body.to_string() });
     let answer = ask(address, method, path, &[("authorization", &token)], &body).await;

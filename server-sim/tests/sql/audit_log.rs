@@ -14,7 +14,9 @@ use tonic::{Request, Status};
 const AUDIT: &str = "]audit ";
 
 /// The operation that each RPC is logged as. Those that begin with one of [`READS`] leave no line.
-const CHANGES: [(&str, &str); 32] = [
+const CHANGES: [(&str, &str); 34] = [
+    ("CreateQueue", "create_queue"),
+    ("DeleteQueue", "delete_queue"),
     ("CreateLimitedStream", "create_stream"),
     ("DeleteProducerName", "delete_producer_name"),
     ("CreateStream", "create_stream"),

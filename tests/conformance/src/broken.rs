@@ -123,6 +123,15 @@ pub const BROKEN: &[(Fault, &str)] = &[
     ),
     (Fault::IgnoreOffsets, "readers pass over an unreadable batch"),
     (Fault::DropStamps, "a named producer skips the records that its earlier instance has stored"),
+    (
+        Fault::IgnoreCommands,
+        "records with the same idempotency key are stored once, from any process and after a crash",
+    ),
+    (
+        Fault::IgnoreCommands,
+        "only subscriptions wait for a scheduled record, and a time beyond the retention is refused",
+    ),
+    (Fault::ForgetAppends, "an append that times out before it is sent is never stored"),
     (Fault::DropStamps, "a producer name tells its last number, and starts again after its deletion"),
     (Fault::WrongDescriptions, "creating what exists succeeds on request, unless it conflicts"),
     (Fault::DropPolicies, "a dead-letter stream without a delivery limit gets only rejected records"),
@@ -186,6 +195,8 @@ pub const BROKEN: &[(Fault, &str)] = &[
         "handlers: a stop waits for a running call within the grace period, and acknowledges its work",
     ),
     (Fault::ForgetAppends, "handlers: a call that gives up after the grace period uses no attempt"),
+    (Fault::ForgetAppends, "handlers: a worker on a job queue retries and dead-letters without options"),
+    (Fault::ForgetAppends, "handlers: a run ends when it has caught up, after the retries of a job queue"),
     (Fault::ForgetAppends, "handlers: a stop that times out reports the running call"),
     // Without a cluster identity, the client cannot detect the other cluster.
     (Fault::Published, "another cluster at an announced address is left alone"),

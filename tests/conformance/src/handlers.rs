@@ -31,6 +31,8 @@ pub enum Runner {
 pub struct Work {
     /// The name by which steps and events refer to it.
     pub worker: String,
+    /// Its subscription, if not that of the scenario.
+    pub subscription: Option<String>,
     /// Handler options, as in the core's table.
     pub options: Map<String, Value>,
     /// Consumer options.
@@ -46,7 +48,15 @@ pub struct Work {
 impl Default for Work {
     fn default() -> Self {
         let (options, consumer_options, script) = Default::default();
-        Work { worker: main_worker(), options, consumer_options, batches: false, on_failure: None, script }
+        Work {
+            worker: main_worker(),
+            subscription: None,
+            options,
+            consumer_options,
+            batches: false,
+            on_failure: None,
+            script,
+        }
     }
 }
 

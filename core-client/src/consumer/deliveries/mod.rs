@@ -208,6 +208,10 @@ impl Deliveries {
         self.terms.is_some_and(|terms| terms.kind.fences_outcomes() && terms.has_strict_order)
     }
 
+    pub fn is_job_queue(&self) -> bool {
+        self.terms.is_some_and(|terms| terms.is_job_queue)
+    }
+
     fn has_lapsed(&self, now: Instant) -> bool {
         self.lease.is_some_and(|lease| now >= lease.until)
     }

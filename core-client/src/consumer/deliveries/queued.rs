@@ -13,6 +13,9 @@ use tokio::time::Instant;
 
 /// The longest wait of a record for its begin, unless `auto_extend` is longer.
 const MAX_QUEUE_TIME: Duration = Duration::from_secs(600);
+/// The defaults of `auto_extend` in a job queue, and otherwise in a pipeline.
+const JOB_EXTENSION: Duration = Duration::from_secs(3600);
+const PIPELINE_EXTENSION: Duration = Duration::from_secs(600);
 
 fn run_of(id: RecordId) -> Run {
     Run { shard_id: id.shard_id, batch_id: id.batch_id, first: id.batch_index, last: id.batch_index }
@@ -33,13 +36,23 @@ impl Started {
 }
 
 impl Deliveries {
+    /// How long the deadline of a pulled record is extended after its begin.
+    pub(super) fn auto_extend(&self) -> Duration {
+        match self.settings.auto_extend {
+            Some(chosen) => chosen,
+            None if self.is_job_queue() => JOB_EXTENSION,
+            None if self.settings.is_queued => PIPELINE_EXTENSION,
+            None => Duration::ZERO,
+        }
+    }
+
     fn queue_time(&self) -> Duration {
-        if self.settings.is_queued { self.settings.auto_extend.max(MAX_QUEUE_TIME) } else { Duration::ZERO }
+        if self.settings.is_queued { self.auto_extend().max(MAX_QUEUE_TIME) } else { Duration::ZERO }
     }
 
     /// How long the deadline of pulled records is extended at most.
     pub(super) fn pulled_extension(&self) -> Duration {
-        self.queue_time() + self.settings.auto_extend
+        self.queue_time() + self.auto_extend()
     }
 
     /// Records that the application's code begins with a queued record.
@@ -53,10 +66,10 @@ impl Deliveries {
 
     /// Returns the records that have waited for too long, and lets the jobs expire that have nothing left to extend.
     pub(super) fn expire_queued(&mut self, now: Instant) {
-        let limit = self.queue_time();
+        let (limit, auto_extend) = (self.queue_time(), self.auto_extend());
         self.return_queued(|since| now >= since + limit);
         for job in self.started.pulled.values_mut().filter(|job| !job.begun.is_empty()) {
-            if job.extended(self.settings.auto_extend).is_empty() {
+            if job.extended(auto_extend).is_empty() {
                 job.max_extension = Duration::ZERO;
             }
         }

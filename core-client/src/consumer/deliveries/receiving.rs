@@ -39,6 +39,8 @@ pub(in crate::consumer) struct SessionTerms {
     pub has_backoff: bool,
     /// Whether all consumers share every shard.
     pub is_shared: bool,
+    /// Whether the subscription is a job queue, whose started records move when the lease expires.
+    pub is_job_queue: bool,
     /// Whether the server has everything that the earlier sessions had reported.
     pub is_continued: bool,
     /// Whether the consumer asks for merged batches and pieces. A server that lacks them ignores that.
@@ -67,6 +69,8 @@ impl NewestBatch {
 pub(in crate::consumer) struct Arrival {
     warning: Option<Directive>,
     delivery_count: Option<u32>,
+    /// Whether the server has stated the count. It does for scheduled records, which later ones have overtaken.
+    is_counted: bool,
 }
 
 impl Deliveries {
@@ -240,11 +244,13 @@ impl Deliveries {
     /// Applies the directives of a message. Returns those that concern its batch.
     pub fn apply_directives(&mut self, entries: &[api::RecordId], now: Instant) -> Arrival {
         let mut arrival =
-            Arrival { warning: None, delivery_count: self.kind().counts_deliveries().then_some(1) };
+            Arrival { delivery_count: self.kind().counts_deliveries().then_some(1), ..Arrival::default() };
         for (directive, ids) in directives::parse(entries) {
             match directive {
                 Directive::Suspect | Directive::LastAttempt => arrival.warning = Some(directive),
-                Directive::Deliveries(count) => arrival.delivery_count = Some(count),
+                Directive::Deliveries(count) => {
+                    (arrival.delivery_count, arrival.is_counted) = (Some(count), true)
+                }
                 Directive::Receipt(number) => self.confirm(number, now),
                 Directive::Revoked => ids.iter().for_each(|id| self.revoke(id.shard_id, now)),
                 _ => {}
@@ -329,8 +335,9 @@ impl Deliveries {
             && !terms.is_shared
             && !self.workload.was_limited
             && self.waits.taken.covers(shard_id, batch_id, ids[0].batch_index);
-        let again =
-            is_repeated || was_handed || acked > 0 || arrival.delivery_count.is_some_and(|count| count > 1);
+        let again = ((is_repeated || was_handed) && !arrival.is_counted)
+            || acked > 0
+            || arrival.delivery_count.is_some_and(|count| count > 1);
         let mut known = self.merge_with_started(ids, now);
         if is_behind && keeps_buffer {
             known.absorb(&mut self.buffer.renew(shard_id, batch_id, now));

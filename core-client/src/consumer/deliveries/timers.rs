@@ -101,12 +101,12 @@ impl Deliveries {
     /// Extends the deadlines of pulled records if the consumer is set to, and forgets those whose deadline has passed.
     fn extend_pulled(&mut self, now: Instant) {
         let (interval, can_extend) = (self.extension_interval(), self.can_extend());
-        let timeout = self.pulled_timeout();
+        let (timeout, auto_extend) = (self.pulled_timeout(), self.auto_extend());
         self.expire_queued(now);
         self.started.remove_pulled(|job| {
             let is_extended = now < job.since + job.max_extension;
             if is_extended && can_extend && !job.is_offered && now >= job.extended_at + interval {
-                let extended = job.extended(self.settings.auto_extend);
+                let extended = job.extended(auto_extend);
                 job.extended_at = now;
                 self.reports.push(Kind::Plain(Directive::Extend), extended.runs(), None);
             }
@@ -116,12 +116,12 @@ impl Deliveries {
         self.pulled_due = has_pulled.then(|| now + (interval / 2).max(TICK));
     }
 
-    /// Signals the running handlers if another consumer may receive their records: under strict order when the lease
-    /// lapses, otherwise when the last confirmed extension may have run out.
+    /// Signals the running handlers if another consumer may receive their records: under strict order and in a job queue
+    /// when the lease lapses, otherwise when the last confirmed extension may have run out.
     pub(super) fn signal_if_lapsed(&mut self, now: Instant) {
         let Some(lease) = self.lease.filter(|lease| now >= lease.until) else { return };
         let has_run_out = |timeout| now + lease.duration + self.extension_interval() >= lease.until + timeout;
-        if self.is_fenced() || self.ack_timeout.is_some_and(has_run_out) {
+        if self.is_fenced() || self.is_job_queue() || self.ack_timeout.is_some_and(has_run_out) {
             let running = self.started.handled.values().filter(|job| !job.is_offered);
             running.filter_map(|job| job.handler.as_ref()).for_each(|handler| handler.signal.lose());
         }

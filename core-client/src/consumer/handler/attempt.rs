@@ -298,6 +298,7 @@ impl Job<'_> {
         next_delay: impl FnOnce() -> Option<Duration>,
     ) -> Option<Outcome> {
         self.has_failed.store(true, Ordering::Relaxed);
+        failure.delivery_count = self.taken.batch.delivery_count();
         if self.taken.batch.is_known_unreadable() && failure.reason != FailureReason::Timeout {
             failure.reason = FailureReason::Unreadable;
         }
@@ -333,16 +334,20 @@ impl Job<'_> {
         if action == FailureAction::Default {
             let delay =
                 (may_retry && matches!(failure.reason, Error | Panic | Timeout)).then(next_delay).flatten();
-            if let Some(usage) = self.options.default_usage(failure.reason).filter(|_| delay.is_none()) {
-                warnings::check(self.shared, usage);
-            }
-            action = delay.map_or_else(|| self.options.last_action(failure.reason), FailureAction::Retry);
+            action = delay.map_or_else(|| self.final_action(failure), FailureAction::Retry);
         }
         if matches!(action, FailureAction::Retry(_)) && !may_retry {
             FailureAction::Nack(None)
         } else {
             action
         }
+    }
+
+    fn final_action(&self, failure: &Failure) -> FailureAction {
+        let terms = self.shared.with(|deliveries| deliveries.terms()).unwrap_or_default();
+        let (action, usage) = self.options.final_action(failure, terms);
+        usage.into_iter().for_each(|usage| warnings::check(self.shared, usage));
+        action
     }
 
     fn report(&self, failure: &Failure, action: FailureAction) {

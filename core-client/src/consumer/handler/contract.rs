@@ -145,6 +145,11 @@ pub fn warn_of(consumer: &Consumer, usage: Usage) {
     super::warnings::check(&consumer.0.shared, usage);
 }
 
+/// Returns whether the subscription of the latest session is a job queue.
+pub fn is_job_queue(consumer: &Consumer) -> bool {
+    consumer.0.shared.with(|deliveries| deliveries.is_job_queue())
+}
+
 /// Returns how often a run retries a failed call.
 pub fn retries(options: &RunOptions) -> u32 {
     options.retries

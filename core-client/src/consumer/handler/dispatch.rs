@@ -8,6 +8,7 @@ use super::attempt::{Job, Outcome, Work};
 use super::context::HandlerContext;
 use super::deferred::{DeferredJob, DeferredJobs};
 use super::options::RunOptions;
+use super::warnings::{self, Usage};
 use crate::consumer::deliveries::{
     CallSignal, Deliveries, Ending, HandlerDemand, JobKey, RunSignals, Take, Taken,
 };
@@ -159,12 +160,22 @@ impl<H> Dispatcher<H> {
 
     /// Assigns jobs until delivery ends. `spawn` starts another worker.
     async fn dispatch(&self, spawn: impl Fn()) {
+        let mut checks_keys = self.demand.is_single && self.options.concurrency > 1;
         loop {
             while self.free_workers() == 0 {
                 self.pool_changed.notified().await;
             }
             let signal = CallSignal::new(&self.signals);
-            match self.shared.take(|deliveries, now| self.take_queued(deliveries, &signal, now)).await {
+            let take = |deliveries: &mut Deliveries, now| {
+                checks_keys &=
+                    deliveries.terms().is_none_or(|terms| terms.is_job_queue && terms.has_strict_order);
+                self.take_queued(deliveries, &signal, now)
+            };
+            match self.shared.take(take).await {
+                Ok(Some(taken)) if checks_keys && lacks_key(&taken) => {
+                    checks_keys = false;
+                    warnings::check(&self.shared, Usage::KeylessJob);
+                }
                 Ok(Some(_)) => {}
                 Ok(None) => return,
                 Err(error) => return self.endings.send(Err(error)).unwrap_or_default(),
@@ -219,6 +230,10 @@ impl<H> Dispatcher<H> {
         self.pool_changed.notify_one();
         woken.await.ok()
     }
+}
+
+fn lacks_key(taken: &Taken) -> bool {
+    taken.batch.record(taken.positions.start).is_ok_and(|record| record.key.is_empty())
 }
 
 impl<H> Drop for Dispatcher<H> {

@@ -106,6 +106,7 @@ pub struct Failure {
     pub(super) error: Error,
     pub(super) ids: Vec<RecordId>,
     pub(super) tries: u32,
+    pub(super) delivery_count: Option<u32>,
     subscription: Arc<str>,
 }
 
@@ -138,7 +139,9 @@ impl Failure {
             self.summary(),
             self.error.source().filter(|_| self.reason != FailureReason::Timeout),
         );
-        let text = format!("{text} (attempt {}, {})", self.tries, action.consequence());
+        let delivery = self.delivery_count.filter(|count| *count > 1);
+        let delivery = delivery.map(|count| format!("delivery {count}, ")).unwrap_or_default();
+        let text = format!("{text} ({delivery}attempt {}, {})", self.tries, action.consequence());
         write_log(&self.subscription, &text, matches!(action, FailureAction::Retry(_)));
     }
 
@@ -177,7 +180,14 @@ impl Failure {
         ids: &[RecordId],
         tries: u32,
     ) -> Self {
-        Failure { reason, error, ids: ids.to_vec(), tries, subscription: Arc::clone(&shared.subscription) }
+        Failure {
+            reason,
+            error,
+            ids: ids.to_vec(),
+            tries,
+            delivery_count: None,
+            subscription: Arc::clone(&shared.subscription),
+        }
     }
 
     pub(super) fn of_handler(

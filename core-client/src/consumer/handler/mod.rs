@@ -1,6 +1,7 @@
 //! Runs application handlers on a consumer's batches or records, and deals with their failures.
 
 mod attempt;
+mod caught_up;
 mod context;
 pub mod contract;
 mod deferred;
@@ -18,6 +19,7 @@ pub(super) use scope::{is_called_by_handler_of, spawn_for_handler};
 
 use super::Consumer;
 use super::shared::ConsumerShared;
+use crate::client::Client;
 use crate::cluster::with_timers;
 use crate::error::{ErrorKind, Result};
 use crate::record::{ReceivedBatch, ReceivedRecord};
@@ -225,7 +227,12 @@ impl Consumer {
             shared.check_reject()?;
         }
         let stop_timeout = options.stop_timeout;
-        let ended = with_timers(&self.0.runtime, run::run(shared, options, handler)).await;
+        let cluster = self.0.cluster.upgrade().filter(|_| options.until_caught_up);
+        let finished = async move {
+            let Some(cluster) = cluster else { return std::future::pending().await };
+            Box::pin(caught_up::wait(shared, &Client { cluster, direct: Arc::default() })).await
+        };
+        let ended = with_timers(&self.0.runtime, run::run(shared, options, handler, finished)).await;
         if let Some(deadlines) = shared.drain.get() {
             shared.request_stop(*deadlines);
         }

@@ -3,7 +3,7 @@
 use super::failure::{Failure, FailureAction, FailureReason};
 use super::warnings::Usage;
 use crate::consumer::MAX_WAIT;
-use crate::consumer::deliveries::{CallLimits, HandlerDemand, Order};
+use crate::consumer::deliveries::{CallLimits, HandlerDemand, Order, SessionTerms};
 use crate::error::Result;
 use crate::named_enum::named_enum;
 use crate::options::{OptionScope, OptionValue, Setting};
@@ -39,6 +39,9 @@ named_enum! {
 ///
 /// By default, one handler runs at a time, without retries. A failed batch is skipped, and redelivered after
 /// the ack timeout. An undecodable batch is acknowledged, with a warning and an event.
+///
+/// On a [job queue](crate::Client::create_queue), failed records are nacked by default, and invalid or undecodable ones
+/// are rejected.
 ///
 /// # Examples
 /// ```
@@ -89,6 +92,7 @@ pub struct RunOptions {
     pub(super) expect: Option<PayloadKind>,
     pub(super) stop_timeout: Duration,
     pub(super) stop_grace: Duration,
+    pub(super) until_caught_up: bool,
     pub(super) end_request: Option<CancelToken>,
     pub(crate) spawner: Option<Spawner>,
 }
@@ -114,6 +118,7 @@ impl Default for RunOptions {
             expect: None,
             stop_timeout: Duration::from_secs(30),
             stop_grace: Duration::ZERO,
+            until_caught_up: false,
             end_request: None,
             spawner: None,
         }
@@ -157,6 +162,7 @@ impl RunOptions {
             "max_overdue_ms" => self.limits.max_overdue = Some(setting.millis()?),
             "max_overdue_handlers" => self.limits.max_overdue_handlers = Some(setting.integer()?),
             "rerun_abandoned" => self.limits.reruns_abandoned = setting.bool()?,
+            "until_caught_up" => self.until_caught_up = setting.bool()?,
             "stop_grace_ms" => self.stop_grace = setting.millis()?,
             "stop_timeout_ms" => self.stop_timeout = setting.millis()?,
             _ => self.batch_limits.set(setting)?,
@@ -247,6 +253,8 @@ impl RunOptions {
     pub fn last_action(&self, reason: FailureReason) -> FailureAction {
         match reason {
             FailureReason::Unreadable => self.on_unreadable,
+            // A skipped record would keep the run waiting for the ack timeout.
+            _ if self.until_caught_up && !self.is_on_error_set => FailureAction::Stop,
             FailureReason::UnexpectedKind
             | FailureReason::Invalid
             | FailureReason::Error
@@ -320,6 +328,16 @@ impl RunOptions {
         self
     }
 
+    /// Sets whether the run returns when the subscription has no lag: every record that is due is acknowledged or
+    /// dead-lettered. The consumer stays attached. Default: false.
+    ///
+    /// Except on a job queue, [`on_error`](Self::on_error) then defaults to [`FailureAction::Stop`]. With an upstream server,
+    /// the run fails with `Unimplemented`.
+    pub fn until_caught_up(mut self, ends: bool) -> Self {
+        self.until_caught_up = ends;
+        self
+    }
+
     /// Returns the usages that are known when a run starts.
     pub(super) fn usages(&self, is_single: bool) -> impl Iterator<Item = Usage> + use<> {
         let limits =
@@ -332,13 +350,30 @@ impl RunOptions {
         usages.into_iter().flatten()
     }
 
-    /// Returns the usage that [`last_action`](Self::last_action) amounts to, unless the application has chosen it.
-    pub(super) fn default_usage(&self, reason: FailureReason) -> Option<Usage> {
-        match reason {
-            FailureReason::Unreadable => {
-                (!self.is_on_unreadable_set).then_some(Usage::UnreadableAcknowledged)
+    /// Like [`last_action`](Self::last_action), with the defaults of a job queue. Also returns the usage that a default
+    /// amounts to.
+    pub(super) fn final_action(
+        &self,
+        failure: &Failure,
+        terms: SessionTerms,
+    ) -> (FailureAction, Option<Usage>) {
+        let (is_set, is_permanent) = match failure.reason {
+            FailureReason::Unreadable => (self.is_on_unreadable_set, true),
+            // A nacked batch returns in parts, until its invalid record is alone.
+            FailureReason::Invalid | FailureReason::UnexpectedKind => {
+                (self.is_on_error_set, failure.ids.len() == 1)
             }
-            _ => (!self.is_on_error_set).then_some(Usage::Skip),
+            _ => (self.is_on_error_set, false),
+        };
+        match self.last_action(failure.reason) {
+            action if is_set => (action, None),
+            _ if terms.is_job_queue && is_permanent && terms.has_dead_letter_stream => {
+                (FailureAction::Reject, None)
+            }
+            _ if terms.is_job_queue => (FailureAction::Nack(None), None),
+            action @ FailureAction::Skip => (action, Some(Usage::Skip)),
+            action @ FailureAction::Acknowledge => (action, Some(Usage::UnreadableAcknowledged)),
+            action => (action, None),
         }
     }
 
@@ -376,6 +411,7 @@ impl fmt::Debug for RunOptions {
             .field("report_failures", &self.report_failures.is_some())
             .field("limits", &self.limits)
             .field("stop_grace", &self.stop_grace)
+            .field("until_caught_up", &self.until_caught_up)
             .field("expect", &self.expect)
             .field("stop_timeout", &self.stop_timeout)
             .finish_non_exhaustive()

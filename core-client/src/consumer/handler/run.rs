@@ -38,14 +38,16 @@ impl Drop for RunGuard<'_> {
     }
 }
 
-/// Calls `handler` until the consumer ends or is stopped. If a failure asks to stop, returns its error as `Some`.
+/// Calls `handler` until the consumer ends or is stopped, or `finished` resolves. If a failure asks to stop, returns its
+/// error as `Some`.
 ///
 /// # Errors
-/// The error that ended the consumer.
+/// The error that ended the consumer, or that of `finished`.
 pub(super) async fn run<W, H, F, E>(
     shared: &Arc<ConsumerShared>,
     options: RunOptions,
     handler: H,
+    finished: impl Future<Output = Result<()>>,
 ) -> Result<Option<Error>>
 where
     W: Work,
@@ -66,6 +68,7 @@ where
             warn_of_stalls(shared, &options)
         )
     });
+    let (mut finished, mut outcome) = (pin!(finished), None);
     let mut end: Option<Result<Option<Error>>> = None;
     // Deadline for running handlers, set when no `stop` call provides one.
     let mut until: Option<Instant> = None;
@@ -81,11 +84,15 @@ where
                 end.get_or_insert(reason);
             }
             _ = &mut watch => {}
+            result = &mut finished, if outcome.is_none() => {
+                outcome = Some(result);
+                guard.signals.end();
+            }
             () = shared.handlers.given_up.cancelled() => break,
             () = sleep_until(until) => break shared.handlers.give_up(),
         }
     }
-    end.unwrap_or(Ok(None))
+    end.unwrap_or_else(|| outcome.transpose().map(|_| None))
 }
 
 /// Cancels the running calls after the grace period of a stop, or at once if the binding ends the run.

@@ -21,6 +21,8 @@ pub enum Usage {
     BatchWait(Duration),
     /// Handlers stay idle while records wait for their shard, by default.
     IdleBehindShards,
+    /// Concurrent handlers get a job without a key from a queue with order by key.
+    KeylessJob,
     /// An overdue call has not ended.
     UnendedCall,
     /// An overdue call blocks the thread that would fail it.
@@ -73,6 +75,10 @@ fn warning(usage: Usage, terms: SessionTerms) -> Option<&'static str> {
         Usage::IdleBehindShards if !terms.is_shared => {
             "handlers are idle while records wait, because each shard has one handler at a time; to use all of \
              {concurrency}, set {order_by} to key or {ordered} to false; to keep the order, set {order_by} to shard"
+        }
+        Usage::KeylessJob => {
+            "jobs without a key run one at a time despite {concurrency}, because the queue is ordered by key; give each \
+             job a key, or use a queue without that order"
         }
         Usage::UnendedCall if terms.has_strict_order => {
             "a handler still runs after its time limit, and holds back its key until it ends; make it follow its \

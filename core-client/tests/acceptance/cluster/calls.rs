@@ -62,6 +62,8 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "trim_stream_with" => |client| client.trim_stream_with("s", Offset::Latest, Default::default());
         "trim_shard_with" => |client| client.trim_shard_with("s", 1, Offset::Latest, Default::default());
         "trim_shards_with" => |client| client.trim_shards_with("s", &[RecordId::default()], Default::default());
+        "create_queue" => |client| client.create_queue("q", Default::default());
+        "delete_queue" => |client| client.delete_queue("q", false);
         "check_retention" => |client| client.check_retention();
         "list_shard_readers" => |client| client.list_shard_readers();
         "delete_shard_reader" => |client| client.delete_shard_reader("r");

@@ -50,6 +50,7 @@ unlogged!(wire::AdminCommandRequest, wire::CommandQuery);
 // Appends and reads.
 unlogged! {
     append::AppendRequest, wire::AppendRequest, extension::AppendBatchesRequest, extension::ReadShardsRequest,
+    extension::AppendAnnotatedRequest,
     wire::ReadShardRequest, wire::ReadShardStreamRequest, wire::ReadSingleShardStreamRequest, wire::ReadStreamRequest,
     wire::ExecuteViewQueryRequest, wire::ExecuteViewQueryWithNamespaceRequest,
     Streaming<wire::ReadStreamByKeyRequest>, Streaming<wire::StreamingFetchRequest>,
@@ -83,7 +84,8 @@ logged! {
         .with("shards", call.shard_count)
         .with("replication_factor", call.replication_factor.unwrap_or(1))
         .with("backlog_duration", call.backlog_duration_secs)
-        .with_some("retention_bytes", Some(call.retention_bytes).filter(|bytes| *bytes > 0));
+        .with_some("retention_bytes", Some(call.retention_bytes).filter(|bytes| *bytes > 0))
+        .with_some("idempotency_window", call.idempotency_window_secs);
     wire::DeleteStreamRequest => |call, _, _| Change::new("delete_stream", &call.stream_name).with("force", call.force);
     wire::TrimStreamRequest => |call, keys, _| Change::new("trim_stream", &call.stream_name)
         .with_some("through", position(Offset::of_stream(call.trim_point)))
@@ -92,7 +94,8 @@ logged! {
     wire::TrimShardsRequest => |call, keys, _| trim_shards(call, keys);
     management::AlterStreamRequest => |call, _, _| Change::new("alter_stream", &call.stream_name)
         .with_some("backlog_duration", call.backlog_duration_secs)
-        .with_some("retention_bytes", call.retention_bytes);
+        .with_some("retention_bytes", call.retention_bytes)
+        .with_some("idempotency_window", call.idempotency_window_secs);
     management::RaiseReplicasRequest => |call, _, _| Change::new("raise_replicas", call.stream_name())
         .with_some("replication_factor", call.replication_factor);
     management::LowerReplicasRequest => |call, _, _| Change::new("lower_replicas", call.stream_name())
@@ -123,6 +126,18 @@ logged! {
         .with_some("backoff_base_ms", call.backoff_base_ms)
         .with_some("backoff_max_ms", call.backoff_max_ms)
         .with_some("hold_records", call.hold_records);
+
+    management::CreateQueueRequest => |call, _, _| Change::new("create_queue", &call.name)
+        .with_some("order_by_key", call.order_by_key)
+        .with_some("max_deliveries", call.max_deliveries)
+        .with_some("backoff_base_ms", call.backoff_base_ms)
+        .with_some("backoff_max_ms", call.backoff_max_ms)
+        .with_some("ack_timeout", call.ack_timeout_secs)
+        .with_some("backlog_duration", call.backlog_duration_secs)
+        .with_some("shards", call.shard_count)
+        .with_some("replication_factor", call.replication_factor)
+        .with_some("offset", call.offset.map(To::SpecialOffset).and_then(seek_position));
+    management::DeleteQueueRequest => |call, _, _| Change::new("delete_queue", &call.name).with("force", call.force);
 
     wire::CreateQueryRequest => |call, _, _| Change::new("create_query", &call.query_name).with_unchecked_sql(&call.sql);
     wire::CreateQueryWithNamespaceRequest => |call, _, _| Change::new("create_query", &call.query_name)

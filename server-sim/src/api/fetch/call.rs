@@ -61,7 +61,7 @@ impl Call {
         let (short_ids, reports) = (caller.short_ids, caller.reports);
         let fetch =
             serving.attach_with_lease(&self.first, self.rest, caller, self.origin.lease).map_err(status)?;
-        let (lease, is_shared) = (fetch.lease(), fetch.is_shared());
+        let (lease, is_shared, is_job_queue) = (fetch.lease(), fetch.is_shared(), fetch.is_job_queue());
         let (incarnation, backoff_base_ms) = (fetch.incarnation(), fetch.backoff_base_ms());
         let (has_dead_letters, is_strict) = (fetch.has_dead_letter_stream(), fetch.has_strict_order());
         let mut response = with_capabilities(Response::new(fetch.boxed()));
@@ -80,11 +80,13 @@ impl Call {
         if backoff_base_ms > 0 {
             response.metadata_mut().insert(metadata::BACKOFF_BASE_MS, backoff_base_ms.into());
         }
-        if is_strict {
-            response.metadata_mut().insert(metadata::STRICT_ORDER, MetadataValue::from_static("true"));
-        }
-        if is_shared {
-            response.metadata_mut().insert(metadata::SHARED, MetadataValue::from_static("true"));
+        let flags = [
+            (metadata::STRICT_ORDER, is_strict),
+            (metadata::SHARED, is_shared),
+            (metadata::JOB_QUEUE, is_job_queue),
+        ];
+        for (key, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
+            response.metadata_mut().insert(key, MetadataValue::from_static("true"));
         }
         if let Some((duration, is_continued)) = lease {
             let is_continued = MetadataValue::from_static(if is_continued { "true" } else { "false" });

@@ -17,7 +17,11 @@ use hstreamdb_proto::api::SpecialOffset;
 use hstreamdb_proto::management::{self as wire, seek_subscription_request::To};
 use hstreamdb_proto::parse::time;
 use std::sync::Arc;
+use std::time::Duration;
 use tonic::Request;
+
+/// The time after which a lag is estimated without the newest appends of other nodes.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Checks the id of a subscription, and the caller's right on its stream.
 fn checked<'a>(node: &'a Access, right: Right, id: &str) -> Result<&'a Arc<Subscriptions>> {
@@ -41,18 +45,28 @@ pub(in crate::api) async fn lag(
             failed => is_owner_missing = failed.is_some(),
         }
     }
+    let is_current = !is_owner_missing && sees_all_appends(node, id).await;
     let shard = |MeasuredLag { value, is_estimate, .. }: MeasuredLag<ShardLag>| wire::ShardLag {
         shard_id: value.shard,
         records: value.lag.records,
         unacked_records: value.unacked_records,
         oldest_ms: value.lag.oldest_ms.map(|ms| i64::try_from(ms).unwrap_or(i64::MAX)),
-        is_estimate: is_estimate || is_owner_missing,
+        is_estimate: is_estimate || !is_current,
         committed_batch_id: value.committed,
         delivered_batch_id: value.delivered,
         tail_batch_id: value.tail,
         batches: value.batches,
     };
     Ok(wire::SubscriptionLag::of(subscriptions.measured_lag(id).await?.into_iter().map(shard).collect()))
+}
+
+/// Waits briefly for the records that other nodes have appended to a subscription's stream. Returns whether it knows them.
+async fn sees_all_appends(node: &Access, id: &str) -> bool {
+    let resources = node.as_server();
+    let stream = resources.subscriptions.get(id).ok().and_then(|found| resources.streams.by_id(found.stream));
+    let Some(stream) = stream else { return true };
+    let shards: Vec<_> = stream.shards.iter().map(|shard| shard.id).collect();
+    matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, resources.log.catch_up(&shards)).await, Ok(Ok(_)))
 }
 
 /// Asks the owner, like [`lag`].
@@ -231,6 +245,6 @@ fn redelivery(policy: &Policy) -> wire::RedeliveryPolicy {
 }
 
 fn queue(settings: QueueSettings) -> wire::QueueSettings {
-    let QueueSettings { backoff_base_ms, backoff_max_ms, strict_order, shared, .. } = settings;
-    wire::QueueSettings { backoff_base_ms, backoff_max_ms, strict_order, shared }
+    let QueueSettings { backoff_base_ms, backoff_max_ms, strict_order, shared, job_queue, .. } = settings;
+    wire::QueueSettings { backoff_base_ms, backoff_max_ms, strict_order, shared, job_queue }
 }

@@ -40,6 +40,7 @@ const FILES: &[File] = files! {
         "main.js" "address.js" "server.js" "elements.js" "text.js" "table.js" "json.js" "dialog.js" "fields.js"
         "charts.js" "uplot/uPlot.iife.min.js" "overview.js" "store.js" "streams.js" "stream_actions.js" "records.js"
         "search.js" "subscriptions.js" "subscription_actions.js" "connectors.js" "queries.js" "sql.js" "statement.js"
+        "queue_actions.js"
         "listing.js" "holds.js";
 };
 

@@ -9,7 +9,7 @@
 //! | `input` | parses bodies and parameters |
 //! | `calls` | gRPC calls to the responsible node |
 //! | `grpc_status` | converts gRPC errors |
-//! | `streams`, `subscriptions`, `connectors`, `queries`, `cluster` | management endpoints |
+//! | `streams`, `subscriptions`, `queues`, `connectors`, `queries`, `cluster` | management endpoints |
 //! | `stream_changes` | retention, replicas and size of streams |
 //! | `existing` | creations that accept an existing resource |
 //! | `producer_names` | the names of named producers |
@@ -40,6 +40,7 @@ mod offset;
 mod openapi;
 mod producer_names;
 mod queries;
+mod queues;
 mod read;
 mod record;
 mod row;
@@ -81,6 +82,7 @@ pub(super) fn routes() -> Router<HttpContext> {
             .merge(append::routes())
             .merge(read::routes())
             .merge(subscriptions::routes())
+            .merge(queues::routes())
             .merge(backlog::routes())
             .merge(subscription_status::routes())
             .merge(consume::routes())

@@ -22,8 +22,8 @@ const MAX_NAME_LEN: usize = 255;
     info(title = "HStreamDB", description = "The REST API of a node. A token is required if the server is configured with tokens."),
     components(schemas(crate::http::problem::Problem, super::cluster::Interval)),
     tags(
-        (name = "Streams"), (name = "Records"), (name = "Subscriptions"), (name = "Consuming"), (name = "Connectors"),
-        (name = "Queries"), (name = "Cluster"),
+        (name = "Streams"), (name = "Records"), (name = "Subscriptions"), (name = "Queues"), (name = "Consuming"),
+        (name = "Connectors"), (name = "Queries"), (name = "Cluster"),
     )
 )]
 struct ApiDoc;

@@ -40,11 +40,20 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
 /// The start position of a subscription.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "UPPERCASE")]
-enum Begin {
+pub(super) enum Begin {
     #[serde(alias = "earliest")]
     Earliest,
     #[serde(alias = "latest")]
     Latest,
+}
+
+impl From<Begin> for SpecialOffset {
+    fn from(offset: Begin) -> Self {
+        match offset {
+            Begin::Earliest => SpecialOffset::Earliest,
+            Begin::Latest => SpecialOffset::Latest,
+        }
+    }
 }
 
 /// A subscription to create. The response of `GET` is also accepted.
@@ -119,6 +128,9 @@ struct SubscriptionInfo {
     strict_order: bool,
     shared: bool,
     hold_records: bool,
+    /// Present for the subscription of a job queue, which only `POST /v1/queues` can create.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    job_queue: Option<bool>,
     /// After a change: why a new hold does not protect all records yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
@@ -145,6 +157,7 @@ impl SubscriptionInfo {
             strict_order: queue.strict_order,
             shared: queue.shared,
             hold_records,
+            job_queue: queue.job_queue.then_some(true),
             warning: None,
         }
     }
@@ -190,10 +203,7 @@ async fn create_subscription(
     let chosen = ChosenSubscriptionSettings {
         ack_timeout_secs: Some(new.ack_timeout_seconds).filter(|seconds| *seconds != 0),
         max_unacked_records: Some(new.max_unacked_records).filter(|records| *records != 0),
-        offset: new.offset.map(|offset| match offset {
-            Begin::Earliest => SpecialOffset::Earliest,
-            Begin::Latest => SpecialOffset::Latest,
-        }),
+        offset: new.offset.map(SpecialOffset::from),
         redeliver_on_disconnect: new.redeliver_on_disconnect,
         max_deliveries: new.max_deliveries,
         dead_letter_stream: new.dead_letter_stream.clone(),

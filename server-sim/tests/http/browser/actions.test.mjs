@@ -59,6 +59,20 @@ after(async () => {
   await server?.stop()
 })
 
+test('a queue is created and deleted with its streams', async () => {
+  await page.goto(url('#/streams'))
+  await click('Create queue')
+  await page.getByLabel('Name', { exact: true }).fill('mail')
+  await page.getByLabel('each key in order').check()
+  await confirm('Create')
+  await page.getByText('job queue, strict order').waitFor()
+  await click('Delete')
+  await page.getByLabel('to confirm').fill('mail')
+  await confirm('Delete')
+  await page.getByText('Deleted the queue').waitFor()
+  assert.equal(await call('GET', 'streams/mail-dead-letters'), 404)
+})
+
 test('a stream is created, appended to, changed, trimmed and deleted', async () => {
   await page.goto(url('#/streams'))
   await click('Create stream')
@@ -76,13 +90,22 @@ test('a stream is created, appended to, changed, trimmed and deleted', async () 
   await confirm('Append')
   await page.getByText('The payload is not JSON').waitFor()
   await page.getByLabel('Payload').fill('[12345678901234567890]')
+  await page.getByLabel('Idempotency key').fill('once')
+  await page.getByLabel('Deliver at').fill('2020-01-31T12:00')
   await confirm('Append')
   await page
     .getByRole('list', { name: /Newest records/ })
     .getByText('[12345678901234567890]')
     .waitFor()
 
+  await click('Append')
+  await page.getByLabel('Payload').fill('1')
+  await page.getByLabel('Idempotency key').fill('once')
+  await confirm('Append')
+  await page.getByText('Skipped a duplicate').waitFor()
+
   await click('Retention')
+  await page.getByLabel('Idempotency window', { exact: true }).fill('10')
   await page.getByLabel('Maximum age', { exact: true }).fill('7')
   const consent = page.getByLabel('Permanently delete')
   await consent.waitFor()
@@ -92,6 +115,7 @@ test('a stream is created, appended to, changed, trimmed and deleted', async () 
   await confirm('Change')
   await page.getByText('7 days').waitFor()
   assert.equal((await call('GET', 'streams/trial')).backlog_duration, 7 * 86_400)
+  assert.equal((await call('GET', 'streams/trial/storage')).idempotency_window_secs, 600)
 
   for (const answer of ['Cancel', 'Trim']) {
     assert.equal((await call('GET', 'streams/trial/records')).records.length, 1)

@@ -38,7 +38,7 @@ impl Run {
         });
         command["do"] = json!("work");
         command["runner"] = json!(runner);
-        command["subscription"] = json!(SUBSCRIPTION);
+        command["subscription"] = json!(work.subscription.as_deref().unwrap_or(SUBSCRIPTION));
         self.adapter.done(&command).await.map(drop)
     }
 

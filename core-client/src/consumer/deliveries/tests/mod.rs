@@ -405,7 +405,7 @@ fn after_a_crash_under_strict_order_a_pulled_record_returns_after_its_outcome_or
 fn a_queued_record_has_its_own_clock_and_returns_unless_it_begins() {
     let mut session = Session::new(false);
     session.deliveries.settings.is_queued = true;
-    session.deliveries.settings.auto_extend = Duration::from_secs(100);
+    session.deliveries.settings.auto_extend = Some(Duration::from_secs(100));
     let extended_after = |session: &mut Session, seconds| {
         session.wait(seconds);
         session.sent.clear();

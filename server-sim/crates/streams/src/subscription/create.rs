@@ -7,7 +7,7 @@ use super::definition::Definition;
 use super::policy::{Policy, PolicyChange};
 use super::queue_settings::QueueSettings;
 use super::registry::{Subscriptions, in_task};
-use super::settings_keys;
+use super::settings_keys::{self, HOLDS, JOB_QUEUES};
 use crate::auth::Principal;
 use crate::error::{Class, Result, ServerError};
 use crate::stream::Stream;
@@ -147,7 +147,8 @@ impl Subscriptions {
             policy,
         };
         // Write the settings first, so that no consumer sees the subscription without them.
-        let mut values = Vec::from_iter(hold_records.then(|| settings_keys::hold(&definition)));
+        let mut values = Vec::from_iter(hold_records.then(|| settings_keys::flag(HOLDS, &definition)));
+        values.extend(settings.job_queue.then(|| settings_keys::flag(JOB_QUEUES, &definition)));
         if settings != QueueSettings::default() {
             values.push((QueueSettings::key(&definition), settings.encode()?));
         }

@@ -111,6 +111,12 @@ impl Fetch {
         self.live.state().queue_settings().shared
     }
 
+    /// Returns whether the subscription is a job queue.
+    #[doc(hidden)]
+    pub fn is_job_queue(&self) -> bool {
+        self.live.state().queue_settings().job_queue
+    }
+
     /// Returns the duration of the consumer's lease, and whether this node has everything that the consumer's earlier
     /// calls had reported.
     #[doc(hidden)]

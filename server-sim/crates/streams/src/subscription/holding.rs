@@ -30,7 +30,7 @@ impl Subscriptions {
         let definition = self.get(id)?;
         if hold_records {
             self.streams.prepare_hold(definition.stream).await?;
-            let (key, value) = settings_keys::hold(&definition);
+            let (key, value) = settings_keys::flag(HOLDS, &definition);
             self.meta.put(&key, value, Expect::Any).await?;
         } else {
             self.meta.delete(&settings_keys::key(HOLDS, &definition), Expect::Any).await?;

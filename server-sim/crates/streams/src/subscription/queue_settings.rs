@@ -1,13 +1,13 @@
 //! The back-off and ordering settings of a subscription.
 
 use super::definition::Definition;
-use super::settings_keys::{self, QUEUE_SETTINGS};
+use super::settings_keys::{self, JOB_QUEUES, QUEUE_SETTINGS};
 use crate::error::{Class, Result, ServerError};
 use bytes::Bytes;
 use hstream_store::MetaStore;
 use hstreamdb_proto::directives::MAX_DELAY_MS;
 use serde::{Deserialize, Serialize};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 use tonic::Code;
 
@@ -30,6 +30,11 @@ pub struct QueueSettings {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
+    /// Whether the subscription is a job queue, which is always shared. It has a key of its own, because a node of 0.7
+    /// would drop a field when it changes the back-off.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub job_queue: bool,
 }
 
 impl QueueSettings {
@@ -48,7 +53,11 @@ impl QueueSettings {
     }
 
     /// Checks the ranges of the settings.
-    pub(super) fn check(&self) -> Result<()> {
+    ///
+    /// # Errors
+    /// [`Class::InvalidRequest`].
+    #[doc(hidden)]
+    pub fn check(&self) -> Result<()> {
         let (base, max) = (self.backoff_base_ms, self.backoff_max_ms);
         let text = if base.max(max) > MAX_DELAY_MS {
             format!("backoff_base_ms and backoff_max_ms must be at most {MAX_DELAY_MS} (one day)")
@@ -82,25 +91,38 @@ impl QueueSettings {
 
     pub(super) async fn read(definition: &Definition, meta: &dyn MetaStore) -> Result<Self> {
         let key = Self::key(definition);
-        meta.get(&key).await?.map_or(Ok(Self::default()), |found| Self::decode(&key, &found.value))
+        let Some(found) = meta.get(&key).await? else { return Ok(Self::default()) };
+        let settings = Self::decode(&key, &found.value)?;
+        let job_queue =
+            settings.shared && meta.get(&settings_keys::key(JOB_QUEUES, definition)).await?.is_some();
+        Ok(QueueSettings { job_queue, ..settings })
     }
 }
 
 /// The settings of all subscriptions.
 #[derive(Debug, Default)]
-pub struct AllQueueSettings(HashMap<String, QueueSettings>);
+pub struct AllQueueSettings {
+    by_key: HashMap<String, QueueSettings>,
+    job_queues: HashSet<String>,
+}
 
 impl AllQueueSettings {
     pub(super) async fn read(meta: &dyn MetaStore) -> Result<Self> {
-        let stored = meta.list(QUEUE_SETTINGS).await?.into_iter();
-        let decoded =
-            stored.map(|(key, found)| QueueSettings::decode(&key, &found.value).map(|one| (key, one)));
-        decoded.collect::<Result<_>>().map(AllQueueSettings)
+        let (stored, marks) =
+            futures::future::try_join(meta.list(QUEUE_SETTINGS), meta.list(JOB_QUEUES)).await?;
+        let decoded = stored
+            .into_iter()
+            .map(|(key, found)| QueueSettings::decode(&key, &found.value).map(|one| (key, one)));
+        let job_queues = marks.into_iter().map(|(key, _)| key).collect();
+        Ok(AllQueueSettings { by_key: decoded.collect::<Result<_>>()?, job_queues })
     }
 
     /// Returns the settings of one subscription.
     pub fn of(&self, definition: &Definition) -> QueueSettings {
-        self.0.get(&QueueSettings::key(definition)).copied().unwrap_or_default()
+        let settings = self.by_key.get(&QueueSettings::key(definition)).copied().unwrap_or_default();
+        let job_queue =
+            settings.shared && self.job_queues.contains(&settings_keys::key(JOB_QUEUES, definition));
+        QueueSettings { job_queue, ..settings }
     }
 }
 

@@ -18,7 +18,9 @@ pub(super) const DEAD_LETTER_MAKERS: &str = "dead-letter-maker/";
 pub(super) const LEASES: &str = "consumer-leases/";
 /// Prefix of the keys that exist while a subscription holds its records.
 pub(super) const HOLDS: &str = "subscription-hold/";
-const PREFIXES: [&str; 4] = [QUEUE_SETTINGS, DEAD_LETTER_MAKERS, LEASES, HOLDS];
+/// Prefix of the keys that mark job queues.
+pub(super) const JOB_QUEUES: &str = "job-queue/";
+const PREFIXES: [&str; 5] = [QUEUE_SETTINGS, DEAD_LETTER_MAKERS, LEASES, HOLDS, JOB_QUEUES];
 /// Age at which settings without a definition are removed. A creation writes the settings first.
 const ORPHAN_AGE_MS: u64 = 3_600_000;
 
@@ -26,13 +28,13 @@ pub(super) fn key(prefix: &str, definition: &Definition) -> String {
     format!("{prefix}{}/{}/{}", definition.created_ms, definition.stream, definition.id)
 }
 
-/// Returns the entry that makes a subscription hold its records.
-pub(super) fn hold(definition: &Definition) -> (String, Bytes) {
-    (key(HOLDS, definition), Bytes::from_static(b"{}"))
+/// Returns the entry of a setting that is on while its key exists.
+pub(super) fn flag(prefix: &str, definition: &Definition) -> (String, Bytes) {
+    (key(prefix, definition), Bytes::from_static(b"{}"))
 }
 
 /// Returns all keys that a subscription can have.
-pub(super) fn keys(definition: &Definition) -> [String; 4] {
+pub(super) fn keys(definition: &Definition) -> [String; PREFIXES.len()] {
     PREFIXES.map(|prefix| key(prefix, definition))
 }
 

@@ -460,6 +460,7 @@ export type StreamDetail = {
    * 0 means no limit.
    */
   retention_bytes: number
+  idempotency_window_secs: number
   replication_factor: number
   records: number
   /**
@@ -597,6 +598,7 @@ export type SubscriptionDetail = {
   can_redrive: boolean
   strict_order: boolean
   shared: boolean
+  job_queue: boolean
   hold_records: boolean
   lost: LostRecords
   status: SubscriptionStatus | null
@@ -643,6 +645,8 @@ export type SubscriptionStatus = {
   in_flight: number
   waiting: number
   delayed: number
+  scheduled: number
+  next_scheduled_ms: number | null
   held_back: number
   dead_letters: number
   is_estimate: boolean

@@ -6,6 +6,7 @@ import { button, element, facts, fill, heading, slot } from './elements.js'
 import { holders } from './holds.js'
 import { records } from './records.js'
 import { identifier } from './statement.js'
+import { createQueue } from './queue_actions.js'
 import { appendRecord, changeRetention, createStream, deleteStream, trimStream } from './stream_actions.js'
 import { filter, noneYet, pager, table } from './table.js'
 import { about, bytes, count, counted, moment, percent, period, rate, stored } from './text.js'
@@ -29,7 +30,11 @@ function show(container, page) {
   const empty = given === '' ? noneYet(page, 'streams') : ['No stream name contains ', stored(given), '.']
   fill(
     container,
-    heading(null, 'Streams', page.can_create ? button('Create stream', createStream, 'primary') : null),
+    heading(
+      null,
+      'Streams',
+      page.can_create ? [button('Create queue', createQueue), button('Create stream', createStream, 'primary')] : null,
+    ),
     filter('Filter streams by name'),
     page.total === 0
       ? element('p', { class: 'note' }, empty)
@@ -154,6 +159,7 @@ function detail(container, stream, history, newest) {
       ['Failed appends', traffic.failures === 0 ? 'none' : `${rate(traffic.failures)}/s`],
       ['Size', parts(about(stream, counted(stream.records, 'record')), bytes(stream.bytes))],
       ['Retention', retention(stream)],
+      ['Idempotency window', period(stream.idempotency_window_secs)],
       ['Replicas', count(stream.replication_factor)],
       ['Created', moment(stream.created_ms)],
       ['Subscriptions', subscriptions(stream)],

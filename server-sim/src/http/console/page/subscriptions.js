@@ -4,11 +4,13 @@ import { address, link } from './address.js'
 import { charts } from './charts.js'
 import { button, element, facts, fill, heading, slot, tag } from './elements.js'
 import { lostRecords } from './holds.js'
+import { deleteQueue } from './queue_actions.js'
 import { deleteSubscription, redriveSubscription, seekSubscription } from './subscription_actions.js'
 import { filter, noneYet, pager, table } from './table.js'
 import { about, age, compact, count, counted, duration, moment, rate, stored } from './text.js'
 
 /** @import { Page, Subscription, SubscriptionBlocker, SubscriptionDetail, SubscriptionStatus } from './answers.js' */
+/** @import { Content } from './content.js' */
 
 /** @type {import('./charts.js').Chart[]} */
 const CHARTS = [
@@ -124,14 +126,15 @@ export function subscription(id) {
 /** @param {SubscriptionStatus} status */
 function reasons(status) {
   if (status.reasons.length === 0) return null
-  const tags = status.reasons.map((reason) => [tag('warn', REASONS[reason] ?? reason.replaceAll('_', ' ')), ' '])
+  const problems = status.reasons.filter((reason) => reason !== 'scheduled')
+  const tags = problems.map((reason) => [tag('warn', REASONS[reason] ?? reason.replaceAll('_', ' ')), ' '])
   return element('p', { class: 'lead' }, tags, stored(status.summary))
 }
 
 /**
  * @param {SubscriptionStatus} status
  * @param {boolean} hasDeadLetters
- * @returns {[string, string][]}
+ * @returns {[string, Content][]}
  */
 function states(status, hasDeadLetters) {
   /** @type {[string, number][]} */
@@ -142,7 +145,11 @@ function states(status, hasDeadLetters) {
     ['Held back', status.held_back],
   ]
   if (hasDeadLetters) numbers.push(['Dead letters', status.dead_letters])
-  return numbers.map(([name, records]) => [name, about(status, count(records))])
+  if (status.scheduled > 0) numbers.push(['Scheduled', status.scheduled])
+  /** @type {[string, Content][]} */
+  const shown = numbers.map(([name, records]) => [name, about(status, count(records))])
+  if (status.next_scheduled_ms !== null) shown.push(['Next scheduled', moment(status.next_scheduled_ms)])
+  return shown
 }
 
 /**
@@ -168,6 +175,7 @@ function detail(container, seen, history) {
   const { attached, shards, status } = seen
   const behind = about(seen, counted(seen.records_behind ?? 0, 'record'))
   const limit = seen.max_deliveries === 0 ? 'no limit' : counted(seen.max_deliveries, 'time')
+  const sharing = seen.shared ? 'shared' : 'one consumer per shard'
   const moves = seen.max_deliveries === 0 ? '; rejected records go to ' : ', then dead-lettered to '
   fill(
     container,
@@ -178,7 +186,7 @@ function detail(container, seen, history) {
         ? [
             seen.can_redrive ? button('Redrive', () => redriveSubscription(seen)) : null,
             button('Seek', () => seekSubscription(seen)),
-            button('Delete', () => deleteSubscription(seen), 'risky'),
+            button('Delete', () => (seen.job_queue ? deleteQueue(seen.id) : deleteSubscription(seen)), 'risky'),
           ]
         : null,
     ),
@@ -204,7 +212,7 @@ function detail(container, seen, history) {
         'Max deliveries',
         [limit, seen.dead_letter_stream === null ? null : [moves, streamLink(seen.dead_letter_stream)]],
       ],
-      ['Delivery', `${seen.shared ? 'shared' : 'one consumer per shard'}${seen.strict_order ? ', strict order' : ''}`],
+      ['Delivery', `${seen.job_queue ? 'job queue' : sharing}${seen.strict_order ? ', strict order' : ''}`],
       ['Holds records', seen.hold_records ? 'until they are acknowledged' : 'no'],
       ['Created', moment(seen.created_ms)],
     ]),

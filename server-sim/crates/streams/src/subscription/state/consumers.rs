@@ -176,16 +176,20 @@ impl State {
     }
 
     /// Frees the unstarted records of a consumer whose call is over. The others wait for the ack timeout, because
-    /// their handlers may still be running, but leave the window.
+    /// their handlers may still be running, but leave the window. In a job queue they wait neither for that nor for the
+    /// back-off.
     fn end_lease(&mut self, id: ConsumerId, now: Instant) {
-        let (departure, at_once) = (self.departure(id, false), self.rules.redeliver_on_disconnect);
+        let (departure, is_job_queue) = (self.departure(id, false), self.queue.job_queue);
+        let at_once = is_job_queue || self.rules.redeliver_on_disconnect;
         self.change_held(id, |state| {
             let departed = state.departed(departure);
+            let was_last = (1..=departed.attempts).contains(&departure.max_deliveries);
             Change::To(match state.stage {
                 Stage::Sent if departed.has_run() && departure.max_deliveries > 0 => {
                     departed.failed(Stage::Waiting, None)
                 }
                 Stage::Sent => state.waiting(),
+                _ if is_job_queue && !was_last => departed.failed(Stage::Waiting, None),
                 _ if at_once => departed.until(now),
                 _ => departed,
             })

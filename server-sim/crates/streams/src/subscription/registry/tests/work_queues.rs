@@ -8,8 +8,13 @@ use hstream_testkit::HANG_TIMEOUT;
 use hstreamdb_proto::api::{HStreamRecord, RecordId};
 use hstreamdb_proto::directives::Directive;
 
-const BACKOFF: QueueSettings =
-    QueueSettings { backoff_base_ms: 60_000, backoff_max_ms: 0, strict_order: false, shared: false };
+const BACKOFF: QueueSettings = QueueSettings {
+    backoff_base_ms: 60_000,
+    backoff_max_ms: 0,
+    strict_order: false,
+    shared: false,
+    job_queue: false,
+};
 
 impl Side {
     async fn subscribe_with_backoff(&self) -> Result<Arc<Definition>> {

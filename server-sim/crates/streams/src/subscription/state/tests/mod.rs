@@ -12,6 +12,7 @@ mod reading;
 mod reports;
 mod restarts;
 mod rules;
+mod schedules;
 mod shared;
 mod sim;
 mod sim_consumers;
@@ -35,8 +36,13 @@ const HOUR: Duration = Duration::from_secs(3600);
 const TIMEOUT: Duration = Duration::from_secs(10);
 const LEASE: Duration = Duration::from_secs(3);
 const NACK_FOR_AN_HOUR: Directive = Directive::Nack(Some(3_600_000));
-const PLAIN: QueueSettings =
-    QueueSettings { backoff_base_ms: 0, backoff_max_ms: 0, strict_order: false, shared: false };
+const PLAIN: QueueSettings = QueueSettings {
+    backoff_base_ms: 0,
+    backoff_max_ms: 0,
+    strict_order: false,
+    shared: false,
+    job_queue: false,
+};
 const STRICT: QueueSettings = QueueSettings { strict_order: true, ..PLAIN };
 const SHARED: QueueSettings = QueueSettings { shared: true, ..PLAIN };
 const BACKOFF: QueueSettings = QueueSettings { backoff_base_ms: 100, backoff_max_ms: 300, ..PLAIN };
