@@ -11,22 +11,17 @@
 main([]) ->
     %% With tracing, each invoice continues the trace of its order.
     {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570"), #{tracing => true}),
-    [
-        ok = hstreamdb:create_stream(Client, Stream, #{if_not_exists => true})
-     || Stream <- ["shop_orders", "shop_invoices", "shop_dead_orders"]
-    ],
-    Settings = #{offset => earliest, max_deliveries => 5, dead_letter_stream => "shop_dead_orders"},
-    ok = hstreamdb:create_subscription(Client, "shop_billing", "shop_orders", Settings#{if_not_exists => true}),
+    %% The queue retries a failed order. An invalid one becomes a dead letter at once.
+    {ok, _} = hstreamdb:create_queue(Client, "shop_orders"),
+    ok = hstreamdb:create_stream(Client, "shop_invoices", #{if_not_exists => true}),
 
     %% An application would add hstreamdb_consumer:child_spec/1 to a supervisor instead.
     {ok, Consumer} = hstreamdb_consumer:start_link(#{
         client => Client,
-        subscription => "shop_billing",
+        subscription => "shop_orders",
         module => ?MODULE,
         argument => Client,
-        options => #{codec => ?ORDER},
-        %% A record that is not a valid order, or that fails four times, becomes a dead letter.
-        handler => #{retries => 3, on_error => reject}
+        options => #{codec => ?ORDER}
     }),
     ok = hstreamdb:stop_on_signal(Consumer),
     timer:sleep(infinity).

@@ -10,7 +10,8 @@ main([]) ->
     {ok, Server} = hstreamdb_testing:start(),
     Url = hstreamdb_testing:url(Server),
     {ok, Client} = hstreamdb:connect(Url),
-    [ok = hstreamdb:create_stream(Client, Stream) || Stream <- ["shop_orders", "shop_invoices", "shop_dead_orders"]],
+    {ok, _} = hstreamdb:create_queue(Client, "shop_orders"),
+    ok = hstreamdb:create_stream(Client, "shop_invoices"),
     Id = <<"67e55044-10b1-426f-9247-bb680e5fe0c8">>,
     Billed = #{quantity => 2, price => {decimal, <<"12.50">>}, placed_at => {timestamp, {{2026, 1, 31}, {13, 0, 0.25}}}},
     Order = Billed#{id => Id, customer => <<"alice">>},
@@ -30,7 +31,7 @@ main([]) ->
         ?assertEqual({ok, Billed#{order_id => Id}}, hstreamdb:value(Invoice, Schema)),
         ?assertEqual(
             [<<"decode value: field \"id\": expected the type uuid">>, <<"the quantity must be positive">>],
-            lists:sort([Reason || #{attributes := #{<<"dead-letter-reason">> := Reason}} <- read(Client, "shop_dead_orders", 2)])
+            lists:sort([Reason || #{attributes := #{<<"dead-letter-reason">> := Reason}} <- read(Client, "shop_orders-dead-letters", 2)])
         )
     after
         os:cmd("kill -TERM " ++ integer_to_list(Pid))

@@ -12,23 +12,17 @@ const traces = new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor
 traces.register()
 const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570', { tracing: true })
 
-for (const stream of ['shop_orders', 'shop_invoices', 'shop_dead_orders']) {
-  await client.createStream(stream, { ifNotExists: true })
-}
-const settings = { offset: 'earliest', maxDeliveries: 5, deadLetterStream: 'shop_dead_orders' } as const
-await client.createSubscription('shop_billing', 'shop_orders', { ...settings, ifNotExists: true })
+await client.createQueue('shop_orders')
+await client.createStream('shop_invoices', { ifNotExists: true })
 
 const invoices = await client.producer('shop_invoices', { codec: Invoice })
-const orders = await client.consumer('shop_billing', { codec: Order })
+const orders = await client.consumer('shop_orders', { codec: Order })
 orders.stopOnSignal()
-await orders.runRecords(
-  async (record) => {
-    const { id, customer, quantity, price, placed_at } = record.value
-    if (quantity <= 0) return record.reject('the quantity must be positive')
-    await invoices.append({ order_id: id, quantity, price, placed_at }, { key: customer })
-  },
-  // An invalid record becomes a dead letter at once, and a failed one after three retries.
-  { retries: 3, onError: 'reject' },
-)
+// The queue retries a failed order. An invalid one becomes a dead letter at once.
+await orders.runRecords(async (record) => {
+  const { id, customer, quantity, price, placed_at } = record.value
+  if (quantity <= 0) return record.reject('the quantity must be positive')
+  await invoices.append({ order_id: id, quantity, price, placed_at }, { key: customer })
+})
 await client.close()
 await traces.shutdown()

@@ -18,7 +18,8 @@ test('a good order gets an invoice in its trace, and bad orders become dead lett
   const server = await startServer()
   t.after(() => server.stop())
   const client = await connect(server.url)
-  for (const stream of ['shop_orders', 'shop_invoices', 'shop_dead_orders']) await client.createStream(stream)
+  await client.createQueue('shop_orders')
+  await client.createStream('shop_invoices')
   const first = async (stream: string, count: number) => {
     const reader = await client.streamReader(stream, { codec, timeoutMs: 60_000 })
     return (await reader.toReadable().take(count).toArray()) as ReceivedRecord[]
@@ -42,7 +43,9 @@ test('a good order gets an invoice in its trace, and bad orders become dead lett
   const [invoice] = await first('shop_invoices', 1)
   assert.deepEqual([invoice.key, invoice.value], ['alice', { order_id: order.id, ...terms }])
   assert.equal(attribute(invoice, 'traceparent').split('-')[1], TRACE)
-  const reasons = (await first('shop_dead_orders', 2)).map((record) => attribute(record, 'dead-letter-reason')).sort()
+  const reasons = (await first('shop_orders-dead-letters', 2))
+    .map((record) => attribute(record, 'dead-letter-reason'))
+    .sort()
   assert.match(reasons[0], /^CodecError: record \S+ is invalid/)
   assert.equal(reasons[1], 'the quantity must be positive')
 

@@ -10,7 +10,7 @@ from uuid import UUID
 import hstreamdb
 from opentelemetry.sdk.trace import TracerProvider, export
 
-ORDERS, INVOICES, DEAD_ORDERS = "shop_orders", "shop_invoices", "shop_dead_orders"
+ORDERS, INVOICES = "shop_orders", "shop_invoices"
 
 
 @dataclass
@@ -41,16 +41,13 @@ async def main() -> None:
     tracing = TracerProvider()
     tracing.add_span_processor(export.BatchSpanProcessor(export.ConsoleSpanExporter()))
     async with hstreamdb.connect(os.environ.get("HSTREAM_URL", "hstream://127.0.0.1:6570"), tracing=tracing) as client:
-        for stream in (ORDERS, INVOICES, DEAD_ORDERS):
-            await client.create_stream(stream, exist_ok=True)
-        await client.create_subscription(
-            "shop_billing", ORDERS, offset="earliest", max_deliveries=5, dead_letter_stream=DEAD_ORDERS, exist_ok=True
-        )
+        await client.create_queue(ORDERS)
+        await client.create_stream(INVOICES, exist_ok=True)
         async with client.producer(INVOICES, codec=Invoice) as invoices:
-            async with client.consumer("shop_billing", codec=Order) as orders:
+            async with client.consumer(ORDERS, codec=Order) as orders:
                 orders.stop_on_signal()
-                # An invalid order, or one that still fails after three retries, becomes a dead letter.
-                await orders.run_records(lambda record: bill(record, invoices), retries=3, on_error="reject")
+                # The queue retries a failed order. An invalid one becomes a dead letter at once.
+                await orders.run_records(lambda record: bill(record, invoices))
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ import hstreamdb.sync
 import hstreamdb.testing
 import orders
 from opentelemetry.sdk.trace import TracerProvider
-from orders import DEAD_ORDERS, INVOICES, ORDERS, Invoice, Order
+from orders import INVOICES, ORDERS, Invoice, Order
 
 
 class OrderService(unittest.TestCase):
@@ -21,8 +21,7 @@ class OrderService(unittest.TestCase):
         order = Order(uuid4(), "alice", 2, Decimal("12.50"), datetime.now(timezone.utc))
         tracing = TracerProvider()
         with hstreamdb.testing.Server() as server, hstreamdb.sync.connect(server.url, tracing=tracing) as client:
-            for stream in (ORDERS, INVOICES, DEAD_ORDERS):
-                client.create_stream(stream)
+            client.create_queue(ORDERS)
             with client.producer(ORDERS, codec=Order) as producer:
                 with tracing.get_tracer("shop").start_as_current_span("checkout") as checkout:
                     producer.append(order)
@@ -35,7 +34,7 @@ class OrderService(unittest.TestCase):
             )
             self.addCleanup(service.kill)
             reasons = set()
-            with client.stream_reader(DEAD_ORDERS, timeout_ms=30_000) as dead_letters:
+            with client.stream_reader(ORDERS + "-dead-letters", timeout_ms=30_000) as dead_letters:
                 for batch in dead_letters:
                     reasons |= {record.attributes["dead-letter-reason"] for record in batch}
                     if len(reasons) == 2:

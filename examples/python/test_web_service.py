@@ -16,7 +16,7 @@ import hstreamdb.testing
 import httpx
 import web_service
 from fastapi.testclient import TestClient
-from web_service import EMAILS, SUBSCRIPTION, Email
+from web_service import EMAILS, Email
 
 
 class WebService(unittest.TestCase):
@@ -39,7 +39,7 @@ class WebService(unittest.TestCase):
         """Returns the texts that the subscription still delivers."""
         self.client.append(EMAILS, {"to": "", "text": "end"})
         texts: List[str] = []
-        with self.client.consumer(SUBSCRIPTION, codec=Email, prefetch_batches=100) as consumer:
+        with self.client.consumer(EMAILS, codec=Email, prefetch_batches=100) as consumer:
             while "end" not in texts:
                 batch = consumer.next_batch(timeout=120)
                 assert batch is not None
@@ -63,7 +63,7 @@ class WebService(unittest.TestCase):
     def test_a_failed_consumer_is_logged_and_fails_the_health_check(self) -> None:
         with self.assertLogs(level="ERROR") as logged, TestClient(web_service.app) as web:
             self.assertEqual(web.get("/health").status_code, 200)
-            self.client.delete_subscription(SUBSCRIPTION, force=True)
+            self.client.delete_subscription(EMAILS, force=True)
             self.wait_until(lambda: web.get("/health").status_code == 503)
         self.assertIn("the consumer has failed", logged.output[-1])
 
@@ -81,8 +81,8 @@ class WebService(unittest.TestCase):
             )
         self.addCleanup(service.wait)
         self.addCleanup(service.terminate)
-        self.wait_until(lambda: self.client.subscription_exists(SUBSCRIPTION))
-        self.wait_until(lambda: len(self.client.list_consumers(SUBSCRIPTION)) == 2)
+        self.wait_until(lambda: self.client.subscription_exists(EMAILS))
+        self.wait_until(lambda: len(self.client.list_consumers(EMAILS)) == 2)
         texts = ["%03d" % number for number in range(400)]
         with httpx.Client(timeout=120, trust_env=False) as web:
             web.post(url, json={"to": "alice", "text": texts[0]}).raise_for_status()

@@ -11,7 +11,7 @@ from typing import Any, AsyncIterator, Dict
 import hstreamdb
 from fastapi import FastAPI, HTTPException, Request
 
-EMAILS, SUBSCRIPTION = "web_emails", "web_sending"
+EMAILS = "web_emails"
 
 
 @dataclass
@@ -27,7 +27,7 @@ async def send(record: hstreamdb.ReceivedRecord[Email]) -> None:
 
 async def consume(consumer: hstreamdb.Consumer[Email]) -> None:
     try:
-        await consumer.run_records(send, concurrency=8, on_error="nack")
+        await consumer.run_records(send, concurrency=8)
     except Exception:
         logging.exception("the consumer has failed")
 
@@ -35,13 +35,9 @@ async def consume(consumer: hstreamdb.Consumer[Email]) -> None:
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[Dict[str, Any]]:
     async with hstreamdb.connect(os.environ.get("HSTREAM_URL", "hstream://127.0.0.1:6570")) as client:
-        # Every worker process runs this code. `shared` lets all of them receive records.
-        await client.create_stream(EMAILS, exist_ok=True)
-        await client.create_subscription(
-            SUBSCRIPTION, EMAILS, offset="earliest", shared=True, backoff_base_ms=timedelta(seconds=1), exist_ok=True
-        )
+        await client.create_queue(EMAILS)  # Every worker process runs this code.
         async with client.producer(EMAILS, codec=Email) as producer:
-            async with client.consumer(SUBSCRIPTION, codec=Email) as consumer:
+            async with client.consumer(EMAILS, codec=Email) as consumer:
                 consuming = asyncio.create_task(consume(consumer))
                 yield {"emails": producer, "consuming": consuming}
                 # Running handlers finish and are acknowledged. The other records go to the remaining workers.

@@ -31,9 +31,10 @@ async fn orders_become_invoices_or_dead_letters() {
     // Outside this repository, `Server::start()` finds the server on the PATH.
     let server = Server::builder().binary(hstream_testkit::server_binary()).start().await.unwrap();
     let client = Client::connect(server.url()).await.unwrap();
-    for stream in ["shop_orders", "shop_invoices", "shop_dead_orders"] {
-        client.create_stream(stream, Default::default()).await.unwrap();
-    }
+    // The service keeps the settings of an existing queue.
+    let impatient = hstreamdb::QueueOptions::new().max_deliveries(4).backoff_base_ms(10);
+    client.create_queue("shop_orders", impatient).await.unwrap();
+    client.create_stream("shop_invoices", Default::default()).await.unwrap();
     let traced = order(2).with_attribute("traceparent", format!("00-{TRACE}-b7ad6b7169203331-01"));
     for record in [traced, order(0), Record::raw("not an order")] {
         client.append("shop_orders", record).await.unwrap();
@@ -46,12 +47,12 @@ async fn orders_become_invoices_or_dead_letters() {
     assert_eq!(invoice.key, "ada");
     assert_eq!(invoice.to_json().unwrap(), format!(r#"{{"order_id":{ID},{TERMS},"quantity":2}}"#));
     assert!(invoice.attribute("traceparent").unwrap().contains(TRACE));
-    read(&client, "shop_dead_orders", 2).await;
+    read(&client, "shop_orders-dead-letters", 2).await;
 
     // Without its stream, an invoice fails on every retry.
     client.delete_stream("shop_invoices", Default::default()).await.unwrap();
     client.append("shop_orders", order(1)).await.unwrap();
-    let dead = read(&client, "shop_dead_orders", 3).await;
+    let dead = read(&client, "shop_orders-dead-letters", 3).await;
     let reasons: Vec<_> = dead.iter().map(|record| record.attribute("dead-letter-reason").unwrap()).collect();
     for expected in ["the quantity must be positive", "not a JSON object", "shop_invoices"] {
         assert!(reasons.iter().any(|reason| reason.contains(expected)), "{expected} in {reasons:?}");
@@ -63,5 +64,5 @@ async fn orders_become_invoices_or_dead_letters() {
     assert!(output.status.success(), "{output:?}");
     // One call for each of the first three records, and four for the last.
     assert_eq!(String::from_utf8_lossy(&output.stdout).matches("process shop_orders").count(), 7);
-    assert_eq!(client.subscription_lag("shop_billing").await.unwrap().records, 0);
+    assert_eq!(client.subscription_lag("shop_orders").await.unwrap().records, 0);
 }

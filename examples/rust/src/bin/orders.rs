@@ -1,9 +1,7 @@
 //! An order service: turns each order into an invoice, with retries, dead letters and tracing.
 
 use chrono::{DateTime, Utc};
-use hstreamdb::{
-    Client, FailureAction, Result, RunOptions, Serde, StartFrom, StreamOptions, SubscriptionOptions,
-};
+use hstreamdb::{Client, QueueOptions, Result, Serde, StreamOptions};
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
@@ -26,18 +24,14 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let url = env::var("HSTREAM_URL").unwrap_or_else(|_| "hstream://127.0.0.1:6570".into());
     let client = Client::builder().url(url).tracing(true).await?;
-    for stream in ["shop_orders", "shop_invoices", "shop_dead_orders"] {
-        client.create_stream(stream, StreamOptions::new().if_not_exists(true)).await?;
-    }
-    let new = SubscriptionOptions::new().offset(StartFrom::Earliest).dead_letter("shop_dead_orders", 5);
-    client.create_subscription("shop_billing", "shop_orders", new.if_not_exists(true)).await?;
+    client.create_queue("shop_orders", QueueOptions::new()).await?;
+    client.create_stream("shop_invoices", StreamOptions::new().if_not_exists(true)).await?;
 
     let invoices = client.producer("shop_invoices").codec(Serde::<Invoice>::new()).await?;
-    let orders = client.consumer("shop_billing").codec(Serde::<Order>::new()).await?;
+    let orders = client.consumer("shop_orders").codec(Serde::<Order>::new()).await?;
     orders.stop_on_signal(Duration::from_secs(30))?;
-    // An invalid record is a dead letter at once, and a failing one after three retries.
-    let options = RunOptions::new().retries(3).on_error(FailureAction::Reject);
-    let billing = orders.run_records_with(options, move |order, context| {
+    // The queue retries a failed order. An invalid one becomes a dead letter at once.
+    let billing = orders.run_records(move |order, context| {
         let invoices = invoices.clone();
         async move {
             let Order { id: order_id, customer, quantity, price, placed_at } = order.value;
