@@ -12,6 +12,8 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+#[doc(hidden)]
+pub mod annotations;
 pub mod batch;
 pub mod compression;
 mod deprecated;

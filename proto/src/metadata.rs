@@ -52,6 +52,9 @@ pub const CAPABILITY_NAMED_PRODUCERS: &str = "named-producers";
 /// Capability: the server supports `AppendBatches`.
 pub const CAPABILITY_APPEND_BATCHES: &str = "append-batches";
 
+/// Capability: the server supports `AppendAnnotated`, and the setting `idempotency_window_secs` of a stream.
+pub const CAPABILITY_ANNOTATED_APPENDS: &str = "annotated-appends";
+
 /// Capability: the server supports `ReadShards`.
 pub const CAPABILITY_READ_SHARDS: &str = "read-shards";
 
@@ -111,6 +114,11 @@ pub const CONSUMER_INSTANCE: &str = "x-hstream-consumer-instance";
 /// `StreamingFetch` response metadata: a decimal `u64` that changes when the subscription is recreated or moved to
 /// another position. Acknowledgements from another incarnation are invalid.
 pub const SUBSCRIPTION_INCARNATION: &str = "x-hstream-subscription-incarnation";
+
+/// `StreamingFetch` response metadata: `true` if the subscription is a job queue. Its started records go to other
+/// consumers when the lease expires, and clients choose their defaults for jobs.
+#[doc(hidden)]
+pub const JOB_QUEUE: &str = "x-hstream-job-queue";
 
 /// `StreamingFetch` response metadata: the `host:port` of the subscription's owner, with IPv6 addresses in brackets.
 /// Sent if another node relays the call and the client can reach the owner directly.
@@ -223,4 +231,6 @@ pub mod producer_error {
     pub const EXPIRED: &str = "ProducerExpired";
     /// RESOURCE_EXHAUSTED. The producer table is full of active producers. Nothing was stored.
     pub const TABLE_FULL: &str = "ProducerTableFull";
+    /// RESOURCE_EXHAUSTED. The node has no memory for more idempotency keys of this stream. Nothing was stored.
+    pub const KEYS_FULL: &str = "IdempotencyKeysFull";
 }

@@ -18,12 +18,20 @@ fn generated(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
     // Compile our extensions separately, to keep them out of the upstream descriptors.
     let ours = || written().extern_path(".hstream.server", "crate::api");
     ours().compile_fds(protox::compile(["hstream/internal/statistics.proto"], ["."])?)?;
-    let management = ["hstream/management/stream.proto", "hstream/management/subscription.proto"];
+    let management = [
+        "hstream/management/stream.proto",
+        "hstream/management/subscription.proto",
+        "hstream/management/queue.proto",
+    ];
     ours().compile_fds(protox::compile(management, ["."])?)?;
     // The stubs are hidden, because each new RPC would break implementations of the server trait.
-    ours()
+    let internal = ["ExecuteWithParametersRequest", "BatchAnnotations", "AnnotatedBatch", "AnnotatedOutcome"];
+    internal
+        .iter()
+        .fold(ours(), |ours, name| {
+            ours.message_attribute(format!("hstream.extension.{name}"), "#[doc(hidden)]")
+        })
         .extern_path(".hstream.management", "crate::management")
-        .message_attribute("hstream.extension.ExecuteWithParametersRequest", "#[doc(hidden)]")
         .client_mod_attribute("hstream.extension", "#[doc(hidden)]")
         .server_mod_attribute("hstream.extension", "#[doc(hidden)]")
         .compile_fds(protox::compile([EXTENSIONS], ["."])?)?;

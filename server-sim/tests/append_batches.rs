@@ -2,6 +2,7 @@
 
 use crate::support::*;
 use bytes::Bytes;
+use hstreamdb_proto::annotations::{BatchAnnotations, digest};
 use hstreamdb_proto::api::BatchedRecord;
 use hstreamdb_proto::extension::{
     APPEND_BATCHES, AppendBatchesRequest, AppendBatchesResponse, AppendOutcome, MAX_BATCHES, ShardBatch,
@@ -90,5 +91,19 @@ async fn call_with_too_many_batches_is_refused() {
     let more = most.into_iter().chain([one(shard, None, &small)]).collect();
     assert_eq!(call(&node, more).await.unwrap_err().code(), Code::InvalidArgument);
     assert_eq!(read_all(&mut node.client, shard).await.len(), MAX_BATCHES);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn annotations_are_refused_by_a_call_that_would_not_check_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = TestNode::start(dir.path()).await;
+    let shard_id = create(&mut node.client, "s", 1).await[0];
+    let mut records = batch(vec![record("", "a")]).encode_to_vec();
+    BatchAnnotations { key_digests: digest("", "a").to_vec().into(), due_ms: vec![] }
+        .encode_raw(&mut records);
+    let batches = vec![ShardBatch { shard_id, records: records.into(), ..Default::default() }];
+    let all = outcomes(call(&node, batches).await.unwrap()).await;
+    assert!(all[0].message.contains("needs the call AppendAnnotated"), "{all:?}");
     node.stop().await;
 }

@@ -5,6 +5,8 @@
 mod queries;
 mod support;
 
+#[path = "upgrade/annotations.rs"]
+mod annotations;
 #[path = "upgrade/attempts.rs"]
 mod attempts;
 #[path = "upgrade/management.rs"]

@@ -8,6 +8,7 @@ use axum::http::Method;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use hstream_server::auth::Tokens;
 use hstream_server::node::NodeConfig;
+use hstreamdb_proto::annotations::{APPEND_ANNOTATED, AnnotatedBatch, AppendAnnotatedRequest};
 use hstreamdb_proto::api::*;
 use hstreamdb_proto::extension::{
     APPEND_BATCHES, AppendBatchesRequest, EXECUTE_WITH_PARAMETERS, ExecuteWithParametersRequest,
@@ -219,6 +220,8 @@ async fn rpcs_neither_reveal_nor_change_a_forbidden_stream() {
     assert!(calls.len() > 80, "{calls:?}");
     let batch = ShardBatch { shard_id: shard, records: Bytes::from_static(b"private"), ..Default::default() };
     let read = ReadShardStreamRequest { shard_id: shard, ..Default::default() };
+    let batches = vec![AnnotatedBatch { batch: Some(batch.clone()), skipped_sequences: 0 }];
+    calls.push((APPEND_ANNOTATED.into(), AppendAnnotatedRequest { batches }.encode_to_vec().into()));
     calls.push((APPEND_BATCHES.into(), AppendBatchesRequest { batches: vec![batch] }.encode_to_vec().into()));
     calls.push((READ_SHARDS.into(), ReadShardsRequest { reads: vec![read] }.encode_to_vec().into()));
     let select = "SELECT * FROM \"private-stream\";".to_owned();
@@ -248,7 +251,9 @@ async fn rpcs_neither_reveal_nor_change_a_forbidden_stream() {
                 denied += usize::from(refused.code() == Code::PermissionDenied);
             }
             Ok(_) if REPEAT.iter().any(|call| path.ends_with(call)) => {}
-            Ok(answer) if path == APPEND_BATCHES => assert!(answer.contains("may not write"), "{answer}"),
+            Ok(answer) if path == APPEND_BATCHES || path == APPEND_ANNOTATED => {
+                assert!(answer.contains("may not write"), "{answer}")
+            }
             Ok(answer) => assert!(!answer.contains(PRIVATE), "{path}: {answer}"),
         }
     }

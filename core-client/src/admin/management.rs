@@ -2,7 +2,7 @@
 
 use crate::{
     client::Client,
-    cluster::{NodeAddress, NodeClient, Target},
+    cluster::{Capabilities, NodeAddress, NodeClient, Target},
     error::{Error, ErrorKind, Result},
     retry::Operation,
 };
@@ -25,6 +25,30 @@ impl Client {
         request: C,
     ) -> Result<C::Response> {
         Ok(self.manage_with_node(operation, name, target, request).await?.1)
+    }
+
+    /// Finds a node for a call with settings that an earlier release would ignore. `refusal` explains why a node lacks them.
+    pub(super) async fn supporting_node(
+        &self,
+        operation: &'static str,
+        id: &str,
+        refusal: impl Fn(Capabilities) -> Option<&'static str>,
+    ) -> Result<Target<'static>> {
+        let describe = Operation::read(operation);
+        let (node, response) = self
+            .cluster
+            .call_response(describe, Some(id), Target::Any, |mut client| async move {
+                client.describe_cluster(()).await
+            })
+            .await?;
+        self.cluster.note_capabilities(&node, response.metadata());
+        match refusal(self.cluster.capabilities(&node).await?) {
+            None => Ok(Target::Node(node)),
+            Some(reason) => Err(Error::new(ErrorKind::Unimplemented, operation)
+                .with_resource(id)
+                .with_node(&node)
+                .with_message(reason)),
+        }
     }
 
     /// Like [`Client::manage`], and also returns the node that has answered.

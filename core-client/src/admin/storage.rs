@@ -34,6 +34,8 @@ described! {
         pub earlier_records_expire_ms: Option<i64>,
         /// An explanation for the user, if the holds do not protect all records yet.
         pub notice: Option<String>,
+        /// Time for which the stream remembers an idempotency key, in seconds, if the server supports such keys.
+        pub idempotency_window_secs: Option<u32>,
     }
 }
 
@@ -130,6 +132,7 @@ impl Client {
             held_bytes_above_limit: storage.held_bytes_above_limit,
             earlier_records_expire_ms: storage.earlier_records_expire_ms,
             notice: storage.notice,
+            idempotency_window_secs: storage.idempotency_window_secs,
         })
     }
 

@@ -37,6 +37,7 @@ const REPLICAS_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct AlterStreamOptions {
     pub(crate) backlog_duration_secs: Option<u32>,
     pub(crate) retention_bytes: Option<u64>,
+    pub(crate) idempotency_window_secs: Option<u32>,
 }
 
 impl AlterStreamOptions {
@@ -56,6 +57,12 @@ impl AlterStreamOptions {
         self.retention_bytes = Some(bytes);
         self
     }
+
+    /// Sets the time for which the stream remembers an idempotency key, in seconds: at most the retention time and 7 days.
+    pub fn idempotency_window_secs(mut self, seconds: u32) -> Self {
+        self.idempotency_window_secs = Some(seconds);
+        self
+    }
 }
 
 described! {
@@ -71,6 +78,8 @@ described! {
         pub new_records_only: bool,
         /// An explanation for the user, if the change applies only to new records.
         pub notice: Option<String>,
+        /// Time for which the stream remembers an idempotency key, in seconds, if the server supports such keys.
+        pub idempotency_window_secs: Option<u32>,
     }
 }
 
@@ -101,15 +110,42 @@ impl Client {
     /// - `NotFound` if the stream does not exist.
     /// - `InvalidArgument` for a malformed name, or if no limit is set or one is too large.
     /// - `Unimplemented` on an upstream server or a release before `ecff041c`, and for a longer time while such a node is in the
-    ///   cluster.
+    ///   cluster. Also for an idempotency window, until all nodes run 0.8.
     /// - `OutcomeUnknown` if the connection broke after the request was sent. The call can be repeated.
     pub async fn alter_stream(&self, name: &str, options: AlterStreamOptions) -> Result<StreamRetention> {
-        let AlterStreamOptions { backlog_duration_secs, retention_bytes } = options;
-        let request =
-            wire::AlterStreamRequest { stream_name: name.to_owned(), backlog_duration_secs, retention_bytes };
-        let wire::StreamRetention { backlog_duration_secs, retention_bytes, new_records_only, notice } =
-            self.manage(Operation::once("alter stream"), Some(name), Target::Any, request).await?;
-        Ok(StreamRetention { backlog_duration_secs, retention_bytes, new_records_only, notice })
+        let AlterStreamOptions { backlog_duration_secs, retention_bytes, idempotency_window_secs } = options;
+        let operation = Operation::once("alter stream");
+        let target = match idempotency_window_secs {
+            Some(_) => self.node_for_window(operation, name).await?,
+            None => Target::Any,
+        };
+        let request = wire::AlterStreamRequest {
+            stream_name: name.to_owned(),
+            backlog_duration_secs,
+            retention_bytes,
+            idempotency_window_secs,
+        };
+        let wire::StreamRetention {
+            backlog_duration_secs,
+            retention_bytes,
+            new_records_only,
+            notice,
+            idempotency_window_secs,
+        } = self.manage(operation, Some(name), target, request).await?;
+        Ok(StreamRetention {
+            backlog_duration_secs,
+            retention_bytes,
+            new_records_only,
+            notice,
+            idempotency_window_secs,
+        })
+    }
+
+    /// Finds a node that accepts an idempotency window.
+    pub(super) async fn node_for_window(&self, operation: Operation, name: &str) -> Result<Target<'static>> {
+        let refusal =
+            "the server has no idempotency keys; upgrade it to 0.8, or leave out the idempotency window";
+        self.supporting_node(operation.name, name, |node| (!node.annotated_appends).then_some(refusal)).await
     }
 
     /// Adds replicas to one stream or to all, up to `replication_factor` or the server's default for new streams.

@@ -28,6 +28,7 @@ impl StreamOptions {
             backlog_duration_secs: self.chosen.backlog_duration_secs.unwrap_or(DEFAULT_RETENTION_SECS),
             shard_count: self.chosen.shard_count.unwrap_or(1),
             retention_bytes: self.chosen.retention_bytes.unwrap_or(0),
+            idempotency_window_secs: self.chosen.idempotency_window_secs,
         }
     }
 }
@@ -39,7 +40,8 @@ impl Client {
     /// - `AlreadyExists`, unless `if_not_exists` is set.
     /// - `FailedPrecondition` if `if_not_exists` is set and the stream has another number of shards than was given.
     /// - `InvalidArgument` if the server rejects the name or an option.
-    /// - `Unimplemented` for a size limit on an upstream server or a release before `ecff041c`. Nothing was created.
+    /// - `Unimplemented` for a size limit on an upstream server or a release before `ecff041c`, and for an idempotency
+    ///   window until all nodes run 0.8. Nothing was created.
     /// - `OutcomeUnknown` if the connection broke after the request was sent. Only with `if_not_exists` does the client
     ///   retry instead. Also if a node before 0.7 may have created the stream without its size limit.
     pub async fn create_stream(&self, name: &str, options: StreamOptions) -> Result<StreamInfo> {
@@ -58,6 +60,10 @@ impl Client {
         operation: Operation,
         request: &CreateLimitedStreamRequest,
     ) -> Result<api::Stream> {
+        if request.idempotency_window_secs.is_some() {
+            let node = self.node_for_window(operation, &request.stream_name).await?;
+            return self.manage(operation, Some(&request.stream_name), node, request.clone()).await;
+        }
         if request.retention_bytes == 0 {
             return self.create_unlimited(operation, request).await;
         }
@@ -142,18 +148,21 @@ impl Client {
 
     async fn existing_stream(&self, name: &str, options: StreamOptions) -> Result<Existing<api::Stream>> {
         let stream = self.stream_message(name).await?;
-        let retention_bytes = match options.chosen.retention_bytes {
-            None => 0,
-            Some(_) => match self.stream_storage(name).await {
-                Err(error) if error.kind() == ErrorKind::Unimplemented => 0,
-                storage => storage?.retention_bytes,
-            },
-        };
+        let (retention_bytes, window_secs) =
+            match (options.chosen.retention_bytes, options.chosen.idempotency_window_secs) {
+                (None, None) => (0, None),
+                _ => match self.stream_storage(name).await {
+                    Err(error) if error.kind() == ErrorKind::Unimplemented => (0, None),
+                    storage => {
+                        storage.map(|storage| (storage.retention_bytes, storage.idempotency_window_secs))?
+                    }
+                },
+            };
         // An upstream server does not create a stream and its shards atomically.
         let may_be_incomplete = stream.shard_count < options.chosen.shard_count.unwrap_or(1)
             && !self.cluster.any_node_has(|node| node.subscription_policy).await?;
         Ok(Existing {
-            comparison: options.chosen.compare(&stream, retention_bytes),
+            comparison: options.chosen.compare(&stream, retention_bytes, window_secs),
             resource: stream,
             may_be_incomplete,
         })

@@ -73,6 +73,13 @@ impl StreamOptions {
         self
     }
 
+    /// Sets the time for which the stream remembers an idempotency key, in seconds. Default: 120; at most the retention
+    /// time and 7 days. Requires server support.
+    pub fn idempotency_window_secs(mut self, seconds: u32) -> Self {
+        self.chosen.idempotency_window_secs = Some(seconds);
+        self
+    }
+
     /// Sets whether the call succeeds if the stream exists, and leaves it unchanged. Default: false.
     ///
     /// The options that were set are compared with the stream. Another [`shard_count`](Self::shard_count) is an error.
@@ -93,6 +100,7 @@ impl StreamOptions {
             "backlog_duration_secs" => self.chosen.backlog_duration_secs = Some(setting.integer()?),
             "shard_count" => self.chosen.shard_count = Some(setting.integer()?),
             "retention_bytes" => self.chosen.retention_bytes = Some(setting.integer()?),
+            "idempotency_window_secs" => self.chosen.idempotency_window_secs = Some(setting.integer()?),
             "if_not_exists" => self.if_not_exists = setting.bool()?,
             _ => return Err(setting.refuse("this option is not implemented; this is a bug in the client")),
         }

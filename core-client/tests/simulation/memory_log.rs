@@ -5,6 +5,7 @@ use hstream_server::store::{
     Appended, FIRST_LSN, Gap, GapKind, Lag, LogStats, LogStore, Lsn, Measured, NewBatch, ReadChunk,
     ReadLimits, Result, ShardId, ShardSpec, StampError, StoreError, StoredBatch, TailWatch,
     append_time::{append_time, is_ahead},
+    condition::{AppendCondition, RecentKeys},
     named_producer::NamedPosition,
     producer_table::{KnownBatch, ProducerLimits, ProducerTable, StampOutcome},
 };
@@ -29,6 +30,7 @@ struct Shard {
     tail: watch::Sender<Lsn>,
     last_append_ms: u64,
     producers: ProducerTable,
+    recent_keys: RecentKeys,
     /// The highest epoch that each producer has claimed.
     fences: BTreeMap<u128, u32>,
 }
@@ -42,6 +44,7 @@ impl Shard {
             tail: watch::Sender::new(FIRST_LSN - 1),
             last_append_ms: 0,
             producers: ProducerTable::default(),
+            recent_keys: RecentKeys::after(FIRST_LSN - 1),
             fences: BTreeMap::new(),
         }
     }
@@ -82,16 +85,24 @@ impl Shard {
         }
     }
 
-    fn append(&mut self, batch: NewBatch, now_ms: u64) -> Result<Appended> {
+    fn append(&mut self, batch: NewBatch, condition: &AppendCondition, now_ms: u64) -> Result<Appended> {
         let (lsn, records, time_ms) =
             (self.end(), batch.records, append_time(self.last_append_ms, now_ms, now_ms));
+        let limits = ProducerLimits::default();
         if let Some(stamp) = &batch.producer {
             self.check_fence(stamp.producer(), stamp.epoch)?;
-            let limits = ProducerLimits::default();
-            if let StampOutcome::Repeat(original) = self.producers.check(stamp, &limits, now_ms)? {
+            if let StampOutcome::Repeat(original) =
+                self.producers.check_skipping(stamp, condition.skipped_sequences, &limits, now_ms)?
+            {
                 let KnownBatch { lsn, records, time_ms, .. } = original;
                 return Ok(Appended { lsn, records, time_ms, repeat: true });
             }
+        }
+        self.recent_keys.check(condition, [])?;
+        if let Some(fingerprints) = condition.fingerprints() {
+            self.recent_keys.push(lsn..=lsn, fingerprints);
+        }
+        if let Some(stamp) = &batch.producer {
             self.producers.record(stamp, lsn, records, time_ms);
             self.producers.shrink(&limits, now_ms);
         }
@@ -154,7 +165,20 @@ impl LogStore for MemoryLog {
     }
 
     async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended> {
-        self.with(shard, |shard| shard.append(batch, (self.clock)()))?
+        self.append_if(shard, batch, AppendCondition::default()).await
+    }
+
+    async fn append_if(
+        &self,
+        shard: ShardId,
+        batch: NewBatch,
+        condition: AppendCondition,
+    ) -> Result<Appended> {
+        self.with(shard, |shard| shard.append(batch, &condition, (self.clock)()))?
+    }
+
+    fn keyless_through(&self, shard: ShardId, after: Lsn) -> Result<Lsn> {
+        self.with(shard, |shard| shard.recent_keys.keyless_through(after, shard.end() - 1))
     }
 
     async fn fence(&self, shard: ShardId, producer: u128, epoch: u32) -> Result<()> {

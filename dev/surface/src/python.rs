@@ -35,7 +35,7 @@ const BY_HAND: &[&str] = &["Shard", "Stream", "Subscription"];
 
 /// Released tuples that have gained fields, each with its length. Programs unpack them, so later fields are attributes.
 const TUPLE_LENGTHS: &[(&str, usize)] =
-    &[("StreamStorage", 4), ("SubscriptionPolicy", 6), ("SubscriptionStatus", 16)];
+    &[("StreamRetention", 4), ("StreamStorage", 4), ("SubscriptionPolicy", 6), ("SubscriptionStatus", 16)];
 
 /// Additional members of the generated classes.
 const MEMBERS: &[(&str, &str)] = &[
@@ -69,13 +69,13 @@ pub fn files() -> Vec<GeneratedFile> {
 
 const STUBS_HEAD: &str = r#""""Signatures of the management calls. These base classes exist for type checkers only."""
 
-from asyncio import Future
 from datetime import timedelta
 from typing import Any, Dict, Iterable, List, Mapping, Optional, Sequence, Tuple, Union
 
 from typing_extensions import Literal, Unpack
 
 from . import _options, resources
+from ._futures import Future
 from ._native import Id, Offset, Seconds
 from .record_id import RecordId
 from .resources import Node

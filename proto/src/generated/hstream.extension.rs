@@ -76,6 +76,64 @@ pub struct ShardSequence {
     #[prost(uint64, optional, tag = "2")]
     pub sequence: ::core::option::Option<u64>,
 }
+/// Data about the records of a batch that the server reads without unpacking it. The encoding is concatenated with that
+/// of the hstream.server.BatchedRecord, and stored with it.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BatchAnnotations {
+    /// Empty, or 16 bytes per record: the digest of its key and idempotency key, or zeros if it has no idempotency key.
+    #[prost(bytes = "bytes", tag = "1000")]
+    pub key_digests: ::prost::bytes::Bytes,
+    /// Empty, or one per record. Positive: its delivery time in milliseconds since 1970. Negative: the delay after the
+    /// append, in milliseconds. 0: it is not scheduled.
+    #[prost(sint64, repeated, tag = "1001")]
+    pub due_ms: ::prost::alloc::vec::Vec<i64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AppendAnnotatedRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub batches: ::prost::alloc::vec::Vec<AnnotatedBatch>,
+}
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AnnotatedBatch {
+    /// Its `records` may include `BatchAnnotations`.
+    #[prost(message, optional, tag = "1")]
+    pub batch: ::core::option::Option<ShardBatch>,
+    /// The number of sequence numbers directly before this batch's that the producer has given up.
+    #[prost(uint32, tag = "2")]
+    pub skipped_sequences: u32,
+}
+/// Each batch has one outcome in the whole response.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AppendAnnotatedResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub outcomes: ::prost::alloc::vec::Vec<AnnotatedOutcome>,
+}
+#[doc(hidden)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AnnotatedOutcome {
+    #[prost(message, optional, tag = "1")]
+    pub outcome: ::core::option::Option<AppendOutcome>,
+    /// In the order of the batch. If there are any, nothing was stored, and the stamp is still unused.
+    #[prost(message, repeated, tag = "2")]
+    pub duplicates: ::prost::alloc::vec::Vec<DuplicateRecord>,
+    /// With an error: the positions of the records that caused it. Empty if it concerns the whole batch.
+    #[prost(uint32, repeated, tag = "3")]
+    pub refused: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DuplicateRecord {
+    /// Position of the duplicate in the batch, from 0.
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    /// The batch of the original, which is durable. 0 if the original is an earlier record of the same batch.
+    #[prost(uint64, tag = "2")]
+    pub batch_id: u64,
+    /// Position of the original in its batch.
+    #[prost(uint32, tag = "3")]
+    pub batch_index: u32,
+}
 /// The subject of `TestConnector` and `ListSourceStreams`: an existing connector, or a configuration that is not stored.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InspectConnectorRequest {
@@ -396,6 +454,33 @@ pub mod extensions_client {
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new("hstream.extension.Extensions", "AppendBatches"),
+                );
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Like `AppendBatches`, for records with idempotency keys or delivery times. Since 0.8.
+        pub async fn append_annotated(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AppendAnnotatedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::AppendAnnotatedResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/AppendAnnotated",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("hstream.extension.Extensions", "AppendAnnotated"),
                 );
             self.inner.server_streaming(req, path, codec).await
         }
@@ -846,6 +931,53 @@ pub mod extensions_client {
                 );
             crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
+        /// Creates a job queue unless it exists: a stream, a subscription and a dead-letter stream. Since 0.8.
+        pub async fn create_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::CreateQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::CreateQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/CreateQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("hstream.extension.Extensions", "CreateQueue"));
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Deletes a job queue with its streams. Since 0.8.
+        pub async fn delete_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::DeleteQueueRequest>,
+        ) -> std::result::Result<tonic::Response<()>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/DeleteQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("hstream.extension.Extensions", "DeleteQueue"));
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
         /// Creates a stream together with its size limit, which the upstream call `CreateStream` lacks.
         pub async fn create_limited_stream(
             &mut self,
@@ -1116,6 +1248,20 @@ pub mod extensions_server {
             tonic::Response<Self::AppendBatchesStream>,
             tonic::Status,
         >;
+        /// Server streaming response type for the AppendAnnotated method.
+        type AppendAnnotatedStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::AppendAnnotatedResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Like `AppendBatches`, for records with idempotency keys or delivery times. Since 0.8.
+        async fn append_annotated(
+            &self,
+            request: tonic::Request<super::AppendAnnotatedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::AppendAnnotatedStream>,
+            tonic::Status,
+        >;
         /// Starts an instance of a named producer, and fences the earlier ones.
         async fn open_producer(
             &self,
@@ -1250,6 +1396,19 @@ pub mod extensions_server {
             tonic::Response<crate::management::SubscriptionStatus>,
             tonic::Status,
         >;
+        /// Creates a job queue unless it exists: a stream, a subscription and a dead-letter stream. Since 0.8.
+        async fn create_queue(
+            &self,
+            request: tonic::Request<crate::management::CreateQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::CreateQueueResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a job queue with its streams. Since 0.8.
+        async fn delete_queue(
+            &self,
+            request: tonic::Request<crate::management::DeleteQueueRequest>,
+        ) -> std::result::Result<tonic::Response<()>, tonic::Status>;
         /// Creates a stream together with its size limit, which the upstream call `CreateStream` lacks.
         async fn create_limited_stream(
             &self,
@@ -1425,6 +1584,53 @@ pub mod extensions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AppendBatchesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/AppendAnnotated" => {
+                    #[allow(non_camel_case_types)]
+                    struct AppendAnnotatedSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::ServerStreamingService<
+                        super::AppendAnnotatedRequest,
+                    > for AppendAnnotatedSvc<T> {
+                        type Response = super::AppendAnnotatedResponse;
+                        type ResponseStream = T::AppendAnnotatedStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AppendAnnotatedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::append_annotated(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AppendAnnotatedSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -2184,6 +2390,100 @@ pub mod extensions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetSubscriptionStatusSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/CreateQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateQueueSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<crate::management::CreateQueueRequest>
+                    for CreateQueueSvc<T> {
+                        type Response = crate::management::CreateQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::CreateQueueRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::create_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateQueueSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/DeleteQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteQueueSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<crate::management::DeleteQueueRequest>
+                    for DeleteQueueSvc<T> {
+                        type Response = ();
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::DeleteQueueRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::delete_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteQueueSvc(inner);
                         let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -15,6 +15,9 @@ pub struct CreateLimitedStreamRequest {
     /// The size of the whole stream above which its oldest records are deleted. 0 is unlimited.
     #[prost(uint64, tag = "5")]
     pub retention_bytes: u64,
+    /// The time for which the stream remembers an idempotency key. The default is 120. Releases before 0.8 ignore it.
+    #[prost(uint32, optional, tag = "6")]
+    pub idempotency_window_secs: ::core::option::Option<u32>,
 }
 /// A limit that is not set stays unchanged. At least one is required.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -27,6 +30,9 @@ pub struct AlterStreamRequest {
     /// The size of the whole stream above which its oldest records are deleted. 0 is unlimited.
     #[prost(uint64, optional, tag = "3")]
     pub retention_bytes: ::core::option::Option<u64>,
+    /// The time for which the stream remembers an idempotency key. Releases before 0.8 ignore it.
+    #[prost(uint32, optional, tag = "4")]
+    pub idempotency_window_secs: ::core::option::Option<u32>,
 }
 /// The limits of a stream after a change.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -41,6 +47,9 @@ pub struct StreamRetention {
     /// An explanation for the user, if the change applies only to new records.
     #[prost(string, optional, tag = "4")]
     pub notice: ::core::option::Option<::prost::alloc::string::String>,
+    /// As in `StreamStorage`.
+    #[prost(uint32, optional, tag = "5")]
+    pub idempotency_window_secs: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetStreamStorageRequest {
@@ -76,6 +85,9 @@ pub struct StreamStorage {
     /// An explanation for the user, if the holds do not protect all records yet.
     #[prost(string, optional, tag = "9")]
     pub notice: ::core::option::Option<::prost::alloc::string::String>,
+    /// The time for which the stream remembers an idempotency key.
+    #[prost(uint32, optional, tag = "10")]
+    pub idempotency_window_secs: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StreamHolder {
@@ -367,6 +379,9 @@ pub struct QueueSettings {
     /// Whether all consumers share every shard.
     #[prost(bool, tag = "4")]
     pub shared: bool,
+    /// Whether `CreateQueue` has created the subscription. Since 0.8.
+    #[prost(bool, tag = "5")]
+    pub job_queue: bool,
 }
 /// A field that is not set stays unchanged. At least one must be set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -470,6 +485,12 @@ pub struct SubscriptionStatus {
     /// Whether more records than that may have been removed.
     #[prost(bool, tag = "18")]
     pub is_removed_unread_lower_bound: bool,
+    /// Scheduled records that are not due yet. The lag does not include them. Since 0.8.
+    #[prost(uint64, tag = "19")]
+    pub scheduled_records: u64,
+    /// When the first of them is due, in milliseconds since 1970.
+    #[prost(int64, optional, tag = "20")]
+    pub next_scheduled_ms: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BlockingRecord {
@@ -493,4 +514,68 @@ pub struct BlockingRecord {
     /// The number of records of its key that wait for it.
     #[prost(uint64, tag = "7")]
     pub held_back_records: u64,
+}
+/// docs/reference/clients/queues.md has the defaults. If the queue exists, the fields that are set are compared with it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateQueueRequest {
+    /// The name of its stream and of its subscription.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Whether a job waits until all earlier jobs of its key are acknowledged or dead-lettered.
+    #[prost(bool, optional, tag = "2")]
+    pub order_by_key: ::core::option::Option<bool>,
+    /// The number of attempts after which a job becomes a dead letter. 0 is unlimited.
+    #[prost(uint32, optional, tag = "3")]
+    pub max_deliveries: ::core::option::Option<u32>,
+    /// The wait after the first failed attempt. It doubles with each further one.
+    #[prost(uint32, optional, tag = "4")]
+    pub backoff_base_ms: ::core::option::Option<u32>,
+    /// The longest wait.
+    #[prost(uint32, optional, tag = "5")]
+    pub backoff_max_ms: ::core::option::Option<u32>,
+    /// The time that a consumer has for a job if it does not extend the deadline.
+    #[prost(uint32, optional, tag = "6")]
+    pub ack_timeout_secs: ::core::option::Option<u32>,
+    /// How long finished jobs are kept, and how far ahead a job can be scheduled. 0 is unlimited.
+    #[prost(uint32, optional, tag = "7")]
+    pub backlog_duration_secs: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "8")]
+    pub shard_count: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "9")]
+    pub replication_factor: ::core::option::Option<u32>,
+    /// Whether the records that the stream already has become jobs. Required if it has any.
+    #[prost(enumeration = "crate::api::SpecialOffset", optional, tag = "10")]
+    pub offset: ::core::option::Option<i32>,
+}
+/// The current settings of a queue. The fields of the same name mean the same as in the request.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateQueueResponse {
+    #[prost(bool, tag = "1")]
+    pub order_by_key: bool,
+    #[prost(uint32, tag = "2")]
+    pub max_deliveries: u32,
+    #[prost(uint32, tag = "3")]
+    pub backoff_base_ms: u32,
+    #[prost(uint32, tag = "4")]
+    pub backoff_max_ms: u32,
+    #[prost(uint32, tag = "5")]
+    pub ack_timeout_secs: u32,
+    #[prost(uint32, tag = "6")]
+    pub backlog_duration_secs: u32,
+    #[prost(uint32, tag = "7")]
+    pub shard_count: u32,
+    /// Not set if it was removed from the subscription.
+    #[prost(string, optional, tag = "8")]
+    pub dead_letter_stream: ::core::option::Option<::prost::alloc::string::String>,
+    /// For the user: the settings that differ from the request, and the protections that the queue lacks.
+    #[prost(string, repeated, tag = "9")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteQueueRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Delete the queue even if it has unfinished jobs, dead letters, workers or other subscriptions.
+    #[prost(bool, tag = "2")]
+    pub force: bool,
 }

@@ -165,6 +165,8 @@ calls_without_command! {
     ListProducerNames(ListProducerNamesRequest) -> ListProducerNamesResponse, since "0.7";
     DeleteProducerName(DeleteProducerNameRequest) -> (), since "0.7";
     CheckRetention(CheckRetentionRequest) -> RetentionReport, since "0.8";
+    CreateQueue(CreateQueueRequest) -> CreateQueueResponse, since "0.8";
+    DeleteQueue(DeleteQueueRequest) -> (), since "0.8";
 }
 
 fn missing(rpc: &str, release: &str) -> Status {
@@ -242,6 +244,7 @@ fn queue(row: &Row) -> Result<QueueSettings> {
         backoff_max_ms: row.get("Backoff Max Ms")?,
         strict_order: row.get("Strict Order")?,
         shared: row.optional("Shared")?.unwrap_or(false),
+        job_queue: false,
     })
 }
 
@@ -251,6 +254,7 @@ fn retention(row: &Row) -> Result<StreamRetention> {
         retention_bytes: row.get("Retention Bytes")?,
         new_records_only: row.get("New Records Only")?,
         notice: row.optional("Notice")?,
+        idempotency_window_secs: None,
     })
 }
 

@@ -24,11 +24,12 @@ pub struct ChosenStreamSettings {
     pub backlog_duration_secs: Option<u32>,
     pub shard_count: Option<u32>,
     pub retention_bytes: Option<u64>,
+    pub idempotency_window_secs: Option<u32>,
 }
 
 impl ChosenStreamSettings {
-    /// Compares the settings with a stream that has the size limit `retention_bytes`.
-    pub fn compare(&self, stream: &Stream, retention_bytes: u64) -> Comparison {
+    /// Compares the settings with a stream that has this size limit and idempotency window.
+    pub fn compare(&self, stream: &Stream, retention_bytes: u64, window_secs: Option<u32>) -> Comparison {
         let fixed = [difference("shard_count", self.shard_count, stream.shard_count)];
         // A store may keep more replicas than were asked for.
         let replicas = self.replication_factor.filter(|chosen| *chosen > stream.replication_factor);
@@ -36,6 +37,7 @@ impl ChosenStreamSettings {
             difference("replication_factor", replicas, stream.replication_factor),
             difference("backlog_duration_secs", self.backlog_duration_secs, stream.backlog_duration),
             difference("retention_bytes", self.retention_bytes, retention_bytes),
+            difference("idempotency_window_secs", self.idempotency_window_secs, window_secs.unwrap_or(0)),
         ];
         comparison("stream", &stream.stream_name, &fixed, &others)
     }

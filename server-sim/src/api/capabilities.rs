@@ -22,6 +22,7 @@ pub(super) fn with_capabilities<T>(mut response: Response<T>) -> Response<T> {
             metadata::CAPABILITY_WORK_QUEUES,
             metadata::CAPABILITY_NAMED_PRODUCERS,
             metadata::CAPABILITY_HOLDS,
+            metadata::CAPABILITY_ANNOTATED_APPENDS,
         ];
         MetadataValue::try_from(names.join(",")).unwrap_or_else(|_| MetadataValue::from_static(""))
     });

@@ -69,6 +69,9 @@ pub(super) struct SqlCapability {
     /// Whether the node's release respects the holds of readers.
     #[serde(default)]
     pub holds: bool,
+    /// Whether the node's release has idempotency keys and scheduled delivery.
+    #[serde(default)]
+    pub annotations: bool,
 }
 
 fn first_version() -> u32 {

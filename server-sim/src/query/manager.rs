@@ -177,6 +177,7 @@ impl Queries {
             push: true,
             shared_subscriptions: true,
             holds: true,
+            annotations: true,
             dialect: self.context.dialect().0,
             format: NEWEST_FORMAT,
             release: StoredRelease::of(engine.as_ref().map_or(Release::CURRENT, |engine| engine.release())),

@@ -5,6 +5,7 @@ use super::definition::Definition;
 use super::manager::Queries;
 use super::release::StoredRelease;
 use crate::cluster::NodeId;
+use crate::cluster::ownership::Candidate;
 use crate::error::{Class, Result, ServerError};
 use hstream_query::engine::Dialect;
 use hstream_query::internal::Release;
@@ -57,6 +58,29 @@ impl Queries {
             .into_iter()
             .find(|node| *node != me)
             .or_else(|| self.silent_node())
+    }
+
+    /// Describes another present node that would ignore idempotency keys and delivery times.
+    ///
+    /// A node publishes its capabilities before it serves. Until then, those of its last session count, so that a restart
+    /// does not interrupt the appends through other nodes.
+    pub(crate) fn node_without_annotations(&self) -> Option<String> {
+        let ownership = &self.context.ownership;
+        if ownership.session().is_exclusive() {
+            return None;
+        }
+        let mut others = ownership
+            .present()
+            .into_iter()
+            .map(|present| present.node)
+            .filter(|node| *node != ownership.me());
+        let earlier = others.find(|&node| {
+            let last = self.context.catalog.read().capability(Candidate { node, session: None });
+            last.is_some_and(|known| !known.annotations)
+        });
+        earlier
+            .map(|node| format!("node {node}"))
+            .or_else(|| ownership.have_earlier_release().then(|| "a node".into()))
     }
 
     /// Returns another present node that has published no capabilities.

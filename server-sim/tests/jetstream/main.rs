@@ -9,6 +9,7 @@ mod backup;
 mod concurrent_starts;
 mod deploy;
 mod distant_store;
+mod idempotency;
 mod lag;
 mod loss;
 mod moving;

@@ -16,7 +16,7 @@ async fn start(options: &ServerOptions) -> ServerProcess {
 }
 
 /// Returns the reserved ports and the options of each node.
-fn cluster(nats: &Nats, folder: &Path) -> ([[Port; 2]; NODES], Vec<ServerOptions>) {
+pub fn cluster(nats: &Nats, folder: &Path) -> ([[Port; 2]; NODES], Vec<ServerOptions>) {
     let ports = [(); NODES].map(|()| [Port::keep(), Port::keep()]);
     let seeds: Vec<String> = ports.iter().map(|[_, port]| format!("127.0.0.1:{}", port.number())).collect();
     let options = ports.iter().enumerate().map(|(position, [port, internal])| {

@@ -22,10 +22,12 @@ pub(crate) enum Feature {
     Imports,
     /// Declared columns, tables and the second plan.
     Tables,
+    /// Idempotency keys and scheduled delivery.
+    Annotations,
 }
 
 impl Feature {
-    const ALL: [Feature; 8] = [
+    const ALL: [Feature; 9] = [
         Feature::Sql,
         Feature::StandardSql,
         Feature::PushQueries,
@@ -34,6 +36,7 @@ impl Feature {
         Feature::RetentionChanges,
         Feature::Imports,
         Feature::Tables,
+        Feature::Annotations,
     ];
 
     /// Starts a server and asks it whether it has this feature.
@@ -54,6 +57,7 @@ impl Feature {
             }
             Feature::PushQueries => metadata::CAPABILITY_PUSH_QUERY,
             Feature::NamedProducers => metadata::CAPABILITY_NAMED_PRODUCERS,
+            Feature::Annotations => metadata::CAPABILITY_ANNOTATED_APPENDS,
             Feature::WorkQueues => metadata::CAPABILITY_WORK_QUEUES,
             // These have no capability of their own. They came with the same release as this one.
             Feature::StandardSql | Feature::RetentionChanges | Feature::Imports => {

@@ -1,5 +1,6 @@
 //! Decorators for a [`LogStore`].
 
+use super::condition::AppendCondition;
 use super::lsn_map::LsnMap;
 use super::named_producer::NamedPosition;
 use super::{
@@ -33,6 +34,18 @@ pub trait Layer: Send + Sync + fmt::Debug + 'static {
     /// [`LogStore::append`].
     fn append(&self, shard: ShardId, batch: NewBatch) -> impl Future<Output = Result<Appended>> + Send {
         self.log().append(shard, batch)
+    }
+
+    /// [`LogStore::append_if`].
+    #[doc(hidden)]
+    fn append_if(
+        &self,
+        shard: ShardId,
+        batch: NewBatch,
+        condition: AppendCondition,
+    ) -> BoxFuture<'_, Result<Appended>> {
+        let log = self.log().clone();
+        Box::pin(self.call(async move { log.append_if(shard, batch, condition).await }))
     }
 
     /// [`LogStore::read`].
@@ -126,6 +139,23 @@ impl<L: Layer> LogStore for Layered<L> {
     async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended> {
         let appended = self.0.append(shard, batch).await?;
         Ok(Appended { lsn: self.0.lsn_map(shard).public(appended.lsn), ..appended })
+    }
+
+    async fn append_if(
+        &self,
+        shard: ShardId,
+        batch: NewBatch,
+        condition: AppendCondition,
+    ) -> Result<Appended> {
+        let map = self.0.lsn_map(shard);
+        let appended =
+            self.0.append_if(shard, batch, condition.translated(|lsn| map.stored_up_to(lsn))).await?;
+        Ok(Appended { lsn: map.public(appended.lsn), ..appended })
+    }
+
+    fn keyless_through(&self, shard: ShardId, after: Lsn) -> Result<Lsn> {
+        let map = self.0.lsn_map(shard);
+        Ok(map.public(self.0.log().keyless_through(shard, map.stored_up_to(after))?).max(after))
     }
 
     async fn fence(&self, shard: ShardId, producer: u128, epoch: u32) -> Result<()> {

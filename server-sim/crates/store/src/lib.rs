@@ -13,6 +13,8 @@ mod backoff;
 mod batch;
 #[doc(hidden)]
 pub mod concurrently;
+#[doc(hidden)]
+pub mod condition;
 pub mod contract;
 mod deprecated;
 pub mod disk;

@@ -1,6 +1,7 @@
 //! The [`LogStore`] trait, which stores the records of every shard.
 
 use crate::batch::{Appended, NewBatch, ReadChunk, ReadLimits};
+use crate::condition::AppendCondition;
 use crate::error::{Result, StoreError};
 use crate::lag::{Lag, Measured};
 use crate::named_producer::NamedPosition;
@@ -105,6 +106,27 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// the original is durable and returns its ids. An out-of-order stamp fails with a
     /// [`StampError`](crate::StampError).
     async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended>;
+
+    /// Like [`LogStore::append`], under a condition. A repeated stamp succeeds regardless of the condition.
+    ///
+    /// # Errors
+    /// Also [`StoreError::Conflict`] if the condition on the keys may not hold. Nothing was stored then.
+    #[doc(hidden)]
+    async fn append_if(
+        &self,
+        _shard: ShardId,
+        _batch: NewBatch,
+        _condition: AppendCondition,
+    ) -> Result<Appended> {
+        Err(StoreError::Io("this store does not support idempotency keys".into()))
+    }
+
+    /// Returns an LSN up to which no batch after `after` has idempotency keys: at least `after`, and otherwise at most
+    /// the tail.
+    #[doc(hidden)]
+    fn keyless_through(&self, _shard: ShardId, after: Lsn) -> Result<Lsn> {
+        Ok(after)
+    }
 
     /// Claims an epoch for a producer, which fences its lower epochs on this shard.
     ///

@@ -146,6 +146,28 @@ impl ProducerTable {
         }
     }
 
+    /// Like [`ProducerTable::check`], for a producer that has given up the `skipped` sequence numbers before this one.
+    ///
+    /// # Errors
+    /// Those of [`ProducerTable::check`].
+    #[doc(hidden)]
+    pub fn check_skipping(
+        &self,
+        stamp: &ProducerStamp,
+        skipped: u32,
+        limits: &ProducerLimits,
+        now_ms: u64,
+    ) -> Result<StampOutcome, StampError> {
+        let lowest = stamp.sequence.saturating_sub(skipped.into());
+        match self.check(stamp, limits, now_ms) {
+            Err(StampError::Gap { expected, .. }) if expected >= lowest => Ok(StampOutcome::Store),
+            Err(StampError::Expired) => {
+                self.check(&ProducerStamp { sequence: lowest, ..*stamp }, limits, now_ms)
+            }
+            outcome => outcome,
+        }
+    }
+
     fn check_unknown(
         &self,
         stamp: &ProducerStamp,

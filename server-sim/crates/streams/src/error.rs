@@ -205,6 +205,8 @@ classes! {
     ProducerTableFull => ResourceExhausted, InternalError, producer_error::TABLE_FULL;
     /// The stream has no such producer name.
     ProducerNameNotFound => NotFound, InternalError, "ProducerNameNotFound";
+    /// The node has no memory for more idempotency keys of a stream.
+    IdempotencyKeysFull => ResourceExhausted, InternalError, producer_error::KEYS_FULL;
 }
 
 impl ServerError {

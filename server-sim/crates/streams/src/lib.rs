@@ -9,6 +9,8 @@ pub mod auth;
 pub mod connection;
 pub mod error;
 mod heartbeat;
+#[doc(hidden)]
+pub mod idempotency;
 pub mod limits;
 pub mod named_producer;
 mod preface;

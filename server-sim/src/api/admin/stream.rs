@@ -92,6 +92,7 @@ impl Stream {
                     backlog_duration_secs: backlog_duration,
                     shard_count: shards,
                     retention_bytes: 0,
+                    idempotency_window_secs: None,
                 };
                 calls::create_limited(node, request).await.map(|_| CommandOutput::ok())
             }
@@ -100,6 +101,7 @@ impl Stream {
                     stream_name: name.clone(),
                     backlog_duration_secs: backlog_duration,
                     retention_bytes,
+                    idempotency_window_secs: None,
                 };
                 let altered = streams::alter(node, request).await?;
                 let row = [

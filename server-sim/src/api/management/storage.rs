@@ -43,6 +43,7 @@ pub(in crate::api) async fn of_stream(
         held_bytes_above_limit: holds.bytes_above_limit,
         earlier_records_expire_ms: holds.earlier_records_expire_ms.map(signed),
         notice: holds.notice(),
+        idempotency_window_secs: Some(streams.idempotency_window_secs(&stream)),
     })
 }
 

@@ -16,12 +16,17 @@ pub(in crate::api) async fn alter(
     node: &Access,
     request: wire::AlterStreamRequest,
 ) -> Result<wire::StreamRetention> {
-    let wire::AlterStreamRequest { stream_name: name, backlog_duration_secs, retention_bytes } = request;
+    let wire::AlterStreamRequest {
+        stream_name: name,
+        backlog_duration_secs,
+        retention_bytes,
+        idempotency_window_secs,
+    } = request;
     let change = RetentionChange { backlog_secs: backlog_duration_secs, retention_bytes };
     check_name(Class::InvalidStreamName, &name)?;
     node.stream(Right::Manage, &name)?;
-    let problem = if change == RetentionChange::default() {
-        Some("give a retention time, a size limit or both".to_owned())
+    let problem = if change == RetentionChange::default() && idempotency_window_secs.is_none() {
+        Some("give a retention time, a size limit or both, or an idempotency window".to_owned())
     } else if change.backlog_secs > Some(MAX_BACKLOG_SECS) {
         Some(format!("the retention can be at most {MAX_BACKLOG_SECS} seconds; 0 is unlimited"))
     } else {
@@ -44,12 +49,13 @@ pub(in crate::api) async fn alter(
                 Err(ServerError::new(Class::Unimplemented, text))
             }
         };
-        let altered = streams.alter(&name, change, check_extension).await?;
+        let altered = streams.alter_with_window(&name, change, idempotency_window_secs, check_extension).await?;
         Ok(wire::StreamRetention {
             backlog_duration_secs: altered.stream.backlog_secs,
             retention_bytes: altered.retention_bytes,
             new_records_only: altered.earlier_secs.is_some(),
             notice: altered.notice(),
+idempotency_window_secs: Some(streams.idempotency_window_secs(&altered.stream)),
         })
     })
     .await

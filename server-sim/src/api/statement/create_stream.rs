@@ -32,6 +32,7 @@ pub(super) async fn create_stream(
             .map(|kept| u32::try_from(kept.as_secs().max(u64::from(!kept.is_zero()))).unwrap_or(u32::MAX)),
         shard_count: options.shards,
         retention_bytes,
+        idempotency_window_secs: None,
     };
     let request = CreateLimitedStreamRequest {
         stream_name: name.clone(),
@@ -39,6 +40,7 @@ pub(super) async fn create_stream(
         backlog_duration_secs: chosen.backlog_duration_secs.unwrap_or(DEFAULT_RETENTION_SECS),
         shard_count: chosen.shard_count.unwrap_or(1),
         retention_bytes: retention_bytes.unwrap_or(0),
+        idempotency_window_secs: None,
     };
     let namesake = queries(node)?.check_stream_name(node.caller(), &name)?;
     if schema.is_some() {
@@ -58,12 +60,15 @@ pub(super) async fn create_stream(
             // The creation has checked the caller's rights and fetched the stream.
             let streams = &node.as_server().streams;
             let Some(existing) = streams.by_name(&name) else { return Ok(Vec::new()) };
-            let settings =
-                match chosen.compare(&stream::describe(&existing), streams.retention_bytes(&existing)) {
-                    // Released programs rely on the statement succeeding.
-                    Comparison::Differs(text) | Comparison::Conflicts(text) => Some(text),
-                    Comparison::Same => None,
-                };
+            let settings = match chosen.compare(
+                &stream::describe(&existing),
+                streams.retention_bytes(&existing),
+                None,
+            ) {
+                // Released programs rely on the statement succeeding.
+                Comparison::Differs(text) | Comparison::Conflicts(text) => Some(text),
+                Comparison::Same => None,
+            };
             let columns =
                 schema.and_then(|wanted| other_columns(&name, &wanted, streams.schema(&existing).as_deref()));
             Ok(settings.into_iter().chain(columns).map(|text| json!({"warning": text})).collect())

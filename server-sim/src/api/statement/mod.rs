@@ -344,6 +344,7 @@ pub(crate) async fn run(
                     stream_name: name,
                     backlog_duration_secs: duration_secs,
                     retention_bytes,
+                    idempotency_window_secs: None,
                 },
             )
             .await

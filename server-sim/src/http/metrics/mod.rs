@@ -12,6 +12,7 @@
 //! | `log` | the log and the disk |
 //! | `streams` | resource counts, subscription lag, connectors |
 //! | `subscription_states` | the states of the records of subscriptions, and dead letters |
+//! | `idempotency` | memory and duplicates of idempotency keys |
 //! | `storage` | size, holds and replicas of streams |
 //! | `losses` | records that readers have lost, or are about to lose |
 //! | `queries` | state, lag and dropped records of queries |
@@ -23,6 +24,7 @@ mod calls;
 mod cluster;
 mod exporter;
 mod format;
+mod idempotency;
 mod log;
 mod losses;
 mod node;
@@ -104,6 +106,7 @@ impl Collector for Snapshot {
         cluster::write(self, &mut page)?;
         log::write(self, &mut page)?;
         streams::write(self, &mut page)?;
+        idempotency::write(&self.node, &mut page)?;
         storage::write(&self.node, &self.sizes, &mut page)?;
         losses::write(self, &mut page)?;
         queries::write(self, &mut page)?;

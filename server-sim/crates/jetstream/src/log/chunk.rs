@@ -195,6 +195,7 @@ pub mod tests {
             id: 1,
             first: false,
             totals: None,
+            keys: Default::default(),
             prev,
             prev_ms: 0,
             time_ms: seq,

@@ -7,6 +7,7 @@
 //! A later release may append fields, which this release ignores. The first release treats such a header as corrupt.
 //! All releases treat an unknown version or kind as corrupt.
 
+use super::frame_keys::FrameKeys;
 use super::lsn::{self, EMPTY_TAIL, MAX_FRAME_BATCHES};
 use super::totals::{Amount, Totals, crc};
 use base64::Engine as _;
@@ -50,6 +51,8 @@ pub struct Frame {
     pub batches: Vec<Batch>,
     /// The shard's totals, including this frame. They have their own NATS header, which earlier releases do not write.
     pub totals: Option<Totals>,
+    /// The idempotency keys of its batches.
+    pub keys: FrameKeys,
 }
 
 /// One batch of a frame.
@@ -213,6 +216,7 @@ fn encode_frame(frame: &Frame, out: &mut Vec<u8>) {
         }
         varint::put(out, stamp.sequence);
     }
+    frame.keys.encode(out);
 }
 
 fn decode_frame(input: &mut &[u8], first: bool) -> Option<Frame> {
@@ -242,7 +246,17 @@ fn decode_frame(input: &mut &[u8], first: bool) -> Option<Frame> {
         };
         batches.push(Batch { len, crc, records, stamp });
     }
-    Some(Frame { id, first, prev, prev_ms, time_ms, stamped, batches, totals: None })
+    Some(Frame {
+        id,
+        first,
+        prev,
+        prev_ms,
+        time_ms,
+        stamped,
+        batches,
+        totals: None,
+        keys: FrameKeys::decode(input)?,
+    })
 }
 
 fn put_lsn(out: &mut Vec<u8>, lsn: Lsn) {
@@ -275,6 +289,7 @@ mod tests {
             time_ms: 1_700_000_000_009,
             stamped: 7,
             totals: None,
+            keys: Default::default(),
             batches: vec![
                 batch(1, stamp(u128::MAX, 4)),
                 batch(2, None),

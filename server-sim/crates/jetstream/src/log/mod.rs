@@ -45,6 +45,7 @@ mod fences;
 mod fencing;
 mod follower;
 pub(super) mod frame_header;
+mod frame_keys;
 pub(super) mod imported;
 mod lag_count;
 mod lag_index;
@@ -91,6 +92,7 @@ use async_trait::async_trait;
 use cache::Cache;
 use directory::{Directory, Lanes};
 use engine::Engine;
+use hstream_store::condition::AppendCondition;
 use hstream_store::disk_full_log::DiskFullLog;
 use hstream_store::named_producer::NamedPosition;
 use hstream_store::{
@@ -277,6 +279,24 @@ impl LogStore for JetStreamLog {
     async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended> {
         let shard = self.available_shard(shard).map_err(|error| writer::with_outcome(error, false))?;
         self.engine.append(shard, batch).await
+    }
+
+    async fn append_if(
+        &self,
+        shard: ShardId,
+        batch: NewBatch,
+        condition: AppendCondition,
+    ) -> Result<Appended> {
+        let condition = condition.translated(|lsn| self.imported.of(shard).stored_up_to(lsn));
+        let shard = self.available_shard(shard).map_err(|error| writer::with_outcome(error, false))?;
+        self.engine.append_if(shard, batch, condition).await
+    }
+
+    fn keyless_through(&self, shard: ShardId, after: Lsn) -> Result<Lsn> {
+        let (map, shard) = (self.imported.of(shard), self.available_shard(shard)?);
+        let state = shard.live()?;
+        let stored = state.recent_keys.keyless_through(map.stored_up_to(after), state.known.tail);
+        Ok(map.public_up_to(stored).max(after))
     }
 
     async fn fence(&self, shard: ShardId, producer: u128, epoch: u32) -> Result<()> {

@@ -61,7 +61,10 @@ impl RecentFrames {
 }
 
 fn bytes(frame: &Frame) -> usize {
-    frame.body_len() + MESSAGE_OVERHEAD + MAX_BATCH_HEADER_BYTES * frame.batches.len()
+    frame.body_len()
+        + MESSAGE_OVERHEAD
+        + MAX_BATCH_HEADER_BYTES * frame.batches.len()
+        + frame.keys.header_bytes()
 }
 
 #[cfg(test)]

@@ -266,6 +266,7 @@ impl Engine {
         let now_ms = (self.settings.clock)();
         let due = |shard: &Arc<Shard>| {
             let mut state = shard.state();
+            state.recent_keys.shrink();
             let Some(writer) = &mut state.writer else { return false };
             writer.shrink(&self.settings.producers, now_ms);
             let uncovered = writer.uncovered;

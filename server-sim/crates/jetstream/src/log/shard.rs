@@ -4,11 +4,14 @@ use super::append_queue::Writer;
 use super::cache::{self, CacheKey};
 use super::expiry::Retention;
 use super::frame_header::{Frame, FrameHeader};
+use super::frame_keys::FrameKeys;
 use super::lag_index::LagIndex;
 use super::lane::Lane;
+use super::lsn;
 use super::recent::{RecentFrames, RemainingFrames};
 use super::shard_state::{Change, ShardState};
 use hstream_store::append_time::{append_time, is_ahead};
+use hstream_store::condition::RecentKeys;
 use hstream_store::{Lsn, Result, ShardSpec, StoreError};
 use parking_lot::{Mutex, MutexGuard};
 use std::ops::Range;
@@ -41,6 +44,7 @@ pub struct State {
     pub known: ShardState,
     deleted: bool,
     recent: RecentFrames,
+    pub recent_keys: RecentKeys,
     /// The index of observed records, for computing lag.
     pub lag_index: LagIndex,
     /// The number of records that were appended since this node first saw the shard. Unlike the totals, it does not start
@@ -72,6 +76,7 @@ impl Shard {
                 known,
                 deleted: false,
                 recent: RecentFrames::default(),
+                recent_keys: RecentKeys::after(known.tail),
                 lag_index: LagIndex::at(&known),
                 observed_records: 0,
                 lookups: Vec::new(),
@@ -149,6 +154,7 @@ impl Shard {
             return;
         }
         let ShardState { tail: before, totals: totals_before, .. } = state.known;
+        let is_first = !state.known.is_initialised();
         // Whether messages between the previous one and this one were not observed.
         let missed = match frame_header {
             Some(FrameHeader::Frame(frame)) => frame.prev != before,
@@ -169,6 +175,8 @@ impl Shard {
             Change::Trim => {}
             Change::Next { skipped } => {
                 state.recent.observe(seq, frame_header, missed);
+                // The first message may be an imported frame, which does not list its keys.
+                state.observe_keys(seq, frame_header, missed || is_first);
                 let known = state.known;
                 state.lag_index.observe(seq, frame_header, &known);
                 if let Some(FrameHeader::Frame(frame)) = frame_header {
@@ -270,6 +278,25 @@ impl State {
         self.writer.get_or_insert_with(Box::default)
     }
 
+    /// Like [`State::writer`], with the keys against which it checks its batches.
+    pub fn writer_and_keys(&mut self) -> (&mut Writer, &RecentKeys) {
+        (self.writer.get_or_insert_with(Box::default), &self.recent_keys)
+    }
+
+    /// Records the idempotency keys of the new last message. `missed` means that some keys up to it are unknown.
+    fn observe_keys(&mut self, seq: u64, frame_header: Option<&FrameHeader>, missed: bool) {
+        let keys = match frame_header {
+            _ if missed => &FrameKeys::Unlisted,
+            Some(FrameHeader::Frame(frame)) => &frame.keys,
+            _ => &FrameKeys::None,
+        };
+        match keys {
+            FrameKeys::None => {}
+            FrameKeys::Listed(listed) => self.recent_keys.push(lsn::lsn(seq, 0)..=self.known.tail, listed),
+            FrameKeys::Unlisted => self.recent_keys = RecentKeys::after(self.known.tail),
+        }
+    }
+
     /// Returns an empty frame that follows the observed tail.
     pub fn frame(&self, id: u128, time_ms: u64) -> Frame {
         Frame {
@@ -281,6 +308,7 @@ impl State {
             stamped: self.known.stamped,
             batches: Vec::new(),
             totals: None,
+            keys: Default::default(),
         }
     }
 }

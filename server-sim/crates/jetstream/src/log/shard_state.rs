@@ -136,6 +136,7 @@ mod tests {
             id: 1,
             first: false,
             totals: None,
+            keys: Default::default(),
             prev: EMPTY_TAIL,
             prev_ms: 0,
             time_ms: 9,

@@ -5,7 +5,7 @@
 //! message takes its position and the frame can never be stored.
 
 use super::api::PublishError;
-use super::append_queue::Admission;
+use super::append_queue::{Admission, Submitted};
 use super::atomic_batches::Sharing;
 use super::chunk::LoadedFrame;
 use super::engine::Engine;
@@ -22,6 +22,7 @@ use crate::failure::ROLLBACK_MESSAGE;
 use crate::options::FRAME_OVERHEAD;
 use async_nats::HeaderMap;
 use bytes::{Bytes, BytesMut};
+use hstream_store::condition::AppendCondition;
 use hstream_store::{Appended, Backoff, Lsn, NewBatch, Result, StampError, StoreError, background};
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,6 +68,15 @@ enum FrameOutcome {
 
 impl Engine {
     pub async fn append(self: &Arc<Self>, shard: Arc<Shard>, batch: NewBatch) -> Result<Appended> {
+        self.append_if(shard, batch, AppendCondition::default()).await
+    }
+
+    pub async fn append_if(
+        self: &Arc<Self>,
+        shard: Arc<Shard>,
+        batch: NewBatch,
+        condition: AppendCondition,
+    ) -> Result<Appended> {
         let max = self.settings.max_batch_bytes;
         if batch.bytes.len() > max {
             return Err(StoreError::Io(format!(
@@ -75,7 +85,7 @@ impl Engine {
             )));
         }
         let deadline = Instant::now() + self.settings.timeout;
-        let accepted = self.enqueue(&shard, batch, deadline).await;
+        let accepted = self.enqueue(&shard, batch, condition, deadline).await;
         match accepted.map_err(|error| with_outcome(error, false))? {
             Admission::Known(appended) => Ok(appended),
             Admission::Queued(answer) => match timeout_at(deadline + QUEUE_ALLOWANCE, answer).await {
@@ -90,6 +100,7 @@ impl Engine {
         self: &Arc<Self>,
         shard: &Arc<Shard>,
         batch: NewBatch,
+        condition: AppendCondition,
         deadline: Instant,
     ) -> Result<Admission> {
         let crc = crc32c::crc32c(&batch.bytes);
@@ -116,7 +127,7 @@ impl Engine {
                     return Err(StoreError::Closed);
                 }
                 let time_ms = shard.time_behind(&state.known, (self.settings.clock)());
-                let writer = state.writer();
+                let (writer, recent_keys) = state.writer_and_keys();
                 if batch.producer.is_some() && !writer.is_loaded() {
                     // Other nodes appended meanwhile, and some of their stamps were missed.
                     continue;
@@ -124,15 +135,19 @@ impl Engine {
                 if let Some(stamp) = &batch.producer {
                     shard.lane.fences.check(shard.spec.shard, stamp)?;
                 }
-                match writer.accept(batch.clone(), crc, room, &self.settings.producers, time_ms) {
+                let submitted = Submitted { batch: batch.clone(), condition: condition.clone(), crc, room };
+                match writer.accept(submitted, recent_keys, &self.settings.producers, time_ms) {
                     Ok(accepted) => break (accepted, !std::mem::replace(&mut writer.running, true)),
                     Err(refused) => refused,
                 }
             };
             drop(write_lock);
             // The rejection may be due to another node's append that has not been observed yet.
-            let final_word =
-                matches!(refused, StoreError::Stamp(StampError::Fenced { .. } | StampError::TooOld { .. }));
+            let final_word = matches!(
+                refused,
+                StoreError::Stamp(StampError::Fenced { .. } | StampError::TooOld { .. })
+                    | StoreError::Conflict { .. }
+            );
             if sure || final_word {
                 return Err(refused);
             }
@@ -417,13 +432,14 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
             }
             let frame = state.frame(id, shard.time_behind(&state.known, (engine.settings.clock)()));
             let (after, totals) = (state.known.last, state.known.totals);
-            let writer = state.writer();
+            let (writer, recent_keys) = state.writer_and_keys();
             if writer.waits_for_stamps() {
                 continue;
             }
             let mut fences = shard.lane.fences.of(shard.spec.shard);
             writer.reject_fenced(|stamp| fences.iter().try_for_each(|fence| fence.check(stamp)));
             let limits = &engine.settings.producers;
+            writer.reject_conflicts(recent_keys, limits, frame.time_ms);
             let Some(load) = writer.start_frame(id, max, limits, frame.time_ms) else {
                 writer.running = false;
                 std::mem::forget(stopped);
@@ -437,7 +453,7 @@ async fn run(engine: Arc<Engine>, shard: Arc<Shard>) {
             };
             (after, expected, fences, frame, totals, load)
         };
-        frame.batches = load.batches;
+        (frame.batches, frame.keys) = (load.batches, load.keys);
         let totals = totals.after(frame.amount_from(0));
         frame.totals = Some(totals);
         let frame_header = FrameHeader::Frame(frame.clone());

@@ -7,10 +7,13 @@
 
 mod appends;
 mod clocks;
+mod conditions;
 mod reads;
 mod shards;
 mod stamps;
 
+#[doc(hidden)]
+pub use conditions::*;
 pub use {appends::*, clocks::*, reads::*, shards::*, stamps::*};
 
 // The names that the checks had before 0.7.
@@ -63,6 +66,16 @@ impl Subject {
 /// Generates the contract tests for an engine.
 #[macro_export]
 macro_rules! contract {
+    // Engines outside this repository need not implement the hidden methods.
+    ($open:path, with_conditions) => {
+        $crate::contract!($open);
+        $crate::contract!(@ $open:
+            a_key_after_the_checked_position_is_a_conflict
+            one_of_concurrent_batches_with_a_key_is_stored
+            a_repeated_stamp_takes_precedence_over_the_keys
+            skipped_sequences_need_no_batch_and_stay_closed
+        );
+    };
     ($open:path) => {
         $crate::contract!(@ $open:
             batches_are_read_back_unchanged_and_in_order

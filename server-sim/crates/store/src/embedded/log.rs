@@ -6,6 +6,7 @@ use super::queue::{BatchItem, Control, ControlItem, Item, RetentionChange};
 use super::segments::{Segment, frame_len};
 use super::shard::{Accepted, Shard};
 use super::shared::{Shared, blocking};
+use crate::condition::AppendCondition;
 use crate::named_producer::NamedPosition;
 use crate::{
     Appended, Lag, LogStats, LogStore, Lsn, Measured, NewBatch, RECLAIM_TIMEOUT, ReadChunk, ReadLimits,
@@ -64,6 +65,53 @@ impl SegmentLog {
         reply.await.unwrap_or_else(|_| Err(self.shared.stop_reason()))
     }
 
+    async fn write(&self, shard: ShardId, batch: NewBatch, condition: AppendCondition) -> Result<Appended> {
+        let shard = self.shard(shard)?;
+        if batch.bytes.len() > MAX_BATCH_BYTES {
+            return Err(StoreError::Io(format!(
+                "a batch of {} bytes cannot be stored; the limit is {MAX_BATCH_BYTES}",
+                batch.bytes.len()
+            )));
+        }
+        // Appends queue in the order of their first poll, even if tokio's cooperative budget is used up.
+        let append_lock = match shard.append_lock.try_lock() {
+            Ok(append_lock) => append_lock,
+            Err(_) => tokio::task::unconstrained(shard.append_lock.lock()).await,
+        };
+        let room = self.room(batch.bytes.len()).await?;
+        let body_crc = crc32c::crc32c(&batch.bytes);
+        let NewBatch { bytes, records, producer } = batch;
+        let enqueue = |lsn, time_ms, generation| {
+            let shard = Arc::clone(&shard);
+            let item = BatchItem {
+                shard,
+                generation,
+                lsn,
+                time_ms,
+                records,
+                producer,
+                bytes,
+                body_crc,
+                _room: room,
+            };
+            self.shared.queue.push(Item::Batch(item))
+        };
+        let now = (self.shared.options.clock)();
+        let accepted = shard.accept(
+            records,
+            producer.as_ref(),
+            &condition,
+            &self.shared.options.producers,
+            now,
+            enqueue,
+        )?;
+        drop(append_lock);
+        match accepted {
+            Accepted::Known(appended) => Ok(appended),
+            Accepted::Write(reply) | Accepted::Wait(reply) => self.reply(reply).await,
+        }
+    }
+
     async fn control(
         &self,
         control: Control,
@@ -94,6 +142,7 @@ impl SegmentLog {
     pub(super) async fn enforce_retention(&self, now_ms: u64) -> Result<()> {
         let mut trims = Vec::new();
         for shard in self.shared.sorted_shards() {
+            shard.state().recent_keys.shrink();
             trims.extend(shard.expired(now_ms).map(|up_to| (shard.spec.shard, up_to)));
         }
         for trims in trims.chunks(MAX_TRIMS_PER_WRITE) {
@@ -161,44 +210,20 @@ impl LogStore for SegmentLog {
     }
 
     async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended> {
-        let shard = self.shard(shard)?;
-        if batch.bytes.len() > MAX_BATCH_BYTES {
-            return Err(StoreError::Io(format!(
-                "a batch of {} bytes cannot be stored; the limit is {MAX_BATCH_BYTES}",
-                batch.bytes.len()
-            )));
-        }
-        // Appends queue in the order of their first poll, even if tokio's cooperative budget is used up.
-        let append_lock = match shard.append_lock.try_lock() {
-            Ok(append_lock) => append_lock,
-            Err(_) => tokio::task::unconstrained(shard.append_lock.lock()).await,
-        };
-        let room = self.room(batch.bytes.len()).await?;
-        let body_crc = crc32c::crc32c(&batch.bytes);
-        let NewBatch { bytes, records, producer } = batch;
-        let enqueue = |lsn, time_ms, generation| {
-            let shard = Arc::clone(&shard);
-            let item = BatchItem {
-                shard,
-                generation,
-                lsn,
-                time_ms,
-                records,
-                producer,
-                bytes,
-                body_crc,
-                _room: room,
-            };
-            self.shared.queue.push(Item::Batch(item))
-        };
-        let now = (self.shared.options.clock)();
-        let accepted =
-            shard.accept(records, producer.as_ref(), &self.shared.options.producers, now, enqueue)?;
-        drop(append_lock);
-        match accepted {
-            Accepted::Known(appended) => Ok(appended),
-            Accepted::Write(reply) | Accepted::Wait(reply) => self.reply(reply).await,
-        }
+        self.write(shard, batch, AppendCondition::default()).await
+    }
+
+    async fn append_if(
+        &self,
+        shard: ShardId,
+        batch: NewBatch,
+        condition: AppendCondition,
+    ) -> Result<Appended> {
+        self.write(shard, batch, condition).await
+    }
+
+    fn keyless_through(&self, shard: ShardId, after: Lsn) -> Result<Lsn> {
+        Ok(self.shard(shard)?.keyless_through(after))
     }
 
     /// Fences are not persisted, because no in-flight batch outlives the process.

@@ -5,6 +5,7 @@ use super::prefix_sums::PrefixSums;
 use super::snapshot::ShardSnapshot;
 use super::time_index::TimeIndex;
 use crate::append_time::{append_time, is_ahead};
+use crate::condition::{AppendCondition, RecentKeys};
 use crate::named_producer::NamedPosition;
 use crate::producer_table::{ProducerLimits, ProducerTable, StampOutcome};
 use crate::{
@@ -54,6 +55,8 @@ pub struct ShardState {
     /// `None` while it equals `producers`.
     accepted_producers: Option<ProducerTable>,
     pending: VecDeque<Pending>,
+    /// Includes the pending batches.
+    pub recent_keys: RecentKeys,
     /// Incremented when pending batches fail. Batches of an older generation must not be written.
     generation: u64,
     /// Set while a deletion is queued. No batch may follow the deletion in the log.
@@ -111,6 +114,7 @@ impl Shard {
                 accepted_time_ms: time_ms,
                 accepted_producers: None,
                 pending: VecDeque::new(),
+                recent_keys: RecentKeys::after(tail),
                 generation: 0,
                 deleting: false,
                 deleted: false,
@@ -173,6 +177,7 @@ impl Shard {
         &self,
         records: u32,
         stamp: Option<&ProducerStamp>,
+        condition: &AppendCondition,
         limits: &ProducerLimits,
         now_ms: u64,
         enqueue: impl FnOnce(Lsn, u64, u64) -> Result<()>,
@@ -184,7 +189,12 @@ impl Shard {
         let time_ms = append_time(state.accepted_time_ms, now_ms, now_ms);
         if let Some(stamp) = stamp {
             state.check_fence(stamp.producer(), stamp.epoch)?;
-            let stamp_outcome = state.accepted_producers().check(stamp, limits, time_ms);
+            let stamp_outcome = state.accepted_producers().check_skipping(
+                stamp,
+                condition.skipped_sequences,
+                limits,
+                time_ms,
+            );
             if state.pending.is_empty() && stamp_outcome != Ok(StampOutcome::Store) {
                 state.settle();
             }
@@ -197,10 +207,14 @@ impl Shard {
                 });
             }
         }
+        state.recent_keys.check(condition, [])?;
         let (lsn, generation) = (state.accepted_lsn + 1, state.generation);
         enqueue(lsn, time_ms, generation)?;
         state.accepted_lsn = lsn;
         state.accepted_time_ms = time_ms;
+        if let Some(fingerprints) = condition.fingerprints() {
+            state.recent_keys.push(lsn..=lsn, fingerprints);
+        }
         if let Some(stamp) = stamp {
             let producers = state.accepted_producers();
             producers.record(stamp, lsn, records, time_ms);
@@ -212,6 +226,12 @@ impl Shard {
             waiters: vec![Waiter { repeat: false, reply: sender }],
         });
         Ok(Accepted::Write(reply))
+    }
+
+    /// Returns an LSN up to which no batch after `after` has idempotency keys.
+    pub fn keyless_through(&self, after: Lsn) -> Lsn {
+        let state = self.state();
+        state.recent_keys.keyless_through(after, state.tail)
     }
 
     /// Claims an epoch for a producer, which fences its lower epochs.
@@ -540,6 +560,7 @@ impl ShardState {
         }
         self.generation += 1;
         self.accepted_lsn = self.tail;
+        self.recent_keys = RecentKeys::after(self.tail);
         self.accepted_time_ms = self.time_ms;
         self.accepted_producers = None;
         for waiter in self.pending.drain(..).flat_map(|pending| pending.waiters) {
@@ -650,7 +671,9 @@ mod tests {
         let limits = ProducerLimits { producers: 2, forgotten: 8, retention_ms: 100 };
         let append = |id, now_ms| {
             let stamp = ProducerStamp { id, epoch: 0, sequence: 0 };
-            shard.accept(1, Some(&stamp), &limits, now_ms, |_, _, _| Ok(())).map(|_| ())
+            shard
+                .accept(1, Some(&stamp), &AppendCondition::default(), &limits, now_ms, |_, _, _| Ok(()))
+                .map(|_| ())
         };
         for (id, now_ms) in [(1, 1000), (2, 1000), (3, 1100), (4, 1100)] {
             assert_eq!(append(id, now_ms), Ok(()), "producer {id}");

@@ -8,6 +8,7 @@ use super::{
     Appended, Expect, Guard, Lag, LogStats, LogStore, Lsn, MetaStore, MetaWatch, MissingReplicas, NewBatch,
     ReadChunk, ReadLimits, Result, ShardId, ShardSpec, TailWatch, Versioned, Written,
 };
+use crate::condition::AppendCondition;
 use crate::named_producer::NamedPosition;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -135,6 +136,19 @@ impl LogStore for LinkedLog {
 
     async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended> {
         self.gate.through("appending", self.log.append(shard, batch)).await
+    }
+
+    async fn append_if(
+        &self,
+        shard: ShardId,
+        batch: NewBatch,
+        condition: AppendCondition,
+    ) -> Result<Appended> {
+        self.gate.through("appending", self.log.append_if(shard, batch, condition)).await
+    }
+
+    fn keyless_through(&self, shard: ShardId, after: Lsn) -> Result<Lsn> {
+        self.gate.through_now("asking for idempotency keys", || self.log.keyless_through(shard, after))
     }
 
     async fn fence(&self, shard: ShardId, producer: u128, epoch: u32) -> Result<()> {

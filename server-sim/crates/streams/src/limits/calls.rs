@@ -32,8 +32,8 @@ const LONG_CALLS: [&str; 10] = [
 /// Long calls that also stream their requests.
 const STREAMING_CALLS: [&str; 5] =
     ["StreamingFetch", "ReadStreamByKey", "PushQuery", "Select", "ServerReflectionInfo"];
-/// The method that holds its request until its response has ended.
-const REQUEST_HOLDING_CALL: &str = "AppendBatches";
+/// The methods that hold their request until their response has ended.
+const REQUEST_HOLDING_CALLS: [&str; 2] = ["AppendBatches", "AppendAnnotated"];
 
 /// Methods whose response size grows with the number of resources or rows.
 const LIST_CALLS: [&str; 25] = [
@@ -143,7 +143,7 @@ where
         let long = LONG_CALLS.contains(&method);
         let list = LIST_CALLS.contains(&method);
         let (streaming, append) = (STREAMING_CALLS.contains(&method), method == "Append");
-        let holding = method == REQUEST_HOLDING_CALL;
+        let holding = REQUEST_HOLDING_CALLS.contains(&method);
         let (calls, kind) = match (long, method) {
             (true, "ReadStreamByKey") => (&limits.key_reads, "reads by key"),
             (true, _) => (&limits.long, "reads and consumers"),

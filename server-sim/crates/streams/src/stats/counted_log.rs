@@ -1,6 +1,8 @@
 //! The `LogStore` decorator through which all appends and reads of stream records go.
 
 use super::Stats;
+use futures::future::BoxFuture;
+use hstream_store::condition::AppendCondition;
 use hstream_store::{
     Appended, LogStore, Lsn, NewBatch, ReadChunk, ReadLimits, Result, ShardId, StampError, StoreError,
 };
@@ -20,6 +22,28 @@ impl CountedLog {
     pub fn over(log: Arc<dyn LogStore>, stats: Arc<Stats>) -> Arc<dyn LogStore> {
         Arc::new(Layered(CountedLog { log, stats }))
     }
+
+    async fn counted(
+        &self,
+        shard: ShardId,
+        bytes: usize,
+        append: BoxFuture<'_, Result<Appended>>,
+    ) -> Result<Appended> {
+        // The shards of a force-deleted stream remain until its subscriptions have drained them.
+        let counters = self.stats.taking(shard).ok_or(StoreError::ShardNotFound(shard))?;
+        let started = Instant::now();
+        let outcome = append.await;
+        match &outcome {
+            Ok(appended) => {
+                self.stats.append_latency().record(started.elapsed());
+                counters.append(Some((bytes, appended.records)));
+            }
+            // Not a failure: the batch is sent again, after the missing ones or without its duplicates.
+            Err(StoreError::Stamp(StampError::Gap { .. }) | StoreError::Conflict { .. }) => {}
+            Err(_) => counters.append(None),
+        }
+        outcome
+    }
 }
 
 impl Layer for CountedLog {
@@ -28,20 +52,16 @@ impl Layer for CountedLog {
     }
 
     async fn append(&self, shard: ShardId, batch: NewBatch) -> Result<Appended> {
-        // The shards of a force-deleted stream remain until its subscriptions have drained them.
-        let counters = self.stats.taking(shard).ok_or(StoreError::ShardNotFound(shard))?;
-        let (started, bytes) = (Instant::now(), batch.bytes.len());
-        let outcome = self.log.append(shard, batch).await;
-        match &outcome {
-            Ok(appended) => {
-                self.stats.append_latency().record(started.elapsed());
-                counters.append(Some((bytes, appended.records)));
-            }
-            // Not a failure: the producer resends the batch after the missing ones.
-            Err(StoreError::Stamp(StampError::Gap { .. })) => {}
-            Err(_) => counters.append(None),
-        }
-        outcome
+        self.counted(shard, batch.bytes.len(), self.log.append(shard, batch)).await
+    }
+
+    fn append_if(
+        &self,
+        shard: ShardId,
+        batch: NewBatch,
+        condition: AppendCondition,
+    ) -> BoxFuture<'_, Result<Appended>> {
+        Box::pin(self.counted(shard, batch.bytes.len(), self.log.append_if(shard, batch, condition)))
     }
 
     async fn read(&self, shard: ShardId, from: Lsn, limits: ReadLimits) -> Result<ReadChunk> {

@@ -64,9 +64,18 @@ pub(super) struct Altered {
     pub(super) revision: u64,
     /// The size limit; 0 is unlimited.
     pub(super) retention_bytes: u64,
+    /// The chosen idempotency window. Release 0.7 treats it and the next field as it does `held`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) idempotency_window_secs: Option<u32>,
+    /// The time of the first append with an idempotency key, in Unix milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) keys_since_ms: Option<u64>,
     /// Set by the first hold. Release 0.7 ignores it, and omits it when it rewrites the entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) held: Option<Held>,
+    /// A time by which all scheduled records are due, in Unix milliseconds. Release 0.7 treats it like `held`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) scheduled_until_ms: Option<u64>,
 }
 
 /// The state of a stream whose expired records the nodes remove, and not the store.

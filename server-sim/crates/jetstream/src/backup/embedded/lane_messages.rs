@@ -129,6 +129,7 @@ impl Cursor<'_> {
             stamped: self.placed.stamped(),
             batches: vec![Batch { len: bytes.len() as u32, crc, records, stamp: None }],
             totals: None,
+            keys: Default::default(),
         };
         self.totals = self.totals.after(frame.amount_from(0));
         frame.totals = Some(self.totals);

@@ -2,6 +2,7 @@
 
 mod abandoned_appends;
 mod clocks;
+mod conditions;
 mod contract;
 mod faults;
 mod lag;

@@ -33,17 +33,24 @@ pub struct AlteredStream {
     pub retention_bytes: u64,
     /// The shorter retention that stored records keep, in seconds, if the change applies only to new records.
     pub earlier_secs: Option<u32>,
+    /// Whether a limit was lowered while records may be scheduled.
+    affects_schedule: bool,
 }
 
 impl AlteredStream {
-    /// Returns a message for the user if the change applies only to new records.
+    /// Returns a message for the user if the change applies only to new records, or can remove scheduled ones.
     pub fn notice(&self) -> Option<String> {
-        self.earlier_secs.map(|secs| {
+        let earlier = self.earlier_secs.map(|secs| {
             format!(
                 "The longer retention applies only to new records. On NATS, stored records keep the earlier retention and may be \
                  deleted after {secs} seconds, although some remain longer. To keep them, copy them to another stream."
             )
-        })
+        });
+        let scheduled = self.affects_schedule.then_some(
+            "The stream may have scheduled records. The lower limit can remove them before they are due, unless their \
+             subscription holds its records. The subscription's status counts them.",
+        );
+        earlier.into_iter().chain(scheduled.map(str::to_owned)).reduce(|one, other| format!("{one} {other}"))
     }
 }
 
@@ -101,20 +108,28 @@ impl Streams {
         change: RetentionChange,
         check_extension: impl Fn() -> Result<()> + Sync,
     ) -> Result<AlteredStream> {
-        let named = self.update(name, |entry| {
-            let (old, before) = (entry.stream.backlog_secs, entry.altered.unwrap_or_default());
-            let new = change.backlog_secs.unwrap_or(old);
-            if old > 0 && (new == 0 || new > old) {
-                check_extension()?;
-            }
-            entry.stream.backlog_secs = new;
-            // An earlier release drops the revision when it rewrites the entry. The clock keeps the next one higher.
-            let revision = before.revision.saturating_add(1).max((self.clock)());
-            let retention_bytes = change.retention_bytes.unwrap_or(before.retention_bytes);
-            entry.altered = Some(Altered { revision, retention_bytes, ..before });
-            Ok(())
+        self.alter_with_window(name, change, None, check_extension).await
+    }
+
+    /// Like [`Streams::alter`], and sets the idempotency window in the same write.
+    ///
+    /// # Errors
+    /// Also fails if the window is out of range, or a node does not support it.
+    #[doc(hidden)]
+    pub async fn alter_with_window(
+        &self,
+        name: &str,
+        change: RetentionChange,
+        window_secs: Option<u32>,
+        check_extension: impl Fn() -> Result<()> + Sync,
+    ) -> Result<AlteredStream> {
+        let is_lower = |new: Option<u64>, old: u64| new.is_some_and(|new| new > 0 && (old == 0 || new < old));
+        let affects_schedule = self.by_name(name).is_some_and(|old| {
+            self.scheduled_until_ms(old.id).is_some_and(|until_ms| until_ms > (self.clock)())
+                && (is_lower(change.backlog_secs.map(u64::from), old.backlog_secs.into())
+                    || is_lower(change.retention_bytes, self.retention_bytes(&old)))
         });
-        let named = named.await?;
+        let named = self.store_change(name, change, window_secs, check_extension).await?;
         let earlier_secs = match change.backlog_secs {
             Some(_) => self.apply_retention(&named).await.map_err(|error| unfinished(name, &error))?,
             None => None,
@@ -125,7 +140,35 @@ impl Streams {
         if held.is_some() {
             let _ = timeout(RECLAIM_TIMEOUT, self.enforce_age(&named.stream)).await;
         }
-        Ok(AlteredStream { stream: named.stream, retention_bytes, earlier_secs })
+        Ok(AlteredStream { stream: named.stream, retention_bytes, earlier_secs, affects_schedule })
+    }
+
+    /// Writes a change to the catalog.
+    pub(super) async fn store_change(
+        &self,
+        name: &str,
+        change: RetentionChange,
+        window_secs: Option<u32>,
+        check_extension: impl Fn() -> Result<()> + Sync,
+    ) -> Result<Named> {
+        let named = self.update(name, |entry| {
+            let (old, before) = (entry.stream.backlog_secs, entry.altered.unwrap_or_default());
+            let new = change.backlog_secs.unwrap_or(old);
+            if old > 0 && (new == 0 || new > old) {
+                check_extension()?;
+            }
+            let idempotency_window_secs = window_secs.or(before.idempotency_window_secs);
+            if window_secs.is_some() || (new > 0 && new != old && idempotency_window_secs > Some(new)) {
+                self.check_window(idempotency_window_secs, new)?;
+            }
+            entry.stream.backlog_secs = new;
+            // An earlier release drops the revision when it rewrites the entry. The clock keeps the next one higher.
+            let revision = before.revision.saturating_add(1).max((self.clock)());
+            let retention_bytes = change.retention_bytes.unwrap_or(before.retention_bytes);
+            entry.altered = Some(Altered { revision, retention_bytes, idempotency_window_secs, ..before });
+            Ok(())
+        });
+        named.await
     }
 
     /// Rewrites the entry of a live stream with compare-and-set.

@@ -5,7 +5,7 @@
 
 use super::super::holds::reader::{ListedReader, Positions, Reader, ReaderCatalog, processed};
 use super::super::holds::status::{Holder, StreamHolds};
-use super::super::index::Held;
+use super::super::index::{Altered, Held};
 use super::super::{Stream, StreamId};
 use super::{NewStream, Streams, not_found, shard_ids};
 use crate::error::{Class, Result, ServerError};
@@ -84,7 +84,9 @@ impl Streams {
         schema: Option<Arc<Schema>>,
     ) -> Result<Arc<Stream>> {
         let shard_secs = if self.unsupported_node().is_some() { new.backlog_secs } else { 0 };
-        let stream = self.create_with(new, shard_secs, retention_bytes, schema).await?;
+        let stream = self
+            .create_with(new, shard_secs, Altered { retention_bytes, ..Altered::default() }, schema)
+            .await?;
         if let Err(error) = self.prepare_hold(stream.id).await {
             tracing::debug!(stream = stream.name, %error, "the maintenance task will prepare the hold");
         }
@@ -158,7 +160,7 @@ impl Streams {
     }
 
     /// Returns when a record that was appended at `time_ms` expires, if it does.
-    pub(super) fn expiry_ms(&self, stream: &Stream, time_ms: u64, is_held: bool) -> Option<u64> {
+    pub(crate) fn expiry_ms(&self, stream: &Stream, time_ms: u64, is_held: bool) -> Option<u64> {
         let held = self.held(stream);
         let ttl = held.filter(|held| time_ms < held.since_ms).and_then(|held| held.earlier_secs);
         let is_safe = is_held && (held.is_some() || stream.archived);

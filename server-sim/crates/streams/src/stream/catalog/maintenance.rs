@@ -26,6 +26,9 @@ impl Streams {
     /// Starts the maintenance task, which runs until `stop` is cancelled or the catalog is dropped.
     pub fn start_maintenance(self: &Arc<Self>, stop: CancellationToken) {
         let streams = Arc::downgrade(self);
+        background::spawn(
+            stop.clone().run_until_cancelled_owned(Streams::keep_maintaining_keys(streams.clone())),
+        );
         let rounds = async move {
             let (mut checked, mut warned) = (CheckedSizes::new(), BTreeSet::new());
             for round in 0_u64.. {

@@ -25,11 +25,15 @@
 mod changes;
 mod declarations;
 mod holding;
+mod key_settings;
 mod maintenance;
 mod removal_watch;
+mod scheduling;
 mod trimming;
 
 pub use changes::{AlteredStream, RetentionChange, StreamStorage};
+pub use scheduling::ScheduleRefusal;
+pub(crate) use scheduling::{MAX_SCHEDULE_MS, due_ms};
 
 use super::holds::reader::ReaderCatalogs;
 use super::holds::tally::Tallies;
@@ -39,6 +43,7 @@ use super::index::{
 };
 use super::{Shard, Stream, StreamId};
 use crate::error::{Class, Result, ServerError};
+use crate::idempotency::KeyRegistry;
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use hstream_records::internal::Schema;
@@ -69,12 +74,16 @@ pub struct Streams {
     ids: Ids,
     /// Locks by name hash, held during creation and deletion. They only avoid conflicts within one node.
     name_locks: Vec<tokio::sync::Mutex<()>>,
+    /// Held while a stream is marked as having scheduled records, so that concurrent appends share the write.
+    marking: tokio::sync::Mutex<()>,
     /// Returns milliseconds since the Unix epoch.
     clock: fn() -> u64,
     others: OnceLock<Arc<dyn StreamReaders>>,
     readers: ReaderCatalogs,
     tallies: Tallies,
     hold_support: OnceLock<holding::SupportCheck>,
+    annotation_support: OnceLock<key_settings::AnnotationSupport>,
+    pub(crate) keys: KeyRegistry,
 }
 
 /// Readers of streams other than subscriptions. They keep the data of a deleted stream alive.
@@ -115,7 +124,7 @@ impl Streams {
         Self::open_with(log, meta, now_ms).await
     }
 
-    async fn open_with(
+    pub(crate) async fn open_with(
         log: Arc<dyn LogStore>,
         meta: Arc<dyn MetaStore>,
         clock: fn() -> u64,
@@ -130,9 +139,22 @@ impl Streams {
         };
         let ids = Ids::above(meta.clone(), clock, last_id.saturating_add(1));
         let name_locks = (0..NAME_LOCKS).map(|_| tokio::sync::Mutex::default()).collect();
-        let (others, readers, hold_support) = Default::default();
-        let streams =
-            Streams { log, meta, index, ids, name_locks, clock, others, readers, tallies, hold_support };
+        let (others, readers, hold_support, annotation_support, keys) = Default::default();
+        let streams = Streams {
+            log,
+            meta,
+            index,
+            ids,
+            name_locks,
+            marking: tokio::sync::Mutex::default(),
+            clock,
+            others,
+            readers,
+            tallies,
+            hold_support,
+            annotation_support,
+            keys,
+        };
         let leaving = streams.read().leaving();
         concurrently::try_all(leaving.iter().map(|named| streams.finish(named))).await?;
         let doomed: Vec<Archived> =
@@ -301,8 +323,25 @@ impl Streams {
         retention_bytes: u64,
         schema: Option<Arc<Schema>>,
     ) -> Result<Arc<Stream>> {
+        self.create_with_window(new, retention_bytes, None, schema).await
+    }
+
+    /// Like [`Streams::create_declared`], with an idempotency window that is stored in the same write.
+    ///
+    /// # Errors
+    /// Also fails if the window is out of range, or a node does not support it.
+    #[doc(hidden)]
+    pub async fn create_with_window(
+        &self,
+        new: NewStream,
+        retention_bytes: u64,
+        idempotency_window_secs: Option<u32>,
+        schema: Option<Arc<Schema>>,
+    ) -> Result<Arc<Stream>> {
         let shard_secs = new.backlog_secs;
-        self.create_with(new, shard_secs, retention_bytes, schema).await
+        self.check_window(idempotency_window_secs, shard_secs)?;
+        let settings = Altered { retention_bytes, idempotency_window_secs, ..Altered::default() };
+        self.create_with(new, shard_secs, settings, schema).await
     }
 
     /// Creates a stream whose shards have a retention of `shard_secs`.
@@ -310,10 +349,10 @@ impl Streams {
         &self,
         new: NewStream,
         shard_secs: u32,
-        retention_bytes: u64,
+        settings: Altered,
         schema: Option<Arc<Schema>>,
     ) -> Result<Arc<Stream>> {
-        let altered = (retention_bytes > 0).then_some(Altered { retention_bytes, ..Altered::default() });
+        let altered = (settings != Altered::default()).then_some(settings);
         let _guard = self.lock_name(&new.name).await;
         for _ in 0..MAX_ATTEMPTS {
             match self.entry(&new.name).await? {

@@ -59,7 +59,7 @@ impl Streams {
                 return Err(refusal(&stream.name, &self.measure_holds(stream, &blocking).await?, is_seen));
             }
         }
-        self.remove(stream, points).await
+        self.remove(stream, points, wait.is_none()).await
     }
 
     /// Lowers trim points to the tails, so that the trim spares the records that are appended after its check.
@@ -178,16 +178,13 @@ impl Streams {
         let is_held = allowed != points;
         allowed.retain(|(shard, up_to)| !self.log.trim_point(*shard).is_ok_and(|first| first > *up_to));
         if !allowed.is_empty() {
-            self.remove(stream, allowed).await?;
+            self.remove(stream, allowed, false).await?;
         }
         Ok(is_held)
     }
 
-    async fn remove(&self, stream: &Stream, points: Vec<(ShardId, Lsn)>) -> Result<()> {
-        // Concurrent trims share disk syncs.
-        let trims =
-            concurrently::try_all(points.into_iter().map(|(shard, up_to)| self.log.trim(shard, up_to)));
-        trims.await?;
+    async fn remove(&self, stream: &Stream, points: Vec<(ShardId, Lsn)>, force: bool) -> Result<()> {
+        self.trim_keeping_keys(stream, &points, force).await?;
         // A running reader may still receive the batches from a read that began before the trim.
         self.sample_readers_of(stream.id, true).await;
         Ok(())

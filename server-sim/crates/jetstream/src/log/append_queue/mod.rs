@@ -5,8 +5,10 @@
 //! the batches are deduplicated again and requeued.
 
 use super::frame_header::{self, Frame, FrameHeader};
+use super::frame_keys::{FINGERPRINT_BYTES, FrameKeys};
 use super::lsn::{self, MAX_FRAME_BATCHES};
 use super::precondition::AppendStreak;
+use hstream_store::condition::{AppendCondition, RecentKeys};
 use hstream_store::producer_table::{ProducerLimits, ProducerTable, StampOutcome};
 use hstream_store::{Appended, Lsn, NewBatch, ProducerStamp, Result, StampError, StoreError};
 use std::collections::VecDeque;
@@ -17,6 +19,8 @@ use tokio::time::Instant;
 const QUEUED_LSN_BASE: Lsn = 1 << 63;
 /// Upper bound of the bytes that a batch adds to a frame header.
 const MAX_BATCH_HEADER_BYTES: usize = 64;
+/// Maximum size of a frame header with fingerprints. NATS allows 64 KiB for all headers of a message.
+const MAX_KEYED_HEADER_BYTES: usize = 60 << 10;
 
 /// The append queue and deduplication state of one shard.
 #[derive(Debug, Default)]
@@ -35,6 +39,8 @@ pub struct Writer {
     is_uncertain: bool,
     /// Whether another node's message arrived, so that the queue must be deduplicated again before sending.
     stale: bool,
+    /// Whether the same is true of the queue's idempotency keys.
+    has_stale_keys: bool,
     /// The id and sequence of this writer's last stored frame.
     landed: (u128, u64),
     /// Stamps observed while older ones are being loaded. `None` if no load is running or some were missed.
@@ -71,9 +77,20 @@ pub struct SinceSnapshot {
     pub writing: bool,
 }
 
+/// A batch that is about to be queued.
+#[derive(Debug)]
+pub struct Submitted {
+    pub batch: NewBatch,
+    pub condition: AppendCondition,
+    pub crc: u32,
+    /// Its share of the queue's capacity.
+    pub room: OwnedSemaphorePermit,
+}
+
 #[derive(Debug)]
 struct Queued {
     batch: NewBatch,
+    condition: AppendCondition,
     crc: u32,
     since: Instant,
     waiters: Vec<Waiter>,
@@ -100,6 +117,7 @@ pub enum Admission {
 pub struct FrameBatches {
     pub batches: Vec<frame_header::Batch>,
     pub bodies: Vec<bytes::Bytes>,
+    pub keys: FrameKeys,
     /// When the first batch was queued.
     pub since: Instant,
 }
@@ -173,18 +191,17 @@ impl Writer {
     /// Queues a batch, or returns its position if it is a duplicate.
     ///
     /// # Errors
-    /// [`StoreError::Stamp`]. The writer is unchanged.
+    /// [`StoreError::Stamp`] or [`StoreError::Conflict`]. The writer is unchanged.
     pub fn accept(
         &mut self,
-        batch: NewBatch,
-        crc: u32,
-        room: OwnedSemaphorePermit,
+        Submitted { batch, condition, crc, room }: Submitted,
+        recent_keys: &RecentKeys,
         limits: &ProducerLimits,
         time_ms: u64,
     ) -> Result<Admission> {
         if let Some(stamp) = &batch.producer {
-            match self.deduplicate(stamp, limits, time_ms)? {
-                DedupOutcome::Store => self.note(stamp, batch.records, time_ms),
+            match self.deduplicate(stamp, condition.skipped_sequences, limits, time_ms)? {
+                DedupOutcome::Store => {}
                 DedupOutcome::Known(appended) => return Ok(Admission::Known(appended)),
                 DedupOutcome::Queued(at) => {
                     let Some(waiting) = self.line.get_mut(at) else {
@@ -197,15 +214,21 @@ impl Writer {
                 }
             }
         }
+        recent_keys
+            .check(&condition, self.line.iter().filter_map(|queued| queued.condition.fingerprints()))?;
+        if let Some(stamp) = &batch.producer {
+            self.note(stamp, batch.records, time_ms);
+        }
         let (reply, answer) = oneshot::channel();
         let waiters = vec![Waiter { repeat: false, reply }];
-        self.line.push_back(Queued { batch, crc, since: Instant::now(), waiters, _room: room });
+        self.line.push_back(Queued { batch, condition, crc, since: Instant::now(), waiters, _room: room });
         Ok(Admission::Queued(answer))
     }
 
     fn deduplicate(
         &mut self,
         stamp: &ProducerStamp,
+        skipped: u32,
         limits: &ProducerLimits,
         time_ms: u64,
     ) -> Result<DedupOutcome> {
@@ -216,18 +239,19 @@ impl Writer {
             let mut accepted = table.clone();
             for (number, waiting) in (self.first..).zip(&self.line) {
                 if let Some(stamp) = &waiting.batch.producer
-                    && accepted.check(stamp, limits, time_ms) == Ok(StampOutcome::Store)
+                    && accepted.check_skipping(stamp, waiting.condition.skipped_sequences, limits, time_ms)
+                        == Ok(StampOutcome::Store)
                 {
                     accepted.record(stamp, QUEUED_LSN_BASE + number, waiting.batch.records, time_ms);
                 }
             }
             accepted
         });
-        let mut stamp_outcome = accepted.check(stamp, limits, time_ms);
+        let mut stamp_outcome = accepted.check_skipping(stamp, skipped, limits, time_ms);
         if matches!(&stamp_outcome, Ok(StampOutcome::Repeat(known)) if known.lsn >= QUEUED_LSN_BASE && known.lsn - QUEUED_LSN_BASE < self.first)
         {
             // The original has been stored since.
-            stamp_outcome = table.check(stamp, limits, time_ms);
+            stamp_outcome = table.check_skipping(stamp, skipped, limits, time_ms);
         }
         Ok(match stamp_outcome? {
             StampOutcome::Store => DedupOutcome::Store,
@@ -253,17 +277,35 @@ impl Writer {
 
     /// Fails the queued batches that `check` rejects. No frame may be in flight.
     pub fn reject_fenced(&mut self, check: impl Fn(&ProducerStamp) -> Result<(), StampError>) {
-        let check = |waiting: &Queued| waiting.batch.producer.as_ref().map_or(Ok(()), &check);
-        if self.line.iter().all(|waiting| check(waiting).is_ok()) {
+        self.reject(|waiting| Ok(waiting.batch.producer.as_ref().map_or(Ok(()), &check)?));
+    }
+
+    /// Fails the queued batches whose keys another node may have stored meanwhile. No frame may be in flight.
+    pub fn reject_conflicts(&mut self, recent_keys: &RecentKeys, limits: &ProducerLimits, time_ms: u64) {
+        if !std::mem::take(&mut self.has_stale_keys) {
             return;
+        }
+        // A batch that is stored already would conflict with itself.
+        if self.stale {
+            self.requeue(limits, time_ms);
+        }
+        // The later batches of a rejected batch's producer must not be stored before it.
+        self.stale |= self.reject(|waiting| recent_keys.check(&waiting.condition, []));
+    }
+
+    /// Fails the queued batches that `check` rejects, and returns whether there were any.
+    fn reject(&mut self, check: impl Fn(&Queued) -> Result<()>) -> bool {
+        if self.line.iter().all(|waiting| check(waiting).is_ok()) {
+            return false;
         }
         self.accepted = None;
         for waiting in std::mem::take(&mut self.line) {
             match check(&waiting) {
                 Ok(()) => self.line.push_back(waiting),
-                Err(refused) => waiting.answer(&Err(refused.into())),
+                Err(refused) => waiting.answer(&Err(refused)),
             }
         }
+        true
     }
 
     /// Marks as many batches as fit into a frame as in flight, and returns them. Deduplicates the queue first if other
@@ -279,13 +321,20 @@ impl Writer {
             self.requeue(limits, time_ms);
         }
         let since = self.line.front()?.since;
-        let mut load = FrameBatches { batches: Vec::new(), bodies: Vec::new(), since };
-        let mut bytes = 0;
+        let mut load = FrameBatches { batches: Vec::new(), bodies: Vec::new(), keys: FrameKeys::None, since };
+        let (mut body_bytes, mut header_bytes, mut fingerprints, mut has_room) = (0, 0, Vec::new(), true);
         for waiting in self.line.iter().take(MAX_FRAME_BATCHES) {
-            bytes += waiting.batch.bytes.len() + MAX_BATCH_HEADER_BYTES;
-            if !load.batches.is_empty() && bytes > max_bytes {
+            let own: &[u32] = waiting.condition.fingerprints().map_or(&[], |own| own);
+            body_bytes += waiting.batch.bytes.len();
+            header_bytes += MAX_BATCH_HEADER_BYTES + own.len() * FINGERPRINT_BYTES;
+            let has_keys = fingerprints.len() + own.len() > 0;
+            let fits = body_bytes + header_bytes <= max_bytes
+                && !(has_keys && header_bytes > MAX_KEYED_HEADER_BYTES);
+            if !load.batches.is_empty() && !fits {
                 break;
             }
+            has_room = fits;
+            fingerprints.extend_from_slice(own);
             load.batches.push(frame_header::Batch {
                 len: u32::try_from(waiting.batch.bytes.len()).unwrap_or(u32::MAX),
                 crc: waiting.crc,
@@ -294,6 +343,7 @@ impl Writer {
             });
             load.bodies.push(waiting.batch.bytes.clone());
         }
+        load.keys = FrameKeys::new(fingerprints, has_room);
         self.batches_in_flight = load.batches.len();
         self.frame_in_flight = id;
         Some(load)
@@ -310,6 +360,7 @@ impl Writer {
         if !ours {
             self.accepted = None;
             self.stale = !self.line.is_empty();
+            self.has_stale_keys = self.stale;
             self.is_uncertain |= missed && self.batches_in_flight > 0;
         }
         let Some(FrameHeader::Frame(frame)) = frame_header else { return };
@@ -388,7 +439,7 @@ impl Writer {
                 self.line.push_back(waiting);
                 continue;
             };
-            match self.deduplicate(&stamp, limits, time_ms) {
+            match self.deduplicate(&stamp, waiting.condition.skipped_sequences, limits, time_ms) {
                 Ok(DedupOutcome::Store) => {
                     self.note(&stamp, waiting.batch.records, time_ms);
                     self.line.push_back(waiting);
@@ -457,227 +508,4 @@ impl Queued {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::lsn::{EMPTY_TAIL, lsn};
-    use super::*;
-    use bytes::Bytes;
-    use futures::FutureExt as _;
-    use std::sync::Arc;
-    use tokio::sync::Semaphore;
-
-    fn writer() -> Writer {
-        let mut writer = Writer::default();
-        writer.gather();
-        assert!(writer.load(ProducerTable::default()));
-        writer
-    }
-
-    fn offer(writer: &mut Writer, producer: u128, sequence: u64) -> Result<Admission> {
-        let room = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
-        let stamp = (producer > 0).then_some(ProducerStamp { id: producer, epoch: 0, sequence });
-        let batch = NewBatch { bytes: Bytes::from_static(b"x"), records: 1, producer: stamp };
-        writer.accept(batch, 0, room, &ProducerLimits::default(), 5)
-    }
-
-    fn wait(writer: &mut Writer, producer: u128, sequence: u64) -> oneshot::Receiver<Result<Appended>> {
-        match offer(writer, producer, sequence).unwrap() {
-            Admission::Queued(answer) => answer,
-            Admission::Known(known) => panic!("stored already: {known:?}"),
-        }
-    }
-
-    fn start_frame(writer: &mut Writer, id: u128) -> Option<FrameBatches> {
-        writer.start_frame(id, 1 << 20, &ProducerLimits::default(), 5)
-    }
-
-    fn frame(id: u128, load: FrameBatches) -> FrameHeader {
-        let (prev, batches) = (EMPTY_TAIL, load.batches);
-        FrameHeader::Frame(Frame {
-            id,
-            first: false,
-            prev,
-            prev_ms: 0,
-            time_ms: 5,
-            stamped: 0,
-            batches,
-            totals: None,
-        })
-    }
-
-    fn answer(waiting: oneshot::Receiver<Result<Appended>>) -> Option<Result<(Lsn, bool)>> {
-        let outcome = waiting.now_or_never()?.expect("an answer");
-        Some(outcome.map(|appended| (appended.lsn, appended.repeat)))
-    }
-
-    #[test]
-    fn stored_frame_answers_its_appends_and_later_ones_go_in_the_next() {
-        let mut writer = writer();
-        let (first, second) = (wait(&mut writer, 1, 0), wait(&mut writer, 0, 0));
-        let load = start_frame(&mut writer, 7).unwrap();
-        assert_eq!(load.batches.len(), 2);
-        let (repeat, third) = (wait(&mut writer, 1, 0), wait(&mut writer, 1, 1));
-        writer.observe(3, Some(&frame(7, load)), false, false);
-        assert_eq!(answer(first), Some(Ok((lsn(3, 0), false))));
-        assert_eq!(answer(repeat), Some(Ok((lsn(3, 0), true))));
-        assert_eq!(answer(second), Some(Ok((lsn(3, 1), false))));
-        assert!(!writer.is_in_flight() && !writer.is_idle());
-        assert!(matches!(offer(&mut writer, 1, 0), Ok(Admission::Known(known)) if known.lsn == lsn(3, 0)));
-        let load = start_frame(&mut writer, 8).unwrap();
-        writer.observe(9, Some(&frame(8, load)), false, false);
-        assert_eq!(answer(third), Some(Ok((lsn(9, 0), false))));
-        assert!(writer.is_idle() && start_frame(&mut writer, 9).is_none());
-    }
-
-    #[test]
-    fn batch_stored_by_another_node_is_not_sent_again() {
-        for batches_in_flight in [false, true] {
-            let mut writer = writer();
-            let (waiting, plain) = (wait(&mut writer, 1, 0), wait(&mut writer, 0, 0));
-            let load = start_frame(&mut writer, 7).unwrap();
-            if !batches_in_flight {
-                writer.requeue(&ProducerLimits::default(), 5);
-            }
-            // The same batch, through another node.
-            let theirs = FrameBatches { batches: load.batches[..1].to_vec(), ..load };
-            writer.observe(4, Some(&frame(99, theirs)), false, false);
-            if batches_in_flight {
-                writer.requeue(&ProducerLimits::default(), 5);
-            }
-            let load = start_frame(&mut writer, 8).unwrap();
-            assert_eq!((load.batches.len(), load.batches[0].stamp), (1, None));
-            assert_eq!(answer(waiting), Some(Ok((lsn(4, 0), true))));
-            writer.observe(5, Some(&frame(8, load)), false, false);
-            assert_eq!(answer(plain), Some(Ok((lsn(5, 0), false))));
-        }
-    }
-
-    #[test]
-    fn stamps_stored_by_other_nodes_apply_at_once() {
-        let mut writer = writer();
-        let _waiting = wait(&mut writer, 0, 0);
-        assert!(offer(&mut writer, 1, 1).is_err());
-        let stamp = Some(ProducerStamp { id: 1, epoch: 0, sequence: 0 });
-        let batch = frame_header::Batch { len: 1, crc: 0, records: 1, stamp };
-        let theirs = FrameBatches { batches: vec![batch], bodies: vec![], since: Instant::now() };
-        writer.observe(4, Some(&frame(99, theirs)), false, false);
-        let _next = wait(&mut writer, 1, 1);
-        assert!(matches!(offer(&mut writer, 1, 0), Ok(Admission::Known(known)) if known.lsn == lsn(4, 0)));
-    }
-
-    #[test]
-    fn failure_answers_all_appends_and_discards_their_stamps() {
-        let mut writer = writer();
-        let (first, repeat) = (wait(&mut writer, 1, 0), wait(&mut writer, 1, 0));
-        start_frame(&mut writer, 7).unwrap();
-        let behind = wait(&mut writer, 1, 1);
-        writer.fail(&StoreError::Closed);
-        for waiting in [first, repeat, behind] {
-            assert_eq!(answer(waiting), Some(Err(StoreError::Closed)));
-        }
-        assert!(offer(&mut writer, 1, 1).is_err());
-        let _again = wait(&mut writer, 1, 0);
-    }
-
-    #[test]
-    fn unstamped_batch_with_an_unknown_outcome_is_not_resent() {
-        let mut writer = writer();
-        let (plain, exact) = (wait(&mut writer, 0, 0), wait(&mut writer, 1, 0));
-        start_frame(&mut writer, 7).unwrap();
-        let behind = wait(&mut writer, 0, 0);
-        let batch = frame_header::Batch { len: 1, crc: 0, records: 1, stamp: None };
-        let theirs = FrameBatches { batches: vec![batch], bodies: vec![], since: Instant::now() };
-        writer.observe(9, Some(&frame(99, theirs)), false, true);
-        writer.requeue(&ProducerLimits::default(), 5);
-        assert!(matches!(answer(plain), Some(Err(StoreError::Unreachable(_)))));
-        assert_eq!((answer(exact), answer(behind)), (None, None));
-        assert_eq!(start_frame(&mut writer, 8).unwrap().batches.len(), 2);
-    }
-
-    #[test]
-    fn reloaded_stamps_deduplicate_waiting_batches() {
-        let mut writer = writer();
-        let waiting = wait(&mut writer, 1, 0);
-        let load = start_frame(&mut writer, 7).unwrap();
-        let stamp = load.batches[0].stamp.unwrap();
-        // The frame was stored and trimmed, and another node's message followed.
-        writer.observe(9, None, true, true);
-        writer.requeue(&ProducerLimits::default(), 5);
-        assert!(writer.waits_for_stamps());
-        writer.gather();
-        let mut table = ProducerTable::default();
-        table.record(&stamp, lsn(7, 0), 1, 5);
-        assert!(writer.load(table));
-        assert!(start_frame(&mut writer, 8).is_none());
-        assert_eq!(answer(waiting), Some(Ok((lsn(7, 0), true))));
-    }
-
-    #[test]
-    fn late_acknowledgement_counts_after_newer_messages() {
-        let mut writer = writer();
-        let (plain, exact) = (wait(&mut writer, 0, 0), wait(&mut writer, 1, 0));
-        let load = start_frame(&mut writer, 7).unwrap();
-        let behind = wait(&mut writer, 0, 0);
-        writer.observe(9, None, false, true);
-        let FrameHeader::Frame(frame) = frame(7, load) else { unreachable!() };
-        writer.stored_earlier(8, &frame);
-        assert_eq!(answer(plain), Some(Ok((lsn(8, 0), false))));
-        assert_eq!(answer(exact), Some(Ok((lsn(8, 1), false))));
-        assert_eq!((writer.is_in_flight(), writer.landed(7), answer(behind)), (false, Some(8), None));
-        assert!(!writer.is_loaded());
-        writer.stored_earlier(8, &frame);
-        assert_eq!(start_frame(&mut writer, 8).unwrap().batches.len(), 1);
-    }
-
-    #[test]
-    fn missed_stamps_force_a_reload() {
-        let mut writer = writer();
-        let _waiting = wait(&mut writer, 1, 0);
-        writer.observe(4, None, true, false);
-        assert!(!writer.is_loaded() && writer.waits_for_stamps());
-        writer.gather();
-        writer.observe(5, None, true, false);
-        assert!(!writer.load(ProducerTable::default()), "missed while they were read back");
-    }
-
-    #[test]
-    fn frame_respects_its_batch_and_byte_limits() {
-        let mut writer = writer();
-        let waiting: Vec<_> = (0..MAX_FRAME_BATCHES + 10).map(|_| wait(&mut writer, 0, 0)).collect();
-        assert_eq!(start_frame(&mut writer, 7).unwrap().batches.len(), MAX_FRAME_BATCHES);
-        assert_eq!(
-            writer
-                .start_frame(7, 10 * (1 + MAX_BATCH_HEADER_BYTES), &ProducerLimits::default(), 5)
-                .unwrap()
-                .batches
-                .len(),
-            10
-        );
-        assert_eq!(writer.start_frame(7, 0, &ProducerLimits::default(), 5).unwrap().batches.len(), 1);
-        drop(waiting);
-    }
-
-    /// The queue never drains in this test.
-    #[test]
-    fn idle_producers_are_evicted_even_if_the_queue_never_drains() {
-        // 32 producers are active at any time.
-        let limits = ProducerLimits { producers: 64, forgotten: 256, retention_ms: 640 };
-        let mut writer = writer();
-        let add = |writer: &mut Writer, id: u64| {
-            let room = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
-            let stamp = Some(ProducerStamp { id: u128::from(id), epoch: 0, sequence: 0 });
-            let batch = NewBatch { bytes: Bytes::from_static(b"x"), records: 1, producer: stamp };
-            writer.accept(batch, 0, room, &limits, id * 20).unwrap();
-        };
-        add(&mut writer, 1);
-        for id in 2..1_000 {
-            let load = start_frame(&mut writer, u128::from(id)).unwrap();
-            add(&mut writer, id);
-            let FrameHeader::Frame(frame) = frame(u128::from(id), load) else { unreachable!() };
-            let frame_header = FrameHeader::Frame(Frame { time_ms: id * 20, ..frame });
-            writer.observe(id, Some(&frame_header), false, false);
-            writer.shrink(&limits, id * 20);
-        }
-        let accepted = writer.accepted.as_ref().map_or(0, ProducerTable::len);
-        assert!(accepted < 100, "{accepted} are remembered");
-    }
-}
+mod tests;
