@@ -1,13 +1,12 @@
 //! Exact numbers of up to 38 digits. Decision 0069 has the reasons for their rules.
+//!
+//! Their arithmetic is in the SQL crate. Its 256-bit integers would change type inference for `i128` in programs that use the client.
 
-mod arithmetic;
-#[cfg(test)]
-mod tests;
+mod rounding;
 mod text;
-mod unrounded;
 
+pub use rounding::Rounding;
 pub use text::digits_order;
-pub use unrounded::{Rounding, Unrounded};
 
 use std::cmp::Ordering;
 
@@ -29,6 +28,7 @@ pub struct Decimal {
 
 impl Decimal {
     /// Returns `None` if the mantissa or the scale is too large.
+    #[inline]
     pub fn new(mantissa: i128, scale: u32) -> Option<Decimal> {
         const LIMIT: u128 = 10_u128.pow(MAX_DIGITS);
         (mantissa.unsigned_abs() < LIMIT && scale <= MAX_SCALE).then_some(Decimal { mantissa, scale })
@@ -56,7 +56,7 @@ impl Decimal {
     }
 
     /// The number of digits from the first that is not 0 to the last.
-    fn digits(self) -> u32 {
+    pub fn digits(self) -> u32 {
         self.mantissa.unsigned_abs().checked_ilog10().map_or(0, |log| log + 1)
     }
 
@@ -97,7 +97,7 @@ impl Decimal {
     }
 
     /// Removes trailing zeros, but keeps `min_scale` digits after the point.
-    fn trimmed(self, min_scale: u32) -> Decimal {
+    pub fn trimmed(self, min_scale: u32) -> Decimal {
         let Decimal { mut mantissa, mut scale } = self;
         while scale > min_scale && mantissa % 10 == 0 {
             (mantissa, scale) = (mantissa / 10, scale - 1);
@@ -117,13 +117,12 @@ impl Decimal {
             return self;
         }
         // The mantissa loses a digit, so a carry fits.
-        Decimal { mantissa: Unrounded::from(self).mantissa_at(scale, rounding).as_i128(), scale }
+        Decimal { mantissa: rounding.drop_digits(self.mantissa, self.scale - scale), scale }
     }
 
     /// Rounds to a multiple of `10^zeros`. Returns `None` if the result is too large.
     pub fn round_whole(self, zeros: u32, rounding: Rounding) -> Option<Decimal> {
-        let shifted = Unrounded { scale: self.scale + zeros, ..self.into() };
-        match shifted.mantissa_at(0, rounding).as_i128() {
+        match rounding.drop_digits(self.mantissa, self.scale + zeros) {
             0 => Some(0_i64.into()),
             units => Decimal::new(units.checked_mul(10_i128.checked_pow(zeros)?)?, 0),
         }

@@ -1,7 +1,6 @@
 //! The text of a decimal.
 
-use super::{Decimal, MAX_DIGITS, MAX_SCALE, Rounding, Unrounded};
-use ethnum::I256;
+use super::{Decimal, MAX_DIGITS, MAX_SCALE, Rounding};
 use std::cmp::Ordering;
 use std::fmt;
 
@@ -51,13 +50,14 @@ fn read(text: &str, max_scale: u32) -> Option<(Decimal, bool)> {
             Decimal::new(sign * mantissa.checked_mul(factor)?, 0)?
         }
         Ok(scale) if scale > max_scale => {
-            let number = Unrounded { mantissa: I256::new(sign * mantissa), scale };
-            let at = |rounding| number.mantissa_at(max_scale, rounding);
+            let at = |rounding: Rounding| rounding.drop_digits(sign * mantissa, scale - max_scale);
             is_exact &= at(Rounding::Floor) == at(Rounding::Ceiling);
-            Decimal::new(at(Rounding::HalfAway).as_i128(), max_scale)?
+            Decimal::new(at(Rounding::HalfAway), max_scale)?
         }
         Ok(scale) if first_dropped >= Some(b'5') => {
-            Unrounded { mantissa: I256::new(sign * (mantissa + 1)), scale }.rounded()?
+            // Rounding up can carry into a 39th digit.
+            let mantissa = sign * (mantissa + 1);
+            Decimal::new(mantissa, scale).or_else(|| Decimal::new(mantissa / 10, scale.checked_sub(1)?))?
         }
         Ok(scale) => Decimal::new(sign * mantissa, scale)?,
     };

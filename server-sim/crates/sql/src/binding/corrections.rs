@@ -8,7 +8,7 @@ use super::scope::Binder;
 use crate::expressions::adapted::corrected_parts;
 use crate::expressions::functions::{CORRECTED, DATE_BYTES, LONG_TEXT_AS_TIME, TEXT_AS_TIME, iso_timestamp};
 use crate::expressions::{Expression, MAX_LEVELS, Operation};
-use crate::values::decimal::Decimal;
+use crate::values::decimal::{Decimal, DecimalArithmetic as _};
 use crate::values::number::to_float;
 use crate::values::{Types, Value};
 use hstream_query::engine::SqlError;

@@ -1,7 +1,7 @@
 //! Arithmetic on numbers, times and intervals.
 
 use super::function_entry::Outcome;
-use crate::values::decimal::Decimal;
+use crate::values::decimal::{Decimal, DecimalArithmetic as _};
 use crate::values::interval::{DAY, Interval};
 use crate::values::number::finite;
 use crate::values::time::{self, OUT_OF_RANGE, to_plausible_timestamp};

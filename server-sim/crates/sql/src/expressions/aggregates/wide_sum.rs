@@ -2,7 +2,7 @@
 
 use super::exact_codec::{wide, write_wide};
 use crate::values::Value;
-use crate::values::decimal::{Decimal, NARROW_DIGITS, Rounding, Unrounded};
+use crate::values::decimal::{Decimal, DecimalArithmetic as _, NARROW_DIGITS, Rounding, Unrounded};
 use crate::values::interval::{Interval, SECOND};
 use crate::values::number::to_float;
 use ethnum::I256;

@@ -4,7 +4,7 @@ use super::arguments::{FLOAT, INTEGER, NUMBER, number, whole_number};
 use crate::expressions::function_entry::{Expansion, Function, Outcome};
 use crate::expressions::{Arithmetic, DECIMAL_OVERFLOW};
 use crate::values::Value;
-use crate::values::decimal::{self, NARROW_DIGITS};
+use crate::values::decimal::{self, DecimalArithmetic as _, NARROW_DIGITS};
 use crate::values::number::{self, finite};
 
 /// A way to round, for floats and for decimals.

@@ -1,7 +1,7 @@
 //! Tests of decimals. `tests/sql/decimals.py` compares their arithmetic with Python's.
 
-use super::{Decimal, Rounding, digits_order};
-use crate::sql_value::Value;
+use super::{Decimal, DecimalArithmetic as _, Rounding, Unrounded, digits_order};
+use crate::values::Value;
 use proptest::prelude::*;
 use rust_decimal::{Decimal as Narrow, RoundingStrategy};
 
@@ -83,6 +83,17 @@ fn any_decimal() -> impl Strategy<Value = Decimal> {
 
 proptest! {
     #![proptest_config(hstream_testkit::sample::seeded())]
+
+    #[test]
+    fn rounding_is_the_same_in_128_and_256_bits(units in 1 - 10_i128.pow(38)..10_i128.pow(38), zeros in 0..38_u32) {
+        use Rounding::{Ceiling, Floor, HalfAway, HalfEven, ToOdd, ToZero};
+        let number = Decimal::new(units - units % 10_i128.pow(zeros), 76).unwrap();
+        for scale in 0..=76 {
+            for rounding in [ToZero, Floor, Ceiling, HalfAway, HalfEven, ToOdd] {
+                assert_eq!(Unrounded::from(number).mantissa_at(scale, rounding), number.round(scale, rounding).mantissa());
+            }
+        }
+    }
 
     /// Release `ecff041c` computes with `rust_decimal` alone.
     #[test]

@@ -1,29 +1,16 @@
 //! Intermediate results of 256 bits, and their rounding to a DECIMAL.
 
-use super::{Decimal, MAX_DIGITS, MAX_SCALE};
+use super::{Decimal, MAX_DIGITS, MAX_SCALE, Rounding};
 use ethnum::I256;
 
 /// The number of digits that 256 bits always hold.
 const CAPACITY: u32 = 76;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Rounding {
-    ToZero,
-    Floor,
-    Ceiling,
-    /// To the nearest number, and a tie away from zero.
-    HalfAway,
-    /// To the nearest number, and a tie to the even one.
-    HalfEven,
-    /// An inexact result becomes odd, so that a later rounding cannot take it for a tie.
-    ToOdd,
-}
-
 /// The number `mantissa / 10^scale`.
 #[derive(Debug, Clone, Copy)]
-pub struct Unrounded {
-    pub mantissa: I256,
-    pub scale: u32,
+pub(crate) struct Unrounded {
+    pub(crate) mantissa: I256,
+    pub(crate) scale: u32,
 }
 
 impl From<Decimal> for Unrounded {
@@ -50,26 +37,18 @@ fn divide(dividend: I256, divisor: I256, rounding: Rounding) -> I256 {
     let sign = remainder.signum128() * divisor.signum128();
     let to_half = remainder.abs().cmp(&(divisor.abs() - remainder.abs()));
     let is_odd = quotient.as_i128() & 1 == 1;
-    let is_away = match rounding {
-        Rounding::ToZero => false,
-        Rounding::Floor => sign < 0,
-        Rounding::Ceiling => sign > 0,
-        Rounding::HalfAway => to_half.is_ge(),
-        Rounding::HalfEven => to_half.is_gt() || to_half.is_eq() && is_odd,
-        Rounding::ToOdd => !is_odd,
-    };
-    if is_away { quotient + sign } else { quotient }
+    if rounding.is_away(sign, to_half, is_odd) { quotient + sign } else { quotient }
 }
 
 impl Unrounded {
     /// Returns `None` unless the parts can be those of a sum.
-    pub fn new(mantissa: I256, scale: u32) -> Option<Unrounded> {
+    pub(crate) fn new(mantissa: I256, scale: u32) -> Option<Unrounded> {
         let limit = power(CAPACITY) * 2;
         (scale <= MAX_SCALE && (-limit..=limit).contains(&mantissa)).then_some(Unrounded { mantissa, scale })
     }
 
     /// The mantissa for another scale. It must fit in 256 bits.
-    pub fn mantissa_at(self, scale: u32, rounding: Rounding) -> I256 {
+    pub(crate) fn mantissa_at(self, scale: u32, rounding: Rounding) -> I256 {
         match self.scale.checked_sub(scale) {
             Some(0) => self.mantissa,
             Some(dropped) => divide(self.mantissa, power(dropped.min(CAPACITY)), rounding),
@@ -78,7 +57,7 @@ impl Unrounded {
     }
 
     /// Adds, and gives up digits after the point if a term would need more than 76. Returns `None` if that is not enough.
-    pub fn plus(self, other: Unrounded) -> Option<Unrounded> {
+    pub(crate) fn plus(self, other: Unrounded) -> Option<Unrounded> {
         let room = |term: Unrounded| (term.scale + CAPACITY).checked_sub(digits(term.mantissa));
         let scale = self.scale.max(other.scale).min(room(self)?).min(room(other)?);
         let mantissa = self.mantissa_at(scale, Rounding::ToOdd) + other.mantissa_at(scale, Rounding::ToOdd);
@@ -86,7 +65,7 @@ impl Unrounded {
     }
 
     /// Rounds to 38 digits. Returns `None` if the whole part has more.
-    pub fn rounded(self) -> Option<Decimal> {
+    pub(crate) fn rounded(self) -> Option<Decimal> {
         let excess = digits(self.mantissa).saturating_sub(MAX_DIGITS);
         let scale = self.scale.checked_sub(excess)?.min(MAX_SCALE);
         let mantissa = self.mantissa_at(scale, Rounding::HalfEven).as_i128();
@@ -95,7 +74,7 @@ impl Unrounded {
     }
 
     /// The quotient, rounded to 38 digits. Returns `None` if its whole part has more, or the divisor is zero.
-    pub fn divided(self, divisor: Decimal) -> Option<Decimal> {
+    pub(crate) fn divided(self, divisor: Decimal) -> Option<Decimal> {
         if divisor.is_zero() {
             return None;
         }
