@@ -3,13 +3,14 @@
 use super::{alone, load::Load};
 use futures::future::join_all;
 use hstream_server::local_cluster::{TestCluster, TestClusterError};
+use hstream_server::store::now_ms;
 use hstream_testkit::{HANG_TIMEOUT, eventually};
-use hstreamdb::{Client, Consumer, Record, StartFrom, StreamOptions, SubscriptionOptions};
+use hstreamdb::{Client, Consumer, Record, RecordBatch, StartFrom, StreamOptions, SubscriptionOptions};
 use hstreamdb_proto::api::{
     GetSubscriptionRequest, LookupSubscriptionRequest, h_stream_api_client::HStreamApiClient,
 };
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// Checks that the load makes progress before, during and after a fault on each node in turn.
 async fn goes_on_through(
@@ -148,9 +149,7 @@ async fn resumed_node_reports_no_stale_checkpoint() {
     let consumer = client.consumer("t").start().await.unwrap();
     let before = move_on(&client, &consumer, 0).await;
     let wire = |address| HStreamApiClient::connect(format!("http://{address}"));
-    let request = LookupSubscriptionRequest { subscription_id: "t".into() };
-    let mut any = wire(cluster.addresses()[0]).await.unwrap();
-    let owner = any.lookup_subscription(request).await.unwrap().into_inner().server_node.unwrap().id;
+    let owner = owner_of(&cluster, "t").await;
     let old = wire(cluster.address(owner).unwrap()).await.unwrap();
     cluster.pause(owner).await.unwrap();
     // Send the requests while the node is frozen, so that it answers as soon as it resumes.
@@ -168,4 +167,52 @@ async fn resumed_node_reports_no_stale_checkpoint() {
     }
     client.close(HANG_TIMEOUT).await.unwrap();
     cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scheduled_records_keep_their_times_and_order_when_their_owner_is_killed() {
+    let _alone = alone().await;
+    let cluster = TestCluster::start(3).await.unwrap();
+    let client = Client::connect(&cluster.url()).await.unwrap();
+    client.create_stream("t", StreamOptions::new()).await.unwrap();
+    client.create_subscription("t", "t", SubscriptionOptions::new().strict_order(true)).await.unwrap();
+    let (mut batch, times) =
+        (RecordBatch::with_capacity(4, 0), [3_600_000, 4000, 3000, 0].map(|ms| now_ms() + ms));
+    for (index, time) in times.into_iter().enumerate() {
+        batch.push("key", b"job");
+        batch.set_deliver_at_ms(index, time as i64);
+    }
+    client.append_batch("t", batch).await.unwrap().into_result().unwrap();
+    let mut received = Vec::new();
+    let mut receive = async |consumer: &Consumer| {
+        let batch = timeout(HANG_TIMEOUT, consumer.next_batch()).await.unwrap().unwrap().unwrap();
+        let index = batch.ids()[0].batch_index as usize;
+        assert!(now_ms() >= times[index], "record {index} is early");
+        // A time that has passed before the append counts as the append time.
+        received.push((times[index].max(batch.publish_time_ms() as u64), index));
+        consumer.ack_batch(&batch).unwrap();
+    };
+    let consumer = client.consumer("t").start().await.unwrap();
+    receive(&consumer).await;
+    consumer.stop(HANG_TIMEOUT).await.unwrap();
+
+    cluster.kill(owner_of(&cluster, "t").await).await.unwrap();
+    let consumer = client.consumer("t").start().await.unwrap();
+    receive(&consumer).await;
+    receive(&consumer).await;
+    assert!(received.is_sorted_by(|one, next| one < next), "{received:?}");
+    eventually("only the distant record is left", HANG_TIMEOUT, || async {
+        client.subscription_status("t").await.is_ok_and(|status| {
+            (status.scheduled_records, status.waiting_records + status.in_flight_records) == (1, 0)
+        })
+    })
+    .await;
+    client.close(HANG_TIMEOUT).await.unwrap();
+    cluster.shutdown().await;
+}
+
+async fn owner_of(cluster: &TestCluster, subscription: &str) -> u32 {
+    let mut any = HStreamApiClient::connect(format!("http://{}", cluster.addresses()[0])).await.unwrap();
+    let request = LookupSubscriptionRequest { subscription_id: subscription.into() };
+    any.lookup_subscription(request).await.unwrap().into_inner().server_node.unwrap().id
 }

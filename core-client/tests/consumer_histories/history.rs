@@ -70,6 +70,7 @@ pub enum Event {
     Appended {
         record: usize,
         id: RecordId,
+        began: Duration,
     },
     Worker(usize, WorkerEvent),
     ServerExits(Exit),
@@ -109,7 +110,7 @@ impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:8.3} ", self.at.as_secs_f64())?;
         match &self.event {
-            Event::Appended { record, id } => write!(f, "r{record} appended as {id}"),
+            Event::Appended { record, id, .. } => write!(f, "r{record} appended as {id}"),
             Event::Worker(worker, WorkerEvent::Started { record, call, delivery_count }) => {
                 write!(f, "w{worker} starts r{record} (call {call}, delivery {delivery_count})")
             }

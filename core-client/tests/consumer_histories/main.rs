@@ -19,7 +19,7 @@ mod tap;
 mod worker;
 
 use hstream_testkit::sample;
-use plan::FIRST_WORKLOAD_SEED;
+use plan::{FIRST_SCHEDULE_SEED, FIRST_WORKLOAD_SEED};
 use std::collections::BTreeSet;
 
 /// Seeds that have found a fault.
@@ -31,7 +31,11 @@ fn simulated_histories_hold() {
     // The steps are prime, because the remainders of a seed select parts of its plan.
     let faults = sample::every(89, 0..2700);
     let workloads = sample::every(61, FIRST_WORKLOAD_SEED..FIRST_WORKLOAD_SEED + 500);
-    let sampled = BTreeSet::from_iter(faults.chain(workloads).chain(KEPT_SEEDS.iter().copied()));
+    let schedules =
+        sample::every(127, 0..500).chain(sample::every(101, FIRST_WORKLOAD_SEED..FIRST_WORKLOAD_SEED + 100));
+    let schedules = schedules.map(|seed| FIRST_SCHEDULE_SEED + seed);
+    let sampled =
+        BTreeSet::from_iter(faults.chain(workloads).chain(schedules).chain(KEPT_SEEDS.iter().copied()));
     seeds::simulate(&seeds::selected().unwrap_or_else(|| Vec::from_iter(sampled)));
 }
 

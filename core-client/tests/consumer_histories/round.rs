@@ -5,7 +5,7 @@ use crate::{
     history::{Entry, Event, History, WorkerEvent},
     network::{Machine, Network},
     payload::{self, number_of},
-    plan::{DEAD_LETTERS, Plan, Position, STREAM, SUBSCRIPTION, Step, ms},
+    plan::{DEAD_LETTERS, DISTANT, Plan, Position, STREAM, SUBSCRIPTION, Step, ms},
     server::Server,
     worker::Worker,
 };
@@ -82,6 +82,10 @@ impl Round<'_> {
         while self.ids.lock().await.len() < self.plan.records.len() {
             self.append(self.plan.last_batch_size).await?;
         }
+        let delays = self.plan.records.iter().map(|record| record.delay);
+        if let Some(longest) = delays.filter(|delay| (ms(1)..DISTANT).contains(delay)).max() {
+            sleep(longest).await;
+        }
         self.drain().await
     }
 
@@ -100,13 +104,17 @@ impl Round<'_> {
         let mut batch = RecordBatch::with_capacity(count, 0);
         for (number, record) in self.plan.records.iter().enumerate().skip(ids.len()).take(count) {
             batch.push(&format!("k{}", record.key), payload::of(self.plan, number).as_bytes());
+            if !record.delay.is_zero() {
+                batch.set_delay(number - ids.len(), record.delay);
+            }
         }
+        let began = self.history.now();
         let outcome = self.admin.append_batch(STREAM, batch).await?;
         if let Some((_, error)) = outcome.errors.first() {
             return Err(error.clone());
         }
         for id in outcome.ids.iter().flatten() {
-            self.history.note(Event::Appended { record: ids.len(), id: *id });
+            self.history.note(Event::Appended { record: ids.len(), id: *id, began });
             ids.push(*id);
         }
         Ok(())

@@ -37,7 +37,7 @@ fn check_overtaking(timeline: &Timeline<'_>, waits: &[Wait<'_>], found: &mut Vec
         let of_key = before.iter().filter(|other| has_key_order && record(other.run).key == record(run).key);
         let since = of_key.map(|other| other.run.end).fold(wait.since, Duration::max);
         let overtakers = Vec::from_iter(before.iter().filter(|other| {
-            other.run.record > run.record
+            timeline.precedes(run.record, other.run.record)
                 && other.run.start > since
                 && other.eligible >= wait.eligible
                 && other.previous.is_none()

@@ -39,7 +39,9 @@ pub fn check(timeline: &Timeline<'_>, waits: &[Wait<'_>], found: &mut Vec<Violat
         if wait.previous.is_none()
             && !may_reorder
             && let Some(later) = before.find(|other| {
-                other.record > run.record && other.start > wait.calm && is_in_lane(other.record)
+                timeline.precedes(run.record, other.record)
+                    && other.start > wait.calm
+                    && is_in_lane(other.record)
             })
         {
             violated("a lane is out of order", format!("after r{} at {:.3?}", later.record, later.start));

@@ -7,6 +7,7 @@ mod idleness;
 mod lanes;
 mod order;
 mod outcomes;
+mod schedule;
 mod settlement;
 mod status;
 mod timeline;
@@ -41,6 +42,7 @@ pub enum Rule {
     Batches,
     Status,
     Lanes,
+    Schedule,
 }
 
 impl fmt::Display for Rule {
@@ -57,6 +59,7 @@ impl fmt::Display for Rule {
             Rule::Batches => "rule 8, batches follow their limits",
             Rule::Status => "rule 9, the status explains a wait",
             Rule::Lanes => "rule 10, a worker keeps its order",
+            Rule::Schedule => "rule 11, a scheduled record is on time",
         })
     }
 }
@@ -98,7 +101,9 @@ pub fn violations(plan: &Plan, entries: &[Entry]) -> Vec<Violation> {
             check(&timeline, &mut found);
         }
         let waits = waits::of(&timeline);
-        for check in [idleness::check, fairness::check, batches::check, status::check, lanes::check] {
+        for check in
+            [idleness::check, fairness::check, batches::check, status::check, lanes::check, schedule::check]
+        {
             check(&timeline, &waits, &mut found);
         }
     }

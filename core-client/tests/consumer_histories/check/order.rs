@@ -35,12 +35,18 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
         let Some(last) = timeline.runs.iter().rfind(|run| timeline.records[run.record].key == key) else {
             continue;
         };
-        let newest = timeline.records.iter().rposition(|record| record.key == key).unwrap();
+        let due = timeline
+            .records
+            .iter()
+            .enumerate()
+            .filter(|(_, record)| record.key == key && record.due.0 <= timeline.finished);
+        let Some((newest, _)) = due.max_by_key(|(_, record)| record.due.1) else { continue };
         let is_excused = is_removed(timeline, newest, NEVER)
             || timeline.records[last.record].trimmed <= last.start
             || timeline.sought_in(last.record, Period(last.session, last.start));
         // A newest record that never started is a matter for rule 1.
-        if last.record != newest && !is_excused && timeline.runs_of(newest).next().is_some() {
+        if timeline.precedes(last.record, newest) && !is_excused && timeline.runs_of(newest).next().is_some()
+        {
             let reason = format!("last, but the newest record is r{newest}");
             found.push(Violation::of_start(Rule::Order, "a key ends on an old record", last, reason));
         }
@@ -67,7 +73,7 @@ fn later_start<'a>(timeline: &Timeline<'_>, run: &Run, before: &'a [Run]) -> Opt
     let record = &timeline.records[run.record];
     let mut since_previous = before.iter().rev().take_while(|other| other.record != run.record);
     since_previous.find(|other| {
-        other.record > run.record
+        timeline.precedes(run.record, other.record)
             && timeline.records[other.record].key == record.key
             && record.trimmed > run.start
             && !timeline.server_crashed_in(Period(other.session, run.start))
@@ -80,7 +86,7 @@ fn later_start<'a>(timeline: &Timeline<'_>, run: &Run, before: &'a [Run]) -> Opt
 
 /// Returns an earlier record of the key that was never acknowledged or removed.
 fn open_predecessor(timeline: &Timeline<'_>, run: &Run, before: &[Run]) -> Option<usize> {
-    (0..run.record).find(|&earlier| {
+    (0..timeline.records.len()).filter(|other| timeline.precedes(*other, run.record)).find(|&earlier| {
         let is_ack = |other: &Run| {
             other.record == earlier && other.outcome == Outcome::Acked && other.end <= run.start
         };

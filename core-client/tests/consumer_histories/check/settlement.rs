@@ -1,4 +1,4 @@
-//! Rule 1: every record ends acknowledged, dead-lettered, trimmed or skipped by a seek.
+//! Rule 1: every record ends acknowledged, dead-lettered, trimmed or skipped by a seek, unless it is not due yet.
 //!
 //! After a seek back, a record needs a new acknowledgement. The server must agree, with a lag of 0.
 
@@ -13,7 +13,9 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
         found.push(Violation { rule: Rule::Settlement, kind, at: timeline.finished, record, detail })
     };
     let mut are_all_settled = true;
-    for (number, record) in timeline.records.iter().enumerate() {
+    for (number, record) in
+        timeline.records.iter().enumerate().filter(|(_, record)| record.due.0 <= timeline.finished)
+    {
         let seek = timeline.last_seek(number, NEVER);
         let since = seek.map(|(seek, _)| seek.period.0).unwrap_or_default();
         let is_acked = timeline.runs_of(number).any(|run| run.outcome == Outcome::Acked && run.end >= since);

@@ -6,12 +6,12 @@ use super::{IDLE_LIMIT, Rule, Violation, timeline::Timeline, waits::Wait};
 
 pub fn check(timeline: &Timeline<'_>, waits: &[Wait<'_>], found: &mut Vec<Violation>) {
     for (first, second) in timeline.statuses.iter().zip(timeline.statuses.iter().skip(1)) {
-        if !first.1.is_empty() || !second.1.is_empty() {
+        if first.1.iter().chain(&second.1).any(|reason| reason != "scheduled") {
             continue;
         }
         let unexplained = waits.iter().find(|wait| {
-            let appended = timeline.records[wait.run.record].appended;
-            let since = wait.previous.map_or(appended, |previous| previous.end).max(wait.calm);
+            let due = timeline.records[wait.run.record].due.1;
+            let since = wait.previous.map_or(due, |previous| previous.end).max(wait.calm);
             since + IDLE_LIMIT <= first.0 && second.0 + timeline.transit < wait.run.start
         });
         if let Some(Wait { run, .. }) = unexplained {

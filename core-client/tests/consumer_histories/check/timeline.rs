@@ -3,7 +3,7 @@
 use super::LEASE;
 use crate::{
     history::{Entry, Event, Outcome, WorkerEvent},
-    plan::{Api, Exit, Ordering, Plan, ms},
+    plan::{Api, Exit, Ordering, Plan, RecordPlan, ms},
 };
 use hstreamdb::RecordId;
 use std::time::Duration;
@@ -24,7 +24,8 @@ impl Period {
 pub struct Record {
     pub id: RecordId,
     pub key: usize,
-    pub appended: Duration,
+    /// The period of its append, moved by its delay.
+    pub due: Period,
     /// When the trim that removed it began.
     pub trimmed: Duration,
     pub is_dead_letter: bool,
@@ -141,12 +142,12 @@ impl<'a> Timeline<'a> {
 
     fn add(&mut self, at: Duration, event: &Event) {
         match event {
-            Event::Appended { record, id } => {
-                let key = self.plan.records[*record].key;
+            Event::Appended { record, id, began } => {
+                let RecordPlan { key, delay, .. } = self.plan.records[*record];
                 self.records.push(Record {
                     id: *id,
                     key,
-                    appended: at,
+                    due: Period(*began + delay, at + delay),
                     trimmed: NEVER,
                     is_dead_letter: false,
                 });
@@ -226,6 +227,12 @@ impl<'a> Timeline<'a> {
 
     pub fn runs_of(&self, record: usize) -> impl DoubleEndedIterator<Item = &Run> {
         self.runs_by_record[record].iter().map(|index| &self.runs[*index])
+    }
+
+    /// Returns whether a record certainly comes before another of its shard. A scheduled one counts from its due time.
+    pub fn precedes(&self, one: usize, other: usize) -> bool {
+        (one < other && self.plan.records[one].delay <= self.plan.records[other].delay)
+            || self.records[one].due.1 + ms(2) < self.records[other].due.0
     }
 
     /// Returns the shard or the key of a record, if the worker runs one call at a time for it.

@@ -50,14 +50,18 @@ pub fn of<'a>(timeline: &'a Timeline<'_>) -> Vec<Wait<'a>> {
             if timeline.plan.subscription.strict_order { 0..=usize::MAX } else { run.record..=run.record };
         let eligible = of_key
             .range(holders)
-            .map(|(number, (other, released))| if *number <= run.record { *released } else { other.end })
+            .map(
+                |(number, (other, released))| {
+                    if timeline.precedes(run.record, *number) { other.end } else { *released }
+                },
+            )
             .chain(
                 at_stops
                     .iter()
                     .filter(|other| timeline.holds_through_stop(other, run))
                     .map(|other| other.end),
             )
-            .fold(record.appended, Duration::max);
+            .fold(record.due.1, Duration::max);
         let previous =
             of_key.insert(run.record, (run, released(timeline, run))).map(|(previous, _)| previous);
         let begun = unsettled.iter().filter(|period| period.0 <= run.start + timeline.transit);

@@ -2,7 +2,10 @@
 
 mod faults;
 mod focus;
+mod schedule;
 mod workload;
+
+pub use schedule::DISTANT;
 
 use crate::history::Outcome;
 use focus::Focus;
@@ -15,6 +18,8 @@ pub const DEAD_LETTERS: &str = "dead";
 pub const SUBSCRIPTION: &str = "work";
 /// Lower seeds combine many faults with a few small jobs. The others combine demanding workloads with one fault.
 pub const FIRST_WORKLOAD_SEED: u64 = 10_000;
+/// From here on, the plans repeat with scheduled records.
+pub const FIRST_SCHEDULE_SEED: u64 = 100_000;
 
 pub const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -115,6 +120,8 @@ pub struct RecordPlan {
     pub key: usize,
     /// The size of the payload, apart from the record's number.
     pub bytes: usize,
+    /// The delay that its append asks for.
+    pub delay: Duration,
     pub handler_time: Duration,
     /// The handler time of the first run, if it differs.
     pub first_time: Option<Duration>,
@@ -248,13 +255,25 @@ impl WorkerPlan {
 impl RecordPlan {
     /// Returns a small record that succeeds.
     pub fn new(key: usize, handler_time: Duration) -> Self {
-        RecordPlan { key, bytes: 0, handler_time, first_time: None, failure: Outcome::Acked, failures: 0 }
+        RecordPlan {
+            key,
+            bytes: 0,
+            delay: ms(0),
+            handler_time,
+            first_time: None,
+            failure: Outcome::Acked,
+            failures: 0,
+        }
     }
 }
 
 impl Plan {
     pub fn new(seed: u64) -> Plan {
-        if seed < FIRST_WORKLOAD_SEED { Plan::with_faults(seed) } else { workload::plan(seed) }
+        match seed {
+            ..FIRST_WORKLOAD_SEED => Plan::with_faults(seed),
+            FIRST_WORKLOAD_SEED..FIRST_SCHEDULE_SEED => workload::plan(seed),
+            _ => schedule::plan(seed),
+        }
     }
 
     /// Returns a plan without records, workers and steps.
@@ -294,6 +313,9 @@ impl Plan {
         plan.subscription.ack_timeout = plan.subscription.ack_timeout.min(ms(5000));
         for record in &mut plan.records {
             record.handler_time = record.handler_time.min(ms(200));
+            if (ms(1)..DISTANT).contains(&record.delay) {
+                record.delay = record.delay.clamp(ms(1500), ms(3000));
+            }
             if let Outcome::Nacked(Some(delay)) = &mut record.failure {
                 *delay = ms(3000).min(*delay);
             }

@@ -113,6 +113,13 @@ fn lags(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         }),
     )?;
     page.gauges(
+        "hstream_subscription_scheduled_records",
+        "Scheduled records that are not due yet. The lag does not include them.",
+        behind
+            .iter()
+            .map(|(one, stream)| (labels(one.value.id.as_str(), stream.as_str()), one.scheduled_records)),
+    )?;
+    page.gauges(
         "hstream_subscription_consumers",
         "Consumers that are attached to a subscription.",
         behind

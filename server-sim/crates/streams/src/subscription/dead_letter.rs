@@ -8,7 +8,7 @@ use hstream_records::dead_letter::mark;
 use hstream_records::decoder::Unpacked;
 use hstream_records::encoder::{Batch, added_len};
 use hstream_store::{Lsn, NewBatch, ShardId, StoredBatch};
-use hstreamdb_proto::api::{CompressionType, HStreamRecord, RecordId};
+use hstreamdb_proto::api::{BatchedRecord, CompressionType, HStreamRecord, RecordId};
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -115,7 +115,10 @@ impl DeadLetters {
                     reason,
                     "cannot unpack a batch; copying it whole to the dead-letter stream"
                 );
-                let batch = NewBatch { bytes: stored.bytes.clone(), records: stored.records, producer: None };
+                // Decoding drops the due times and the idempotency keys.
+                let bytes = BatchedRecord::decode(stored.bytes.clone())
+                    .map_or_else(|_| stored.bytes.clone(), |batch| batch.encode_to_vec().into());
+                let batch = NewBatch { bytes, records: stored.records, producer: None };
                 let origins = parts.iter().map(|part| (shard, lsn, part.indexes.clone())).collect();
                 self.bytes += stored.bytes.len();
                 self.finished.push(Output { shard: self.shard_of("")?, batch, origins });

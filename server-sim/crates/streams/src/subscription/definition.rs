@@ -21,6 +21,8 @@ pub(super) const CHECKPOINTS: &str = "checkpoint/";
 pub(super) const ACKNOWLEDGED: &str = "acknowledged/";
 /// Prefix of the snapshots of ack windows. Releases before `ecff041c` neither read nor remove them.
 pub(super) const SNAPSHOTS: &str = "retries/";
+/// Prefix of the lists of scheduled records. Releases before 0.8 neither read nor remove them.
+pub(super) const SCHEDULES: &str = "scheduled/";
 /// Minimum ack timeout. A timeout of zero or less would redeliver in a busy loop.
 const MIN_ACK_TIMEOUT: Duration = Duration::from_millis(100);
 

@@ -23,7 +23,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// Interval between two checks for trimmed records, while consumers are attached and records are unsettled.
+/// Interval between two checks of the clock and for trimmed records, while consumers are attached and records are unsettled.
 const TRIM_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Byte limit of one read of several batches that are in the ack window.
 pub(super) const MAX_REREAD_BYTES: usize = 512 << 10;
@@ -82,7 +82,7 @@ impl LiveSubscription {
             let now = Instant::now();
             if now >= trims_due {
                 trims_due = now + TRIM_CHECK_INTERVAL;
-                self.apply_trims();
+                self.refresh();
             }
             while let Some(Some((shard, tail, open))) = tails.next().now_or_never() {
                 tails.extend(note(shard, tail, open));
@@ -135,6 +135,7 @@ impl LiveSubscription {
                 Job::RestoreKeys { shard, batches } => {
                     Some((shard, self.restore_keys(shard, &batches).await))
                 }
+                Job::Yield => None,
                 Job::Wait(until) => {
                     waiting = WaitingBatches::default();
                     drop(last_admitted);

@@ -2,6 +2,7 @@
 
 use super::definition::{DEFINITIONS, Definition};
 use super::live::LiveSubscription;
+use super::schedule::UnreadTimes;
 use super::settings_keys::{self, HOLDS};
 use crate::error::{Class, Result, ServerError};
 use crate::stats::SubscriptionStats;
@@ -118,6 +119,7 @@ pub(super) struct Entry {
     served: AtomicBool,
     /// Owned by the entry, so a re-created subscription starts at 0.
     pub(super) stats: Arc<SubscriptionStats>,
+    pub(super) unread_times: tokio::sync::Mutex<Option<UnreadTimes>>,
 }
 
 /// The state of a subscription on this node.
@@ -138,6 +140,7 @@ impl Entry {
             phase: Mutex::new(Phase::Idle),
             served: AtomicBool::new(false),
             stats: Arc::default(),
+            unread_times: tokio::sync::Mutex::default(),
         })
     }
 

@@ -10,9 +10,10 @@ use hstream_store::Lsn;
 use prost::Message;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::hash::{DefaultHasher, Hasher as _};
 use std::ops::Range;
+use xxhash_rust::xxh3::xxh3_64;
 
+/// Schedules store these hashes, so the function must not change.
 pub(super) type KeyHash = u64;
 
 /// The approximate memory use of a key, and of each of its records.
@@ -37,9 +38,7 @@ pub(super) fn keys(batch: &Unpacked, indexes: &Range<u32>) -> Option<Vec<KeyHash
     let records = batch.records().get(indexes.start as usize..indexes.end as usize)?;
     let hash = |record: &Bytes| {
         let header = KeyedRecord::decode(record.clone()).ok().and_then(|record| record.header);
-        let mut hasher = DefaultHasher::new();
-        hasher.write(&header.map(|header| header.key).unwrap_or_default());
-        hasher.finish()
+        xxh3_64(&header.map(|header| header.key).unwrap_or_default())
     };
     Some(records.iter().map(hash).collect())
 }

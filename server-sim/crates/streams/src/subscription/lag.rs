@@ -3,23 +3,27 @@
 use super::definition::{ACKNOWLEDGED, CHECKPOINTS, Definition, SNAPSHOTS};
 use super::entries::Entry;
 use super::live::{read_acknowledged, read_checkpoints};
-use super::part::AckedAhead;
+use super::part::{AckedAhead, Part};
 use super::registry::Subscriptions;
+use super::schedule::DueTally;
 use super::snapshot::{Snapshot, StoredPages};
 use super::state::Progress;
 use crate::error::Result;
-use futures::future::{join, join_all};
+use futures::future::{OptionFuture, join, join_all, try_join_all};
 use hstream_cluster::ownership::Kind;
-use hstream_store::{Lag, Lsn, Measured, ShardId, StoreError, Versioned};
+use hstream_store::{Lag, Lsn, ShardId, StoreError, Versioned};
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// Timeout for reading the checkpoints of all subscriptions.
 const CHECKPOINT_READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum time to search unread batches for scheduled records, for one subscription and for all.
+const SEARCH_TIME: Duration = Duration::from_secs(2);
+const SEARCH_TIME_OF_ALL: Duration = Duration::from_millis(500);
 
 /// The progress and lag of a subscription on one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,6 +65,22 @@ pub struct MeasuredLag<T> {
     pub value: T,
     /// Whether the store could not determine it exactly.
     pub is_estimate: bool,
+    /// Number of scheduled records that are not due yet. The lag does not include them.
+    pub scheduled_records: u64,
+    /// When the first of them is due, in milliseconds since the Unix epoch.
+    pub next_scheduled_ms: Option<u64>,
+}
+
+impl<T> MeasuredLag<T> {
+    /// Returns a lag that consists of `parts`.
+    pub(super) fn of<P>(value: T, parts: &[MeasuredLag<P>]) -> Self {
+        MeasuredLag {
+            value,
+            is_estimate: parts.iter().any(|part| part.is_estimate),
+            scheduled_records: parts.iter().map(|part| part.scheduled_records).sum(),
+            next_scheduled_ms: parts.iter().filter_map(|part| part.next_scheduled_ms).min(),
+        }
+    }
 }
 
 /// The stored progress of all subscriptions, by incarnation and shard.
@@ -90,7 +110,8 @@ impl Subscriptions {
             Some(live) => live.progress(),
             None => self.stored_progress(&entry.definition()).await?,
         };
-        let lags = join_all(progress.iter().map(|progress| self.shard_lag(progress))).await;
+        let deadline = Instant::now() + SEARCH_TIME;
+        let lags = join_all(progress.iter().map(|progress| self.shard_lag(&entry, progress, deadline))).await;
         Ok(lags.into_iter().filter_map(if_there).collect::<Result<_, StoreError>>()?)
     }
 
@@ -104,12 +125,25 @@ impl Subscriptions {
         let (checkpoints, acknowledged, snapshots) = stored.await?;
         let of_shard = |shard| (checkpoints.get(&shard).copied(), acknowledged.get(&shard));
         let shards = progress(definition, of_shard).into_iter();
-        Ok(shards.map(|stored| self.with_snapshot(stored, snapshots.get(&stored.shard))).collect())
+        try_join_all(
+            shards.map(|stored| self.with_snapshot(definition, stored, snapshots.get(&stored.shard))),
+        )
+        .await
     }
 
-    fn with_snapshot(&self, stored: Progress, snapshot: Option<&(Snapshot, StoredPages)>) -> Progress {
-        let first_stored = || self.log.trim_point(stored.shard).unwrap_or(0);
-        snapshot.map_or(stored, |(snapshot, _)| with_snapshot(stored, snapshot, first_stored()))
+    async fn with_snapshot(
+        &self,
+        definition: &Definition,
+        stored: Progress,
+        snapshot: Option<&(Snapshot, StoredPages)>,
+    ) -> Result<Progress> {
+        let Some((snapshot, _)) = snapshot else { return Ok(stored) };
+        let tally =
+            self.stored_tally(definition.incarnation, stored.shard, stored.committed, snapshot).await?;
+        let first_stored = self.log.trim_point(stored.shard).unwrap_or(0);
+        Ok(tally.map_or(stored, |(scheduled, _)| {
+            with_snapshot(Progress { scheduled, ..stored }, snapshot, first_stored)
+        }))
     }
 
     /// Returns the lag of every subscription that this node owns or would own, in name order.
@@ -164,16 +198,18 @@ impl Subscriptions {
                 };
                 let snapshot = |shard| snapshots.get(&(definition.incarnation, shard));
                 let shards = progress(&definition, of_shard).into_iter();
-                (shards.map(|stored| self.with_snapshot(stored, snapshot(stored.shard))).collect(), 0)
+                let shards = try_join_all(
+                    shards.map(|stored| self.with_snapshot(&definition, stored, snapshot(stored.shard))),
+                );
+                (timeout(CHECKPOINT_READ_TIMEOUT, shards).await.ok()?.ok()?, 0)
             }
         };
-        let lags = join_all(progress.iter().map(|progress| self.open_records(progress))).await;
-        let Measured { lag, is_estimate, .. } =
-            lags.into_iter().filter_map(if_there).sum::<Result<_, StoreError>>().ok()?;
-        Some(MeasuredLag {
-            value: SubscriptionLag { id: definition.id.clone(), lag, consumers },
-            is_estimate,
-        })
+        let deadline = Instant::now() + SEARCH_TIME_OF_ALL;
+        let lags =
+            join_all(progress.iter().map(|progress| self.open_records(entry, progress, deadline))).await;
+        let lags = lags.into_iter().filter_map(if_there).collect::<Result<Vec<_>, StoreError>>().ok()?;
+        let lag = lags.iter().map(|lag| lag.value).sum();
+        Some(MeasuredLag::of(SubscriptionLag { id: definition.id.clone(), lag, consumers }, &lags))
     }
 
     async fn all_stored(&self) -> Option<Stored> {
@@ -186,11 +222,16 @@ impl Subscriptions {
         Some(Stored { checkpoints, acknowledged, snapshots: Snapshot::decode_all(&snapshots) })
     }
 
-    async fn shard_lag(&self, progress: &Progress) -> Result<MeasuredLag<ShardLag>, StoreError> {
+    async fn shard_lag(
+        &self,
+        entry: &Entry,
+        progress: &Progress,
+        deadline: Instant,
+    ) -> Result<MeasuredLag<ShardLag>, StoreError> {
         let &Progress { shard, committed, delivered, unacked, undelivered, .. } = progress;
         let (tail, readable) = (self.log.tail(shard)?, self.log.trim_point(shard)?);
         let batches = tail.saturating_sub(committed.max(readable.saturating_sub(1)));
-        let Measured { lag, is_estimate, .. } = self.open_records(progress).await?;
+        let open = self.open_records(entry, progress, deadline).await?;
         let value = ShardLag {
             shard,
             committed,
@@ -198,25 +239,46 @@ impl Subscriptions {
             tail,
             batches,
             unacked_records: unacked - undelivered,
-            lag,
+            lag: open.value,
         };
-        Ok(MeasuredLag { value, is_estimate })
+        Ok(MeasuredLag::of(value, &[open]))
     }
 
-    /// Returns the unacknowledged records of one shard, without their size.
-    async fn open_records(&self, progress: &Progress) -> Result<Measured, StoreError> {
-        let &Progress { shard, committed, delivered, begun, unacked, .. } = progress;
-        let (open, new) = if delivered == committed {
-            let open = self.log.measure(shard, committed).await?;
-            (open, open)
-        } else {
-            let (open, new) =
-                join(self.log.measure(shard, committed), self.log.measure(shard, delivered)).await;
-            (open?, new?)
+    /// Returns the unacknowledged records of one shard that are due. The age of a scheduled one begins at its due time.
+    async fn open_records(
+        &self,
+        entry: &Entry,
+        progress: &Progress,
+        deadline: Instant,
+    ) -> Result<MeasuredLag<Lag>, StoreError> {
+        let &Progress { shard, delivered, begun, unacked, scheduled, first_unscheduled, .. } = progress;
+        let first_new =
+            Part { lsn: delivered.saturating_add(1), first: u32::try_from(begun).unwrap_or(u32::MAX) };
+        // This comes first, so that a concurrent append cannot make the lag too low.
+        let unread = self.unread_tally(entry, shard, first_new, deadline).await?;
+        let settled = match scheduled == DueTally::default() {
+            true => (unacked > 0).then_some(progress.committed),
+            false => first_unscheduled.map(|lsn| lsn.saturating_sub(1)),
         };
-        let records = unacked + new.lag.records.saturating_sub(begun);
-        let lag = Lag { records, oldest_ms: open.lag.oldest_ms.filter(|_| records > 0) };
-        Ok(Measured::new(lag, 0, open.is_estimate || new.is_estimate))
+        let open = settled.filter(|lsn| *lsn < delivered).map(|lsn| self.log.measure(shard, lsn));
+        let (open, new) = join(OptionFuture::from(open), self.log.measure(shard, delivered)).await;
+        let (open, new) = (open.transpose()?, new?);
+        let all_new = Lag { records: new.lag.records.saturating_sub(begun), ..new.lag };
+        let parts = [
+            Lag { records: unacked, oldest_ms: settled.and(open.unwrap_or(new).lag.oldest_ms) },
+            Lag { records: scheduled.due, oldest_ms: scheduled.due_since_ms },
+            unread.as_ref().map_or(all_new, |unread| unread.lag(all_new)),
+        ];
+        let Lag { records, oldest_ms } = parts.into_iter().sum();
+        let scheduled = unread.as_ref().map_or(scheduled, |unread| scheduled + unread.scheduled);
+        Ok(MeasuredLag {
+            value: Lag { records, oldest_ms: oldest_ms.filter(|_| records > 0) },
+            is_estimate: new.is_estimate
+                || open.is_some_and(|open| open.is_estimate)
+                || unread.is_some_and(|unread| !unread.is_complete),
+            scheduled_records: scheduled.undue,
+            next_scheduled_ms: scheduled.next_due_ms,
+        })
     }
 }
 
@@ -237,9 +299,20 @@ fn with_snapshot(stored: Progress, snapshot: &Snapshot, first_stored: Lsn) -> Pr
     }
     let open = snapshot.open.iter().filter(|open| open.lsn > stored.committed && open.lsn >= first_stored);
     let unacked = open.clone().map(|open| open.indexes.len() as u64).sum();
+    let first_unscheduled = open.clone().find(|open| open.joined.is_none()).map(|open| open.lsn);
+    let scheduled =
+        stored.scheduled + DueTally::since(open.clone().filter_map(|open| Some(open.joined?.due_ms)).min());
     let undelivered = open.filter(|open| open.attempts == 0).map(|open| open.indexes.len() as u64).sum();
     let begun = if snapshot.end.lsn >= first_stored { snapshot.end.first.into() } else { 0 };
-    Progress { delivered: snapshot.end.lsn.saturating_sub(1), begun, unacked, undelivered, ..stored }
+    Progress {
+        delivered: snapshot.end.lsn.saturating_sub(1),
+        begun,
+        unacked,
+        undelivered,
+        scheduled,
+        first_unscheduled,
+        ..stored
+    }
 }
 
 /// Filters out the result for a deleted shard.
@@ -259,7 +332,7 @@ pub(super) fn progress<'a>(
         let committed = checkpoint.unwrap_or(0).max(first.saturating_sub(1));
         let behind = acked.into_iter().flatten().filter(|(lsn, _)| *lsn > committed);
         let begun = behind.map(|(_, records)| records.len() as u64).sum();
-        Progress { shard, committed, delivered: committed, begun, unacked: 0, undelivered: 0, open: None }
+        Progress { shard, committed, delivered: committed, begun, ..Progress::default() }
     };
     definition.start.iter().map(of_shard).collect()
 }
@@ -267,27 +340,18 @@ pub(super) fn progress<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::subscription::part::Part;
     use crate::subscription::snapshot::OpenRecords;
 
     #[test]
     fn a_snapshot_counts_until_the_checkpoint_passes_it() {
-        let at = |committed| Progress {
-            shard: 1,
-            committed,
-            delivered: committed,
-            begun: 0,
-            unacked: 0,
-            undelivered: 0,
-            open: None,
-        };
+        let at = |committed| Progress { shard: 1, committed, delivered: committed, ..Progress::default() };
         let open = [5, 7]
             .map(|lsn| OpenRecords { lsn, indexes: 1..3, attempts: 1, ..OpenRecords::default() })
             .to_vec();
-        let snapshot = Snapshot { end: Part { lsn: 30, first: 4 }, open };
+        let snapshot = Snapshot { end: Part { lsn: 30, first: 4 }, open, schedule: None };
         assert_eq!(
             with_snapshot(at(5), &snapshot, 1),
-            Progress { delivered: 29, begun: 4, unacked: 2, ..at(5) }
+            Progress { delivered: 29, begun: 4, unacked: 2, first_unscheduled: Some(7), ..at(5) }
         );
         assert_eq!(
             with_snapshot(at(5), &snapshot, 31),

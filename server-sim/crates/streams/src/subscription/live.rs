@@ -15,6 +15,7 @@ use super::outbox::Outbox;
 use super::part::AckedAhead;
 use super::policy::DeadLetter;
 use super::queue_settings::QueueSettings;
+use super::schedule::{RestoredList, StoredList};
 use super::snapshot::{Snapshot, StoredPages};
 use super::state::{ConsumerSettings, Progress, Restored, Rules, Sender, Start, State, WallClock};
 use super::window_memory::NodeWindowMemory;
@@ -23,7 +24,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::stats::SubscriptionStats;
 use crate::stream::{Stream, Streams};
 use hstream_cluster::ownership::{Claim, Ownership};
-use hstream_store::{LogStore, Lsn, MetaStore, ShardId, background, now_ms};
+use hstream_store::{LogStore, Lsn, MetaStore, ShardId, background, concurrently};
 use hstreamdb_proto::api::{Consumer, RecordId, StreamingFetchResponse};
 use hstreamdb_proto::id_runs;
 use parking_lot::{Mutex, MutexGuard};
@@ -122,21 +123,24 @@ impl LiveSubscription {
                 ),
             )
             .await?;
-        let mut pages = BTreeMap::new();
+        let (mut pages, mut schedules) =
+            (BTreeMap::new(), read_schedules(&definition, &snapshots, &*meta).await?);
         let starts = definition.start.iter().map(|(&shard, &first)| {
             let checkpoint = checkpoints.get(&shard).copied();
             let done = checkpoint.unwrap_or(0).max(first.saturating_sub(1));
             let (snapshot, stored) = snapshots.remove(&shard).unzip();
             pages.extend(stored.map(|stored| (shard, stored)));
+            let (snapshot, scheduled) = snapshot.zip(schedules.remove(&shard)).unzip();
             Start {
                 shard,
                 done,
                 checkpoint,
                 acked: acknowledged.remove(&shard).unwrap_or_default(),
                 snapshot,
+                scheduled: scheduled.unwrap_or_default(),
             }
         });
-        let clock = WallClock { instant: Instant::now(), ms: now_ms() };
+        let clock = WallClock::now();
         let restored =
             Restored { starts: starts.collect(), leases, incarnation: definition.incarnation, clock };
         let state =
@@ -284,8 +288,9 @@ impl LiveSubscription {
         (writing.last == CheckpointWrite::Answered && self.owned()).then(|| self.state().checkpoints())
     }
 
-    /// Settles the records that retention or a trim has removed.
-    pub(super) fn apply_trims(&self) {
+    /// Reads the system's clock, and settles the records that retention or a trim has removed.
+    pub(super) fn refresh(&self) {
+        self.state().set_due_clock(WallClock::now());
         let shards = self.state().unsettled_shards();
         for shard in shards {
             let Ok(first) = self.log.trim_point(shard) else { continue };
@@ -306,7 +311,7 @@ impl LiveSubscription {
 
     /// Returns the progress of every shard.
     pub(super) fn progress(&self) -> Vec<Progress> {
-        self.apply_trims();
+        self.refresh();
         self.state().progress()
     }
 
@@ -381,6 +386,27 @@ fn rules_of(definition: &Definition) -> Rules {
 pub(super) fn moved(id: &str) -> ServerError {
     let text = format!("subscription {id} moves to another node; look it up and attach again");
     ServerError::new(Class::ServerNotAvailable, text)
+}
+
+/// Reads the scheduled records of the snapshots. A shard without an entry must resume from its checkpoint.
+async fn read_schedules(
+    definition: &Definition,
+    snapshots: &BTreeMap<ShardId, (Snapshot, StoredPages)>,
+    meta: &dyn MetaStore,
+) -> Result<BTreeMap<ShardId, RestoredList>> {
+    let lists = concurrently::try_all(snapshots.iter().map(|(&shard, (snapshot, _))| async move {
+        let list =
+            RestoredList::read(snapshot, StoredList::prefix(definition.incarnation, shard), meta).await?;
+        if list.is_none() {
+            tracing::warn!(
+                subscription = definition.id,
+                shard,
+                "the stored schedule is incomplete; the records after the checkpoint are read again"
+            );
+        }
+        Ok::<_, ServerError>(list.map(|list| (shard, list)))
+    }));
+    Ok(lists.await?.into_iter().flatten().collect())
 }
 
 /// Reads the acknowledgements after the checkpoints. An unreadable entry is skipped, so its records are

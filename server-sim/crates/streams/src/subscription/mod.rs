@@ -20,6 +20,7 @@
 //! | `shard` | read, delivery and acknowledgement positions of one shard |
 //! | `record_state` | the state of a record, and its transitions |
 //! | `ack_window`, `part` | the unsettled records of one shard |
+//! | `schedule` | the records of one shard that wait for their due time |
 //! | `window_memory` | the memory limits of ack windows |
 //! | `leases` | the leases of consumers |
 //! | `key_order` | the order of each key's unacknowledged records |
@@ -71,6 +72,7 @@ mod redrive;
 mod registry;
 mod remove;
 mod saving;
+mod schedule;
 mod seek;
 mod serving;
 mod settings_keys;

@@ -1,10 +1,11 @@
 //! Positions of records in a shard.
 
 use hstream_store::Lsn;
+use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
 /// The position of a record. It also identifies the consecutive records of a batch that begin there.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Part {
     pub(super) lsn: Lsn,
     pub(super) first: u32,
@@ -14,6 +15,11 @@ impl Part {
     /// Returns the position of the first record of a batch.
     pub(super) fn start_of(lsn: Lsn) -> Part {
         Part { lsn, first: 0 }
+    }
+
+    /// Returns the last batch that can have an earlier record.
+    pub(super) fn last_batch_before(self) -> Lsn {
+        self.lsn.saturating_sub(u64::from(self.first == 0))
     }
 }
 

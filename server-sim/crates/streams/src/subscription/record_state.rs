@@ -88,6 +88,8 @@ pub(super) struct RecordState {
     pub(super) deliveries: u8,
     /// Their consumer has failed or postponed them, and they have not been sent since.
     pub(super) is_retry: bool,
+    /// The record has joined the window at its due time. It is then a part of its own.
+    pub(super) was_scheduled: bool,
     /// The most records that are redelivered in one message.
     portion: u32,
     /// They have failed since `portion` was last reduced.
@@ -113,6 +115,7 @@ impl RecordState {
             attempts,
             deliveries: 0,
             is_retry: stage == Stage::Delayed,
+            was_scheduled: false,
             portion: u32::MAX,
             has_failed: attempts > 0,
             is_suspect: false,
@@ -120,6 +123,10 @@ impl RecordState {
             is_abandoned: false,
             is_alone: false,
         }
+    }
+
+    pub(super) fn with_schedule(self, was_scheduled: bool) -> Self {
+        RecordState { was_scheduled, ..self }
     }
 
     fn unheld(self, stage: Stage, deadline: Option<Instant>) -> Self {

@@ -1,7 +1,8 @@
 //! Stores the progress of a running subscription: its checkpoints, ack windows and leases.
 
-use super::definition::Definition;
+use super::definition::{Definition, SCHEDULES};
 use super::live::{CheckpointWrite, LiveSubscription, Writing, moved};
+use super::schedule::StoredList;
 use super::snapshot::{Snapshot, StoredPages};
 use super::state::UnsavedWindow;
 use crate::error::{Result, ServerError};
@@ -20,6 +21,8 @@ const CHECKPOINT_RETRY_DELAY: Duration = Duration::from_secs(1);
 const SNAPSHOT_DELAY: Duration = Duration::from_millis(500);
 /// Large windows wait longer, so that their snapshots take a small share of the time.
 const SNAPSHOT_DELAY_PER_PART: Duration = Duration::from_micros(10);
+/// Maximum number of pages of schedules in one write, about 1 MiB.
+const MAX_LIST_PAGES: usize = 32;
 /// Maximum wait for a checkpoint to become durable.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -93,6 +96,13 @@ impl LiveSubscription {
             writes.resize(writes.len().max(pages.len()), Vec::new());
             writes.iter_mut().zip(pages).for_each(|(values, page)| values.push(page));
         }
+        let (mut new_pages, mut emptied_pages) = (Vec::new(), Vec::new());
+        for UnsavedWindow { shard, schedule, .. } in &windows {
+            let prefix = StoredList::prefix(self.incarnation(), *shard);
+            new_pages.extend(schedule.new_pages(prefix.clone()));
+            emptied_pages.extend(schedule.emptied_pages(prefix));
+        }
+        writes.splice(..0, new_pages.chunks(MAX_LIST_PAGES).map(<[_]>::to_vec));
         writes.extend(leases.iter().map(|leases| vec![leases.encode(&self.definition)]));
         for values in writes.into_iter().filter(|values| !values.is_empty()) {
             self.put(&mut writing, values).await?;
@@ -108,6 +118,9 @@ impl LiveSubscription {
         self.wake.notify_one();
         if has_progress && self.is_finished() {
             self.finished.notify_one();
+        }
+        if !emptied_pages.is_empty() {
+            self.put(&mut writing, emptied_pages).await?;
         }
         Ok(())
     }
@@ -182,7 +195,9 @@ impl LiveSubscription {
 
     /// Removes the checkpoints of a removed definition. The next start removes any that remain.
     pub(super) async fn forget_checkpoints(definition: &Definition, meta: &dyn MetaStore) {
-        let prefixes = [definition.checkpoints(), definition.acknowledged(), Snapshot::prefix(definition)];
+        let schedules = format!("{SCHEDULES}{}/", definition.incarnation);
+        let prefixes =
+            [schedules, definition.checkpoints(), definition.acknowledged(), Snapshot::prefix(definition)];
         let keys = match futures::future::try_join_all(prefixes.iter().map(|prefix| meta.list(prefix))).await
         {
             Ok(lists) => lists.into_iter().flatten().map(|(key, _)| key).collect::<Vec<_>>(),

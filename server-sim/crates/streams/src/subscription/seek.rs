@@ -5,6 +5,7 @@ use super::entries::{Entry, Phase};
 use super::live::{LiveSubscription, read_acknowledged, read_checkpoints};
 use super::part::{AckedAhead, Part};
 use super::registry::{Subscriptions, in_task};
+use super::schedule::StoredList;
 use super::snapshot::{OpenRecords, Snapshot, StoredPages};
 use crate::error::{Class, Result, ServerError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -48,7 +49,8 @@ impl ShardPosition {
     /// The first record to deliver.
     fn record(&self, shard_id: ShardId) -> RecordId {
         if let Some(snapshot) = &self.snapshot {
-            let Part { lsn, first } = snapshot.open.first().map_or(snapshot.end, OpenRecords::start);
+            let open = snapshot.open.first().map_or(snapshot.end, OpenRecords::start);
+            let Part { lsn, first } = snapshot.schedule.map_or(open, |head| open.min(head.oldest.record));
             return RecordId { shard_id, batch_id: lsn, batch_index: first };
         }
         let of_first = self.acked.iter().find(|(lsn, records)| (*lsn, records.start) == (self.first, 0));
@@ -148,8 +150,14 @@ impl Subscriptions {
             .collect();
         let mut progress = moved.encode_acknowledged(&acked)?;
         for (&shard, ShardPosition { snapshot, .. }) in &positions {
-            progress
-                .extend(snapshot.iter().flat_map(|kept| StoredPages::default().update(kept, &moved, shard)));
+            let Some(kept) = snapshot else { continue };
+            if kept.schedule.is_some() {
+                let [old, new] =
+                    [definition.incarnation, moved.incarnation].map(|of| StoredList::prefix(of, shard));
+                let pages = self.meta.list(&old).await?.into_iter();
+                progress.extend(pages.map(|(key, page)| (key.replacen(&old, &new, 1), page.value)));
+            }
+            progress.extend(StoredPages::default().update(kept, &moved, shard));
         }
         // Writing the definition commits the seek atomically, because old checkpoints belong to the old
         // incarnation. If a crash loses `progress`, those records are redelivered.

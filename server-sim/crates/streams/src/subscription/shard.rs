@@ -5,6 +5,8 @@ use super::ack_window::{AckWindow, Queue};
 use super::lane_limit::LaneLimit;
 use super::part::Part;
 use super::record_state::Stage;
+use super::schedule::{StoredList, due_times};
+use super::state::WallClock;
 use crate::stream::holds::removals::Reads;
 use hstream_store::{Lsn, StoredBatch};
 use std::collections::VecDeque;
@@ -34,6 +36,9 @@ pub(super) struct Shard {
     pub(super) tail: Lsn,
     /// The remainder of a batch that is delivered in parts. It precedes the batches in `ahead`.
     rest: Option<NewRecords>,
+    /// The append time of that batch, and its [`due_times`].
+    rest_time_ms: u64,
+    pub(super) rest_due_ms: Vec<u64>,
     /// Read, but not delivered yet.
     ahead: VecDeque<StoredBatch>,
     ahead_bytes: usize,
@@ -60,8 +65,13 @@ pub(super) struct Shard {
     pub(super) saved_version: u64,
     /// The number of entries of that snapshot.
     pub(super) saved_parts: usize,
-    /// The parts, bytes and delayed records of the window that the subscription has accounted for.
-    pub(super) accounted: (usize, usize, u64),
+    /// The checkpoint that the window had then.
+    pub(super) saved_committed: Lsn,
+    pub(super) saved_list: StoredList,
+    /// Under strict order, the last batch that has overtaken a released record.
+    pub(super) reordered_up_to: Lsn,
+    /// The parts, bytes, delayed and scheduled records of the window that the subscription has accounted for.
+    pub(super) accounted: (usize, usize, u64, usize),
 }
 
 impl Shard {
@@ -73,6 +83,8 @@ impl Shard {
             reads: Reads::after(done),
             tail: 0,
             rest: None,
+            rest_time_ms: 0,
+            rest_due_ms: Vec::new(),
             ahead: VecDeque::new(),
             ahead_bytes: 0,
             yields_until: None,
@@ -87,7 +99,10 @@ impl Shard {
             has_former_holders: false,
             saved_version: 0,
             saved_parts: 0,
-            accounted: (0, 0, 0),
+            saved_committed: done,
+            saved_list: StoredList::default(),
+            reordered_up_to: 0,
+            accounted: (0, 0, 0, 0),
         }
     }
 
@@ -101,7 +116,33 @@ impl Shard {
 
     /// Returns whether there are records to deliver, or keys to read.
     pub(super) fn has_data(&self) -> bool {
-        self.window.records_in(Stage::Waiting) > 0 || self.unkeyed.is_some() || self.has_new_records()
+        self.window.records_in(Stage::Waiting) > 0
+            || self.unkeyed.is_some()
+            || self.has_new_records()
+            || self.has_due_records()
+    }
+
+    /// Returns whether the schedule has records that are due.
+    pub(super) fn has_due_records(&self) -> bool {
+        self.window.schedule.has_due_before(u64::MAX)
+    }
+
+    /// Returns a lower bound of the append time of the next batch, or the maximum if there is none.
+    pub(super) fn next_append_ms(&self) -> u64 {
+        match (&self.rest, self.ahead.front()) {
+            (Some(_), _) => self.rest_time_ms,
+            (None, Some(batch)) => batch.time_ms,
+            (None, None) if self.next <= self.tail => 0,
+            (None, None) => u64::MAX,
+        }
+    }
+
+    /// Returns whether the next batch has scheduled records.
+    pub(super) fn is_next_scheduled(&self) -> bool {
+        match self.ahead.front().filter(|_| self.rest.is_none()) {
+            Some(batch) => !due_times(batch, self.window.schedule.now_ms()).is_empty(),
+            None => !self.rest_due_ms.is_empty(),
+        }
     }
 
     pub(super) fn has_new_records(&self) -> bool {
@@ -126,8 +167,10 @@ impl Shard {
     }
 
     /// Returns when the shard next needs attention if no new data arrives.
-    pub(super) fn timer(&self) -> Option<Instant> {
-        self.retry_at.or_else(|| self.window.next_deadline().into_iter().chain(self.yields_until).min())
+    pub(super) fn timer(&self, due_clock: WallClock) -> Option<Instant> {
+        let due = self.window.schedule.next_due_ms().map(|due_ms| due_clock.end_of(due_ms));
+        self.retry_at
+            .or_else(|| self.window.next_deadline().into_iter().chain(self.yields_until).chain(due).min())
     }
 
     /// Returns the first record that has not entered the window. It may not exist yet.
@@ -139,7 +182,10 @@ impl Shard {
 
     /// Returns the checkpoint if it is ahead of the durable one.
     pub(super) fn unsaved(&self) -> Option<Lsn> {
-        let committed = self.window.committed();
+        // With an older snapshot, a crash would repeat records without the scheduled ones that followed them.
+        let committed = Some(self.window.committed())
+            .filter(|lsn| *lsn >= self.reordered_up_to)
+            .unwrap_or(self.saved_committed);
         (committed > self.persisted.unwrap_or(self.started_after)).then_some(committed)
     }
 
@@ -193,7 +239,14 @@ impl Shard {
             return None;
         }
         self.rest = self.upcoming();
-        self.take_ahead()
+        let batch = self.take_ahead()?;
+        (self.rest_time_ms, self.rest_due_ms) =
+            (batch.time_ms, due_times(&batch, self.window.schedule.now_ms()));
+        if !self.rest_due_ms.is_empty() {
+            // LSNs can have gaps, and a schedule knows no other predecessor of a batch.
+            self.window.pass(batch.lsn.saturating_sub(1));
+        }
+        Some(batch)
     }
 
     /// Advances a partly delivered batch to record index `end`.
@@ -202,17 +255,14 @@ impl Shard {
         rest.indexes.start = end;
         if rest.indexes.is_empty() {
             self.window.pass(rest.lsn);
-            self.rest = None;
+            (self.rest, self.rest_due_ms) = (None, Vec::new());
         }
     }
 
     /// Drops the read-ahead buffer. Its batches are read again later.
     pub(super) fn drop_ahead(&mut self) {
         // Keep the next batch's record count, to avoid rereading it before the window has space.
-        if self.rest.is_none() {
-            self.rest = self.upcoming();
-            self.take_ahead();
-        }
+        self.begin_parts();
         if let Some(first) = self.ahead.front() {
             self.next = first.lsn;
         }

@@ -1,6 +1,6 @@
 //! Bounds the memory of ack windows, per subscription and per node.
 //!
-//! Delayed and held-back records do not count towards `maxUnackedRecords`, so only these limits bound them.
+//! Scheduled, delayed and held-back records do not count towards `maxUnackedRecords`, so only these limits bound them.
 
 use hstream_store::memory::{limit, scaled};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -37,6 +37,10 @@ impl WindowMemory {
             self.bytes = self.bytes + to - from;
             self.node.0.fetch_add(to.wrapping_sub(from), Ordering::Relaxed);
         }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     fn is_below(&self, percent: usize) -> bool {

@@ -3,13 +3,18 @@
 //! Consecutive records of a batch with the same state are one part, so a batch that is sent and acknowledged whole
 //! costs one entry. All changes go through [`AckWindow::change`], which keeps the indexes and counters in step.
 
+mod joined;
 mod occupied_keys;
+
+pub(super) use joined::Joined;
 
 use super::ConsumerId;
 use super::key_order::{KeyHash, KeyOrder};
 use super::part::Part;
 use super::record_state::{RecordState, Stage};
+use super::schedule::{Rank, Schedule};
 use hstream_store::Lsn;
+use joined::JoinedRecords;
 use occupied_keys::OccupiedKey;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -35,12 +40,24 @@ struct Slot {
     state: RecordState,
 }
 
-/// The two queues of waiting records.
+/// The queues of waiting records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Queue {
     Retries,
     /// Records that were returned, unblocked or restored, and those of departed consumers.
     Others,
+    /// Like `Others` for scheduled records, which are in the order of their due times.
+    Joined,
+}
+
+impl Queue {
+    pub(super) fn of(state: RecordState) -> Queue {
+        match (state.is_retry, state.was_scheduled) {
+            (true, _) => Queue::Retries,
+            (false, true) => Queue::Joined,
+            (false, false) => Queue::Others,
+        }
+    }
 }
 
 /// The records that one consumer holds.
@@ -60,7 +77,10 @@ impl Load {
 #[derive(Debug)]
 pub(super) struct AckWindow {
     slots: BTreeMap<Part, Slot>,
-    /// The waiting parts of each [`Queue`].
+    /// The records that have no slot until their due time.
+    pub(super) schedule: Schedule,
+    joined: JoinedRecords,
+    /// The waiting parts of [`Queue::Others`] and of [`Queue::Retries`].
     waiting: BTreeSet<Part>,
     retries: BTreeSet<Part>,
     /// The number of records in `retries`.
@@ -89,6 +109,8 @@ impl AckWindow {
     pub(super) fn new(done: Lsn) -> Self {
         AckWindow {
             slots: BTreeMap::new(),
+            schedule: Schedule::default(),
+            joined: JoinedRecords::default(),
             waiting: BTreeSet::new(),
             retries: BTreeSet::new(),
             due_retries: 0,
@@ -107,7 +129,8 @@ impl AckWindow {
 
     /// Everything up to and including this LSN is settled. Never moves back.
     pub(super) fn committed(&self) -> Lsn {
-        self.slots.first_key_value().map_or(self.position, |(_, slot)| slot.before)
+        let settled = self.slots.first_key_value().map_or(self.position, |(_, slot)| slot.before);
+        self.schedule.oldest().map_or(settled, |oldest| settled.min(oldest.record.lsn.saturating_sub(1)))
     }
 
     /// Everything up to and including this LSN has entered the window or was skipped.
@@ -120,7 +143,7 @@ impl AckWindow {
         self.position = self.position.max(lsn);
     }
 
-    /// Returns the number of records in the window.
+    /// Returns the number of records in the window, without the schedule.
     pub(super) fn unacked(&self) -> u64 {
         self.records.iter().sum()
     }
@@ -135,12 +158,12 @@ impl AckWindow {
 
     /// Returns the approximate memory use.
     pub(super) fn bytes(&self) -> usize {
-        self.slots.len() * PART_BYTES + self.order.bytes()
+        self.slots.len() * PART_BYTES + self.order.bytes() + self.schedule.bytes() + self.joined.bytes()
     }
 
     /// Returns the last batch that has a record in the window.
     pub(super) fn last_open(&self) -> Option<Lsn> {
-        self.slots.last_key_value().map(|(part, _)| part.lsn)
+        self.slots.last_key_value().map(|(part, _)| part.lsn).max(self.schedule.last_batch())
     }
 
     /// Returns whether the checkpoint alone would lose an acknowledgement, an attempt or a delay.
@@ -167,23 +190,31 @@ impl AckWindow {
         self.due_retries
     }
 
+    /// Returns the parts of one of the two queues that are in record order.
     pub(super) fn queue(&self, queue: Queue) -> &BTreeSet<Part> {
         if queue == Queue::Retries { &self.retries } else { &self.waiting }
     }
 
-    /// Returns the parts of a queue in record order, from the one that has the record `from`.
+    /// Returns the parts of a queue in record order, from the one that has the record `from`. [`Queue::Joined`] has its own
+    /// order, and always begins with its first record.
     pub(super) fn queued(
         &self,
         queue: Queue,
         from: Part,
     ) -> impl Iterator<Item = (Lsn, Range<u32>, RecordState)> {
         let from = self.first_among(from.lsn, &(from.first..u32::MAX)).map_or(from, |(part, _)| part);
-        self.queue(queue).range(from..).filter_map(|part| self.part_at(*part))
+        let joined = (queue == Queue::Joined).then(|| self.joined_in_turn());
+        let others = joined.is_none().then(|| self.queue(queue).range(from..));
+        others
+            .into_iter()
+            .flatten()
+            .chain(joined.into_iter().flatten())
+            .filter_map(|part| self.part_at(*part))
     }
 
-    /// Returns the waiting parts in record order, except retries.
+    /// Returns the waiting parts, except retries.
     pub(super) fn waiting(&self) -> impl Iterator<Item = (Lsn, Range<u32>, RecordState)> {
-        self.waiting.iter().filter_map(|part| self.part_at(*part))
+        self.waiting.iter().chain(self.joined.waiting()).filter_map(|part| self.part_at(*part))
     }
 
     /// Returns the records of the window among `indexes` of a batch.
@@ -226,7 +257,7 @@ impl AckWindow {
     }
 
     /// Returns the delayed parts, the first due first.
-    pub(super) fn delayed(&self) -> impl Iterator<Item = (Lsn, Range<u32>, RecordState)> {
+    pub(super) fn delayed(&self) -> impl DoubleEndedIterator<Item = (Lsn, Range<u32>, RecordState)> {
         self.delays.iter().filter_map(|(_, part)| self.part_at(*part))
     }
 
@@ -273,7 +304,7 @@ impl AckWindow {
     ///
     /// Returns the first batch whose records are held back until they are [enqueued](AckWindow::enqueue) again.
     pub(super) fn pace_keys(&mut self, records: Option<u64>) -> Option<Lsn> {
-        self.order = KeyOrder::with_pace(records);
+        (self.order, self.joined.last_keyed) = (KeyOrder::with_pace(records), Rank::default());
         let is_unsent =
             |state: RecordState| matches!(state.stage, Stage::Blocked | Stage::Waiting) && !state.is_retry;
         let next = if records.is_some() { RecordState::blocked } else { RecordState::waiting };
@@ -338,8 +369,13 @@ impl AckWindow {
         if stage.is_held() { &mut self.timeouts } else { &mut self.delays }
     }
 
-    fn queue_of(&mut self, state: RecordState) -> &mut BTreeSet<Part> {
-        if state.is_retry { &mut self.retries } else { &mut self.waiting }
+    fn set_waiting(&mut self, part: Part, state: RecordState, waits: bool) {
+        let queue = match Queue::of(state) {
+            Queue::Joined => return self.joined.set_waiting(part, waits),
+            Queue::Retries => &mut self.retries,
+            Queue::Others => &mut self.waiting,
+        };
+        _ = if waits { queue.insert(part) } else { queue.remove(&part) };
     }
 
     fn part_at(&self, part: Part) -> Option<(Lsn, Range<u32>, RecordState)> {
@@ -381,6 +417,7 @@ impl AckWindow {
                 self.unblock_after(lsn, among);
             }
         } else {
+            self.joined.remove(part);
             self.note_history(lsn);
             self.unblock_after(lsn, among);
         }
@@ -410,6 +447,7 @@ impl AckWindow {
     /// Stores a part, merged with the preceding one if they have the same state.
     fn put(&mut self, part: Part, slot: Slot) {
         if part.first > 0
+            && !slot.state.was_scheduled
             && let Some((_, previous)) = self.slots.range_mut(Part::start_of(part.lsn)..part).next_back()
             && (previous.end, previous.state) == (part.first, slot.state)
         {
@@ -417,7 +455,7 @@ impl AckWindow {
             return;
         }
         if slot.state.stage == Stage::Waiting {
-            self.queue_of(slot.state).insert(part);
+            self.set_waiting(part, slot.state, true);
         }
         self.deadlines_of(slot.state.stage).extend(slot.state.deadline.map(|deadline| (deadline, part)));
         self.slots.insert(part, slot);
@@ -426,7 +464,7 @@ impl AckWindow {
     fn take(&mut self, part: Part) {
         let Some(Slot { state, .. }) = self.slots.remove(&part) else { return };
         if state.stage == Stage::Waiting {
-            self.queue_of(state).remove(&part);
+            self.set_waiting(part, state, false);
         }
         if let Some(deadline) = state.deadline {
             self.deadlines_of(state.stage).remove(&(deadline, part));

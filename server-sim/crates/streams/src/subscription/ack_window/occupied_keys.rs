@@ -35,7 +35,12 @@ impl AckWindow {
     }
 
     pub(in crate::subscription) fn block_all_occupied(&mut self) {
-        let due = self.waiting.iter().chain(&self.retries).filter_map(|part| self.part_at(*part));
+        let due = self
+            .waiting
+            .iter()
+            .chain(&self.retries)
+            .chain(self.joined.waiting())
+            .filter_map(|part| self.part_at(*part));
         for (lsn, indexes, _) in due.collect::<Vec<_>>() {
             self.block_occupied(lsn, indexes);
         }

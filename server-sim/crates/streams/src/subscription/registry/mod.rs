@@ -10,6 +10,7 @@ use super::entries::{Entries, Entry, Phase};
 use super::fetch::{Caller, Fetch};
 use super::live::{COUNTS_DELAYED, LiveContext, LiveSubscription, read_checkpoints};
 use super::queue_settings::{AllQueueSettings, QueueSettings};
+use super::schedule::StoredList;
 use super::serving::{Claiming, NotServed, Serving};
 use super::settings_keys;
 use super::snapshot::Snapshot;
@@ -29,13 +30,15 @@ use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tonic::{Code, Status};
 
 /// Timeout for reading checkpoints from the store.
 ///
 /// Consumers request checkpoints as a liveness probe, and treat a longer silence as a dead node.
 const CHECKPOINT_READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of concurrent reads that count scheduled records for a lag.
+const MAX_SCHEDULE_READS: usize = 4;
 
 /// The registry of all subscriptions in a store.
 #[derive(Debug)]
@@ -46,7 +49,8 @@ pub struct Subscriptions {
     pub(super) ownership: Arc<Ownership>,
     pub(super) entries: Arc<MetaMirror<Entries>>,
     batch_cache: Arc<BatchCache>,
-    window_memory: NodeWindowMemory,
+    pub(super) window_memory: NodeWindowMemory,
+    pub(super) schedule_reads: Semaphore,
     tokens: RwLock<Tokens>,
     closed: AtomicBool,
     /// Signals that a subscription of a deleted stream may be drained.
@@ -84,9 +88,14 @@ impl Subscriptions {
         let in_use =
             entries.read().iter().flat_map(|entry| settings_keys::keys(&entry.definition())).collect();
         orphans.extend(settings.into_iter().filter(|key| settings_keys::is_orphan(key, &in_use)));
-        let snapshots = Snapshot::decode_all(&snapshots).into_iter();
-        let mut passed: Vec<_> =
-            snapshots.map(|((_, shard), (snapshot, _))| (shard, snapshot.last_batch())).collect();
+        let mut passed = Vec::new();
+        for ((incarnation, shard), (snapshot, _)) in Snapshot::decode_all(&snapshots) {
+            passed.push((shard, snapshot.last_batch()));
+            if snapshot.schedule.is_some() && !incarnations.contains(&incarnation) {
+                let pages = meta.list(&StoredList::prefix(incarnation, shard)).await?;
+                orphans.extend(pages.into_iter().map(|(key, _)| key));
+            }
+        }
         for (key, value) in checkpoints {
             if of_none(&key) {
                 orphans.push(key);
@@ -114,6 +123,7 @@ impl Subscriptions {
             entries,
             batch_cache: Arc::default(),
             window_memory: NodeWindowMemory::default(),
+            schedule_reads: Semaphore::new(MAX_SCHEDULE_READS),
             tokens: RwLock::default(),
             closed: AtomicBool::new(false),
             finished: Arc::default(),

@@ -8,8 +8,10 @@ mod pages;
 
 pub(super) use pages::StoredPages;
 
+use super::ack_window::Joined;
 use super::definition::{Definition, SNAPSHOTS};
 use super::part::Part;
+use super::schedule::ListHead;
 use crate::error::Result;
 use hstream_store::{Lsn, MetaStore, ShardId, Versioned};
 use serde::{Deserialize, Serialize};
@@ -30,6 +32,9 @@ pub(super) struct OpenRecords {
     /// The reason, possibly empty, if they wait for the dead-letter stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) rejected: Option<String>,
+    /// The place of a single record that was scheduled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) joined: Option<Joined>,
 }
 
 impl OpenRecords {
@@ -42,13 +47,14 @@ fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
     *number == T::default()
 }
 
-/// A snapshot of an ack window. Every record before `end` is settled, unless it is in `open`.
+/// A snapshot of an ack window. Every record before `end` is settled, unless it is in `open` or in the schedule.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Snapshot {
     /// The first record that the snapshot does not cover.
     pub(super) end: Part,
     /// In record order.
     pub(super) open: Vec<OpenRecords>,
+    pub(super) schedule: Option<ListHead>,
 }
 
 impl Snapshot {
@@ -57,6 +63,7 @@ impl Snapshot {
         let is_continued = |last: &&mut OpenRecords| {
             (last.lsn, last.indexes.end, last.attempts, last.due_ms, &last.rejected)
                 == (next.lsn, next.indexes.start, next.attempts, next.due_ms, &next.rejected)
+                && last.joined.or(next.joined).is_none()
         };
         match self.open.last_mut().filter(is_continued) {
             Some(last) => last.indexes.end = next.indexes.end,
@@ -66,7 +73,7 @@ impl Snapshot {
 
     /// Returns the last batch that the snapshot refers to.
     pub(super) fn last_batch(&self) -> Lsn {
-        if self.end.first == 0 { self.end.lsn.saturating_sub(1) } else { self.end.lsn }
+        self.end.last_batch_before()
     }
 
     /// Returns what the snapshot adds to a checkpoint, or `None` if the checkpoint has passed it.

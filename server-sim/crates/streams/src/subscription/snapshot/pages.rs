@@ -2,11 +2,13 @@
 //!
 //! The first page is JSON, and is by itself a snapshot that `ecff041c` reads. The others are compact. Pages must be
 //! written in order: after a crash, earlier records then have the newer state, so a record is never redelivered
-//! without the later ones of its key.
+//! without the later ones of its key. Each page has the head of the schedule, and the oldest one applies.
 
 use super::{OpenRecords, Snapshot};
+use crate::subscription::ack_window::Joined;
 use crate::subscription::definition::Definition;
 use crate::subscription::part::Part;
+use crate::subscription::schedule::ListHead;
 use bytes::Bytes;
 use hstream_store::{Lsn, ShardId};
 use prost::Message;
@@ -21,7 +23,11 @@ const PAGE_WEIGHT: usize = 16_000;
 
 #[derive(Serialize, Deserialize)]
 struct FirstPage {
-    end: (Lsn, u32),
+    #[serde(skip_serializing_if = "Option::is_none")]
+    end: Option<(Lsn, u32)>,
+    /// The end and the schedule. Without `end`, earlier releases reject the page, or they would lose the scheduled records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scheduled: Option<(Part, ListHead)>,
     open: Vec<OpenRecords>,
     #[serde(default, skip_serializing_if = "super::is_zero")]
     continues: bool,
@@ -40,6 +46,12 @@ struct FurtherPage {
     rejected: BTreeMap<u64, String>,
     #[prost(bool, tag = "4")]
     continues: bool,
+    /// For each entry that was scheduled: its number, its due time, the batch and index that it precedes, and its key.
+    #[prost(uint64, repeated, tag = "5")]
+    joined: Vec<u64>,
+    /// The head of the schedule as JSON.
+    #[prost(bytes = "vec", optional, tag = "6")]
+    schedule: Option<Vec<u8>>,
 }
 
 /// The end and the checksum of each stored page of a shard, so that unchanged pages are not written again.
@@ -104,8 +116,8 @@ impl StoredPages {
             };
             let continues = !later.is_empty();
             pages.push(match pages.is_empty() {
-                true => encode_first(page, end, continues),
-                false => encode_further(page, start, end, continues),
+                true => encode_first(page, end, continues, snapshot.schedule),
+                false => encode_further(page, start, end, continues, snapshot.schedule),
             });
             self.ends.push(end);
             if !continues {
@@ -118,18 +130,32 @@ impl StoredPages {
 
 /// Returns the share of a page that an entry uses. JSON can take six bytes for one of the reason.
 fn weight(open: &OpenRecords) -> usize {
-    1 + open.rejected.as_ref().map_or(0, |reason| reason.len() / 16)
+    1 + usize::from(open.joined.is_some()) + open.rejected.as_ref().map_or(0, |reason| reason.len() / 16)
 }
 
-fn encode_first(open: &[OpenRecords], end: Part, continues: bool) -> Vec<u8> {
-    let page = FirstPage { end: (end.lsn, end.first), open: open.to_vec(), continues };
-    serde_json::to_vec(&page).expect("numbers and strings are valid JSON")
+fn encode_first(open: &[OpenRecords], end: Part, continues: bool, schedule: Option<ListHead>) -> Vec<u8> {
+    let (end, scheduled) =
+        (schedule.is_none().then_some((end.lsn, end.first)), schedule.map(|head| (end, head)));
+    json(&FirstPage { end, scheduled, open: open.to_vec(), continues })
 }
 
-fn encode_further(open: &[OpenRecords], start: Part, end: Part, continues: bool) -> Vec<u8> {
+fn json(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("numbers and strings are valid JSON")
+}
+
+fn encode_further(
+    open: &[OpenRecords],
+    start: Part,
+    end: Part,
+    continues: bool,
+    schedule: Option<ListHead>,
+) -> Vec<u8> {
+    let schedule = schedule.as_ref().map(json);
     let bounds = vec![start.lsn, start.first.into(), end.lsn, end.first.into()];
-    let (mut page, mut previous) = (FurtherPage { bounds, continues, ..FurtherPage::default() }, start.lsn);
-    for (number, OpenRecords { lsn, indexes, attempts, due_ms, rejected }) in open.iter().enumerate() {
+    let (mut page, mut previous) =
+        (FurtherPage { bounds, continues, schedule, ..FurtherPage::default() }, start.lsn);
+    for (number, OpenRecords { lsn, indexes, attempts, due_ms, rejected, joined }) in open.iter().enumerate()
+    {
         let distance = lsn - std::mem::replace(&mut previous, *lsn);
         page.entries.extend([
             distance,
@@ -139,6 +165,9 @@ fn encode_further(open: &[OpenRecords], start: Part, end: Part, continues: bool)
             *due_ms,
         ]);
         page.rejected.extend(rejected.clone().map(|reason| (number as u64, reason)));
+        if let Some(Joined { due_ms, before, key }) = *joined {
+            page.joined.extend([number as u64, due_ms, before.lsn, before.first.into(), key]);
+        }
     }
     page.encode_to_vec()
 }
@@ -146,21 +175,31 @@ fn encode_further(open: &[OpenRecords], start: Part, end: Part, continues: bool)
 /// Returns the start of a page, its content, and whether another page follows.
 fn decode_page(number: usize, value: &[u8]) -> Option<(Part, Snapshot, bool)> {
     if number == 0 {
-        let FirstPage { end: (lsn, first), open, continues } = serde_json::from_slice(value).ok()?;
-        return Some((Part::default(), Snapshot { end: Part { lsn, first }, open }, continues));
+        let FirstPage { end, scheduled, open, continues } = serde_json::from_slice(value).ok()?;
+        let (scheduled_end, schedule) = scheduled.unzip();
+        let end = end.map(|(lsn, first)| Part { lsn, first }).or(scheduled_end)?;
+        return Some((Part::default(), Snapshot { end, open, schedule }, continues));
     }
     let mut page = FurtherPage::decode(value).ok()?;
     let &[mut lsn, first, end_lsn, end_first] = &page.bounds[..] else { return None };
     let start = Part { lsn, first: first.try_into().ok()? };
-    let mut content =
-        Snapshot { end: Part { lsn: end_lsn, first: end_first.try_into().ok()? }, open: Vec::new() };
+    let schedule = page.schedule.as_deref().map(serde_json::from_slice).transpose().ok()?;
+    let mut content = Snapshot {
+        end: Part { lsn: end_lsn, first: end_first.try_into().ok()? },
+        open: Vec::new(),
+        schedule,
+    };
     for (number, &[distance, first, records, attempts, due_ms]) in
         page.entries.as_chunks().0.iter().enumerate()
     {
         lsn = lsn.checked_add(distance)?;
         let indexes = first.try_into().ok()?..first.checked_add(records)?.try_into().ok()?;
         let (attempts, rejected) = (attempts.try_into().ok()?, page.rejected.remove(&(number as u64)));
-        content.open.push(OpenRecords { lsn, indexes, attempts, due_ms, rejected });
+        content.open.push(OpenRecords { lsn, indexes, attempts, due_ms, rejected, joined: None });
+    }
+    for &[number, due_ms, lsn, first, key] in page.joined.as_chunks().0 {
+        let before = Part { lsn, first: first.try_into().ok()? };
+        content.open.get_mut(usize::try_from(number).ok()?)?.joined = Some(Joined { due_ms, before, key });
     }
     Some((start, content, page.continues))
 }
@@ -184,9 +223,18 @@ pub(super) fn decode(pages: &BTreeMap<usize, &[u8]>) -> (Snapshot, StoredPages) 
             }
         }
         snapshot.end = covered.max(content.end);
+        snapshot.schedule = content.schedule.or(snapshot.schedule);
         stored.ends.push(snapshot.end);
         if !continues {
             break;
+        }
+    }
+    // An older head lacks the records that were scheduled since.
+    if let Some(ListHead { end, .. }) = snapshot.schedule.filter(|head| head.end < snapshot.end) {
+        snapshot.end = end;
+        snapshot.open.retain(|open| open.start() < end);
+        for open in snapshot.open.iter_mut().filter(|open| open.lsn == end.lsn) {
+            open.indexes.end = open.indexes.end.min(end.first);
         }
     }
     (snapshot, stored)
@@ -206,8 +254,9 @@ mod tests {
             attempts: first % 3,
             due_ms: 1_800_000_000_000 + lsn,
             rejected: (first == 4).then(|| "invalid".to_owned()),
+            joined: (first == 6).then_some(Joined { due_ms: 5, before: Part::start_of(lsn + 9), key: !lsn }),
         };
-        Snapshot { end: Part::start_of(batches + 1), open: records.map(open).collect() }
+        Snapshot { end: Part::start_of(batches + 1), open: records.map(open).collect(), schedule: None }
     }
 
     fn joined(values: &[Vec<u8>]) -> Snapshot {
@@ -247,8 +296,9 @@ mod tests {
     fn the_snapshot_of_ecff041c_is_a_first_page() {
         let text =
             r#"{"end":[9,2],"open":[{"lsn":5,"indexes":{"start":1,"end":3},"attempts":2,"due_ms":77}]}"#;
-        let open = vec![OpenRecords { lsn: 5, indexes: 1..3, attempts: 2, due_ms: 77, rejected: None }];
-        let expected = Snapshot { end: Part { lsn: 9, first: 2 }, open };
+        let open =
+            vec![OpenRecords { lsn: 5, indexes: 1..3, attempts: 2, due_ms: 77, ..OpenRecords::default() }];
+        let expected = Snapshot { end: Part { lsn: 9, first: 2 }, open, schedule: None };
         assert_eq!(joined(&[text.into()]), expected);
         assert_eq!(StoredPages::default().divide(&expected), [text.as_bytes()]);
     }

@@ -1,16 +1,16 @@
-//! Adds records to the ack window before they are sent, if their key decides when they are due.
+//! Adds records to the ack window before they are sent, if their key or their time decides when they are due.
 
 use super::{Job, State};
 use crate::subscription::ConsumerId;
 use crate::subscription::key_order::KeyHash;
 use crate::subscription::part::{Part, WHOLE_BATCH};
 use crate::subscription::record_state::{RecordState, Stage};
-use crate::subscription::shard::{NewRecords, Shard};
+use crate::subscription::shard::NewRecords;
 use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::workload::Activity;
 
 /// Maximum number of records that one step admits.
-const MAX_ADMITTED: u32 = 4096;
+pub(super) const MAX_ADMITTED: u32 = 4096;
 /// The shards together hold back up to this many records, or `maxUnackedRecords`, even if no consumer is idle.
 const MAX_ROUTINELY_BLOCKED: u64 = 100_000;
 /// A shard stops searching for unblocked keys when it holds back this many records.
@@ -50,16 +50,20 @@ impl State {
         })
     }
 
-    /// Takes the result of a [`Job::Keys`] for a batch that cannot be unpacked. It is delivered whole, in no key order.
+    /// Takes the result of a [`Job::Keys`] for a batch that cannot be unpacked. It is delivered whole, in no key order,
+    /// when all of its records are due.
     pub(in crate::subscription) fn admit_whole(&mut self, id: ShardId, lsn: Lsn) {
-        if let Some(rest) = self.shards.get(&id).and_then(Shard::upcoming).filter(|rest| rest.lsn == lsn) {
+        let Some(shard) = self.shards.get_mut(&id) else { return };
+        if let Some(rest) = shard.upcoming().filter(|rest| rest.lsn == lsn) {
+            let last_due_ms = shard.rest_due_ms.iter().copied().max().unwrap_or(0);
+            shard.rest_due_ms.fill(last_due_ms);
             self.admit(id, &rest, &[]);
         }
     }
 
     /// Takes the result of a [`Job::Keys`]. Records without an entry in `keys` wait for no other record.
     pub(in crate::subscription) fn admit(&mut self, id: ShardId, records: &NewRecords, keys: &[KeyHash]) {
-        let (lsn, keys) = (records.lsn, if self.reads_keys(id) { keys } else { &[] });
+        let (lsn, uses_keys) = (records.lsn, self.reads_keys(id));
         let Some(shard) = self.shards.get_mut(&id).filter(|shard| shard.continues(lsn)) else { return };
         let mut acked = self.early.among(id, lsn, &records.indexes).into_iter().flatten().peekable();
         for (offset, first) in records.indexes.clone().enumerate() {
@@ -68,7 +72,15 @@ impl State {
                 self.must_save = true;
                 continue;
             }
-            let is_first = keys.get(offset).is_none_or(|key| shard.window.enqueue(Part { lsn, first }, *key));
+            let (record, key) = (Part { lsn, first }, keys.get(offset).copied());
+            if let Some(due_ms @ 1..) = shard.rest_due_ms.get(first as usize).copied() {
+                let unique_key = lsn.rotate_left(32) ^ u64::from(first);
+                shard.window.schedule.insert(record, due_ms, key.unwrap_or(unique_key));
+                shard.window.note_history(lsn);
+                self.must_save = true;
+                continue;
+            }
+            let is_first = key.filter(|_| uses_keys).is_none_or(|key| shard.window.enqueue(record, key));
             let stage = if is_first { Stage::Waiting } else { Stage::Blocked };
             shard.window.insert(lsn, first..first + 1, RecordState::new(stage, 0, None));
         }
@@ -78,16 +90,25 @@ impl State {
         self.note(id);
     }
 
+    /// Returns the test for the records that belong in the queues of their keys, when those are rebuilt.
+    fn needs_key(&self, id: ShardId) -> impl Fn(RecordState) -> bool + Copy + use<> {
+        let (is_strict, has_stop) = (self.queue.strict_order, self.stops.holds_keys_of(id));
+        move |state| is_strict || state.stage == Stage::Blocked || (has_stop && !state.stage.is_held())
+    }
+
     /// Plans the reading of the next restored keys, if a shard has any left.
     pub(super) fn next_unkeyed(&mut self, id: ShardId) -> Option<Job> {
+        let (from, needs_key) = (self.shards.get(&id)?.unkeyed?, self.needs_key(id));
         let shard = self.shards.get_mut(&id)?;
-        let mut restored =
-            shard.window.parts_from(Part::start_of(shard.unkeyed?)).map(|(lsn, ..)| lsn).peekable();
+        let mut restored = shard.window.unscheduled_batches(from).peekable();
         let first = restored.peek().copied();
         let is_near = |lsn: &Lsn| first.is_some_and(|first| lsn - first < MAX_RESTORED_BATCHES);
         let mut batches: Vec<Lsn> = restored.take_while(is_near).collect();
         batches.dedup();
         shard.unkeyed = first;
+        if first.is_none() {
+            shard.window.enqueue_joined(None, needs_key);
+        }
         // Due records may have waited for the last keys.
         self.sent |= first.is_none();
         first.and_then(|_| self.turns.begin_job()).map(|()| Job::RestoreKeys { shard: id, batches })
@@ -104,18 +125,19 @@ impl State {
     /// Takes a result of a [`Job::RestoreKeys`]: the keys of all records of a batch, or none if it cannot be unpacked.
     pub(in crate::subscription) fn restore_keys(&mut self, id: ShardId, lsn: Lsn, keys: &[KeyHash]) {
         self.occupy_claimed_keys(id, lsn, keys);
+        let needs_key = self.needs_key(id);
         let Some(shard) = self.shards.get_mut(&id) else { return };
-        let is_next =
-            |from| shard.window.parts_from(Part::start_of(from)).next().is_some_and(|(next, ..)| next == lsn);
+        let is_next = |from| shard.window.unscheduled_batches(from).next() == Some(lsn);
         if !shard.unkeyed.is_some_and(is_next) {
             return;
         }
-        let (is_strict, has_stop) = (self.queue.strict_order, self.stops.holds_keys_of(id));
-        let parts = shard.window.among(lsn, WHOLE_BATCH).filter(|(_, state)| {
-            is_strict || state.stage == Stage::Blocked || (has_stop && !state.stage.is_held())
-        });
+        let parts = shard
+            .window
+            .among(lsn, WHOLE_BATCH)
+            .filter(|(_, state)| !state.was_scheduled && needs_key(*state));
         let records: Vec<u32> = parts.flat_map(|(indexes, _)| indexes).collect();
         for first in records {
+            shard.window.enqueue_joined(Some(Part { lsn, first }), needs_key);
             if keys.get(first as usize).is_none_or(|key| shard.window.enqueue(Part { lsn, first }, *key)) {
                 shard.window.unblock(Part { lsn, first });
             }

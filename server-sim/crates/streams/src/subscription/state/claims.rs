@@ -11,7 +11,7 @@ use crate::subscription::ConsumerId;
 use crate::subscription::ack_window::Change;
 use crate::subscription::key_order::KeyHash;
 use crate::subscription::part::Part;
-use crate::subscription::shard::NewRecords;
+use crate::subscription::shard::{NewRecords, Shard};
 use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::directives::{self, Directive};
@@ -122,8 +122,9 @@ impl State {
 
     fn claim(&mut self, id @ (shard, record, _): ClaimId) {
         let (is_strict, claims) = (self.queue.strict_order, &mut self.claims);
-        let is_needed = |first_new| is_strict || (record >= first_new && !self.rules.redeliver_on_disconnect);
-        if !self.shards.get(&shard).is_some_and(|shard| is_needed(shard.first_new())) {
+        let is_new = |shard: &Shard| record >= shard.first_new() || shard.window.schedule.contains(record);
+        let is_needed = |shard| is_strict || (is_new(shard) && !self.rules.redeliver_on_disconnect);
+        if !self.shards.get(&shard).is_some_and(is_needed) {
             return;
         }
         if let Some(claim) = claims.records.get_mut(&id) {
@@ -229,11 +230,10 @@ impl State {
     pub(super) fn adopt_claims(&mut self, id: ShardId, records: &NewRecords) {
         let Some(shard) = self.shards.get_mut(&id).filter(|_| !self.queue.strict_order) else { return };
         let end = Part { lsn: records.lsn, first: records.indexes.end };
-        let reached = self
-            .claims
-            .records
-            .extract_if(in_batches(id, 0, end.lsn), |(_, record, _), claim| *record < end && !claim.is_held);
-        for ((_, Part { lsn, first }, holder), _) in reached {
+        let reached = self.claims.records.extract_if(in_batches(id, 0, end.lsn), |(_, record, _), claim| {
+            *record < end && !claim.is_held && !shard.window.schedule.contains(*record)
+        });
+        for ((_, Part { lsn, first }, holder), _) in reached.collect::<Vec<_>>() {
             let Some(lease) = self.leases.get(holder).filter(|_| self.leases.is_running(holder)) else {
                 continue;
             };

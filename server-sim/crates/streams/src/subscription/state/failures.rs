@@ -62,7 +62,7 @@ impl State {
         self.fail_run(id, run, Failure { at: now, delay: None, is_final: true, reason }, |state, current| {
             match current.stage {
                 Stage::Rejected => false,
-                Stage::Blocked => state.is_unkeyed(run),
+                Stage::Blocked => state.is_unkeyed(run, current),
                 _ => !is_fenced || state.may_settle(id, run, current),
             }
         });

@@ -11,8 +11,10 @@ mod handover;
 mod lanes;
 mod new_records;
 mod outlook;
+mod progress;
 mod redelivery;
 mod rejections;
+mod releases;
 mod reports;
 mod retries;
 mod settling;
@@ -25,6 +27,7 @@ mod waits;
 mod workloads;
 
 pub(super) use attached::ConsumerSettings;
+pub(super) use progress::Progress;
 pub(super) use redelivery::Redelivery;
 pub(super) use settling::Sender;
 pub(super) use storage::{Restored, Start, UnsavedWindow, WallClock};
@@ -43,7 +46,6 @@ use super::shard::{NewRecords, Shard};
 use super::window_memory::{NodeWindowMemory, WindowMemory};
 use crate::error::ServerError;
 use crate::stats::SubscriptionStats;
-use crate::stream::holds::ReadCursor;
 use attached::Attached;
 use claims::Claims;
 use hstream_store::{Lsn, ReadLimits, ShardId, StoredBatch};
@@ -85,6 +87,8 @@ pub(super) enum Job {
     RestoreKeys { shard: ShardId, batches: Vec<Lsn> },
     /// Pass the keys of new records to [`State::admit`]. The batch is read unless it is in `stored`.
     Keys { shard: ShardId, records: NewRecords, stored: Option<StoredBatch> },
+    /// Let other tasks run, and ask again.
+    Yield,
     /// Wait for a wake-up, or until this time.
     Wait(Option<Instant>),
 }
@@ -104,24 +108,6 @@ pub(super) struct Rules {
     pub(super) redeliver_on_disconnect: bool,
     /// Attempts of a record before it goes to the dead-letter stream; 0 is no limit.
     pub(super) max_deliveries: u32,
-}
-
-/// The progress of one shard.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Progress {
-    pub(super) shard: ShardId,
-    /// Everything up to here is acknowledged.
-    pub(super) committed: Lsn,
-    /// Everything up to this LSN was delivered. The next batch may be partly delivered.
-    pub(super) delivered: Lsn,
-    /// Number of records after `delivered` that are already delivered or acknowledged.
-    pub(super) begun: u64,
-    /// The records in the ack window.
-    pub(super) unacked: u64,
-    /// Those of them that are known not to have been delivered.
-    pub(super) undelivered: u64,
-    /// The batch of the last unacknowledged record.
-    pub(super) open: Option<Lsn>,
 }
 
 /// The consumers found full in the current round. Their other shards can be skipped.
@@ -156,6 +142,8 @@ pub(super) struct State {
     rules: Rules,
     queue: QueueSettings,
     clock: WallClock,
+    /// The clock of the schedules.
+    due_clock: WallClock,
     rejections: Rejections,
     shards: BTreeMap<ShardId, Shard>,
     consumers: BTreeMap<ConsumerId, Attached>,
@@ -179,6 +167,9 @@ pub(super) struct State {
     parts: usize,
     /// The number of delayed records in all ack windows.
     delayed: u64,
+    /// The number of records in all schedules, and whether the log says that they have reached the memory limit.
+    scheduled: usize,
+    has_reported_limit: bool,
     memory: WindowMemory,
     incarnation: u64,
     ahead_bytes: usize,
@@ -212,6 +203,7 @@ impl State {
             rules,
             queue,
             clock,
+            due_clock: clock,
             rejections: Rejections::default(),
             assignment: Assignment::new(starts.iter().map(|start| start.shard)),
             shards: BTreeMap::new(),
@@ -227,6 +219,8 @@ impl State {
             retrying: VecDeque::new(),
             parts: 0,
             delayed: 0,
+            scheduled: 0,
+            has_reported_limit: false,
             memory: WindowMemory::of(memory),
             incarnation,
             ahead_bytes: 0,
@@ -306,9 +300,12 @@ impl State {
 
     /// Forgets a shard whose data is gone.
     pub(super) fn remove_shard(&mut self, id: ShardId) {
-        self.change_window(id, |window| window.change_all(Lsn::MAX, |_| true, |_| Change::Settle));
+        self.change_window(id, |window| {
+            window.schedule.trim(Lsn::MAX) + window.change_all(Lsn::MAX, |_| true, |_| Change::Settle)
+        });
         if let Some(shard) = self.shards.remove(&id) {
             self.ahead_bytes -= shard.ahead_bytes();
+            self.memory.change(shard.accounted.1, 0);
             self.assignment.remove(id);
             self.ready_shards.remove(id);
             self.share_window();
@@ -327,7 +324,7 @@ impl State {
     fn note(&mut self, id: ShardId) {
         self.account(id);
         if let Some(shard) = self.shards.get(&id) {
-            self.ready_shards.note(id, shard.has_data(), shard.timer());
+            self.ready_shards.note(id, shard.has_data(), shard.timer(self.due_clock));
         }
     }
 
@@ -348,21 +345,29 @@ impl State {
             }
             _ => {}
         }
-        let now = (shard.window.parts(), shard.window.bytes(), shard.window.records_in(Stage::Delayed));
-        let (parts, bytes, delayed) = std::mem::replace(&mut shard.accounted, now);
+        let (window, time_bytes) = (&shard.window, size_of_val(shard.rest_due_ms.as_slice()));
+        let now = (
+            window.parts(),
+            window.bytes() + time_bytes,
+            window.records_in(Stage::Delayed),
+            window.schedule.len(),
+        );
+        let (parts, bytes, delayed, scheduled) = std::mem::replace(&mut shard.accounted, now);
         self.parts = self.parts + now.0 - parts;
         self.delayed = self.delayed + now.2 - delayed;
+        self.scheduled = self.scheduled + now.3 - scheduled;
         self.memory.change(bytes, now.1);
     }
 
     /// Returns whether every ack window is empty.
     pub(super) fn is_settled(&self) -> bool {
-        self.parts == 0
+        self.parts == 0 && self.scheduled == 0
     }
 
     /// Returns the shards whose ack windows have records, or that are in the middle of a batch.
     pub(super) fn unsettled_shards(&self) -> Vec<ShardId> {
-        let unsettled = self.shards.iter().filter(|(_, shard)| shard.window.parts() > 0 || shard.begun() > 0);
+        let unsettled =
+            self.shards.iter().filter(|(_, shard)| shard.window.last_open().is_some() || shard.begun() > 0);
         unsettled.map(|(id, _)| *id).collect()
     }
 
@@ -470,35 +475,6 @@ impl State {
             shard.retry_at = Some(now + READ_RETRY_DELAY);
             self.note(id);
         }
-    }
-
-    /// Returns the read position of every shard.
-    pub(super) fn read_cursors(&self) -> Vec<ReadCursor> {
-        let cursor = |(id, shard): (&ShardId, &Shard)| ReadCursor {
-            shard: *id,
-            position: shard.next.saturating_sub(1),
-            reads: shard.reads,
-            acked: if shard.reads.records == 0 {
-                self.early.records(*id) + u64::from(shard.begun())
-            } else {
-                0
-            },
-        };
-        self.shards.iter().map(cursor).collect()
-    }
-
-    /// Returns the progress of every shard.
-    pub(super) fn progress(&self) -> Vec<Progress> {
-        let progress = |(id, shard): (&ShardId, &Shard)| Progress {
-            shard: *id,
-            committed: shard.window.committed(),
-            delivered: shard.window.position(),
-            begun: u64::from(shard.begun()) + self.early.records(*id),
-            unacked: shard.window.unacked(),
-            undelivered: shard.window.records_in(Stage::Blocked),
-            open: shard.window.last_open(),
-        };
-        self.shards.iter().map(progress).collect()
     }
 }
 

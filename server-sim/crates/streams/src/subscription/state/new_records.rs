@@ -35,13 +35,16 @@ impl State {
         if !self.send_whole(id, now) {
             return None;
         }
+        if let Some(job) = self.release_due(id, now) {
+            return Some(job);
+        }
         let (to, Room { messages, bytes, records }) = self.may_send(id, now)?;
         if self.reads_keys(id) && !self.may_admit(id, to) {
             return None;
         }
         let shard = self.shards.get(&id)?;
         if let Some(next) = shard.upcoming() {
-            if self.reads_keys(id) || self.claims.has_batch(id, next.lsn) {
+            if self.reads_keys(id) || self.claims.has_batch(id, next.lsn) || shard.is_next_scheduled() {
                 return self.begin_admission(id, next);
             }
             let fits = u64::from(next.count()) <= records;
@@ -75,9 +78,12 @@ impl State {
 
     /// Returns the consumer for a shard's new records and its capacity, if any can be sent now.
     fn may_send(&self, id: ShardId, now: Instant) -> Option<(ConsumerId, Room)> {
-        let (to, room) = self
-            .capacity(id, now)
-            .filter(|(to, _)| !self.has_earlier_records(id, *to) && self.memory.has_room())?;
+        self.receiver_of_new(id, now).filter(|_| self.memory.has_room())
+    }
+
+    /// Like [`State::may_send`], whatever the memory of the windows.
+    pub(super) fn receiver_of_new(&self, id: ShardId, now: Instant) -> Option<(ConsumerId, Room)> {
+        let (to, room) = self.capacity(id, now).filter(|(to, _)| !self.has_earlier_records(id, *to))?;
         let room = Some(Room { records: room.records.min(self.room_for_new()), ..room })
             .filter(|room| room.records > 0)?;
         let first = self.consumers.get(&to)?.waiting.map(|(first, _)| first);
@@ -140,7 +146,11 @@ impl State {
         let reads_keys = self.reads_keys(id);
         let shard = self.shards.get_mut(&id).filter(|shard| !reads_keys && !shard.is_in_parts())?;
         let next = shard.upcoming().filter(|next| !self.claims.has_batch(id, next.lsn))?;
-        if u64::from(next.count()) > room || !self.early.among(id, next.lsn, &next.indexes).is_empty() {
+        if u64::from(next.count()) > room
+            || !self.early.among(id, next.lsn, &next.indexes).is_empty()
+            || shard.window.schedule.has_due_before(shard.next_append_ms())
+            || shard.is_next_scheduled()
+        {
             return None;
         }
         let batch = shard.take_ahead()?;
@@ -260,6 +270,7 @@ impl State {
         if self.ended.is_some() {
             return;
         }
+        self.update_due(id, now);
         let Some(shard) = self.shards.get_mut(&id) else { return };
         if let Some(gap) = chunk.gap {
             if gap.kind == GapKind::DataLoss {

@@ -19,6 +19,8 @@ const MAX_SILENCE: Duration = Duration::from_millis(500);
 /// One read for redeliveries covers at most this many batches, and is planned from at most this many parts.
 const MAX_READ_AHEAD_BATCHES: u64 = 256;
 const MAX_READ_AHEAD_PARTS: usize = 1024;
+/// The cache keeps a scheduled record of a batch that was read if it is among this many next ones of its subscription.
+const MAX_CACHED_SCHEDULED: usize = 32_768;
 
 /// Waiting records of one batch to send to a consumer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,10 +50,13 @@ impl State {
         while let Some((lsn, indexes, state)) = self.shards.get(&id)?.window.first_due(now) {
             self.deadline_passed(id, lsn, indexes, state, now);
         }
+        self.update_due(id, now);
         self.update_lane_limit(id);
-        let first_waiting = self.shards.get(&id)?.window.queue(Queue::Others).first().copied();
+        let first_waiting = self.shards.get(&id)?.window.first_waiting();
         self.retry_in_turn(id, now)
-            .or_else(|| self.plan_redelivery(id, Queue::Others, first_waiting?, u64::MAX, now))
+            .or_else(|| {
+                first_waiting.and_then(|(queue, first)| self.plan_redelivery(id, queue, first, u64::MAX, now))
+            })
             .or_else(|| self.next_claimed_keys(id))
             .or_else(|| self.next_unkeyed(id))
             .or_else(|| self.send_new(id, now))
@@ -150,6 +155,8 @@ impl State {
             left -= end - indexes.start;
             match open.last_mut() {
                 Some(last) if last.end == indexes.start => last.end = end,
+                // The ids of a message ascend, but those of scheduled records need not.
+                Some(last) if last.end > indexes.start => break,
                 _ => open.push(indexes.start..end),
             }
             if left == 0 {
@@ -167,23 +174,26 @@ impl State {
         let records = room.records.min(shard.lane_room(plan.to));
         let parts = usize::try_from(records).unwrap_or(usize::MAX).min(MAX_READ_AHEAD_PARTS);
         let near = plan.lsn..plan.lsn.saturating_add(MAX_READ_AHEAD_BATCHES);
-        let queue = if plan.is_retry() { Queue::Retries } else { Queue::Others };
+        let queue = Queue::of(plan.state);
         let waiting = shard.window.queued(queue, Part::start_of(plan.lsn)).take(parts).map(|(lsn, ..)| lsn);
         let mut batches: Vec<Lsn> = waiting.take_while(|lsn| near.contains(lsn)).collect();
+        batches.sort_unstable();
         batches.dedup();
         batches.truncate(room.messages);
         batches
     }
 
-    /// Returns the unsettled records of a batch, or nothing while part of it has yet to enter the window.
+    /// Returns the records of a batch that may be sent soon, or nothing while part of it has yet to enter the window.
     pub(in crate::subscription) fn remainder(&self, id: ShardId, lsn: Lsn) -> Vec<Range<u32>> {
         let window =
             self.shards.get(&id).map(|shard| &shard.window).filter(|window| window.position() >= lsn);
-        window
-            .into_iter()
-            .flat_map(|window| window.among(lsn, WHOLE_BATCH))
-            .map(|(indexes, _)| indexes)
-            .collect()
+        let Some(window) = window else { return Vec::new() };
+        let scheduled = window.schedule.soon_due(lsn, MAX_CACHED_SCHEDULED / self.shards.len());
+        let mut needed: Vec<_> = window.among(lsn, WHOLE_BATCH).map(|(indexes, _)| indexes).collect();
+        needed.extend(scheduled.map(|index| index..index + 1));
+        needed.sort_unstable_by_key(|indexes| indexes.start);
+        needed.dedup();
+        needed
     }
 
     pub(in crate::subscription) fn has_delayed_records(&self, id: ShardId, lsn: Lsn) -> bool {
@@ -211,7 +221,8 @@ impl State {
         {
             outgoing.add(warning);
         }
-        if consumer.settings.kind.counts_deliveries() && state.attempts > 0 {
+        // Without a count, the consumer would take an overtaken record for a redelivery.
+        if consumer.settings.kind.counts_deliveries() && (state.attempts > 0 || state.was_scheduled) {
             outgoing.add(Directive::Deliveries(state.attempts.saturating_add(1)));
         }
         let Some(delivery) = self.push(to, outgoing, now) else { return self.stats.not_resent(records) };

@@ -133,7 +133,7 @@ impl State {
                     || !(self.consumers.contains_key(&state.holder) || self.leases.is_running(state.holder))
             }
             Stage::Waiting => true,
-            Stage::Blocked => self.is_unkeyed(run),
+            Stage::Blocked => self.is_unkeyed(run, state),
             Stage::Delayed | Stage::Rejected => false,
         }
     }

@@ -37,11 +37,13 @@ impl State {
                     Some(sender) if !state.may_settle(sender, run, current) => Change::Keep,
                     _ => Change::Settle,
                 });
-                let first_new = self.shards.get(&id).map(|shard| shard.first_new());
-                if let Some(Part { lsn, first }) =
-                    first_new.filter(|_| sender.is_informed && fenced.is_none())
-                    && run.batch_id >= lsn
-                {
+                let Some(shard) = self.shards.get_mut(&id).filter(|_| sender.is_informed && fenced.is_none())
+                else {
+                    continue;
+                };
+                shard.window.schedule.ack(run.batch_id, run.first..run.last.saturating_add(1));
+                let Part { lsn, first } = shard.first_new();
+                if run.batch_id >= lsn {
                     let from = if run.batch_id == lsn { first.max(run.first) } else { run.first };
                     (from..=run.last).for_each(|index| self.early.note(id, run.batch_id, index));
                 }
@@ -57,7 +59,7 @@ impl State {
     /// earlier one is going to run again.
     pub(super) fn may_settle(&self, sender: ConsumerId, run: Run, state: RecordState) -> bool {
         match state.stage {
-            Stage::Blocked => self.is_unkeyed(run),
+            Stage::Blocked => self.is_unkeyed(run, state),
             Stage::Sent | Stage::Started => {
                 state.holder == sender || state.deliveries <= 1 || !self.leases.is_running(state.holder)
             }
@@ -66,11 +68,11 @@ impl State {
     }
 
     /// Returns whether restored records are blocked only because their keys have not been read yet.
-    pub(super) fn is_unkeyed(&self, run: Run) -> bool {
+    pub(super) fn is_unkeyed(&self, run: Run, state: RecordState) -> bool {
         self.shards
             .get(&run.shard_id)
             .and_then(|shard| shard.unkeyed)
-            .is_some_and(|first| run.batch_id >= first)
+            .is_some_and(|first| run.batch_id >= first || state.was_scheduled)
     }
 
     /// Applies a consumer's statement about records, and returns the number that changed. Call [`State::note`] afterwards.
@@ -112,6 +114,10 @@ impl State {
     /// Records that a consumer may yet start stay. So do running ones under strict order, which still block their keys.
     pub(in crate::subscription) fn trim(&mut self, id: ShardId, first: Lsn) -> Option<u64> {
         let shard = self.shards.get_mut(&id).filter(|shard| shard.window.committed() < first)?;
+        let scheduled = shard.window.schedule.trim(first);
+        if scheduled > 0 {
+            shard.window.note_history(shard.window.position());
+        }
         if shard.upcoming().is_some_and(|next| next.lsn < first) {
             self.ahead_bytes -= shard.ahead_bytes();
             shard.drop_ahead();
@@ -126,7 +132,7 @@ impl State {
             };
             self.change_window(id, |window| window.change_all(first, selects, |_| Change::Settle))
         });
-        let unread = unread + u64::from(skipped);
+        let unread = unread + scheduled + u64::from(skipped);
         (unread + started > 0).then_some(unread)
     }
 }

@@ -3,6 +3,7 @@
 use super::State;
 use crate::subscription::part::Part;
 use crate::subscription::record_state::Stage;
+use crate::subscription::schedule::Rank;
 use crate::subscription::shard::Shard;
 use crate::subscription::status::{Blocker, WindowCounts, WindowStatus};
 use hstream_store::ShardId;
@@ -38,13 +39,29 @@ impl State {
             waits: self.waits_at(now),
             ..WindowStatus::default()
         };
-        let open = self.shards.iter().filter(|(_, shard)| shard.window.parts() > 0);
+        let open = self.shards.iter().filter(|(_, shard)| shard.window.last_open().is_some());
         let limit = (MAX_EXAMINED / open.clone().count().max(1)).max(1);
         for (id, shard) in open {
             status.blockers.extend(self.blocker(*id, shard, limit, now));
             self.examine_delays(shard, limit, now, &mut status);
+            status.longest_waits.extend(self.longest_waits(shard, limit).map(|rank| (*id, rank)));
         }
         status
+    }
+
+    /// Returns the oldest record and the one that is due last, of both the delayed and the scheduled records.
+    fn longest_waits(&self, shard: &Shard, limit: usize) -> impl Iterator<Item = Rank> {
+        let window = &shard.window;
+        let latest = window.delayed().next_back();
+        let mut parts = window.parts_from(Part::default()).take(if latest.is_some() { limit } else { 0 });
+        let oldest = parts.find(|(.., state)| state.stage == Stage::Delayed);
+        let delayed = oldest.into_iter().chain(latest).filter_map(|(lsn, indexes, state)| {
+            Some(Rank {
+                due_ms: self.clock.ms_at(state.deadline?),
+                record: Part { lsn, first: indexes.start },
+            })
+        });
+        delayed.chain(window.schedule.oldest()).chain(window.schedule.latest())
     }
 
     /// Finds the next due time. Records whose delay has ended count as waiting, although only delivery moves them.

@@ -1,12 +1,14 @@
 //! Restores the state from the store, and selects what has to be stored.
 
 use super::State;
+use crate::stream::MAX_SCHEDULE_MS;
 use crate::subscription::leases::StoredLeases;
 use crate::subscription::part::{AckedAhead, Part};
 use crate::subscription::record_state::{RecordState, Stage};
+use crate::subscription::schedule::{ListUpdate, RestoredList, Schedule};
 use crate::subscription::shard::Shard;
 use crate::subscription::snapshot::{OpenRecords, Snapshot};
-use hstream_store::{Lsn, ShardId};
+use hstream_store::{Lsn, ShardId, now_ms};
 use hstreamdb_proto::directives::MAX_DELAY_MS;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -22,6 +24,18 @@ pub(in crate::subscription) struct WallClock {
 }
 
 impl WallClock {
+    /// Reads the system's clock. The result is never ahead of it.
+    pub(in crate::subscription) fn now() -> Self {
+        let ms = now_ms();
+        WallClock { instant: Instant::now(), ms }
+    }
+
+    /// Returns the instant at which a millisecond ends, or a past one.
+    pub(in crate::subscription) fn end_of(self, ms: u64) -> Instant {
+        self.instant
+            + Duration::from_millis(ms.saturating_add(1).saturating_sub(self.ms).min(MAX_SCHEDULE_MS))
+    }
+
     pub(super) fn ms_at(self, at: Instant) -> u64 {
         let elapsed = at.saturating_duration_since(self.instant).as_millis();
         self.ms.saturating_add(u64::try_from(elapsed).unwrap_or(u64::MAX))
@@ -44,6 +58,8 @@ pub(in crate::subscription) struct Start {
     /// Acknowledged records after the checkpoint.
     pub(in crate::subscription) acked: AckedAhead,
     pub(in crate::subscription) snapshot: Option<Snapshot>,
+    /// The scheduled records of the snapshot.
+    pub(in crate::subscription) scheduled: RestoredList,
 }
 
 /// The stored progress of a subscription, and the time at which it was read.
@@ -60,19 +76,22 @@ pub(in crate::subscription) struct Restored {
 pub(in crate::subscription) struct UnsavedWindow {
     pub(in crate::subscription) shard: ShardId,
     pub(in crate::subscription) snapshot: Snapshot,
-    /// The version of the window.
+    pub(in crate::subscription) schedule: ListUpdate,
+    /// The version of the window, and its checkpoint.
     version: u64,
+    committed: Lsn,
 }
 
 impl State {
     pub(super) fn restore_shard(&mut self, start: Start) {
-        let Start { shard: id, done, checkpoint, acked, snapshot } = start;
+        let Start { shard: id, done, checkpoint, acked, snapshot, mut scheduled } = start;
         let mut shard = Shard::new(done, checkpoint);
         shard.has_former_holders = self.queue.strict_order || self.leases.follows_crash();
-        if let Some(Snapshot { end, open }) = snapshot.and_then(|snapshot| snapshot.after(done)) {
+        shard.saved_list = scheduled.list;
+        if let Some(Snapshot { end, open, schedule }) = snapshot.and_then(|snapshot| snapshot.after(done)) {
             shard.unkeyed = open.first().map(|open| open.lsn).filter(|_| self.queue.strict_order);
             shard.saved_parts = open.len();
-            for OpenRecords { lsn, indexes, attempts, due_ms, rejected } in open {
+            for OpenRecords { lsn, indexes, attempts, due_ms, rejected, joined } in open {
                 let due = self.clock.instant_at(due_ms);
                 let stage = match (&rejected, due) {
                     (Some(_), _) => Stage::Rejected,
@@ -90,16 +109,28 @@ impl State {
                 }
                 shard.has_former_holders |= stage == Stage::Waiting;
                 shard.window.pass(lsn - 1);
-                shard.window.insert(lsn, indexes, RecordState::new(stage, attempts, due));
+                if let Some(place) = joined {
+                    shard.window.set_place(Part { lsn, first: indexes.start }, place);
+                    shard.reordered_up_to = if self.queue.strict_order { end.last_batch_before() } else { 0 };
+                }
+                shard.window.insert(
+                    lsn,
+                    indexes,
+                    RecordState::new(stage, attempts, due).with_schedule(joined.is_some()),
+                );
             }
+            scheduled.records.retain(|one| one.rank.record.lsn > done);
+            let released = schedule.map(|head| head.released).or(shard.window.last_joined());
+            shard.window.schedule = Schedule::restore(&scheduled.records, released.unwrap_or_default());
             shard.resume_at(end);
-            shard.window.note_history(end.lsn - u64::from(end.first == 0));
-            shard.saved_version = shard.window.version();
+            shard.window.note_history(end.last_batch_before());
+            (shard.saved_version, shard.saved_committed) = (shard.window.version(), shard.window.committed());
         }
         let first_new = shard.first_new();
         acked.into_iter().for_each(|(lsn, records)| self.early.restore(id, lsn, records));
         self.early.forget(id, first_new.lsn, first_new.first);
         self.shards.insert(id, shard);
+        self.update_due(id, self.due_clock.instant);
         self.note(id);
     }
 
@@ -129,7 +160,7 @@ impl State {
             let has_content =
                 shard.window.has_history() || (self.ended.is_some() && shard.window.parts() > 0);
             // A large snapshot is replaced even if the checkpoint has passed it, to free its space.
-            (has_content || shard.saved_parts > MAX_OBSOLETE_PARTS)
+            (has_content || shard.saved_parts > MAX_OBSOLETE_PARTS || !shard.saved_list.is_empty())
                 && shard.window.version() != shard.saved_version
         };
         self.shards.iter().filter(move |(_, shard)| is_unsaved(shard)).map(|(id, shard)| (*id, shard))
@@ -146,17 +177,20 @@ impl State {
     pub(in crate::subscription) fn unsaved_windows(&self) -> Vec<UnsavedWindow> {
         let reasons = self.rejections.reasons();
         let snapshot_of = |(id, shard): (ShardId, &Shard)| {
-            let mut snapshot = Snapshot { end: shard.first_new(), open: Vec::new() };
+            let (head, schedule) = shard.saved_list.update(&shard.window.schedule, shard.first_new());
+            let mut snapshot = Snapshot { end: shard.first_new(), open: Vec::new(), schedule: head };
             for (lsn, indexes, state) in shard.window.parts_from(Part::default()) {
                 let delayed_until = state.deadline.filter(|_| state.stage == Stage::Delayed);
                 // Rounded up, so that no delay ends early.
                 let due_ms = delayed_until.map_or(0, |at| self.clock.ms_at(at) + 1);
+                let joined = shard.window.place_of(Part { lsn, first: indexes.start });
                 let open = |indexes, rejected| OpenRecords {
                     lsn,
                     indexes,
                     attempts: state.attempts,
                     due_ms,
                     rejected,
+                    joined,
                 };
                 if state.stage != Stage::Rejected {
                     snapshot.push(open(indexes, None));
@@ -173,7 +207,13 @@ impl State {
                     start = end;
                 }
             }
-            UnsavedWindow { shard: id, snapshot, version: shard.window.version() }
+            UnsavedWindow {
+                shard: id,
+                snapshot,
+                schedule,
+                version: shard.window.version(),
+                committed: shard.window.committed(),
+            }
         };
         self.unsaved_shards().map(snapshot_of).collect()
     }
@@ -182,6 +222,8 @@ impl State {
     pub(in crate::subscription) fn saved_window(&mut self, window: &UnsavedWindow) {
         if let Some(shard) = self.shards.get_mut(&window.shard) {
             (shard.saved_version, shard.saved_parts) = (window.version, window.snapshot.open.len());
+            (shard.saved_committed, shard.saved_list) = (window.committed, window.schedule.list.clone());
+            self.must_save |= window.committed < shard.reordered_up_to && shard.unsaved().is_some();
         }
     }
 

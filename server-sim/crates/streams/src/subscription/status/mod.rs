@@ -5,8 +5,10 @@
 //! | `stored` | the status of a subscription that is not running, from its snapshots |
 //! | `reasons` | the reasons and their sentences |
 //! | `waits` | the reasons that only a running subscription has |
+//! | `expiry` | the records that expire before they are due |
 //! | `read_budget` | the limit on the records that a status reads |
 
+mod expiry;
 mod read_budget;
 mod reasons;
 mod stored;
@@ -16,9 +18,11 @@ pub(super) use read_budget::ReadBudget;
 pub(super) use waits::{Cause, Waits};
 
 use super::definition::Definition;
+use super::lag::MeasuredLag;
 use super::part::Part;
 use super::record_state::Stage;
 use super::registry::Subscriptions;
+use super::schedule::Rank;
 use crate::error::Result;
 use hstream_records::decoder::Unpacked;
 use hstream_store::{ReadLimits, ShardId, now_ms};
@@ -69,6 +73,10 @@ pub(super) struct WindowStatus {
     pub(super) next_due_ms: Option<u64>,
     /// At most one for each shard.
     pub(super) blockers: Vec<Blocker>,
+    /// The delayed and scheduled records that are the most likely to expire before they are due.
+    pub(super) longest_waits: Vec<(ShardId, Rank)>,
+    /// The records of stored windows that were removed. The next owner adds them to the subscription's total.
+    pub(super) removed: u64,
     pub(super) is_estimate: bool,
 }
 
@@ -132,8 +140,10 @@ impl Subscriptions {
             Some(window) => window,
             None => self.stored_status(&definition).await?,
         };
-        let WindowStatus { counts, consumers, awaits_former, waits, next_due_ms, blockers, is_estimate } =
-            window;
+        let WindowStatus {
+            counts, consumers, awaits_former, waits, next_due_ms, blockers, is_estimate, ..
+        } = window;
+        let expiring = self.first_expiring(&definition, window.longest_waits).await;
         let rank = |blocker: &Blocker| {
             let lag = lags.iter().find(|lag| lag.value.shard == blocker.shard);
             (Reverse(blocker.held_back), lag.and_then(|lag| lag.value.lag.oldest_ms).unwrap_or(u64::MAX))
@@ -147,8 +157,9 @@ impl Subscriptions {
             None => None,
         };
         let dead_letters = self.count_dead_letters(&definition).await?;
-        let lag: u64 = lags.iter().map(|lag| lag.value.lag.records).sum();
-        let removed = self.streams.removed_unread(&definition.reader_id()).await;
+        let lag = MeasuredLag::of(lags.iter().map(|lag| lag.value.lag.records).sum::<u64>(), &lags);
+        let mut removed = self.streams.removed_unread(&definition.reader_id()).await;
+        removed.add(window.removed);
         let mut status = wire::SubscriptionStatus {
             reasons: Vec::new(),
             summary: String::new(),
@@ -156,6 +167,7 @@ impl Subscriptions {
             consumers: u32::try_from(consumers).unwrap_or(u32::MAX),
             in_flight_records: counts.in_flight,
             waiting_records: lag
+                .value
                 .saturating_sub(counts.in_flight + counts.delayed + counts.held_back + counts.rejected),
             delayed_records: counts.delayed,
             held_back_records: counts.held_back,
@@ -169,13 +181,16 @@ impl Subscriptions {
             is_estimate: is_estimate
                 || request.is_owner_missing
                 || dead_letters.is_estimate
-                || lags.iter().any(|lag| lag.is_estimate),
+                || lag.is_estimate,
             removed_unread_records: removed.records,
             is_removed_unread_lower_bound: removed.is_lower_bound,
+            scheduled_records: lag.scheduled_records,
+            next_scheduled_ms: lag.next_scheduled_ms.map(signed),
         };
         (status.reasons, status.summary) = reasons::explain(
             &status,
             &waits,
+            expiring.map(|(id, ms)| (id, signed(ms))),
             definition.max_unacked(),
             request.is_owner_missing,
             signed(now_ms()),

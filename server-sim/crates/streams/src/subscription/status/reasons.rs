@@ -1,12 +1,16 @@
 //! Derives the reasons of a status, and a sentence for each.
 
 use super::waits::{Waits, counted};
+use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::management::{BlockingRecord, SubscriptionStatus};
 
 /// Returns the reasons, the most urgent first, and the summary. `window` is `maxUnackedRecords`.
+///
+/// `expiring` is a record that expires before it is due, and when.
 pub(super) fn explain(
     status: &SubscriptionStatus,
     waits: &Waits,
+    expiring: Option<(RecordId, i64)>,
     window: u64,
     is_owner_missing: bool,
     now_ms: i64,
@@ -30,8 +34,10 @@ pub(super) fn explain(
         reasons.push(("dead_letters_unwritable", format!("Dead letters cannot be written: {problem}.")));
     }
     if status.is_memory_full {
-        let text = "The open records have reached the memory limit, so no further records are read.";
-        reasons.push(("memory_full", text.to_owned()));
+        let kinds = if status.scheduled_records > 0 { "scheduled and open" } else { "open" };
+        let text =
+            format!("The {kinds} records have reached the memory limit, so no further records are read.");
+        reasons.push(("memory_full", text));
     }
     if status.is_window_full && undelivered > 0 {
         let held = counted(status.in_flight_records, "record");
@@ -52,11 +58,24 @@ pub(super) fn explain(
     if reasons.is_empty() && waits.has_due_records && status.waiting_records > 0 {
         reasons.push(("reading", "The server is reading further records from the store.".to_owned()));
     }
-    if status.delayed_records > 0 {
-        let verb = if status.delayed_records == 1 { "is" } else { "are" };
-        let next = status.next_due_ms.map(|due| format!("; the next is due in {}", time_until(due, now_ms)));
-        let records = counted(status.delayed_records, "record");
-        reasons.push(("delayed", format!("{records} {verb} delayed{}.", next.unwrap_or_default())));
+    if let Some((id, expiry_ms)) = expiring {
+        let left = time_until(expiry_ms, now_ms);
+        let text = format!(
+            "Record {id} expires in {left}, before it is due; raise the retention, or set hold_records."
+        );
+        reasons.push(("expires_before_due", text));
+    }
+    let timed = [
+        ("delayed", status.delayed_records, status.next_due_ms),
+        ("scheduled", status.scheduled_records, status.next_scheduled_ms),
+    ];
+    for (name, records, next_ms) in timed.into_iter().filter(|(_, records, _)| *records > 0) {
+        let verb = if records == 1 { "is" } else { "are" };
+        let next = next_ms.map(|due| format!("; the next is due in {}", time_until(due, now_ms)));
+        reasons.push((
+            name,
+            format!("{} {verb} {name}{}.", counted(records, "record"), next.unwrap_or_default()),
+        ));
     }
     if status.dead_letters > 0 {
         reasons.push((
@@ -69,8 +88,11 @@ pub(super) fn explain(
     if is_owner_missing {
         sentences.insert(0, "The owner did not report a status, so this is the stored state.".to_owned());
     } else if names_oldest {
-        let text =
-            if lag == 0 { "All records are acknowledged." } else { "The server holds no records back." };
+        let text = match (lag, status.removed_unread_records) {
+            (0, 0) => "All records are acknowledged.",
+            (0, _) => "No records are left.",
+            _ => "The server holds no records back.",
+        };
         sentences.extend(names.is_empty().then(|| text.to_owned()));
         sentences.extend(status.blocking_record.as_ref().map(|record| {
             let id = record.record_id.unwrap_or_default();

@@ -3,11 +3,12 @@
 use super::{Blocker, ReadBudget, WindowStatus};
 use crate::error::Result;
 use crate::subscription::definition::Definition;
-use crate::subscription::key_order::{self, KeyOrder};
+use crate::subscription::key_order::{self, KeyHash, KeyOrder};
 use crate::subscription::live::read_checkpoints;
 use crate::subscription::part::Part;
 use crate::subscription::record_state::Stage;
 use crate::subscription::registry::Subscriptions;
+use crate::subscription::schedule::{ListHead, Rank};
 use crate::subscription::snapshot::{OpenRecords, Snapshot};
 use hstream_records::decoder::Unpacked;
 use hstream_store::{ShardId, StoredBatch, now_ms};
@@ -15,8 +16,8 @@ use hstream_store::{ShardId, StoredBatch, now_ms};
 /// The keys of a shard's open records, as far as they were read.
 #[derive(Debug, Default)]
 struct Keyed {
-    order: KeyOrder,
-    held_back: u64,
+    /// Each record with its place in the order of the shard, its key, and whether it is untried.
+    records: Vec<((Part, Rank), KeyHash, bool)>,
 }
 
 impl Keyed {
@@ -28,8 +29,10 @@ impl Keyed {
             for records in of_batch {
                 let keys = key_order::keys(&batch, &records.indexes).unwrap_or_default();
                 for (first, key) in records.indexes.clone().zip(keys) {
-                    let is_first = self.order.push(Part { lsn: stored.lsn, first }, key);
-                    self.held_back += u64::from(!is_first && is_untried(records));
+                    let record = Part { lsn: stored.lsn, first };
+                    let (before, due_ms) =
+                        records.joined.map_or((record, u64::MAX), |at| (at.before, at.due_ms));
+                    self.records.push(((before, Rank { due_ms, record }), key, is_untried(records)));
                 }
             }
         }
@@ -49,6 +52,15 @@ fn stage_of(records: &OpenRecords, now_ms: u64) -> Stage {
     }
 }
 
+/// Returns the oldest record and the one that is due last, of both the delayed and the scheduled records.
+fn longest_waits(open: &[OpenRecords], schedule: Option<ListHead>) -> impl Iterator<Item = Rank> {
+    let ranks = open.iter().map(|records| Rank { due_ms: records.due_ms, record: records.start() });
+    let mut delayed = ranks.filter(|rank| rank.due_ms > 0);
+    [delayed.next(), delayed.max(), schedule.map(|head| head.oldest), schedule.map(|head| head.latest)]
+        .into_iter()
+        .flatten()
+}
+
 impl Subscriptions {
     pub(super) async fn stored_status(&self, definition: &Definition) -> Result<WindowStatus> {
         let (checkpoints, snapshots, queue) = futures::future::try_join3(
@@ -59,10 +71,22 @@ impl Subscriptions {
         .await?;
         let (mut status, mut budget, now_ms) = (WindowStatus::default(), ReadBudget::default(), now_ms());
         status.counts.is_window_full = definition.max_unacked() == 0;
-        for (shard, (Snapshot { mut open, .. }, _)) in snapshots {
+        for (shard, (snapshot, _)) in snapshots {
             let Ok(first_stored) = self.log.trim_point(shard) else { continue };
             let committed = checkpoints.get(&shard).copied().unwrap_or(0);
-            open.retain(|records| records.lsn > committed && records.lsn >= first_stored);
+            if snapshot.schedule.is_some_and(|head| head.oldest.record.lsn < first_stored) {
+                let tally = self.stored_tally(definition.incarnation, shard, committed, &snapshot).await?;
+                status.removed += tally.map_or(0, |(_, removed)| removed);
+            }
+            let Snapshot { mut open, schedule, .. } = snapshot;
+            open.retain(|records| records.lsn > committed);
+            let removed = open.extract_if(.., |records| records.lsn < first_stored);
+            status.removed += removed.map(|records| records.indexes.len() as u64).sum::<u64>();
+            status.longest_waits.extend(
+                longest_waits(&open, schedule)
+                    .filter(|rank| rank.record.lsn >= first_stored)
+                    .map(|rank| (shard, rank)),
+            );
             for records in &open {
                 match stage_of(records, now_ms) {
                     Stage::Rejected => status.counts.rejected += records.indexes.len() as u64,
@@ -122,8 +146,13 @@ impl Subscriptions {
         }
         let unread =
             open.iter().filter(|records| is_untried(records)).map(|records| records.indexes.len() as u64);
-        status.counts.held_back += keyed.held_back + unread.sum::<u64>();
+        status.counts.held_back += unread.sum::<u64>();
+        let mut order = KeyOrder::default();
+        keyed.records.sort_unstable();
+        for ((_, rank), key, is_untried) in keyed.records {
+            status.counts.held_back += u64::from(!order.push(rank.record, key) && is_untried);
+        }
         status.is_estimate |= !open.is_empty();
-        Ok(keyed.order.most_blocking(usize::MAX))
+        Ok(order.most_blocking(usize::MAX))
     }
 }

@@ -42,10 +42,9 @@ async fn a_lost_batch_does_not_hide_open_ones_before_it() {
         shard,
         committed: lost - 2,
         delivered: lost,
-        begun: 0,
         unacked: 2,
-        undelivered: 0,
         open: Some(lost),
+        ..Progress::default()
     };
     assert_eq!(side.subscriptions.is_open(&progress, None).await, Ok(true));
     log.trim(shard, lost).await.unwrap();

@@ -7,11 +7,13 @@ use crate::subscription::delivery::{self, Outgoing};
 use crate::subscription::leases::StoredLeases;
 use crate::subscription::outbox::Outbox;
 use crate::subscription::part::WHOLE_BATCH;
+use crate::subscription::schedule::{RestoredList, StoredList};
 use crate::subscription::snapshot::{Snapshot, StoredPages};
 use crate::subscription::{Definition, Policy, key_order, live};
 use bytes::Bytes;
 use hstream_records::decoder::Unpacked;
 use hstream_store::{ReadChunk, Versioned};
+use hstreamdb_proto::annotations::BatchAnnotations;
 use hstreamdb_proto::api::{BatchHStreamRecords, BatchedRecord, HStreamRecord, HStreamRecordHeader};
 use prost::Message as _;
 use std::collections::HashMap;
@@ -38,6 +40,7 @@ pub(super) struct Sim {
 pub(super) struct Stored {
     checkpoints: BTreeMap<ShardId, Lsn>,
     pub(super) snapshots: BTreeMap<String, Bytes>,
+    pub(super) lists: BTreeMap<String, Bytes>,
     pages: BTreeMap<ShardId, StoredPages>,
     leases: StoredLeases,
 }
@@ -140,9 +143,18 @@ impl Sim {
         self.append_records(shard, records.collect())
     }
 
+    /// Like [`Sim::append_keys`], with a time for each record as in `BatchAnnotations`.
+    pub(super) fn append_scheduled(&mut self, shard: ShardId, keys: &str, due_ms: &[i64]) {
+        self.append_keys(shard, keys);
+        let batch = self.log.get_mut(&shard).unwrap().last_mut().unwrap();
+        let annotations = BatchAnnotations { due_ms: due_ms.to_vec(), ..Default::default() };
+        batch.bytes = [batch.bytes.to_vec(), annotations.encode_to_vec()].concat().into();
+    }
+
     fn append_records(&mut self, shard: ShardId, records: Vec<HStreamRecord>) -> Lsn {
         let lsn = self.state.shards[&shard].tail + 1;
-        self.log.get_mut(&shard).unwrap().push(batch_of(lsn, records));
+        let time_ms = self.state.clock.ms_at(self.now);
+        self.log.get_mut(&shard).unwrap().push(StoredBatch { time_ms, ..batch_of(lsn, records) });
         self.state.tail(shard, lsn);
         lsn
     }
@@ -161,6 +173,7 @@ impl Sim {
                     assert!(until.is_none_or(|at| at > self.now), "would spin");
                     return until;
                 }
+                Job::Yield => {}
                 Job::Read { shard, from, limits } => {
                     let chunk = self.read(shard, from, limits);
                     self.state.arrived(shard, chunk, self.now);
@@ -258,6 +271,8 @@ impl Sim {
         for window in self.state.unsaved_windows() {
             let pages = self.stored.pages.entry(window.shard).or_default();
             self.stored.snapshots.extend(pages.update(&window.snapshot, &definition(), window.shard));
+            let (list, prefix) = (&window.schedule, StoredList::prefix(INCARNATION, window.shard));
+            self.stored.lists.extend(list.new_pages(prefix.clone()).chain(list.emptied_pages(prefix)));
             self.state.saved_window(&window);
         }
         self.save_leases();
@@ -274,12 +289,16 @@ impl Sim {
             let checkpoint = self.stored.checkpoints.get(&shard).copied();
             let (snapshot, pages) = snapshots.remove(&(INCARNATION, shard)).unzip();
             self.stored.pages.insert(shard, pages.unwrap_or_default());
+            let list =
+                |of| RestoredList::decode(of, &StoredList::prefix(INCARNATION, shard), &self.stored.lists);
+            let scheduled = snapshot.as_ref().and_then(list);
             starts.push(Start {
                 shard,
                 done: checkpoint.unwrap_or(0),
                 checkpoint,
                 acked: Vec::new(),
-                snapshot,
+                snapshot: snapshot.filter(|_| scheduled.is_some()),
+                scheduled: scheduled.unwrap_or_default(),
             });
         }
         let clock = WallClock { instant: self.now, ms: self.state.clock.ms_at(self.now) };

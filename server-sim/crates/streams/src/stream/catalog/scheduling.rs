@@ -1,0 +1,101 @@
+//! Checks the due times of appends against the retention, and marks the streams that have scheduled records.
+
+use super::super::{Stream, StreamId};
+use super::{Streams, not_found};
+use crate::error::{Class, Result, ServerError};
+
+/// The longest delay in any stream: ten years. A later time is probably not in milliseconds.
+pub(crate) const MAX_SCHEDULE_MS: u64 = 3653 * 86_400_000;
+/// The mark of a stream exceeds its last due time by at least this, so that it is rarely written.
+const MARK_MARGIN_MS: u64 = 600_000;
+
+/// Converts an entry of `BatchAnnotations.due_ms` to Unix milliseconds.
+pub(crate) fn due_ms(time: i64, appended_ms: u64) -> u64 {
+    u64::try_from(time).unwrap_or_else(|_| appended_ms.saturating_add(time.unsigned_abs()))
+}
+
+/// The reason why a batch with due times was not appended.
+#[derive(Debug)]
+pub struct ScheduleRefusal {
+    /// The error for the client.
+    pub error: ServerError,
+    /// The indexes of the records whose time is too late. Empty after a store error.
+    pub records: Vec<u32>,
+}
+
+impl From<ScheduleRefusal> for ServerError {
+    fn from(refusal: ScheduleRefusal) -> Self {
+        refusal.error
+    }
+}
+
+impl Streams {
+    /// Checks the entries of `BatchAnnotations.due_ms`, and returns the longest delay in milliseconds.
+    ///
+    /// # Errors
+    /// [`Class::InvalidRequest`] if a record would expire by the time it is due.
+    #[doc(hidden)]
+    pub fn check_schedule(&self, stream: &Stream, times: &[i64]) -> Result<u64, ScheduleRefusal> {
+        let (now_ms, Stream { name, backlog_secs, .. }) = ((self.clock)(), stream);
+        let retention_ms =
+            Some(u64::from(*backlog_secs) * 1000).filter(|ms| (1..MAX_SCHEDULE_MS).contains(ms));
+        let delays = times.iter().map(|time| due_ms(*time, now_ms).saturating_sub(now_ms));
+        let (longest, limit) = (delays.clone().max().unwrap_or(0), retention_ms.unwrap_or(MAX_SCHEDULE_MS));
+        if longest < limit {
+            return Ok(longest);
+        }
+        let reason = match retention_ms {
+            Some(_) => format!(
+                "the retention of stream {name} is {backlog_secs} s; choose an earlier time, or raise the retention"
+            ),
+            None => "the limit is ten years; times and delays are in milliseconds".to_owned(),
+        };
+        let text = format!("a record is due in {} s, but {reason}", longest / 1000);
+        let records =
+            (0..).zip(delays).filter(|(_, delay)| *delay >= limit).map(|(index, _)| index).collect();
+        Err(ScheduleRefusal { error: ServerError::new(Class::InvalidRequest, text), records })
+    }
+
+    /// Prepares a stream for the append of a batch with these entries of `BatchAnnotations.due_ms`.
+    ///
+    /// # Errors
+    /// Those of [`Streams::check_schedule`], or any store error.
+    #[doc(hidden)]
+    pub async fn accept_schedule(&self, stream: &Stream, times: &[i64]) -> Result<(), ScheduleRefusal> {
+        let failed = |error| ScheduleRefusal { error, records: Vec::new() };
+        let delay_ms = match self.check_schedule(stream, times) {
+            Ok(delay_ms) => delay_ms,
+            Err(refusal) => {
+                // The mirror may have missed that another node extended the retention.
+                let Ok(Some(named)) = self.entry(&stream.name).await else { return Err(refusal) };
+                self.check_schedule(&named.stream, times)?
+            }
+        };
+        self.mark_scheduled(stream, delay_ms).await.map_err(failed)
+    }
+
+    async fn mark_scheduled(&self, stream: &Stream, delay_ms: u64) -> Result<()> {
+        let due_ms = (self.clock)() + delay_ms;
+        let is_marked = || self.scheduled_until_ms(stream.id) >= Some(due_ms);
+        if delay_ms == 0 || is_marked() {
+            return Ok(());
+        }
+        let _guard = self.marking.lock().await;
+        if is_marked() {
+            return Ok(());
+        }
+        let until_ms = Some(due_ms + MARK_MARGIN_MS.max(delay_ms / 4));
+        let updated = self.update(&stream.name, |entry| {
+            let mark = &mut entry.altered.get_or_insert_default().scheduled_until_ms;
+            *mark = until_ms.max(*mark);
+            if entry.stream.id == stream.id { Ok(()) } else { Err(not_found(&stream.name)) }
+        });
+        updated.await.map(drop)
+    }
+
+    /// Returns a time by which all scheduled records of a stream are due, if it ever had one and is not deleted.
+    pub(crate) fn scheduled_until_ms(&self, id: StreamId) -> Option<u64> {
+        let stream = self.by_id(id)?;
+        self.read().entry(&stream.name).filter(|named| named.stream.id == id)?.altered?.scheduled_until_ms
+    }
+}
