@@ -33,6 +33,10 @@ named_enum! {
 }
 
 impl StartFrom {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        [StartFrom::Earliest, StartFrom::Latest].into_iter().find(|start| start.name() == name)
+    }
+
     pub(super) fn to_wire(self) -> SpecialOffset {
         match self {
             StartFrom::Earliest => SpecialOffset::Earliest,
