@@ -152,7 +152,7 @@ impl NativeClient {
         options: String,
     ) -> Result<()> {
         let (batch, invalid): (RecordBatch, _) =
-            records.show(|records, _| records.iter().copied().collect())?;
+            records.show(|records, batch| batch.unwrap_or_else(|| records.iter().copied().collect()))?;
         let options =
             set_all(AppendOptions::new(), &options, |options, name, value| options.set(name, value))?;
         let client = self.inner.clone();

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hstreamdb::{
-    BatchReport, Posted, Producer, ProducerBuilder, RecordBatch,
+    BatchReport, Posted, Producer, ProducerBuilder,
     bindings::{Value, drain, mark_seen, post_views, stop_if_named},
 };
 use napi::bindgen_prelude::{BigInt, Env, Result};
@@ -78,11 +78,10 @@ pub struct NativePosted(Posted);
 
 #[napi]
 impl NativePosted {
-    /// Withdraws the records. Returns false if they were already accepted.
+    /// Withdraws the records. Returns false if any of them may be stored.
     #[napi]
-    pub fn take_back(&self) -> bool {
-        self.0.cancel();
-        !matches!(self.0.accepted(), Some(Ok(())))
+    pub fn withdraw(&self) -> bool {
+        self.0.withdraw()
     }
 }
 
@@ -103,11 +102,9 @@ impl NativeProducer {
             mark_seen(&outcome);
             port.notify(to, move || Appended::from(outcome));
         });
-        let (posted, invalid) = records.show(|records, sequences| match sequences.is_empty() {
-            true => post_views(&self.inner, records, done),
-            false => self
-                .inner
-                .post(RecordBatch::from_iter(records.iter().copied()).with_sequences(sequences), done),
+        let (posted, invalid) = records.show(|records, batch| match batch {
+            None => post_views(&self.inner, records, done),
+            Some(batch) => self.inner.post(batch, done),
         })?;
         let waits = posted.accepted().is_none();
         Ok(SubmittedAppend { invalid, waits, posted: revocable.then(|| NativePosted(posted)) })

@@ -1,7 +1,9 @@
 //! The memory layout of records appended from JavaScript, and their outcomes.
 
-use hstreamdb::{AppendOutcome, PayloadKind, Record, bindings::RecordView};
-use napi::bindgen_prelude::{BigUint64Array, Buffer, Result, Uint8Array, Uint32Array};
+use std::time::Duration;
+
+use hstreamdb::{AppendOutcome, PayloadKind, Record, RecordBatch, bindings::RecordView};
+use napi::bindgen_prelude::{BigUint64Array, Buffer, Float64Array, Result, Uint8Array, Uint32Array};
 use napi_derive::napi;
 
 use crate::errors::{invalid_argument, to_json, to_napi};
@@ -36,6 +38,41 @@ pub struct Records {
     pub extras: Vec<RecordExtra>,
     /// For a named producer, the sequence number of each record.
     pub sequences: Option<BigUint64Array>,
+    pub annotations: Option<Annotations>,
+}
+
+/// The annotations of those records that have any.
+#[napi(object, object_to_js = false)]
+pub struct Annotations {
+    /// An empty item means no key.
+    pub idempotency_keys: Column,
+    /// Three numbers per record: its index, and its delivery time and delay in milliseconds. NaN means none.
+    pub numbers: Float64Array,
+}
+
+impl Annotations {
+    /// Sets the annotations in a batch that lacks the `invalid` records.
+    fn apply(&self, batch: &mut RecordBatch, invalid: &[InvalidRecord]) -> Result<()> {
+        for (key, &[index, time, delay]) in self.idempotency_keys.items().zip(self.numbers.as_chunks::<3>().0)
+        {
+            let Err(left_out) = invalid.binary_search_by_key(&(index as u32), |invalid| invalid.index) else {
+                continue;
+            };
+            let index = (index as usize).saturating_sub(left_out);
+            let key =
+                std::str::from_utf8(key?).map_err(|_| invalid_argument("an idempotency key is not UTF-8"))?;
+            if !key.is_empty() {
+                batch.set_idempotency_key(index, key);
+            }
+            if !time.is_nan() {
+                batch.set_deliver_at_ms(index, time as i64);
+            }
+            if !delay.is_nan() {
+                batch.set_delay(index, Duration::from_millis(delay as u64));
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The parts of a record other than its kind, an encoded payload and a key.
@@ -58,13 +95,13 @@ pub struct InvalidRecord {
 }
 
 impl Records {
-    /// Passes borrowed views of the valid records and their sequence numbers to `take`. Returns its result and the
-    /// invalid records, in ascending order.
+    /// Passes the valid records to `take`: as views, and also as a batch if they have sequence numbers or annotations. Returns
+    /// its result and the invalid records, in ascending order.
     pub fn show<T>(
         self,
-        take: impl FnOnce(&[RecordView<'_>], Vec<u64>) -> T,
+        take: impl FnOnce(&[RecordView<'_>], Option<RecordBatch>) -> T,
     ) -> Result<(T, Vec<InvalidRecord>)> {
-        let Records { payloads, keys, kinds, extras, sequences } = self;
+        let Records { payloads, keys, kinds, extras, sequences, annotations } = self;
         let mut sequences = sequences.map(|sequences| sequences.to_vec()).unwrap_or_default();
         if payloads.ends.len() != keys.ends.len() || payloads.ends.len() != kinds.len() {
             return Err(invalid_argument("as many keys and kinds as payloads are needed"));
@@ -96,7 +133,14 @@ impl Records {
             remove_invalid(&mut sequences, &invalid);
             remove_invalid(&mut views, &invalid);
         }
-        Ok((take(&views, sequences), invalid))
+        if sequences.is_empty() && annotations.is_none() {
+            return Ok((take(&views, None), invalid));
+        }
+        let mut batch = RecordBatch::from_iter(views.iter().copied()).with_sequences(sequences);
+        if let Some(annotations) = annotations {
+            annotations.apply(&mut batch, &invalid)?;
+        }
+        Ok((take(&views, Some(batch)), invalid))
     }
 }
 

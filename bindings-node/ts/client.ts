@@ -1,4 +1,5 @@
 /** The client: `connect`, management calls, and methods that create producers, consumers and readers. */
+import { addBulkAnnotations, addAnnotations, type AppendAnnotations, type BulkAnnotations } from './annotations.js'
 import { AppendQueue, DirectAppends } from './append-queue.js'
 import { ReceivedBatch } from './batch.js'
 import { Calls, type CallOptions } from './calls.js'
@@ -77,7 +78,9 @@ export type DirectOptions = Omit<AppendOptions, keyof CallOptions | 'sequence'> 
   Pick<ProducerOptions, 'compression' | 'compressionLevel' | 'retryMaxAttempts'> &
   CallOptions
 
-type BulkOptions = Omit<DirectOptions, 'key' | 'attributes'> & BulkAttributes
+type BulkOptions = Omit<DirectOptions, 'key' | 'attributes' | keyof AppendAnnotations> &
+  BulkAttributes &
+  BulkAnnotations
 type Keys = string | null | readonly (string | null)[]
 /** A value of a codec, or a record to forward. The index keeps TypeScript from inferring `T` from the value. */
 type Given<T> = [T][T extends unknown ? 0 : never] | ReceivedRecord
@@ -192,8 +195,9 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     payload: unknown,
     options: DirectOptions & CodecOption<unknown> = {},
   ): Promise<RecordId> {
-    const { key, attributes, codec, ...rest } = options
+    const { key, attributes, codec, idempotencyKey, deliverAt, delayMs, ...rest } = options
     const records = [readyWith(conversionsOf(codec)?.encode)(payload as Payload, key, attributes)]
+    addAnnotations(records[0]!, { idempotencyKey, deliverAt, delayMs })
     return await this.#send(stream, records, false, rest, (outcomes) => idOf(outcomes[0]!))
   }
 
@@ -225,8 +229,9 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     keys?: Keys,
     options: BulkOptions & CodecOption<unknown> = {},
   ): Promise<RecordId[]> {
-    const { attributes, codec, ...rest } = options
+    const { attributes, codec, idempotencyKeys, deliverAt, delayMs, ...rest } = options
     const records = readyMany(payloads as Iterable<Payload>, keys, attributes, readyWith(conversionsOf(codec)?.encode))
+    addBulkAnnotations(records, { idempotencyKeys, deliverAt, delayMs })
     return await this.#send(stream, records, true, rest, storedIds)
   }
 

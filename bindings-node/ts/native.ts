@@ -43,6 +43,8 @@ export interface NativeRecords {
   extras: { index: number; isJson: boolean; attributes: string[][]; refusal: string | undefined }[]
   /** For a named producer, the sequence number of each record. */
   sequences: BigUint64Array | undefined
+  /** For each record that has annotations: its idempotency key, and its index, delivery time and delay. */
+  annotations: { idempotencyKeys: NativeColumn; numbers: Float64Array } | undefined
 }
 
 export interface InvalidRecord {
@@ -102,7 +104,7 @@ export interface NativeProducer {
     to: number,
     records: NativeRecords,
     revocable: boolean,
-  ): { invalid: InvalidRecord[]; waits: boolean; posted?: { takeBack(): boolean } }
+  ): { invalid: InvalidRecord[]; waits: boolean; posted?: { withdraw(): boolean } }
   stopIfNamed(reason: string): void
   drain(to: number): void
   flush(...call: [...CallTarget, key?: string]): void

@@ -1,4 +1,5 @@
 /** Validates appended records and buffers copies of them, to pass many to the core in one call. */
+import { ANNOTATIONS, type AppendAnnotations, type Annotations } from './annotations.js'
 import { isSchemaException, type Encoder } from './codec.js'
 import { InvalidArgumentError, native } from './errors.js'
 import { hrecordJson, type Encoded } from './fields.js'
@@ -34,7 +35,7 @@ export interface BulkAttributes {
 }
 
 /** Options of one appended record. */
-export interface AppendOptions {
+export interface AppendOptions extends AppendAnnotations {
   /**
    * The partition key. It selects the shard, and records with the same key stay in order. `null` means no key. Default:
    * the key of a received record, otherwise none.
@@ -45,8 +46,8 @@ export interface AppendOptions {
   /** The record's sequence number, which a producer with a `name` needs. It must be higher than the previous one. */
   sequence?: number | bigint | undefined
   /**
-   * Aborting withdraws the record if it is still waiting for buffer space. The promise rejects with `CancelledError`
-   * either way, and `mayHaveBeenApplied` shows whether the record may be stored.
+   * Aborting withdraws the record unless it was already sent. The promise rejects with `CancelledError` either way,
+   * and `mayHaveBeenApplied` shows whether the record may be stored.
    */
   signal?: AbortSignal | undefined
   /** Timeout in milliseconds. It acts like `signal`, but rejects with `TimeoutError`. */
@@ -112,6 +113,7 @@ export class Outbox {
   #kinds = new Uint8Array(64)
   #extras: NativeRecords['extras'] = []
   #sequences: bigint[] = []
+  #annotations: { idempotencyKeys: Column; numbers: number[] } | undefined
   #length = 0
 
   get length(): number {
@@ -142,14 +144,34 @@ export class Outbox {
     this.#payloads.push(payload)
     this.#keys.push(record.key)
     if (record.sequence !== undefined) this.#sequences.push(record.sequence)
+    if (record.annotations !== undefined) this.#pushAnnotations(record.annotations)
     this.#length += 1
+  }
+
+  #pushAnnotations({ idempotencyKey, deliverAtMs, delayMs }: Annotations): void {
+    this.#annotations ??= { idempotencyKeys: new Column(), numbers: [] }
+    this.#annotations.idempotencyKeys.push(idempotencyKey)
+    this.#annotations.numbers.push(this.#length, deliverAtMs, delayMs)
+  }
+
+  #takeAnnotations(): NativeRecords['annotations'] {
+    if (!this.#annotations?.numbers.length) return undefined
+    const { idempotencyKeys, numbers } = this.#annotations
+    return { idempotencyKeys: idempotencyKeys.take(), numbers: new Float64Array(numbers.splice(0)) }
   }
 
   /** Returns the records and empties the outbox. */
   take(): NativeRecords {
     const kinds = this.#kinds.subarray(0, this.#length)
     const sequences = this.#sequences.length === 0 ? undefined : BigUint64Array.from(this.#sequences.splice(0))
-    const records = { payloads: this.#payloads.take(), keys: this.#keys.take(), kinds, extras: this.#extras, sequences }
+    const records = {
+      payloads: this.#payloads.take(),
+      keys: this.#keys.take(),
+      kinds,
+      extras: this.#extras,
+      sequences,
+      annotations: this.#takeAnnotations(),
+    }
     this.#extras = []
     this.#length = 0
     return records
@@ -165,6 +187,7 @@ export interface Ready extends Encoded {
   /** Whether a refusal stops a named producer. */
   stopsIfRefused?: true
   sequence?: bigint
+  annotations?: Annotations
   /** Resolves when an asynchronous schema has set the payload or the refusal. */
   pending?: Promise<unknown>
 }
@@ -251,7 +274,7 @@ function fillLater(record: Ready, { promise }: AsyncValue<Encoded>): Promise<unk
   return new AsyncValue<unknown>(filled).promise
 }
 
-const OPTIONS = ['key', 'attributes', 'signal', 'timeoutMs', 'sequence']
+const OPTIONS = ['key', 'attributes', 'signal', 'timeoutMs', 'sequence', ...ANNOTATIONS]
 
 /** Rejects unknown options. An ignored misspelling of `key` would affect the order of records. */
 export function checkOptions(options: AppendOptions | undefined): void {

@@ -2,6 +2,7 @@
 import type { Writable } from 'node:stream'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 
+import { BULK_ANNOTATIONS, addBulkAnnotations, addAnnotations, type BulkAnnotations } from './annotations.js'
 import { AppendQueue } from './append-queue.js'
 import type { CallOptions } from './calls.js'
 import { conversionsOf, type CodecOption } from './codec.js'
@@ -37,7 +38,9 @@ import { CALL_OPTIONS, warnOfUnknown } from './warnings.js'
 /** Default timeout of `close`, in milliseconds. */
 const CLOSE_TIMEOUT_MS = 30_000
 
-const BULK_OPTIONS = ['attributes', 'sequences', ...CALL_OPTIONS]
+const BULK_OPTIONS = ['attributes', 'sequences', ...CALL_OPTIONS, ...BULK_ANNOTATIONS]
+
+type BulkOptions = BulkAttributes & BulkAnnotations & { sequences?: ArrayLike<number | bigint> | undefined }
 
 const ignore = () => undefined
 
@@ -128,6 +131,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
       if (isQueued) this.#checkRoom()
       record = this.#ready(payload as Payload, options?.key, options?.attributes)
       if (options?.sequence !== undefined) record.sequence = sequenceOf(options.sequence)
+      if (options !== undefined) addAnnotations(record, options)
       if (isInSeries) record.stopsIfRefused = true
       if (isQueued || record.pending !== undefined) return this.#watched(this.#appendInTurn(record, options))
       return this.#watched(this.#tracing === undefined ? this.#append(record, options) : this.#traced(record, options))
@@ -186,11 +190,11 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   appendMany(
     payloads: Iterable<T | ReceivedRecord>,
     keys?: string | null | readonly (string | null)[],
-    options?: CallOptions & BulkAttributes & { sequences?: ArrayLike<number | bigint> | undefined },
+    options?: CallOptions & BulkAttributes & BulkAnnotations & { sequences?: ArrayLike<number | bigint> | undefined },
   ): Promise<RecordId[]> {
     const append = async () => {
       warnOfUnknown('appendMany', options, BULK_OPTIONS)
-      const records = this.#readyMany(payloads as Iterable<Payload>, keys, options?.attributes, options?.sequences)
+      const records = this.#readyMany(payloads as Iterable<Payload>, keys, options ?? {})
       if (records.length === 0) return []
       const submit = (left: CallOptions | undefined) => {
         if (options?.sequences !== undefined) this.#checkAll(records)
@@ -319,16 +323,13 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
     await this.close()
   }
 
-  #readyMany(
-    payloads: Iterable<Payload>,
-    keys: Parameters<typeof readyMany>[1],
-    attributes: BulkAttributes['attributes'],
-    sequences: ArrayLike<number | bigint> | undefined,
-  ): Ready[] {
+  #readyMany(payloads: Iterable<Payload>, keys: Parameters<typeof readyMany>[1], options: BulkOptions): Ready[] {
+    const { attributes, sequences } = options
     this.#checkRoom()
     try {
       const records = readyMany(payloads, keys, attributes, this.#ready)
       if (sequences !== undefined) addSequences(records, sequences)
+      addBulkAnnotations(records, options)
       return records
     } catch (error) {
       if (sequences !== undefined) this.#stopIfNamed(error)
@@ -422,7 +423,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
     const posted = this.#handOver(true)
     return new Promise((resolve) => {
       const forget = watchLimits(what, options, (error) => {
-        const failure = new Failure(error(!posted?.takeBack()))
+        const failure = new Failure(error(!posted?.withdraw()))
         resolve(records.map(() => failure))
       })
       void outcomes.then((outcomes) => {
@@ -433,7 +434,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   }
 
   /** Submits the outbox to the core. */
-  #handOver(isRevocable = false): { takeBack(): boolean } | undefined {
+  #handOver(isRevocable = false): { withdraw(): boolean } | undefined {
     const count = this.#outbox.length
     if (count === 0) return undefined
     const records = this.#outbox.take()

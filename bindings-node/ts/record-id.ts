@@ -22,8 +22,8 @@ export class RecordId {
   }
 
   /**
-   * Whether a named producer skipped the record, because an earlier instance had stored it. Only the shard of such an
-   * id is known.
+   * Whether the append skipped the record, because its idempotency key or sequence number was already stored. Only the
+   * shard of such an id is known.
    */
   get isDuplicate(): boolean {
     return this.batchId === 0n && this.shardId !== 0n

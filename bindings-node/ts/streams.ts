@@ -1,6 +1,7 @@
 /** Node stream adapters for producers, consumers and readers. */
 import { Readable, Writable } from 'node:stream'
 
+import { ANNOTATIONS } from './annotations.js'
 import type { ReceivedBatch } from './batch.js'
 import type { AppendOptions, Attributes, Payload } from './outbox.js'
 import type { ReceivedRecord } from './record.js'
@@ -14,6 +15,12 @@ export interface WritableOptions<T = Payload> {
   attributes?: ((payload: T) => Attributes | undefined) | undefined
   /** Returns the sequence number for a payload, which a producer with a `name` needs. */
   sequence?: ((payload: T) => number | bigint) | undefined
+  /** Returns the idempotency key for a payload. Default: none. */
+  idempotencyKey?: ((payload: T) => AppendOptions['idempotencyKey']) | undefined
+  /** Returns the delivery time for a payload. Default: none. */
+  deliverAt?: ((payload: T) => AppendOptions['deliverAt']) | undefined
+  /** Returns the delay for a payload, in milliseconds. Default: none. */
+  delayMs?: ((payload: T) => AppendOptions['delayMs']) | undefined
   /** Number of payloads that the stream buffers before it signals back-pressure. Default: 16. */
   highWaterMark?: number | undefined
 }
@@ -33,8 +40,8 @@ export interface PayloadSink {
 }
 
 export function writableOf(sink: PayloadSink, options: WritableOptions = {}): Writable {
-  warnOfUnknown('toWritable', options, ['key', 'attributes', 'sequence', 'highWaterMark'])
-  const { key, attributes, sequence, highWaterMark } = options
+  warnOfUnknown('toWritable', options, ['key', 'attributes', 'sequence', 'highWaterMark', ...ANNOTATIONS])
+  const { key, attributes, sequence, idempotencyKey, deliverAt, delayMs, highWaterMark } = options
   const writable = new Writable({
     objectMode: true,
     highWaterMark,
@@ -46,6 +53,9 @@ export function writableOf(sink: PayloadSink, options: WritableOptions = {}): Wr
             key: key?.(payload),
             attributes: attributes?.(payload),
             sequence: sequence?.(payload),
+            idempotencyKey: idempotencyKey?.(payload),
+            deliverAt: deliverAt?.(payload),
+            delayMs: delayMs?.(payload),
           })
           if (appended === undefined) return void sink.once('drain', append)
           appended.catch((error: Error) => writable.destroy(error))

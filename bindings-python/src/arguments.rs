@@ -400,9 +400,9 @@ fn expected_bytes(payloads: &Bound<'_, PyAny>) -> usize {
     first.map_or(0, |first| first.as_bytes().len().saturating_mul(list.len()).min(MAX_RESERVED_BYTES))
 }
 
-fn count_mismatch(py: Python<'_>, what: &str, given: usize, comparison: &str) -> PyErr {
-    let error = Error::new(ErrorKind::InvalidArgument, "append many").with_message(format!(
-        "{comparison} {what} than payloads ({given} {what}); give one per payload, one for all, or none"
-    ));
+/// Returns the error for an argument that has "more" or "fewer" items than there are payloads.
+pub fn count_mismatch(py: Python<'_>, what: &str, given: usize, comparison: &str) -> PyErr {
+    let error = Error::new(ErrorKind::InvalidArgument, "append many")
+        .with_message(format!("{comparison} {what} than payloads ({given} {what}); give one per payload"));
     errors::raise(py, &error)
 }

@@ -3,6 +3,7 @@
 //! It converts arguments, runs calls on the core's runtime and converts results. Batching, routing and retries are in
 //! the core.
 
+mod annotations;
 mod arguments;
 mod arrow;
 mod batch;
@@ -10,6 +11,7 @@ mod blocking;
 mod bridge;
 mod caller;
 mod cancel_safe;
+mod child_exit;
 mod classes;
 mod client;
 mod codec;
@@ -34,6 +36,7 @@ mod jobs;
 mod keys;
 mod labels;
 mod lazy_handle;
+mod limit;
 mod listener;
 mod lock;
 mod logs;
@@ -43,6 +46,7 @@ mod parameters;
 mod plan;
 mod polled_reader;
 mod position;
+mod posting;
 mod process;
 mod producer;
 mod providers;
@@ -55,6 +59,7 @@ mod record_copy;
 mod record_id;
 mod reports;
 mod resources;
+mod row_codec;
 mod row_values;
 mod rows;
 mod run;

@@ -1,10 +1,12 @@
 //! The `Producer` and `SyncProducer` classes.
 
 use crate::{
+    annotations::Annotations,
     arguments,
     blocking::ResultSlot,
     bridge::Promise,
     caller::Caller,
+    child_exit,
     codec::Codec,
     durations::{self, Seconds},
     errors,
@@ -13,6 +15,7 @@ use crate::{
     keys::Key,
     lazy_handle::LazyHandle,
     listener::{Callback, Listener},
+    posting::{Post, Single, withdraw_on_cancel},
     receipt::{Convert, Receipt, all_ids, only_id},
     reports,
     sequences::{sequence_of, with_sequences},
@@ -24,8 +27,8 @@ use hstreamdb::{
     AppendOutcome, CloseReport, Completion, ErrorKind, Posted, Producer as CoreProducer, ProducerBuilder,
     RecordBatch,
     bindings::{
-        CallFailures, RecordView, append_now, close_unlogged, mark_seen, post_batch, post_views,
-        stop_if_named, try_append_view, unseen_failures,
+        CallFailures, close_unlogged, mark_seen, post_batch, post_now, stop_if_named, try_append_view,
+        unseen_failures,
     },
 };
 use pyo3::{IntoPyObjectExt, PyTraverseError, PyVisit, prelude::*, types::PyTuple};
@@ -110,7 +113,10 @@ impl ProducerBase {
     pub(crate) fn core(&self, py: Python<'_>) -> PyResult<CoreProducer> {
         self.caller.check(py)?;
         let producer = self.slot.get().map_err(|error| errors::raise(py, &error))?;
-        self.failures.get_or_init(|| Failures::new(py, unseen_failures(&producer)));
+        if self.failures.get().is_none() {
+            self.failures.get_or_init(|| Failures::new(py, unseen_failures(&producer)));
+            child_exit::watch(py, &producer)?;
+        }
         Ok(producer)
     }
 
@@ -127,12 +133,14 @@ impl ProducerBase {
         sequence_of(given).map(Some).inspect_err(|error| self.stop_if_named(given.py(), error))
     }
 
-    /// Adds the sequence numbers to the converted records of a bulk append.
-    fn numbered(
+    /// Adds the sequence numbers and the annotations to the converted records of a bulk append.
+    fn completed(
         &self,
         batch: PyResult<RecordBatch>,
         sequences: Option<&Bound<'_, PyAny>>,
+        annotations: Annotations<'_, '_>,
     ) -> PyResult<RecordBatch> {
+        let batch = batch.and_then(|batch| annotations.for_many(batch));
         let Some(sequences) = sequences else { return batch };
         let numbered = batch.and_then(|batch| with_sequences(batch, sequences));
         numbered.inspect_err(|error| self.stop_if_named(sequences.py(), error))
@@ -250,7 +258,7 @@ impl ProducerBase {
             Answer::Receipt(receipt) => {
                 let waited = receipt.wait(py, None);
                 if waited.is_err() {
-                    gate::detach(py, || posted.cancel());
+                    gate::detach(py, || posted.withdraw());
                 }
                 let result = waited?;
                 self.caller.flush_spans(py)?;
@@ -260,7 +268,7 @@ impl ProducerBase {
                 }
             }
             Answer::Awaitable(awaitable) => {
-                take_back_with(&awaitable, posted)?;
+                withdraw_on_cancel(&awaitable, posted)?;
                 Ok(awaitable)
             }
         }
@@ -279,47 +287,11 @@ impl ProducerBase {
                 Ok(())
             });
             if waited.is_err() {
-                gate::detach(py, || posted.cancel());
+                gate::detach(py, || posted.withdraw());
             }
             waited?;
         }
-        Ok(receipt.with_producer(&self.slot))
-    }
-}
-
-/// The records of one call: a batch, or a borrowed record that needs no batch of its own.
-trait Post: Send {
-    const APPEND: Append;
-
-    fn into_batch(self) -> RecordBatch;
-    fn post(self, producer: &CoreProducer, done: Completion) -> Posted;
-}
-
-impl Post for RecordBatch {
-    const APPEND: Append = Append::Bulk;
-
-    fn into_batch(self) -> RecordBatch {
-        self
-    }
-
-    fn post(self, producer: &CoreProducer, done: Completion) -> Posted {
-        post_batch(producer, self, done)
-    }
-}
-
-/// A record and its sequence number.
-impl Post for (RecordView<'_>, Option<u64>) {
-    const APPEND: Append = Append::Single;
-
-    fn into_batch(self) -> RecordBatch {
-        RecordBatch::from_iter([self.0]).with_sequences(self.1)
-    }
-
-    fn post(self, producer: &CoreProducer, done: Completion) -> Posted {
-        match self {
-            (record, None) => post_views(producer, &[record], done),
-            sequenced => post_batch(producer, sequenced.into_batch(), done),
-        }
+        Ok(receipt.with_producer(&self.slot).with_posted(posted))
     }
 }
 
@@ -327,20 +299,6 @@ impl Post for (RecordView<'_>, Option<u64>) {
 enum Answer<'py> {
     Receipt(Receipt),
     Awaitable(Bound<'py, PyAny>),
-}
-
-/// Done-callback of a future: cancellation withdraws the records that are waiting for buffer space.
-#[pyclass(frozen, module = "hstreamdb._native")]
-struct TakeBack(ForkGuard<Posted>);
-
-#[pymethods]
-impl TakeBack {
-    fn __call__(&self, future: &Bound<'_, PyAny>) -> PyResult<()> {
-        if self.0.is_same_process() && future.call_method0("cancelled")?.is_truthy()? {
-            gate::detach(future.py(), || self.0.cancel());
-        }
-        Ok(())
-    }
 }
 
 /// Reports the unseen failures at the end of an `async with` block.
@@ -358,13 +316,6 @@ impl BlockEnd {
     }
 }
 
-fn take_back_with(future: &Bound<'_, PyAny>, posted: Posted) -> PyResult<()> {
-    if posted.accepted().is_none() {
-        future.call_method1("add_done_callback", (TakeBack(ForkGuard::new(posted)),))?;
-    }
-    Ok(())
-}
-
 /// If the receipt `is_awaited`, its failures count as seen at once: another thread may leave the block first.
 fn receipt(caller: &Caller, convert: Convert, is_awaited: bool) -> (Receipt, Completion) {
     let outcome = Arc::new(ResultSlot::default());
@@ -378,6 +329,7 @@ fn receipt(caller: &Caller, convert: Convert, is_awaited: bool) -> (Receipt, Com
     (receipt, Box::new(done))
 }
 
+#[allow(clippy::too_many_arguments)]
 #[pymethods]
 impl ProducerBase {
     /// Name of the stream.
@@ -413,15 +365,19 @@ impl ProducerBase {
     /// A producer with a codec encodes every other value with it. A producer with a `name` needs an increasing
     /// `sequence` number for each record.
     ///
+    /// Records with the same `key` and `idempotency_key` are stored once within the stream's window, which is two
+    /// minutes unless set. The id of a repeat has `is_duplicate`. Subscriptions deliver the record no earlier than the
+    /// `datetime` in `deliver_at`, or than `delay` seconds after it is stored.
+    ///
     /// For throughput, call it many times before awaiting: records appended while others are in flight share a batch.
     ///
-    /// Within a shard, records are stored in call order. Cancellation withdraws a record that is waiting for buffer
-    /// space, but not one that was sent.
+    /// Within a shard, records are stored in call order. Cancellation withdraws the record unless it was already
+    /// sent.
     ///
     /// Raises `InvalidArgumentError` (code 207) if the record is too large, `OverloadedError` if the buffer is full,
     /// `OutcomeUnknownError` if the record may or may not be stored, `NotFoundError` if the stream was deleted,
     /// `TimeoutError` after `delivery_timeout_ms`, or `ClosedError`.
-    #[pyo3(signature = (payload, key = None, attributes = None, *, sequence = None))]
+    #[pyo3(signature = (payload, key = None, attributes = None, *, sequence = None, idempotency_key = None, deliver_at = None, delay = None))]
     fn append<'py>(
         &self,
         py: Python<'py>,
@@ -429,10 +385,14 @@ impl ProducerBase {
         key: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
         sequence: Option<&Bound<'py, PyAny>>,
+        idempotency_key: Option<&Bound<'py, PyAny>>,
+        deliver_at: Option<&Bound<'py, PyAny>>,
+        delay: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let sequence = self.sequence(sequence)?;
+        let annotations = Annotations { idempotency_key, deliver_at, delay };
         arguments::with_single(self.codec.as_ref(), payload, key, attributes, |record| {
-            self.submit(py, (record, sequence), only_id)
+            self.submit(py, Single::new(record, sequence, annotations)?, only_id)
         })
     }
 
@@ -441,7 +401,7 @@ impl ProducerBase {
     /// Prefer `append`. Use this call if the program drops records under overload.
     ///
     /// With `hstreamdb.sync` it returns a `Receipt` instead of waiting for the outcome.
-    #[pyo3(signature = (payload, key = None, attributes = None, *, sequence = None))]
+    #[pyo3(signature = (payload, key = None, attributes = None, *, sequence = None, idempotency_key = None, deliver_at = None, delay = None))]
     fn append_nowait<'py>(
         &self,
         py: Python<'py>,
@@ -449,26 +409,32 @@ impl ProducerBase {
         key: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
         sequence: Option<&Bound<'py, PyAny>>,
+        idempotency_key: Option<&Bound<'py, PyAny>>,
+        deliver_at: Option<&Bound<'py, PyAny>>,
+        delay: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let batch = arguments::single(self.codec.as_ref(), payload, key, attributes)?;
+        let batch = Annotations { idempotency_key, deliver_at, delay }.for_one(batch)?;
         let batch = batch.with_sequences(self.sequence(sequence)?);
         let producer = self.core(py)?;
         let (answer, done) = self.answer(py, only_id, false)?;
         let (batch, done) = self.traced(py, batch, Append::Single, done)?;
-        if let Err((error, done)) = gate::detach(py, || append_now(&producer, &batch, done)) {
-            if error.kind() == ErrorKind::Overloaded {
-                stop_if_named(&producer, &error);
+        match (gate::detach(py, || post_now(&producer, &batch, done)), answer) {
+            (Ok(posted), Answer::Receipt(receipt)) => receipt.with_posted(posted).into_bound_py_any(py),
+            (Ok(posted), Answer::Awaitable(awaitable)) => {
+                withdraw_on_cancel(&awaitable, posted).map(|()| awaitable)
             }
-            if let Answer::Awaitable(awaitable) = answer {
-                // The caller never gets this future: cancelled, it takes whatever the completion reports silently.
-                awaitable.call_method0("cancel")?;
+            (Err((error, done)), answer) => {
+                if error.kind() == ErrorKind::Overloaded {
+                    stop_if_named(&producer, &error);
+                }
+                if let Answer::Awaitable(awaitable) = answer {
+                    // The caller never gets this future: cancelled, it takes whatever the completion reports silently.
+                    awaitable.call_method0("cancel")?;
+                }
+                done(AppendOutcome { ids: vec![None], errors: vec![(0..1, error.clone())] });
+                Err(errors::raise(py, &error))
             }
-            done(AppendOutcome { ids: vec![None], errors: vec![(0..1, error.clone())] });
-            return Err(errors::raise(py, &error));
-        }
-        match answer {
-            Answer::Receipt(receipt) => receipt.into_bound_py_any(py),
-            Answer::Awaitable(awaitable) => Ok(awaitable),
         }
     }
 
@@ -476,10 +442,11 @@ impl ProducerBase {
     ///
     /// `keys` is one key per payload, one key for all, or `None`. `attributes` is one mapping per payload, one for
     /// all, or `None`. `sequences` is one number per payload, such as a `range`, for a producer with a `name`.
+    /// `idempotency_keys` has a key or `None` for each payload. `deliver_at` and `delay` are one per payload, or one for all.
     ///
     /// Raises the errors of `append`. If only some records fail, it raises the error of the first. Its `ids` has the id
     /// of each stored record and `None` for the others. Its `errors` is a list of `(start, end, error)`.
-    #[pyo3(signature = (payloads, keys = None, attributes = None, *, sequences = None))]
+    #[pyo3(signature = (payloads, keys = None, attributes = None, *, sequences = None, idempotency_keys = None, deliver_at = None, delay = None))]
     fn append_many<'py>(
         &self,
         py: Python<'py>,
@@ -487,9 +454,13 @@ impl ProducerBase {
         keys: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
         sequences: Option<&Bound<'py, PyAny>>,
+        idempotency_keys: Option<&Bound<'py, PyAny>>,
+        deliver_at: Option<&Bound<'py, PyAny>>,
+        delay: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let batch = arguments::batch(self.codec.as_ref(), payloads, keys, attributes);
-        self.submit(py, self.numbered(batch, sequences)?, all_ids)
+        let annotations = Annotations { idempotency_key: idempotency_keys, deliver_at, delay };
+        self.submit(py, self.completed(batch, sequences, annotations)?, all_ids)
     }
 
     /// Sends all open batches and waits until every earlier record is stored or has failed.
@@ -523,7 +494,7 @@ impl ProducerBase {
     ///
     /// Raises `OverloadedError`, `ClosedError`, or `InvalidArgumentError` for a record that exceeds the flow-control
     /// limit. A failed call is partly appended only if its total size exceeds that limit; `on_batch` reports that part.
-    #[pyo3(signature = (payloads, keys = None, attributes = None, *, tag = 0, sequences = None))]
+    #[pyo3(signature = (payloads, keys = None, attributes = None, *, tag = 0, sequences = None, idempotency_keys = None, deliver_at = None, delay = None))]
     fn post<'py>(
         &self,
         py: Python<'py>,
@@ -532,9 +503,13 @@ impl ProducerBase {
         attributes: Option<&Bound<'py, PyAny>>,
         tag: u64,
         sequences: Option<&Bound<'py, PyAny>>,
+        idempotency_keys: Option<&Bound<'py, PyAny>>,
+        deliver_at: Option<&Bound<'py, PyAny>>,
+        delay: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let batch = arguments::batch(self.codec.as_ref(), payloads, keys, attributes);
-        let batch = self.numbered(batch, sequences)?.with_tag(tag);
+        let annotations = Annotations { idempotency_key: idempotency_keys, deliver_at, delay };
+        let batch = self.completed(batch, sequences, annotations)?.with_tag(tag);
         let producer = self.core(py)?;
         self.caller.check_loop(py)?;
         let failures = Arc::new(CallFailures::default());
@@ -549,9 +524,9 @@ impl ProducerBase {
             .caller
             .call_none(py, async move { waiting.wait().await.inspect_err(|_| failures.mark_seen()) });
         match &accepted {
-            Ok(awaitable) if !self.caller.is_blocking() => take_back_with(awaitable, posted)?,
+            Ok(awaitable) if !self.caller.is_blocking() => withdraw_on_cancel(awaitable, posted)?,
             Ok(_) => {}
-            Err(_) => gate::detach(py, || posted.cancel()),
+            Err(_) => _ = gate::detach(py, || posted.withdraw()),
         }
         accepted
     }
@@ -600,6 +575,7 @@ impl ProducerBase {
     }
 }
 
+#[allow(clippy::too_many_arguments)]
 #[pymethods]
 impl SyncProducer {
     /// Appends one record and returns a `Receipt`. Waits for buffer space but not for the outcome, so consecutive
@@ -607,24 +583,28 @@ impl SyncProducer {
     ///
     /// Prefer `append`, or `append_many` for a list. Use `submit` if records arrive one at a time and a wait
     /// for each is too slow.
-    #[pyo3(signature = (payload, key = None, attributes = None, *, sequence = None))]
+    #[pyo3(signature = (payload, key = None, attributes = None, *, sequence = None, idempotency_key = None, deliver_at = None, delay = None))]
     fn submit<'py>(
         slf: Bound<'py, Self>,
         payload: &Bound<'py, PyAny>,
         key: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
         sequence: Option<&Bound<'py, PyAny>>,
+        idempotency_key: Option<&Bound<'py, PyAny>>,
+        deliver_at: Option<&Bound<'py, PyAny>>,
+        delay: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Receipt> {
         let (py, this) = (slf.py(), slf.as_super().get());
         let sequence = this.sequence(sequence)?;
+        let annotations = Annotations { idempotency_key, deliver_at, delay };
         arguments::with_single(this.codec.as_ref(), payload, key, attributes, |record| {
-            if this.caller.tracer().is_some() || sequence.is_some() {
-                return this.submit_with_receipt(py, (record, sequence), only_id);
+            if this.caller.tracer().is_some() || sequence.is_some() || !annotations.is_empty() {
+                return this.submit_with_receipt(py, Single::new(record, sequence, annotations)?, only_id);
             }
             // This short call keeps the GIL. A record that must wait or is rejected takes the general path.
             match try_append_view(&this.core(py)?, &record) {
                 Ok(receipt) => Ok(Receipt::of_record(&this.caller, receipt).with_producer(&this.slot)),
-                Err(_) => this.submit_with_receipt(py, (record, None), only_id),
+                Err(_) => this.submit_with_receipt(py, Single::Plain(record), only_id),
             }
         })
     }
@@ -632,17 +612,21 @@ impl SyncProducer {
     /// Like `submit`, for many records. The receipt's result is the list of their ids.
     ///
     /// Prefer `append_many`. Use `submit_many` to prepare the next list while this one is stored.
-    #[pyo3(signature = (payloads, keys = None, attributes = None, *, sequences = None))]
+    #[pyo3(signature = (payloads, keys = None, attributes = None, *, sequences = None, idempotency_keys = None, deliver_at = None, delay = None))]
     fn submit_many<'py>(
         slf: Bound<'py, Self>,
         payloads: &Bound<'py, PyAny>,
         keys: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
         sequences: Option<&Bound<'py, PyAny>>,
+        idempotency_keys: Option<&Bound<'py, PyAny>>,
+        deliver_at: Option<&Bound<'py, PyAny>>,
+        delay: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Receipt> {
         let this = slf.as_super().get();
         let batch = arguments::batch(this.codec.as_ref(), payloads, keys, attributes);
-        this.submit_with_receipt(slf.py(), this.numbered(batch, sequences)?, all_ids)
+        let annotations = Annotations { idempotency_key: idempotency_keys, deliver_at, delay };
+        this.submit_with_receipt(slf.py(), this.completed(batch, sequences, annotations)?, all_ids)
     }
 }
 

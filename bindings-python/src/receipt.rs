@@ -10,7 +10,7 @@ use crate::{
     lazy_handle::LazyHandle,
 };
 use hstreamdb::{
-    AppendOutcome, Producer, ProducerBuilder, Receipt as CoreReceipt,
+    AppendOutcome, Posted, Producer, ProducerBuilder, Receipt as CoreReceipt,
     bindings::{
         end_linger, handlers::PendingAppends, mark_seen, poll_receipt, receipt_result, share_receipt,
     },
@@ -35,6 +35,8 @@ pub struct Receipt {
     caller: Caller,
     producer: Weak<ProducerSlot>,
     source: ForkGuard<Source>,
+    /// The handle for withdrawing a [`Source::Call`].
+    posted: Option<ForkGuard<Posted>>,
     convert: Convert,
     /// The value or exception, converted on first access.
     result: PyOnceLock<Result<Py<PyAny>, PyErr>>,
@@ -155,6 +157,7 @@ impl Receipt {
             caller: caller.clone(),
             producer: Weak::new(),
             source: ForkGuard::new(source),
+            posted: None,
             convert,
             result: PyOnceLock::new(),
         }
@@ -163,6 +166,11 @@ impl Receipt {
     /// Names the producer of a receipt that the application gets.
     pub fn with_producer(self, producer: &Arc<ProducerSlot>) -> Self {
         Receipt { producer: Arc::downgrade(producer), ..self }
+    }
+
+    /// Lets the application withdraw the call.
+    pub fn with_posted(self, posted: Posted) -> Self {
+        Receipt { posted: Some(ForkGuard::new(posted)), ..self }
     }
 
     /// Waits for the outcome and converts it.
@@ -190,7 +198,7 @@ impl Receipt {
 impl Receipt {
     /// Waits for the append and returns the id (a list of ids for `submit_many`), or raises the append's error.
     ///
-    /// Raises the built-in `TimeoutError` after `timeout` seconds. The append continues in that case. `done` tells
+    /// Raises the built-in `TimeoutError` after `timeout` seconds. The append continues until `withdraw`. `done` tells
     /// this from an append that has failed with `hstreamdb.TimeoutError`.
     #[pyo3(signature = (timeout = None))]
     fn result(&self, py: Python<'_>, timeout: Option<Seconds>) -> PyResult<Py<PyAny>> {
@@ -224,6 +232,23 @@ impl Receipt {
             Source::Call(slot) => slot.was_there(),
             Source::Record(receipt, _) => receipt_result(receipt).is_some(),
         }
+    }
+
+    /// Withdraws the append unless it was already sent. Never blocks.
+    ///
+    /// If it returns `True`, none of the records is or will be stored, and `result` raises `hstreamdb.CancelledError`.
+    /// A named producer then stops.
+    fn withdraw(&self, py: Python<'_>) -> PyResult<bool> {
+        self.caller.check(py)?;
+        Ok(match &*self.source {
+            Source::Call(_) => {
+                self.posted.as_ref().is_some_and(|posted| gate::detach(py, || posted.withdraw()))
+            }
+            Source::Record(receipt, _) => {
+                let producer = self.producer.upgrade().and_then(|slot| slot.get().ok());
+                producer.is_some_and(|producer| gate::detach(py, || producer.withdraw(receipt)))
+            }
+        })
     }
 
     /// Sends the append without waiting for `batch_max_age_ms`.

@@ -20,8 +20,7 @@ pub struct TupleFactory<'py> {
 impl<'py> TupleFactory<'py> {
     /// Creates a factory.
     pub fn new(py: Python<'py>) -> PyResult<Self> {
-        static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
-        let ids = named_tuple::TupleFactory::new(CLASS.import(py, "hstreamdb.record_id", "RecordId")?)?;
+        let ids = named_tuple::TupleFactory::new(class(py)?)?;
         Ok(TupleFactory { ids, shared: None })
     }
 
@@ -42,6 +41,16 @@ impl<'py> TupleFactory<'py> {
         named_tuple::untrack(&made);
         Ok(made)
     }
+}
+
+fn class(py: Python<'_>) -> PyResult<&Bound<'_, PyType>> {
+    static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+    CLASS.import(py, "hstreamdb.record_id", "RecordId")
+}
+
+/// Whether the value is a `RecordId`, and not just a tuple.
+pub fn is_instance(value: &Bound<'_, PyAny>) -> PyResult<bool> {
+    value.is_instance(class(value.py())?)
 }
 
 /// One id for Python.

@@ -107,6 +107,7 @@ impl Tracer {
                 traced.push_view(RecordView { attributes: &attributes, ..record });
             }
         }
+        traced.copy_annotations_from(records);
         Ok((traced, SendSpan { tracer: self.clone(), span: Some(span), append, executor }))
     }
 

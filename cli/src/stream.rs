@@ -37,11 +37,14 @@ pub(crate) enum Stream {
         /// Size of the stream above which its oldest records are deleted, such as 10GB [default: unlimited]
         #[arg(long, value_name = "SIZE", value_parser = stream_storage::parse_limit)]
         retention_bytes: Option<u64>,
+        /// Time for which the stream remembers an idempotency key, such as 1h [default: 2m]
+        #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
+        idempotency_window: Option<u32>,
         /// Succeed if the stream exists; another --shards is an error, and other differences give a warning
         #[arg(long)]
         if_not_exists: bool,
     },
-    /// Change the retention of a stream; a lower limit deletes records immediately
+    /// Change the retention or the idempotency window of a stream; a lower retention deletes records immediately
     #[command(group = clap::ArgGroup::new("limits").required(true).multiple(true))]
     Alter {
         #[command(flatten)]
@@ -52,6 +55,9 @@ pub(crate) enum Stream {
         /// Size of the stream above which its oldest records are deleted, such as 10GB; 0 is unlimited
         #[arg(long, group = "limits", value_name = "SIZE", value_parser = stream_storage::parse_limit)]
         retention_bytes: Option<u64>,
+        /// Time for which the stream remembers an idempotency key, such as 1h
+        #[arg(long, group = "limits", value_name = "DURATION", value_parser = duration::seconds)]
+        idempotency_window: Option<u32>,
     },
     /// Add replicas to existing streams
     RaiseReplicas {
@@ -163,8 +169,16 @@ impl Stream {
                 show.call(client, "list_streams", [("prefix", prefix.clone().into())]).await
             }
             Stream::Describe(Name { name }) => stream_storage::describe(client, show, name).await,
-            Stream::Alter { stream, backlog_duration, retention_bytes } => {
-                stream_storage::alter(client, show, &stream.name, *backlog_duration, *retention_bytes).await
+            Stream::Alter { stream, backlog_duration, retention_bytes, idempotency_window } => {
+                stream_storage::alter(
+                    client,
+                    show,
+                    &stream.name,
+                    *backlog_duration,
+                    *retention_bytes,
+                    *idempotency_window,
+                )
+                .await
             }
             Stream::RaiseReplicas { name, replication_factor } => {
                 stream_storage::raise_replicas(client, show, name.as_deref(), *replication_factor).await
@@ -178,6 +192,7 @@ impl Stream {
                 backlog_duration,
                 shards,
                 retention_bytes,
+                idempotency_window,
                 if_not_exists,
             } => {
                 let options = options([
@@ -185,6 +200,7 @@ impl Stream {
                     ("backlog_duration_secs", (*backlog_duration).into()),
                     ("shard_count", (*shards).into()),
                     ("retention_bytes", (*retention_bytes).into()),
+                    ("idempotency_window_secs", (*idempotency_window).into()),
                     ("if_not_exists", (*if_not_exists).into()),
                 ]);
                 let arguments = [("name", stream.name.as_str().into()), ("options", options)];

@@ -49,8 +49,13 @@ fn storage_text(storage: &StreamStorage) -> String {
         parts
             .push(format!("Held records exceed the size limit by {}.", size(storage.held_bytes_above_limit)));
     }
+    parts.extend(storage.idempotency_window_secs.map(window_text));
     parts.extend(storage.notice.as_deref().map(|notice| format!("Note: {}", plain(notice))));
     parts.join("\n")
+}
+
+fn window_text(secs: u32) -> String {
+    format!("Idempotency window: {secs} seconds")
 }
 
 fn holder_row(holder: &StreamHolder) -> [String; 4] {
@@ -82,9 +87,11 @@ pub(crate) async fn alter(
     name: &str,
     secs: Option<u32>,
     bytes: Option<u64>,
+    window_secs: Option<u32>,
 ) -> Result<ExitCode> {
     let options = secs.into_iter().fold(AlterStreamOptions::new(), AlterStreamOptions::backlog_duration_secs);
     let options = bytes.into_iter().fold(options, AlterStreamOptions::retention_bytes);
+    let options = window_secs.into_iter().fold(options, AlterStreamOptions::idempotency_window_secs);
     let retention = client.alter_stream(name, options).await?;
     let time = match retention.backlog_duration_secs {
         0 => UNLIMITED.to_owned(),
@@ -92,6 +99,9 @@ pub(crate) async fn alter(
     };
     let row = [name.to_owned(), time, limit(retention.retention_bytes)];
     let mut text = table(["Stream Name", "Retention Time", "Size Limit"], [row]);
+    if let Some(secs) = window_secs.and(retention.idempotency_window_secs) {
+        text = format!("{text}\n{}", window_text(secs));
+    }
     if let Some(notice) = &retention.notice {
         text = format!("{text}\n\n{}", plain(notice));
     }

@@ -31,6 +31,33 @@ fn lines_round_trip_in_every_encoding() {
 }
 
 #[test]
+fn a_repeated_input_is_stored_once_and_can_be_scheduled() {
+    let cluster = Cluster::start(&[]);
+    let run = |line: &str| cluster.printed(&line.split(' ').collect::<Vec<_>>());
+    run("stream create s --idempotency-window 1h");
+    assert!(run("stream describe s").contains("Idempotency window: 3600 seconds"));
+    assert!(run("stream alter s --idempotency-window 2h").contains("Idempotency window: 7200 seconds"));
+    cluster.file("a.ndjson", "{\"id\": 1} {\"id\": 1}\n{\"id\": 2}\n");
+    cluster.file("b.csv", "id,n\n2,a\n3,b\n");
+    assert_eq!(run("append s a.ndjson --idempotency-key day --lines 2"), "1 record stored\n");
+    assert_eq!(run("append s a.ndjson --idempotency-key day"), "2 records stored, 1 duplicate skipped\n");
+    assert_eq!(
+        run("append s a.ndjson b.csv --idempotency-key-from id --delay 1h"),
+        "3 records stored, 2 duplicates skipped\n"
+    );
+    for (flag, value, input, reason) in [
+        ("--idempotency-key-from", "id", "{}", "no \"id\" to take the idempotency key"),
+        ("--idempotency-key-from", "id", "{\"id\": 123456789012345678901234567890}", "too long"),
+        ("--delay", "8d", "x", "retention"),
+        ("--deliver-at", "2099-01-31T12:00:00Z", "x", "retention"),
+    ] {
+        let (code, _, said) = cluster.with_input(&["append", "s", flag, value], input.as_bytes());
+        assert!(code == Some(1) && said.contains(reason), "{said}");
+    }
+    assert_eq!(run("read s").lines().count(), 6);
+}
+
+#[test]
 fn keys_come_from_fields_columns_and_separators() {
     let cluster = Cluster::start(&[("s", 3)]);
     cluster.file("a.ndjson", "{\"id\": 7, \"text\": \"x\"}\n\n{\"id\":\"b\",\"n\":{\"a\":[1,null]}}\r\n");

@@ -15,7 +15,7 @@
 
 -include("hstreamdb.hrl").
 
--import(hstreamdb_handles, [with_handle/2, with_handle/3, with_producer/2, with_consumer/2, with_process/2]).
+-import(hstreamdb_handles, [with_handle/2, with_handle/3, with_producer/2, with_producer/3, with_consumer/2, with_process/2]).
 -import(hstreamdb_term, [prefixed/1]).
 
 %% Connecting.
@@ -25,6 +25,7 @@
     producer/2,
     producer/3,
     append/3,
+    append/4,
     append_with_sequence/4,
     append_async/2,
     append_async/3,
@@ -33,6 +34,7 @@
     append_many/4,
     await/1,
     await/2,
+    withdraw/1,
     is_duplicate/1,
     flush/1,
     flush_key/2,
@@ -100,7 +102,6 @@
     stop_producer/1,
     to_record/3,
     append/2,
-    append/4,
     append_async/4,
     append_sync/2,
     append_sync/3,
@@ -164,8 +165,6 @@
 -opaque rows() :: hstreamdb_query:t().
 -opaque receipt() :: reference().
 -type options() :: #{atom() | binary() => term()} | [{atom() | binary(), term()}].
-%% The numbers may also be an Elixir range.
--type sequences() :: #{sequences => [non_neg_integer()] | map()} | [{sequences, [non_neg_integer()] | map()}].
 -type text() :: unicode:chardata() | atom().
 %% `undefined', `nil' and `null' mean no key, which equals the empty key.
 -type key() :: text() | nothing().
@@ -317,12 +316,36 @@ producer(Client, Stream, Options) ->
 
 %% @doc Appends one record and waits until it is stored.
 -spec append(producer(), key(), payload()) -> {ok, #record_id{}} | {error, error()}.
-append(Producer, Key, Payload) -> with_producer(Producer, fun(Open) -> hstreamdb_appending:append(Open, {Key, Payload}, []) end).
+append(Producer, Key, Payload) -> with_producer(Producer, fun(Open) -> hstreamdb_appending:append(Open, {Key, Payload}, #{}) end).
+
+%% @doc Like {@link append/3}, with options.
+%%
+%% Records with the same key and `idempotency_key', a text or a record id, are stored once within the stream's window,
+%% which is two minutes unless set: see {@link is_duplicate/1}. Subscriptions deliver the record no earlier than
+%% `deliver_at', or than `delay_ms' after it is stored. A time is milliseconds since 1970, a result of
+%% `erlang:timestamp/0' or `calendar:universal_time/0', or an Elixir `DateTime'.
+%%
+%% After `timeout_ms', the call fails and withdraws the record unless it was already sent; `may_have_been_applied' says
+%% which. The other options are `attributes' and, for a producer with a `name', `sequence'.
+%%
+%% With `raw' or `json' as the third argument and the payload as the fourth, it is the upstream client's call, and acts
+%% like {@link append/2}.
+-spec append(producer(), key(), payload(), options() | iodata()) -> ok | {ok, #record_id{}} | {error, error() | term()}.
+append(Name, Key, Type, Payload) when Type =:= raw; Type =:= json ->
+    append(Name, to_record(Key, Type, Payload));
+append(Producer, Key, Payload, Options) ->
+    case hstreamdb_append_options:single({Key, Payload}, Options) of
+        {ok, Record, Call} -> append_with(fun hstreamdb_appending:append/3, Producer, Record, Call);
+        {error, _} = Error -> Error
+    end.
+
+append_with(Append, Producer, Records, Call) ->
+    with_producer(Producer, hstreamdb_append_options:time_left(Call, default), fun(Open) -> Append(Open, Records, Call) end).
 
 %% @doc Like {@link append/3}, for a producer with a `name'. The number must be higher than the previous one.
 -spec append_with_sequence(producer(), key(), payload(), non_neg_integer()) -> {ok, #record_id{}} | {error, error()}.
 append_with_sequence(Producer, Key, Payload, Sequence) ->
-    with_producer(Producer, fun(Open) -> hstreamdb_appending:append(Open, {Key, Payload}, [Sequence]) end).
+    with_producer(Producer, fun(Open) -> hstreamdb_appending:append(Open, {Key, Payload}, #{sequences => [Sequence]}) end).
 
 %% @doc Submits records and returns a receipt for {@link await/1}. If the producer's buffer is full, the call waits or
 %% fails with `overloaded', according to the options `when_full' and `when_full_timeout_ms'.
@@ -337,46 +360,48 @@ append_async(Producer, Records) ->
             _ = append(Producer, Records),
             ok;
         false ->
-            with_producer(Producer, fun(Open) -> hstreamdb_appending:append_async(Open, Records, []) end)
+            with_producer(Producer, fun(Open) -> hstreamdb_appending:append_async(Open, Records, #{}) end)
     end.
 
-%% @doc Like {@link append_async/2}, for a producer with a `name'. Each record has one increasing number.
+%% @doc Like {@link append_async/2}, with the options of {@link append_many/3}. `timeout_ms' limits only the wait for
+%% buffer space.
 %%
 %% Prefer {@link append_many/3}, unless one process must keep several calls in flight.
--spec append_async(producer(), [record()], sequences()) -> {ok, receipt()} | {error, error()}.
+-spec append_async(producer(), [record()], options()) -> {ok, receipt()} | {error, error()}.
 append_async(Producer, Records, Options) ->
-    with_producer(Producer, fun(Open) ->
-        hstreamdb_appending:append_async(Open, Records, hstreamdb_appending:sequences(Options))
-    end).
+    append_with(fun hstreamdb_appending:append_async/3, Producer, Records, hstreamdb_append_options:bulk(Options)).
 
 %% @doc Appends records in order and waits until all are stored. On failure it returns the first error, whose
 %% `may_have_been_applied' shows whether a retry could duplicate a record. An invalid record or key raises an error
 %% before anything is sent.
 -spec append_many(producer(), [record()]) -> {ok, [#record_id{}]} | {error, error()}.
-append_many(Producer, Records) -> with_producer(Producer, fun(Open) -> hstreamdb_appending:append_many(Open, Records, []) end).
+append_many(Producer, Records) -> with_producer(Producer, fun(Open) -> hstreamdb_appending:append_many(Open, Records, #{}) end).
 
 %% @doc Appends records to a stream without a producer. Prefer {@link append_many/2}. Use this call for an occasional
 %% batch; the client keeps an internal producer for it.
 %%
-%% With a producer that has a `name', it is like {@link append_many/2}, and each record has one increasing number.
--spec append_many(client() | producer(), text() | [record()], [record()] | sequences()) ->
+%% With a producer, it is like {@link append_many/2} with options. `idempotency_keys' is a list with a key or `undefined'
+%% for each record. `deliver_at' and `delay_ms' are such a list, or one value for all. They and `timeout_ms' act as in
+%% {@link append/4}. For a producer with a `name', `sequences' is a list or an Elixir range of increasing numbers.
+-spec append_many(client() | producer(), text() | [record()], [record()] | options()) ->
     {ok, [#record_id{}]} | {error, error()}.
 append_many(Target, Second, Third) ->
     case hstreamdb_appending:is_records(Second) of
         true ->
-            Sequences = hstreamdb_appending:sequences(Third),
-            with_producer(Target, fun(Open) -> hstreamdb_appending:append_many(Open, Second, Sequences) end);
+            append_with(fun hstreamdb_appending:append_many/3, Target, Second, hstreamdb_append_options:bulk(Third));
         false ->
             append_many(Target, Second, Third, #{})
     end.
 
-%% @doc Like {@link append_many/3}, with the options `codec', `compression', `compression_level' and
-%% `retry_max_attempts'.
+%% @doc Like {@link append_many/3}, with the options `codec', `compression', `compression_level',
+%% `retry_max_attempts', `idempotency_keys', `deliver_at', `delay_ms' and `timeout_ms'.
 %%
 %% Prefer {@link append_many/2}. Use this call for an occasional batch.
 -spec append_many(client(), text(), [record()], options()) -> {ok, [#record_id{}]} | {error, error()}.
 append_many(Client, Stream, Records, Options) ->
-    with_handle(Client, fun(Handle) -> hstreamdb_appending:append_many(Handle, Stream, Records, Options) end).
+    {Call, Rest} = hstreamdb_append_options:direct(Options),
+    Append = fun(Handle) -> hstreamdb_appending:append_many(Handle, Stream, Records, Rest, Call) end,
+    with_handle(Client, hstreamdb_append_options:time_left(Call, default), Append).
 
 %% @doc Like {@link await/2}, without a timeout.
 -spec await(receipt()) -> {ok, [#record_id{}]} | {error, error()}.
@@ -386,8 +411,13 @@ await(Receipt) -> await(Receipt, infinity).
 -spec await(receipt(), timeout()) -> {ok, [#record_id{}]} | {error, error()}.
 await(Receipt, TimeoutMs) -> hstreamdb_appending:await(Receipt, TimeoutMs).
 
-%% @doc Returns whether a named producer skipped the record, because an earlier instance had stored it. Only the shard
-%% of such an id is known.
+%% @doc Withdraws the records of {@link append_async/2} unless they were already sent. If it returns `true', none of
+%% them is or will be stored, {@link await/1} returns an error of kind `cancelled', and a named producer stops.
+-spec withdraw(receipt()) -> boolean().
+withdraw(Receipt) -> hstreamdb_nif:withdraw(Receipt).
+
+%% @doc Returns whether the append skipped the record, because its idempotency key or sequence number was already
+%% stored. Only the shard of such an id is known.
 -spec is_duplicate(#record_id{}) -> boolean().
 is_duplicate(#record_id{shard_id = Shard, batch_id = Batch}) -> Batch =:= 0 andalso Shard =/= 0.
 
@@ -840,14 +870,10 @@ to_record(Key, json, Payload) -> {Key, #{header => #{flag => 0, key => Key}, pay
 append(Producer, Records) ->
     case is_list(Records) orelse hstreamdb_published:is_producer(Producer) of
         true -> hstreamdb_published:append(Producer, Records);
-        false -> with_producer(Producer, fun(Open) -> hstreamdb_appending:append(Open, Records, []) end)
+        false -> with_producer(Producer, fun(Open) -> hstreamdb_appending:append(Open, Records, #{}) end)
     end.
 
-%% @doc Like {@link append/2}, for programs of the upstream client. New programs use {@link append/3}.
--spec append(hstreamdb_names:name(), key(), raw | json, iodata()) -> ok | {error, term()}.
-append(Name, Key, Type, Payload) -> append(Name, to_record(Key, Type, Payload)).
-
-%% @doc Like {@link append/4}, but always returns `ok'. New programs use {@link append/3}.
+%% @doc Like the upstream form of {@link append/4}, but always returns `ok'. New programs use {@link append/3}.
 -spec append_async(hstreamdb_names:name(), key(), raw | json, iodata()) -> ok.
 append_async(Name, Key, Type, Payload) ->
     _ = append(Name, Key, Type, Payload),

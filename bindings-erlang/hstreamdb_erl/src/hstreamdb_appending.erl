@@ -3,11 +3,10 @@
 
 -include("hstreamdb.hrl").
 
--export([producer/3, append/3, append_many/3, append_many/4, append_async/3, await/2, submit/2, is_records/1, sequences/1]).
+-export([producer/3, append/3, append_many/3, append_many/5, append_async/3, await/2, submit/2, is_records/1]).
 -export_type([producer/0]).
 
-%% The numbers of a named producer's records. The list is empty for other producers.
--type sequences() :: [non_neg_integer()].
+-type call() :: hstreamdb_append_options:t().
 
 %% A producer without a codec and without tracing is just its handle.
 -type producer() ::
@@ -41,23 +40,23 @@ open(Client, Stream, Options) ->
         )
     ).
 
--spec append(producer(), hstreamdb:record(), sequences()) -> {ok, #record_id{}} | {error, hstreamdb:error()}.
-append(Producer, Record, Sequences) ->
-    case append_many(Producer, [Record], Sequences) of
+-spec append(producer(), hstreamdb:record(), call()) -> {ok, #record_id{}} | {error, hstreamdb:error()}.
+append(Producer, Record, Call) ->
+    case append_many(Producer, [Record], Call) of
         {ok, [Id]} -> {ok, Id};
         {error, _} = Error -> Error
     end.
 
--spec append_many(producer(), [hstreamdb:record()], sequences()) -> {ok, [#record_id{}]} | {error, hstreamdb:error()}.
-append_many(Producer, Records, Sequences) -> send(Producer, Records, Sequences, stored).
+-spec append_many(producer(), [hstreamdb:record()], call()) -> {ok, [#record_id{}]} | {error, hstreamdb:error()}.
+append_many(Producer, Records, Call) -> send(Producer, Records, Call, stored).
 
 %% @doc Appends records without a producer.
--spec append_many(reference(), hstreamdb:text(), [hstreamdb:record()], hstreamdb:options()) ->
+-spec append_many(reference(), hstreamdb:text(), [hstreamdb:record()], hstreamdb:options(), call()) ->
     {ok, [#record_id{}]} | {error, hstreamdb:error()}.
-append_many(Client, Stream, Records, Options) ->
+append_many(Client, Stream, Records, Options, Call) ->
     {[Codec], Rest} = hstreamdb_core:split_options([codec], Options),
     Append = fun
-        ({ok, Prepared}) -> hstreamdb_core:append_many(Client, Stream, Prepared, Rest);
+        ({ok, Prepared}) -> hstreamdb_core:append_many(Client, Stream, Prepared, Rest, Call);
         ({error, _} = Error) -> Error
     end,
     case hstreamdb_codec:check(Codec, encode) of
@@ -66,30 +65,15 @@ append_many(Client, Stream, Records, Options) ->
     end.
 
 %% @doc Submits records, and waits until the producer has accepted them.
--spec append_async(producer(), [hstreamdb:record()] | hstreamdb:record(), sequences()) ->
+-spec append_async(producer(), [hstreamdb:record()] | hstreamdb:record(), call()) ->
     {ok, reference()} | {error, hstreamdb:error()}.
-append_async(Producer, Records, Sequences) when is_list(Records) -> send(Producer, Records, Sequences, accepted);
-append_async(Producer, Record, Sequences) -> send(Producer, [Record], Sequences, accepted).
+append_async(Producer, Records, Call) when is_list(Records) -> send(Producer, Records, Call, accepted);
+append_async(Producer, Record, Call) -> send(Producer, [Record], Call, accepted).
 
 %% @doc Tells a list of records from the name of a stream.
 -spec is_records(term()) -> boolean().
 is_records([Record | _]) -> is_tuple(Record) orelse is_map(Record);
 is_records(Other) -> Other =:= [].
-
-%% @doc Returns the option `sequences', which is a list or an Elixir range.
--spec sequences(hstreamdb:options()) -> sequences().
-sequences(Options) ->
-    {[Sequences], Rest} = hstreamdb_core:split_options([sequences], Options),
-    ok = hstreamdb_options:warn_unknown(append, [sequences], Rest),
-    case Sequences of
-        undefined -> [];
-        #{'__struct__' := 'Elixir.Range', first := First, last := Last} -> range(First, Last, maps:get(step, Sequences, 1));
-        _ when is_list(Sequences) -> Sequences;
-        _ -> error({wrong_option, sequences})
-    end.
-
-range(First, Last, Step) when (Last - First) * Step < 0 -> [];
-range(First, Last, Step) -> lists:seq(First, Last, Step).
 
 %% @doc Waits for a receipt of {@link append_async/3}. The producer does not log an error that this has returned.
 -spec await(reference(), timeout()) -> {ok, [#record_id{}]} | {error, hstreamdb:error()}.
@@ -102,19 +86,20 @@ await(Receipt, TimeoutMs) ->
             Stored
     end.
 
-send(Handle, Records, Sequences, Until) when is_reference(Handle) ->
-    send(#{handle => Handle, codec => undefined, tracing => false}, Records, Sequences, Until);
-send(Producer, Records, Sequences, Until) ->
+send(Handle, Records, Call, Until) when is_reference(Handle) ->
+    send(#{handle => Handle, codec => undefined, tracing => false}, Records, Call, Until);
+send(Producer, Records, Call, Until) ->
     Key = maps:get(succession, Producer, none),
-    case hstreamdb_succession:admit(Key, Sequences) of
-        ok -> send(Producer, Key, Records, Sequences, Until);
+    case hstreamdb_succession:admit(Key, maps:get(sequences, Call, [])) of
+        ok -> send(Producer, Key, Records, Call, Until);
         {error, _} = Error -> Error
     end.
 
-send(#{handle := Handle, codec := Codec, tracing := Tracing} = Producer, Key, Records, Sequences, Until) ->
+send(#{handle := Handle, codec := Codec, tracing := Tracing} = Producer, Key, Records, Call, Until) ->
+    Sequences = maps:get(sequences, Call, []),
     Stream = fun() -> hstreamdb_nif:producer_stream(Handle) end,
     Append = fun
-        ({ok, Prepared}) -> submit_and_wait(Handle, Prepared, {Key, Sequences}, Until);
+        ({ok, Prepared}) -> submit_and_wait(Handle, Prepared, {Key, Sequences}, Call, Until);
         ({error, _} = Error) -> Error
     end,
     try prepare(Records, Codec, Tracing, Stream, Append) of
@@ -178,17 +163,18 @@ prepare(Records, Codec, Tracing) ->
         Result -> Result
     end.
 
-submit_and_wait(Producer, Records, {Key, Sequences}, Until) ->
+submit_and_wait(Producer, Records, {Key, Sequences}, Call, Until) ->
+    Annotations = hstreamdb_append_options:annotations(Call, Records),
     %% The producer keeps track of the numbers that it accepts.
     Repeated = hstreamdb_succession:take_missing(Key, Sequences),
-    Submitted = submit(Producer, Records, Sequences, Until =:= accepted),
+    Submitted = submit(Producer, Records, Sequences, Annotations, Until =:= accepted),
     _ = element(1, Submitted) =:= error andalso hstreamdb_succession:add_missing(Key, Repeated),
     case Submitted of
         {ok, Reference} when Until =:= stored ->
-            hstreamdb_reply:await(Reference, infinity);
+            await_or_withdraw(Reference, Reference, Call);
         {wait, Admitted, Reference} ->
-            %% The producer's options limit this wait.
-            case hstreamdb_reply:await(Admitted, infinity) of
+            %% The producer's options also limit this wait.
+            case await_or_withdraw(Admitted, Reference, Call) of
                 ok -> {ok, Reference};
                 {error, _} = Error -> Error
             end;
@@ -196,24 +182,35 @@ submit_and_wait(Producer, Records, {Key, Sequences}, Until) ->
             Submitted
     end.
 
+await_or_withdraw(Awaited, Receipt, #{deadline := _} = Call) ->
+    Withdraw = fun() ->
+        case hstreamdb_nif:withdraw(Receipt) of
+            true -> hstreamdb_reply:failed(timeout, <<"the append timed out before it was sent, and was withdrawn">>, false);
+            false -> hstreamdb_reply:failed(timeout, <<"the append timed out after it was sent, and may still be stored">>, true)
+        end
+    end,
+    hstreamdb_reply:await(Awaited, hstreamdb_append_options:time_left(Call, infinity), Withdraw);
+await_or_withdraw(Awaited, _Receipt, _Call) ->
+    hstreamdb_reply:await(Awaited, infinity).
+
 %% @doc Submits records without waiting for capacity. The reply to the reference has their ids.
 -spec submit(reference(), [hstreamdb:record()]) -> {ok, reference()} | {error, hstreamdb:error()}.
-submit(Producer, Records) -> submit(Producer, Records, [], false).
+submit(Producer, Records) -> submit(Producer, Records, [], none, false).
 
 %% Plain records go to the NIF unchanged. Other records are converted first, which raises an error for an invalid one.
-submit(Producer, Records, [], Asks) ->
+submit(Producer, Records, [], none, Asks) ->
     case submit_plain(Producer, Records, Asks) of
         not_plain ->
             Converted = lists:map(fun hstreamdb_term:record/1, Records),
             case submit_plain(Producer, Converted, Asks) of
-                not_plain -> hstreamdb_nif:append_converted(Producer, Converted, [], Asks);
+                not_plain -> hstreamdb_nif:append_converted(Producer, Converted, [], none, Asks);
                 Submitted -> Submitted
             end;
         Submitted ->
             Submitted
     end;
-submit(Producer, Records, Sequences, Asks) ->
-    hstreamdb_nif:append_converted(Producer, lists:map(fun hstreamdb_term:record/1, Records), Sequences, Asks).
+submit(Producer, Records, Sequences, Annotations, Asks) ->
+    hstreamdb_nif:append_converted(Producer, lists:map(fun hstreamdb_term:record/1, Records), Sequences, Annotations, Asks).
 
 submit_plain(Producer, Records, Asks) ->
     case hstreamdb_nif:append(Producer, Records, Asks) of

@@ -250,7 +250,7 @@ append(Client, Request) -> append(Client, Request, #{}).
 append(Client, #{stream_name := Stream, records := Records} = Request, _Options) ->
     Keyed = [{maps:get(key, Header, <<>>), Record} || #{header := Header} = Record <- Records],
     Compression = #{compression => maps:get(compression_type, Request, none)},
-    Appended = hstreamdb_core:append_many(handle(Client), Stream, Keyed, Compression),
+    Appended = hstreamdb_core:append_many(handle(Client), Stream, Keyed, Compression, #{}),
     result(Appended, fun(Ids) -> #{recordIds => lists:map(fun id_to_map/1, Ids)} end).
 
 %% @doc Like {@link trim/4}, with a timeout of 5 s.

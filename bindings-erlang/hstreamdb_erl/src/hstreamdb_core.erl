@@ -5,7 +5,7 @@
 -include_lib("kernel/include/logger.hrl").
 -include("hstreamdb.hrl").
 
--export([connect/2, close/2, manage/5, append_many/4, close_producer/2, key_reader/4, read/2, close_reader/1]).
+-export([connect/2, close/2, manage/5, append_many/5, close_producer/2, key_reader/4, read/2, close_reader/1]).
 -export([handle/1, split_options/2, enter_handler/3, leave_handler/0, is_handling/1, handled_task/0]).
 
 %% The process dictionary key that holds the client, the consumer and the task while a handler runs.
@@ -35,12 +35,13 @@ close(Client, TimeoutMs) ->
         false -> hstreamdb_reply:call(Closing, TimeoutMs)
     end.
 
--spec append_many(reference(), hstreamdb:text(), [hstreamdb:record()], hstreamdb:options()) ->
+-spec append_many(reference(), hstreamdb:text(), [hstreamdb:record()], hstreamdb:options(), hstreamdb_append_options:t()) ->
     {ok, [#record_id{}]} | {error, hstreamdb:error()}.
-append_many(Client, Stream, Records, Options) ->
+append_many(Client, Stream, Records, Options, Call) ->
     Encoded = lists:map(fun hstreamdb_term:record/1, Records),
+    {Annotations, TimeoutMs} = {hstreamdb_append_options:annotations(Call, Records), hstreamdb_append_options:time_left(Call, nil)},
     hstreamdb_reply:call(
-        hstreamdb_nif:append_batch(Client, hstreamdb_term:text(Stream), Encoded, hstreamdb_term:options(Options))
+        hstreamdb_nif:append_batch(Client, hstreamdb_term:text(Stream), Encoded, Annotations, hstreamdb_term:options(Options), TimeoutMs)
     ).
 
 -spec close_producer(reference(), non_neg_integer()) -> {ok, map()} | {error, hstreamdb:error()}.

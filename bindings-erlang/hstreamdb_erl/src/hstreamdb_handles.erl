@@ -3,7 +3,7 @@
 %% The caller polls, so a process that is busy connecting or closing does not have to answer.
 -module(hstreamdb_handles).
 
--export([with_handle/2, with_handle/3, with_producer/2, with_consumer/2, with_process/2, await/2]).
+-export([with_handle/2, with_handle/3, with_producer/2, with_producer/3, with_consumer/2, with_process/2, await/2]).
 
 -define(IS_HANDLE(Term), (is_reference(Term) orelse is_map_key(handle, Term))).
 -define(IS_CONSUMER(Term), (tuple_size(Term) =:= 2 andalso is_reference(element(1, Term)) andalso is_reference(element(2, Term)))).
@@ -29,10 +29,13 @@ with_handle(Name, Wait, Function) ->
 
 %% Like {@link with_handle/2}, but keeps the codec of a producer.
 -spec with_producer(hstreamdb:producer(), fun((hstreamdb_appending:producer()) -> Result)) -> Result | failed().
-with_producer(Target, Function) when ?IS_HANDLE(Target) ->
+with_producer(Target, Function) -> with_producer(Target, default, Function).
+
+-spec with_producer(hstreamdb:producer(), wait(), fun((hstreamdb_appending:producer()) -> Result)) -> Result | failed().
+with_producer(Target, _Wait, Function) when ?IS_HANDLE(Target) ->
     Function(Target);
-with_producer(Name, Function) ->
-    by_name(Name, default, fun(Producer) -> if_running(Name, Producer, Function) end, ?MAX_TRIES).
+with_producer(Name, Wait, Function) ->
+    by_name(Name, Wait, fun(Producer) -> if_running(Name, Producer, Function) end, ?MAX_TRIES).
 
 %% The caller of an asynchronous append may be the first to find that a named producer has stopped.
 if_running(Name, Producer, Function) ->

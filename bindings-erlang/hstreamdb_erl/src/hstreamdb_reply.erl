@@ -2,7 +2,7 @@
 %% left with no stray message.
 -module(hstreamdb_reply).
 
--export([call/1, call/2, read/2, await/2, ignore/1, failed/3, invalid/2, mailbox/0]).
+-export([call/1, call/2, read/2, await/2, await/3, ignore/1, failed/3, invalid/2, mailbox/0]).
 
 %% The core limits the duration of every call. This margin only guards against a reply that a bug has lost.
 -define(SPARE_MS, 300000).
@@ -17,7 +17,7 @@ call(Started) -> call(Started, 0).
 %% @doc Waits for a call that ends after `BoundMs' or the client's own timeouts.
 -spec call(reference() | {error, hstreamdb:error()}, non_neg_integer()) -> term().
 call(Reference, BoundMs) when is_reference(Reference) ->
-    wait(Reference, min(BoundMs + ?SPARE_MS, ?MAX_TIMEOUT_MS));
+    wait(Reference, min(BoundMs + ?SPARE_MS, ?MAX_TIMEOUT_MS), fun timed_out/0);
 call({error, _} = Error, _BoundMs) ->
     Error.
 
@@ -36,12 +36,16 @@ read(Start, TimeoutMs) ->
 
 %% @doc Waits for a reply. Can be called again after a timeout.
 -spec await(reference(), timeout()) -> term().
-await(Reference, TimeoutMs) ->
+await(Reference, TimeoutMs) -> await(Reference, TimeoutMs, fun timed_out/0).
+
+%% @doc Like {@link await/2}. At the timeout, it returns the result of `TimedOut'.
+-spec await(reference(), timeout(), fun(() -> term())) -> term().
+await(Reference, TimeoutMs, TimedOut) ->
     receive
         {hstreamdb, Reference, Answer} -> Answer
     after 0 ->
         case hstreamdb_nif:wait_again(Reference) of
-            ok -> wait(Reference, TimeoutMs);
+            ok -> wait(Reference, TimeoutMs, TimedOut);
             delivered -> taken(Reference);
             {error, _} = Error -> Error
         end
@@ -65,13 +69,15 @@ ignore(Reference) when is_reference(Reference) ->
 ignore({error, _}) ->
     ok.
 
-wait(Reference, TimeoutMs) ->
+timed_out() -> failed(timeout, <<"no reply in time; the call may still be applied">>, true).
+
+wait(Reference, TimeoutMs, TimedOut) ->
     receive
         {hstreamdb, Reference, Answer} -> Answer
     after TimeoutMs ->
         case hstreamdb_nif:stop_waiting(Reference) of
             true ->
-                failed(timeout, <<"no reply in time; the call may still be applied">>, true);
+                TimedOut();
             false ->
                 %% The reply is already being sent.
                 receive

@@ -8,6 +8,7 @@
     texts/1,
     key/1,
     offset/1,
+    unix_micros/1,
     json/1,
     prefixed/1,
     options/1,
@@ -60,19 +61,24 @@ key(Key) -> text(Key).
 offset(#record_id{} = Id) -> id_to_binary(Id);
 offset(Ms) when is_integer(Ms) -> integer_to_binary(Ms);
 offset(Ms) when is_float(Ms) -> integer_to_binary(floor(Ms));
-offset({Mega, Seconds, Micros}) ->
-    iso((Mega * 1000000 + Seconds) * 1000 + Micros div 1000);
-offset({{_, _, _}, {_, _, _}} = Universal) ->
-    iso((calendar:datetime_to_gregorian_seconds(Universal) - ?EPOCH) * 1000);
-offset(#{year := Year, month := Month, day := Day, hour := Hour, minute := Minute, second := Second} = Time) ->
-    {Micros, _Digits} = maps:get(microsecond, Time, {0, 0}),
-    Seconds = calendar:datetime_to_gregorian_seconds({{Year, Month, Day}, {Hour, Minute, Second}}),
-    Offset = maps:get(utc_offset, Time, 0) + maps:get(std_offset, Time, 0),
-    iso((Seconds - Offset - ?EPOCH) * 1000 + Micros div 1000);
-offset(Text) ->
-    text(Text).
+offset({_, _, _} = Time) -> iso(Time);
+offset({{_, _, _}, {_, _, _}} = Time) -> iso(Time);
+offset(#{year := _, month := _, day := _, hour := _, minute := _, second := _} = Time) -> iso(Time);
+offset(Text) -> text(Text).
 
-iso(Ms) -> list_to_binary(calendar:system_time_to_rfc3339(Ms, [{unit, millisecond}, {offset, "Z"}])).
+-spec unix_micros(erlang:timestamp() | calendar:datetime() | map()) -> integer().
+unix_micros({Mega, Seconds, Micros}) ->
+    (Mega * 1000000 + Seconds) * 1000000 + Micros;
+unix_micros({{_, _, _}, {_, _, _}} = Universal) ->
+    (calendar:datetime_to_gregorian_seconds(Universal) - ?EPOCH) * 1000000;
+unix_micros(#{year := Year, month := Month, day := Day, hour := Hour, minute := Minute, second := Second} = Time) ->
+    {Micros, _Digits} = maps:get(microsecond, Time, {0, 0}),
+    Offset = maps:get(utc_offset, Time, 0) + maps:get(std_offset, Time, 0),
+    unix_micros({{Year, Month, Day}, {Hour, Minute, Second}}) - Offset * 1000000 + Micros.
+
+iso(Time) ->
+    Ms = erlang:convert_time_unit(unix_micros(Time), microsecond, millisecond),
+    list_to_binary(calendar:system_time_to_rfc3339(Ms, [{unit, millisecond}, {offset, "Z"}])).
 
 %% A keyword list is an object, also inside another one.
 -spec json(hstreamdb:text() | hstreamdb:options()) -> binary() | map().

@@ -7,8 +7,8 @@ use crate::{
     ids::{Ids, id_list},
     listener::ListenerSender,
     options::{options_from, set_all},
-    records::{batch_from, with_plain_records},
-    reply::{Reply, ok, start},
+    records::{batch_from, with_annotations, with_plain_records},
+    reply::{Pending, Reply, ok, start, start_within},
     report::{batch, close, fields_term},
     unconfirmed::Unconfirmed,
 };
@@ -152,9 +152,10 @@ fn append_converted<'a>(
     producer: ResourceArc<ProducerResource>,
     records: Term<'a>,
     sequences: Vec<u64>,
+    annotations: Term<'a>,
     asks: bool,
 ) -> Term<'a> {
-    let batch = match batch_from(records) {
+    let batch = match batch_from(records).and_then(|batch| with_annotations(batch, annotations)) {
         Ok(batch) => batch,
         Err(error) => return error_term(env, &error),
     };
@@ -183,16 +184,24 @@ fn post<'a>(env: Env<'a>, asks: bool, post: impl FnOnce(Completion) -> Posted) -
             error_term(env, &error)
         }
         None if asks => {
+            let _ = tag.posted.set(posted.clone());
             let call = tag.clone();
             let admitted =
                 start(env, async move { posted.wait().await.inspect_err(|_| call.failures.mark_seen()) }, ok);
             (atoms::wait(), admitted, tag).encode(env)
         }
         _ => {
+            let _ = tag.posted.set(posted);
             tag.send_to(env.pid());
             (atoms::ok(), tag).encode(env)
         }
     }
+}
+
+/// Returns whether the records of an append were withdrawn. It may wait for the producer's lock behind a large append.
+#[rustler::nif(schedule = "DirtyCpu")]
+fn withdraw(receipt: ResourceArc<Pending>) -> bool {
+    receipt.posted.get().is_some_and(Posted::withdraw)
 }
 
 /// Unless the caller `waits` for the reply, its errors stay unseen until `reply_seen/1`.
@@ -224,16 +233,19 @@ fn append_batch<'a>(
     client: ResourceArc<ClientResource>,
     stream: String,
     records: Term<'a>,
+    annotations: Term<'a>,
     options: Term<'a>,
+    timeout_ms: Option<u64>,
 ) -> Term<'a> {
-    let (batch, options) = (batch_from(records), options_from(options));
+    let batch = batch_from(records).and_then(|batch| with_annotations(batch, annotations));
+    let options = options_from(options);
     let client = client.0.clone();
     let append = async move {
         let options =
             set_all(AppendOptions::new(), options, |options, name, value| options.set(name, value))?;
         bindings::append_batch(&client, &stream, batch?, options).await
     };
-    start(env, append, outcome_term)
+    start_within(env, timeout_ms.map(Duration::from_millis), append, outcome_term)
 }
 
 /// Submits records without a reply. The producer's result listener receives one list per call, with the id or error of

@@ -7,6 +7,7 @@ use crate::{
 };
 use hstreamdb::{Error, ErrorKind, HRecord, PayloadKind, Record, RecordBatch, Result, bindings::RecordView};
 use rustler::{Atom, Binary, ListIterator, Term, types::tuple::get_tuple};
+use std::time::Duration;
 
 mod atoms {
     rustler::atoms! { hrecord, json, header, payload }
@@ -76,6 +77,24 @@ pub fn batch_from(term: Term<'_>) -> Result<RecordBatch> {
             Err(record) => batch.push_record(&record_from(*record)?),
         }
     }
+    Ok(batch)
+}
+
+/// Adds the idempotency keys and delivery times that `hstreamdb_append_options:annotations/2` returns.
+pub fn with_annotations(mut batch: RecordBatch, annotations: Term<'_>) -> Result<RecordBatch> {
+    type Columns<'a> = (Vec<Option<&'a str>>, Vec<Option<i64>>, Vec<Option<u64>>);
+    fn given<T>(column: Vec<Option<T>>) -> impl Iterator<Item = (usize, T)> {
+        column.into_iter().enumerate().filter_map(|(index, item)| Some((index, item?)))
+    }
+    if annotations.is_atom() {
+        return Ok(batch);
+    }
+    let (keys, times, delays): Columns<'_> = annotations
+        .decode()
+        .map_err(|_| malformed("an idempotency key is not UTF-8, or a time is out of range"))?;
+    given(keys).for_each(|(index, key)| batch.set_idempotency_key(index, key));
+    given(times).for_each(|(index, ms)| batch.set_deliver_at_ms(index, ms));
+    given(delays).for_each(|(index, ms)| batch.set_delay(index, Duration::from_millis(ms)));
     Ok(batch)
 }
 

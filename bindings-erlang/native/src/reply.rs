@@ -2,7 +2,7 @@
 
 use crate::errors::error_term;
 use hstreamdb::{
-    Error, Result,
+    Error, Posted, Result,
     bindings::{CallFailures, CancelToken, PendingDelivery, Runtime, RuntimeOptions},
 };
 use parking_lot::Mutex;
@@ -11,6 +11,7 @@ use std::{
     cell::Cell,
     future::Future,
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 mod atoms {
@@ -60,6 +61,8 @@ pub struct Pending {
     state: Mutex<ReplyState>,
     /// The errors in the reply to an append.
     pub failures: CallFailures,
+    /// The handle for withdrawing an append.
+    pub posted: OnceLock<Posted>,
 }
 
 #[rustler::resource_impl]
@@ -67,7 +70,11 @@ impl Resource for Pending {}
 
 impl Pending {
     fn new(state: ReplyState) -> ResourceArc<Self> {
-        ResourceArc::new(Pending { state: Mutex::new(state), failures: CallFailures::default() })
+        ResourceArc::new(Pending {
+            state: Mutex::new(state),
+            failures: CallFailures::default(),
+            posted: OnceLock::new(),
+        })
     }
 
     /// Directs the reply to `process`. A reply that already exists is kept until it is awaited.
@@ -204,12 +211,22 @@ pub fn start<'a, T: Send + 'static>(
     future: impl Future<Output = Result<T>> + Send + 'static,
     encode: impl for<'b> FnOnce(Env<'b>, T) -> Term<'b> + Send + 'static,
 ) -> Term<'a> {
+    start_within(env, None, future, encode)
+}
+
+/// Like [`start`], with an optional timeout.
+pub fn start_within<'a, T: Send + 'static>(
+    env: Env<'a>,
+    timeout: Option<Duration>,
+    future: impl Future<Output = Result<T>> + Send + 'static,
+    encode: impl for<'b> FnOnce(Env<'b>, T) -> Term<'b> + Send + 'static,
+) -> Term<'a> {
     let runtime = match runtime() {
         Ok(runtime) => runtime,
         Err(error) => return error_term(env, &error),
     };
     let (reply, tag) = Reply::new(env);
-    runtime.spawn(&CancelToken::new(), future, move |result: Result<T, Error>| {
+    runtime.spawn_within(timeout, &CancelToken::new(), future, move |result: Result<T, Error>| {
         reply.answer(|env| match result {
             Ok(value) => encode(env, value),
             Err(error) => error_term(env, &error),

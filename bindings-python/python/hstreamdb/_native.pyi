@@ -1,8 +1,8 @@
 # `cargo run -p hstreamdb-surface` copies the docstrings from the sources of the extension. Edit them there.
+import asyncio
 import builtins
 import concurrent.futures
-from asyncio import Future
-from datetime import date, timedelta
+from datetime import date, datetime, timedelta
 from typing import (
     Any,
     Awaitable,
@@ -28,6 +28,7 @@ from uuid import UUID
 from typing_extensions import Literal, TypeVar, Unpack
 
 from ._calls import ClientCalls, SyncClientCalls
+from ._futures import Future
 from ._options import (
     AppendOptions,
     ClientOptions,
@@ -38,7 +39,7 @@ from ._options import (
     ProducerOptions,
     ReaderOptions,
 )
-from .codec import Codec, StrictCodec
+from .codec import Codec, JsonCodec, StrictCodec
 from .record_id import RecordId
 from .reports import (
     BatchReport,
@@ -60,6 +61,7 @@ ERROR_CLASSES: List[Type["HStreamError"]]
 Payload = Union[bytes, bytearray, memoryview, str, Dict[str, Any], "HRecord", "ReceivedRecord[Any]"]
 Key = Union[str, int, UUID]
 Keys = Union[None, Key, Iterable[Optional[Key]]]
+IdempotencyKey = Union[Key, RecordId]
 Attributes = Union[None, Mapping[str, str], Iterable[Tuple[str, str]]]
 ManyAttributes = Union[Attributes, Iterable[Attributes]]
 #: A record id is a `RecordId` or any tuple of its three numbers.
@@ -89,6 +91,7 @@ _SyncOnFailure = Callable[[HandlerFailure], _Decision]
 #: The type of received values, and of the values that a producer takes. The defaults apply without a codec.
 _T = TypeVar("_T", default=Any)
 _P = TypeVar("_P", default=Payload)
+_R = TypeVar("_R", default=Dict[str, Any])
 _V = TypeVar("_V")
 _V_co = TypeVar("_V_co", covariant=True)
 _V_contra = TypeVar("_V_contra", contravariant=True)
@@ -105,8 +108,10 @@ class _UnionOfClasses(Protocol[_V_co]):
 class _SpecialForm(Protocol[_V_contra]):
     def __getitem__(self, __parameters: _V_contra) -> object: ...
 
-_Codec = Union[Type[_V], Codec[_V], StrictCodec[_V], _TypeAdapter[_V], _UnionOfClasses[_V], _SpecialForm[_V], None]
-_Callback = Callable[[_V], Union[_PlainResult, Future[Any]]]
+_Codec = Union[
+    Type[_V], Codec[_V], JsonCodec[_V], StrictCodec[_V], _TypeAdapter[_V], _UnionOfClasses[_V], _SpecialForm[_V], None
+]
+_Callback = Callable[[_V], Union[_PlainResult, asyncio.Future[Any]]]
 _Handler = Callable[[_V], Union[_PlainResult, Awaitable[object]]]
 _ContextHandler = Callable[[_V, "HandlerContext"], Union[_PlainResult, Awaitable[object]]]
 _SyncHandler = Callable[[_V], _PlainResult]
@@ -365,6 +370,14 @@ class ReceivedBatch(Generic[_T]):
     `ids` raise `CodecError`. The batch can still be acknowledged.
     """
 
+    @overload
+    def __new__(
+        cls, values: Iterable[Payload], *, codec: None = None, delivery_count: int = 1
+    ) -> "ReceivedBatch[Any]": ...
+    @overload
+    def __new__(
+        cls, values: Iterable[_V], *, codec: _Codec[_V] = None, delivery_count: int = 1
+    ) -> "ReceivedBatch[_V]": ...
     @property
     def records(self) -> List[ReceivedRecord[_T]]:
         """One `ReceivedRecord` per record, created on first access."""
@@ -447,6 +460,8 @@ class ReceivedBatch(Generic[_T]):
 class HandlerContext:
     """The optional second argument of a handler: the attempt number and the signals to give up."""
 
+    def __new__(cls, *, tries: int = 1) -> "HandlerContext": ...
+    def interrupt(self, *, stopping: bool = True) -> None: ...
     @property
     def tries(self) -> int:
         """The attempt number for this batch or record, starting at 1. Redeliveries by the server are not
@@ -497,6 +512,9 @@ class Receipt:
 
     def _end_linger(self) -> None:
         """Sends the append without waiting for `batch_max_age_ms`."""
+
+    def withdraw(self) -> bool:
+        """Withdraws the append."""
 
     def done(self) -> bool:
         """Returns whether the append is stored or has failed. Never blocks."""
@@ -550,6 +568,9 @@ class Client(ClientCalls):
         attributes: Attributes = None,
         *,
         codec: _Codec[_V] = None,
+        idempotency_key: Optional[IdempotencyKey] = None,
+        deliver_at: Optional[datetime] = None,
+        delay: Optional[Seconds] = None,
         **options: Unpack[AppendOptions],
     ) -> Future[RecordId]:
         """Appends one record and returns its id once it is stored.
@@ -573,6 +594,9 @@ class Client(ClientCalls):
         attributes: ManyAttributes = None,
         *,
         codec: _Codec[_V] = None,
+        idempotency_keys: Optional[Iterable[Optional[IdempotencyKey]]] = None,
+        deliver_at: Union[None, datetime, Iterable[Optional[datetime]]] = None,
+        delay: Union[None, Seconds, Iterable[Optional[Seconds]]] = None,
         **options: Unpack[AppendOptions],
     ) -> Future[List[RecordId]]:
         """Appends records in order and returns their ids once all are stored.
@@ -699,7 +723,7 @@ class Client(ClientCalls):
         Options: `from_`, `timeout_ms` (how long a read waits) and `reader_id`.
         """
 
-    def query(self, sql: str, params: Params = ..., *, native: bool = ...) -> "Rows":
+    def query(self, sql: str, params: Params = ..., *, native: bool = ..., codec: _Codec[_R] = None) -> "Rows[_R]":
         """Follows a `SELECT … EMIT CHANGES` and returns an iterator over its rows. For a result that ends,
         prefer `select`.
 
@@ -719,7 +743,7 @@ class Client(ClientCalls):
         raises the errors of the statement.
         """
 
-    def select(self, sql: str, params: Params = ..., *, native: bool = ...) -> "Rows":
+    def select(self, sql: str, params: Params = ..., *, native: bool = ..., codec: _Codec[_R] = None) -> "Rows[_R]":
         """Runs a `SELECT` over stored data, so the rows always end. This is the recommended way to query once.
         `all` collects the rows. The arguments and the rows are those of `query`.
 
@@ -782,6 +806,9 @@ class SyncClient(SyncClientCalls):
         attributes: Attributes = None,
         *,
         codec: _Codec[_V] = None,
+        idempotency_key: Optional[IdempotencyKey] = None,
+        deliver_at: Optional[datetime] = None,
+        delay: Optional[Seconds] = None,
         **options: Unpack[AppendOptions],
     ) -> RecordId:
         """Appends one record and returns its id once it is stored.
@@ -805,6 +832,9 @@ class SyncClient(SyncClientCalls):
         attributes: ManyAttributes = None,
         *,
         codec: _Codec[_V] = None,
+        idempotency_keys: Optional[Iterable[Optional[IdempotencyKey]]] = None,
+        deliver_at: Union[None, datetime, Iterable[Optional[datetime]]] = None,
+        delay: Union[None, Seconds, Iterable[Optional[Seconds]]] = None,
         **options: Unpack[AppendOptions],
     ) -> List[RecordId]:
         """Appends records in order and returns their ids once all are stored.
@@ -932,7 +962,7 @@ class SyncClient(SyncClientCalls):
         Options: `from_`, `timeout_ms` (how long a read waits) and `reader_id`.
         """
 
-    def query(self, sql: str, params: Params = ..., *, native: bool = ...) -> "SyncRows":
+    def query(self, sql: str, params: Params = ..., *, native: bool = ..., codec: _Codec[_R] = None) -> "SyncRows[_R]":
         """Follows a `SELECT … EMIT CHANGES` and returns an iterator over its rows. For a result that ends,
         prefer `select`.
 
@@ -952,7 +982,7 @@ class SyncClient(SyncClientCalls):
         raises the errors of the statement.
         """
 
-    def select(self, sql: str, params: Params = ..., *, native: bool = ...) -> "SyncRows":
+    def select(self, sql: str, params: Params = ..., *, native: bool = ..., codec: _Codec[_R] = None) -> "SyncRows[_R]":
         """Runs a `SELECT` over stored data, so the rows always end. This is the recommended way to query once.
         `all` collects the rows. The arguments and the rows are those of `query`.
 
@@ -1002,6 +1032,9 @@ class Producer(Generic[_P]):
         attributes: Attributes = None,
         *,
         sequence: Optional[int] = None,
+        idempotency_key: Optional[IdempotencyKey] = None,
+        deliver_at: Optional[datetime] = None,
+        delay: Optional[Seconds] = None,
     ) -> Future[RecordId]:
         """Appends one record and returns its id once it is stored.
 
@@ -1030,6 +1063,9 @@ class Producer(Generic[_P]):
         attributes: Attributes = None,
         *,
         sequence: Optional[int] = None,
+        idempotency_key: Optional[IdempotencyKey] = None,
+        deliver_at: Optional[datetime] = None,
+        delay: Optional[Seconds] = None,
     ) -> Future[RecordId]:
         """Like `append`, but raises `OverloadedError` instead of waiting for buffer space.
 
@@ -1045,6 +1081,9 @@ class Producer(Generic[_P]):
         attributes: ManyAttributes = None,
         *,
         sequences: Optional[Iterable[int]] = None,
+        idempotency_keys: Optional[Iterable[Optional[IdempotencyKey]]] = None,
+        deliver_at: Union[None, datetime, Iterable[Optional[datetime]]] = None,
+        delay: Union[None, Seconds, Iterable[Optional[Seconds]]] = None,
     ) -> Future[List[RecordId]]:
         """Appends records in order and returns their ids once all are stored. This is the fastest way to
         append.
@@ -1066,6 +1105,9 @@ class Producer(Generic[_P]):
         *,
         tag: int = 0,
         sequences: Optional[Iterable[int]] = None,
+        idempotency_keys: Optional[Iterable[Optional[IdempotencyKey]]] = None,
+        deliver_at: Union[None, datetime, Iterable[Optional[datetime]]] = None,
+        delay: Union[None, Seconds, Iterable[Optional[Seconds]]] = None,
     ) -> Future[None]:
         """Appends records and waits only until the buffer accepts them. `on_batch` reports the outcome.
 
@@ -1078,7 +1120,7 @@ class Producer(Generic[_P]):
         """
 
     @overload
-    def append_table(  # pyright: ignore[reportOverlappingOverload]
+    async def append_table(  # pyright: ignore[reportOverlappingOverload]
         self,
         table: _ArrowStream,
         *,
@@ -1087,7 +1129,7 @@ class Producer(Generic[_P]):
         nan: Literal["error", "keep", "null"] = "error",
         convert: bool = False,
         on_misfit: Optional[Literal["warn", "refuse", "ignore"]] = None,
-    ) -> Future[TableReport]:
+    ) -> TableReport:
         """Appends each row of a table as a structured record, and returns the number of rows once all are
         stored.
 
@@ -1111,7 +1153,7 @@ class Producer(Generic[_P]):
         """
 
     @overload
-    def append_table(
+    async def append_table(
         self,
         table: _ArrowStream,
         *,
@@ -1120,7 +1162,7 @@ class Producer(Generic[_P]):
         nan: Literal["error", "keep", "null"] = "error",
         convert: bool = False,
         on_misfit: Optional[Literal["warn", "refuse", "ignore"]] = None,
-    ) -> Future[int]: ...
+    ) -> int: ...
     def flush(self) -> Future[None]:
         """Sends all open batches and waits until every earlier record is stored or has failed.
 
@@ -1187,6 +1229,9 @@ class SyncProducer(Generic[_P]):
         attributes: Attributes = None,
         *,
         sequence: Optional[int] = None,
+        idempotency_key: Optional[IdempotencyKey] = None,
+        deliver_at: Optional[datetime] = None,
+        delay: Optional[Seconds] = None,
     ) -> RecordId:
         """Appends one record and returns its id once it is stored.
 
@@ -1215,6 +1260,9 @@ class SyncProducer(Generic[_P]):
         attributes: Attributes = None,
         *,
         sequence: Optional[int] = None,
+        idempotency_key: Optional[IdempotencyKey] = None,
+        deliver_at: Optional[datetime] = None,
+        delay: Optional[Seconds] = None,
     ) -> Receipt:
         """Like `append`, but raises `OverloadedError` instead of waiting for buffer space.
 
@@ -1230,6 +1278,9 @@ class SyncProducer(Generic[_P]):
         attributes: ManyAttributes = None,
         *,
         sequences: Optional[Iterable[int]] = None,
+        idempotency_keys: Optional[Iterable[Optional[IdempotencyKey]]] = None,
+        deliver_at: Union[None, datetime, Iterable[Optional[datetime]]] = None,
+        delay: Union[None, Seconds, Iterable[Optional[Seconds]]] = None,
     ) -> List[RecordId]:
         """Appends records in order and returns their ids once all are stored. This is the fastest way to
         append.
@@ -1251,6 +1302,9 @@ class SyncProducer(Generic[_P]):
         *,
         tag: int = 0,
         sequences: Optional[Iterable[int]] = None,
+        idempotency_keys: Optional[Iterable[Optional[IdempotencyKey]]] = None,
+        deliver_at: Union[None, datetime, Iterable[Optional[datetime]]] = None,
+        delay: Union[None, Seconds, Iterable[Optional[Seconds]]] = None,
     ) -> None:
         """Appends records and waits only until the buffer accepts them. `on_batch` reports the outcome.
 
@@ -1339,6 +1393,9 @@ class SyncProducer(Generic[_P]):
         attributes: Attributes = None,
         *,
         sequence: Optional[int] = None,
+        idempotency_key: Optional[IdempotencyKey] = None,
+        deliver_at: Optional[datetime] = None,
+        delay: Optional[Seconds] = None,
     ) -> Receipt:
         """Appends one record and returns a `Receipt`. Waits for buffer space but not for the outcome, so
         consecutive records share a batch.
@@ -1354,6 +1411,9 @@ class SyncProducer(Generic[_P]):
         attributes: ManyAttributes = None,
         *,
         sequences: Optional[Iterable[int]] = None,
+        idempotency_keys: Optional[Iterable[Optional[IdempotencyKey]]] = None,
+        deliver_at: Union[None, datetime, Iterable[Optional[datetime]]] = None,
+        delay: Union[None, Seconds, Iterable[Optional[Seconds]]] = None,
     ) -> Receipt:
         """Like `submit`, for many records. The receipt's result is the list of their ids.
 
@@ -2120,7 +2180,7 @@ class SyncPolledReader:
     def __exit__(self, *_exception: object) -> None: ...
 
 @final
-class Rows:
+class Rows(Generic[_R]):
     """An async iterator over the rows of a query, returned by `Client.query` or `select`. `async with`
     closes it.
 
@@ -2128,7 +2188,7 @@ class Rows:
     bounded.
     """
 
-    def open(self) -> Future["Rows"]:
+    def open(self) -> Future["Rows[_R]"]:
         """Waits until the query has started and returns this iterator. `with` and the first read also wait for
         that.
 
@@ -2138,7 +2198,7 @@ class Rows:
         `ClosedError`.
         """
 
-    async def all(self) -> List[Dict[str, Any]]:
+    async def all(self) -> List[_R]:
         """Returns all remaining rows as a list. An error or a cancellation closes the query.
 
         Raises the errors of `next_batch`, and `InvalidArgumentError` for a push query without `LIMIT`.
@@ -2166,7 +2226,7 @@ class Rows:
         Raises `ClosedError` until the query has started.
         """
 
-    async def next_batch(self) -> Optional[List[Dict[str, Any]]]:
+    async def next_batch(self) -> Optional[List[_R]]:
         """Waits for at least one row and returns all available rows as a list. Returns `None` after the last
         row or `close`.
 
@@ -2184,7 +2244,7 @@ class Rows:
         infer_records: Optional[int] = ...,
         ignore_extra: bool = False,
         exact: bool = False,
-    ) -> "Rows":
+    ) -> "Rows[_R]":
         """Sets how rows become the columns of a table, and returns this iterator. The arguments are as for a
         reader.
 
@@ -2205,21 +2265,21 @@ class Rows:
         If the deletion fails, the error names what remains on the server.
         """
 
-    def __await__(self) -> Generator[Any, None, "Rows"]: ...
-    def __aenter__(self) -> Awaitable["Rows"]: ...
+    def __await__(self) -> Generator[Any, None, "Rows[_R]"]: ...
+    def __aenter__(self) -> Awaitable["Rows[_R]"]: ...
     def __aexit__(self, *_exception: object) -> Awaitable[None]: ...
-    def __aiter__(self) -> "Rows": ...
-    async def __anext__(self) -> Dict[str, Any]: ...
+    def __aiter__(self) -> "Rows[_R]": ...
+    async def __anext__(self) -> _R: ...
 
 @final
-class SyncRows:
+class SyncRows(Generic[_R]):
     """An iterator over the rows of a query, returned by `SyncClient.query` or `select`. `with` closes it.
 
     Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is
     bounded.
     """
 
-    def open(self) -> "SyncRows":
+    def open(self) -> "SyncRows[_R]":
         """Waits until the query has started and returns this iterator. `with` and the first read also wait for
         that.
 
@@ -2229,7 +2289,7 @@ class SyncRows:
         `ClosedError`.
         """
 
-    def all(self) -> List[Dict[str, Any]]:
+    def all(self) -> List[_R]:
         """Returns all remaining rows as a list. An error or a cancellation closes the query.
 
         Raises the errors of `next_batch`, and `InvalidArgumentError` for a push query without `LIMIT`.
@@ -2257,7 +2317,7 @@ class SyncRows:
         Raises `ClosedError` until the query has started.
         """
 
-    def next_batch(self) -> Optional[List[Dict[str, Any]]]:
+    def next_batch(self) -> Optional[List[_R]]:
         """Waits for at least one row and returns all available rows as a list. Returns `None` after the last
         row or `close`.
 
@@ -2275,7 +2335,7 @@ class SyncRows:
         infer_records: Optional[int] = ...,
         ignore_extra: bool = False,
         exact: bool = False,
-    ) -> "SyncRows":
+    ) -> "SyncRows[_R]":
         """Sets how rows become the columns of a table, and returns this iterator. The arguments are as for a
         reader.
 
@@ -2296,10 +2356,10 @@ class SyncRows:
         If the deletion fails, the error names what remains on the server.
         """
 
-    def __enter__(self) -> "SyncRows": ...
+    def __enter__(self) -> "SyncRows[_R]": ...
     def __exit__(self, *_exception: object) -> None: ...
-    def __iter__(self) -> "SyncRows": ...
-    def __next__(self) -> Dict[str, Any]: ...
+    def __iter__(self) -> "SyncRows[_R]": ...
+    def __next__(self) -> _R: ...
 
 @final
 class Events:

@@ -31,7 +31,7 @@ class RecordId(NamedTuple):
 
     @property
     def is_duplicate(self) -> bool:
-        """Whether a named producer skipped the record, because an earlier instance had stored it.
+        """Whether the append skipped the record, because its idempotency key or sequence number was already stored.
 
         Only the shard of such an id is known.
         """

@@ -271,7 +271,7 @@ impl TableAppend {
             if self.producer.is_same_process() {
                 stop_if_named(&self.producer, &interrupt);
                 // The newest first, so that no later row overtakes a withdrawn one.
-                gate::detach(py, || window.parts.iter().rev().for_each(|part| part.posted.cancel()));
+                gate::detach(py, || window.parts.iter().rev().for_each(|part| _ = part.posted.withdraw()));
                 self.end_span(Some(&self.error(ErrorKind::Cancelled, &interrupt)));
             }
             return Err(interrupt);

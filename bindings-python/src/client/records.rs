@@ -2,6 +2,7 @@
 
 use super::ClientBase;
 use crate::{
+    annotations::Annotations,
     arguments,
     codec::Codec,
     receipt::{all_ids, only_id},
@@ -57,10 +58,10 @@ impl ClientBase {
     ///
     /// `codec` is as for `producer`. An instance of a dataclass, or of a pydantic, msgspec or protobuf class, needs none.
     ///
-    /// Options: `compression`, `compression_level`.
+    /// The other arguments are as for `Producer.append`. Options: `compression`, `compression_level`.
     ///
     /// Raises `NotFoundError` for an unknown stream, and the errors of `Producer.append`.
-    #[pyo3(signature = (stream, payload, key = None, attributes = None, *, codec = None, **options))]
+    #[pyo3(signature = (stream, payload, key = None, attributes = None, *, codec = None, idempotency_key = None, deliver_at = None, delay = None, **options))]
     fn append<'py>(
         &self,
         py: Python<'py>,
@@ -69,10 +70,14 @@ impl ClientBase {
         key: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
         codec: Option<&Bound<'py, PyAny>>,
+        idempotency_key: Option<&Bound<'py, PyAny>>,
+        deliver_at: Option<&Bound<'py, PyAny>>,
+        delay: Option<&Bound<'py, PyAny>>,
         options: Option<&Bound<'py, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let codec = Codec::of_or_model(codec, Some(payload))?;
         let batch = arguments::single(codec.as_ref(), payload, key, attributes)?;
+        let batch = Annotations { idempotency_key, deliver_at, delay }.for_one(batch)?;
         self.append_records(py, stream, batch, options, Append::Single)
     }
 
@@ -86,7 +91,7 @@ impl ClientBase {
     /// Without `codec`, a list of models has the class of its first item as the codec.
     ///
     /// Raises the errors of `append`. The error of the first failed record has the attributes `ids` and `errors`.
-    #[pyo3(signature = (stream, payloads, keys = None, attributes = None, *, codec = None, **options))]
+    #[pyo3(signature = (stream, payloads, keys = None, attributes = None, *, codec = None, idempotency_keys = None, deliver_at = None, delay = None, **options))]
     fn append_many<'py>(
         &self,
         py: Python<'py>,
@@ -95,12 +100,16 @@ impl ClientBase {
         keys: Option<&Bound<'py, PyAny>>,
         attributes: Option<&Bound<'py, PyAny>>,
         codec: Option<&Bound<'py, PyAny>>,
+        idempotency_keys: Option<&Bound<'py, PyAny>>,
+        deliver_at: Option<&Bound<'py, PyAny>>,
+        delay: Option<&Bound<'py, PyAny>>,
         options: Option<&Bound<'py, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let is_list = payloads.is_instance_of::<PyList>() || payloads.is_instance_of::<PyTuple>();
         let first = is_list.then(|| payloads.get_item(0).ok()).flatten();
         let codec = Codec::of_or_model(codec, first.as_ref())?;
         let batch = arguments::batch(codec.as_ref(), payloads, keys, attributes)?;
+        let batch = Annotations { idempotency_key: idempotency_keys, deliver_at, delay }.for_many(batch)?;
         self.append_records(py, stream, batch, options, Append::Bulk)
     }
 }

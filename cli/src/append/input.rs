@@ -1,5 +1,6 @@
 //! Reads and decodes files and stdin on a dedicated thread.
 
+use super::annotations::Annotations;
 use super::columns::Columns;
 use super::declared::Check;
 use super::outbox::{Chunk, Outbox};
@@ -221,12 +222,16 @@ impl Read for Source {
 ///
 /// # Errors
 /// The thread cannot be spawned.
-pub(super) fn read(inputs: Vec<Input>, recipe: RecordMapping) -> Result<mpsc::Receiver<Chunk>> {
+pub(super) fn read(
+    inputs: Vec<Input>,
+    recipe: RecordMapping,
+    annotations: Annotations,
+) -> Result<mpsc::Receiver<Chunk>> {
     let (pieces, receiver) = mpsc::channel(MAX_QUEUED_CHUNKS);
     std::thread::Builder::new().name("input".to_owned()).spawn(move || {
         for input in inputs {
             let outbox = Outbox::new(&input.name, pieces.clone(), recipe.wanted.clone());
-            let outbox = Rc::new(RefCell::new(outbox));
+            let outbox = Rc::new(RefCell::new(outbox.with_annotations(annotations.clone())));
             let failure = input.parse(&recipe, &outbox).err();
             let failed = failure.is_some();
             let is_useless = failure.as_ref().is_some_and(Error::is::<InvalidInput>);

@@ -1,5 +1,6 @@
 //! `hstream append`: appends records from files or stdin.
 
+mod annotations;
 mod binary_formats;
 mod columns;
 mod csv_header;
@@ -25,6 +26,7 @@ use crate::progress::Progress;
 use crate::show::Show;
 use crate::text::{plain, records};
 use crate::waiting;
+use annotations::Annotations;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use declared::Declared;
@@ -104,6 +106,8 @@ pub(crate) struct Append {
     /// Append only these lines, as in 7,12-40,1000-; an incomplete run prints the value to use
     #[arg(long, value_name = "LINES")]
     lines: Option<LineNumbers>,
+    #[command(flatten)]
+    annotations: Annotations,
     /// Compression for sending and storing records
     #[arg(long, value_name = "NAME", value_parser = ["none", "gzip", "zstd"], default_value = "none")]
     compression: String,
@@ -161,6 +165,7 @@ impl Append {
             no_header: false,
             encoding: None,
             lines: None,
+            annotations: Annotations::default(),
             compression: "none".to_owned(),
             objects: true,
             retry: Some((Duration::from_secs(retry_seconds.into()), retry_limit.saturating_add(1))),
@@ -171,6 +176,9 @@ impl Append {
         let mut recipe = self.record_mapping()?;
         let stdin = [PathBuf::from("-")];
         let files = if self.files.is_empty() { &stdin[..] } else { &self.files };
+        if self.annotations.idempotency_key.is_some() && files.len() > 1 {
+            bail!("--idempotency-key names a single input; for several, use --idempotency-key-from");
+        }
         if self.lines.is_some() && files.len() > 1 {
             bail!("--lines is for a single input");
         }
@@ -207,7 +215,8 @@ impl Append {
         }
         let size = inputs.iter().map(|input| input.size).sum();
         let progress = Progress::new(size, typed);
-        let (tally, interrupted) = append(&producer, input::read(inputs, recipe)?, &progress).await;
+        let (tally, interrupted) =
+            append(&producer, input::read(inputs, recipe, self.annotations.clone())?, &progress).await;
         progress.clear();
         // Typed input cannot be read again.
         self.report(tally, interrupted, files.len() == 1 && !typed, show)
@@ -295,7 +304,14 @@ impl Append {
                 records(tally.misfits)
             );
         }
-        show.either(json, || format!("{} stored", records(tally.stored)))?;
+        if self.annotations.has_keys() {
+            json["duplicates"] = tally.duplicates.into();
+        }
+        show.either(json, || match tally.duplicates {
+            0 => format!("{} stored", records(tally.stored)),
+            1 => format!("{} stored, 1 duplicate skipped", records(tally.stored)),
+            duplicates => format!("{} stored, {duplicates} duplicates skipped", records(tally.stored)),
+        })?;
         if let (Some(separator), None) = (&self.separator, self.retry)
             && tally.keyed == 0
             && tally.stored > 0
@@ -317,10 +333,11 @@ impl Append {
         };
         if tally.unclear > 0 {
             let lines = unclear.map(|lines| format!(", lines {lines}")).unwrap_or_default();
-            text = format!(
-                "{text}; {} records may or may not be stored{lines}: check before appending them again",
-                tally.unclear
-            );
+            let advice = match self.annotations.has_keys() {
+                true => "within the stream's idempotency window, it is safe to repeat the command",
+                false => "check before appending them again",
+            };
+            text = format!("{text}; {} records may or may not be stored{lines}: {advice}", tally.unclear);
         }
         let has_advice = missing.is_some();
         if let Some(lines) = missing {

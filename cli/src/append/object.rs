@@ -15,7 +15,7 @@ pub(super) fn record(object: &Value, text: &str, is_raw: bool, key: &Key) -> Res
     }
     let key = match key {
         Key::Same(key) => key.clone(),
-        Key::Field(name) => field(object, name)?,
+        Key::Field(name) => field(object, name, "key")?,
         Key::Before(_) => String::new(),
     };
     let record = match is_raw {
@@ -35,15 +35,19 @@ pub(super) fn hrecord(object: &Value, text: &str) -> Result<HRecord, String> {
         .map_err(|error| format!("cannot be stored as an HRecord: {}", error.message()))
 }
 
-/// Returns a field's value as a key. `a.b` selects a nested field, unless a field has exactly that name.
-fn field(object: &Value, name: &str) -> Result<String, String> {
-    let nested = || name.split('.').try_fold(object, |inside, name| inside.get(name));
-    match object.get(name).or_else(nested) {
+/// Finds a field. `a.b` selects a nested field, unless a field has exactly that name.
+pub(super) fn find<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
+    object.get(name).or_else(|| name.split('.').try_fold(object, |inside, name| inside.get(name)))
+}
+
+/// Returns a field's value as a key. Errors call it `noun`.
+pub(super) fn field(object: &Value, name: &str, noun: &str) -> Result<String, String> {
+    match find(object, name) {
         Some(Value::String(text)) => Ok(text.clone()),
         Some(Value::Number(number)) => Ok(number::key(&number.to_string()).into_owned()),
         Some(Value::Bool(value)) => Ok(value.to_string()),
-        Some(Value::Null) | None => Err(format!("has no {name:?} to take the key from")),
-        Some(_) => Err(format!("has no text or number in {name:?} to take the key from")),
+        Some(Value::Null) | None => Err(format!("has no {name:?} to take the {noun} from")),
+        Some(_) => Err(format!("has no text or number in {name:?} to take the {noun} from")),
     }
 }
 

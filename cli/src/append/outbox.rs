@@ -1,8 +1,9 @@
 //! Passes parsed records from the input thread to the producer.
 
+use super::annotations::Annotations;
 use super::declared::Check;
 use super::line_numbers::LineNumbers;
-use hstreamdb::{Record, RecordBatch};
+use hstreamdb::{PayloadKind, Record, RecordBatch};
 use std::io;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -43,6 +44,9 @@ pub(super) struct Outbox {
     wanted: Option<LineNumbers>,
     /// Starting line of the last record.
     last_line: u64,
+    /// Number of records before the last one on its line.
+    earlier_on_line: u64,
+    annotations: Annotations,
 }
 
 impl Outbox {
@@ -53,7 +57,13 @@ impl Outbox {
             check: None,
             wanted,
             last_line: 0,
+            earlier_on_line: 0,
+            annotations: Annotations::default(),
         }
+    }
+
+    pub fn with_annotations(self, annotations: Annotations) -> Self {
+        Outbox { annotations, ..self }
     }
 
     pub fn wants(&self, line: u64) -> bool {
@@ -63,10 +73,15 @@ impl Outbox {
     pub fn push(&mut self, line: u64, record: Result<Record, String>) {
         let record = record.and_then(|record| self.checked(line, record));
         self.piece.has_no_lines |= line == self.last_line;
+        self.earlier_on_line = if line == self.last_line { self.earlier_on_line + 1 } else { 0 };
         self.last_line = line;
-        match record {
-            Ok(record) => {
+        let identify = |record: Record| {
+            Ok((self.annotations.key_of(line, self.earlier_on_line, record.kind, &record.payload)?, record))
+        };
+        match record.and_then(identify) {
+            Ok((idempotency_key, record)) => {
                 self.piece.records.push_record(&record);
+                self.annotations.apply(&mut self.piece.records, idempotency_key.as_deref());
                 self.piece.lines.push(line);
             }
             Err(reason) => self.piece.refused.push((line, reason)),
@@ -78,7 +93,12 @@ impl Outbox {
         if self.check.is_some() {
             return self.push(line, Ok(Record::raw(payload.to_vec()).with_key(key)));
         }
+        let idempotency_key = match self.annotations.key_of(line, 0, PayloadKind::Raw, payload) {
+            Ok(found) => found,
+            Err(reason) => return self.piece.refused.push((line, reason)),
+        };
         self.piece.records.push(key, payload);
+        self.annotations.apply(&mut self.piece.records, idempotency_key.as_deref());
         self.piece.lines.push(line);
     }
 

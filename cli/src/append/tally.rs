@@ -11,6 +11,8 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     pub stored: u64,
+    /// Records that were skipped, because their idempotency key was already stored.
+    pub duplicates: u64,
     /// Records that may or may not be stored.
     pub unclear: u64,
     /// Line numbers of those records.
@@ -36,7 +38,9 @@ pub(super) struct Tally {
 impl Tally {
     /// Accounts for the outcome of a chunk. Returns whether later chunks can still succeed.
     pub fn settle(&mut self, piece: &Chunk, outcome: &AppendOutcome, progress: &Progress) -> bool {
-        self.stored += outcome.ids.iter().flatten().count() as u64;
+        let duplicates = outcome.ids.iter().flatten().filter(|id| id.is_duplicate()).count() as u64;
+        self.duplicates += duplicates;
+        self.stored += outcome.ids.iter().flatten().count() as u64 - duplicates;
         self.keyed += piece.keyed;
         self.misfits += piece.misfits;
         self.is_input_wrong |= !piece.refused.is_empty() || piece.end.is_some();

@@ -75,6 +75,20 @@ pub fn parse_absolute(text: &str, zone: Zone) -> Option<Result<i64, String>> {
     Some(check(ms as i64).map(|()| ms as i64))
 }
 
+/// Parses the time of a scheduled record.
+///
+/// # Errors
+/// A message that says why the time is invalid.
+#[doc(hidden)]
+pub fn parse_delivery_time(text: &str, zone: Zone) -> Result<i64, String> {
+    parse_absolute(text.trim(), zone).unwrap_or_else(|| {
+        Err(format!(
+            "{} is not a time such as 2026-01-31T13:00:00Z, or milliseconds since 1970",
+            quoted(text)
+        ))
+    })
+}
+
 fn is_number(text: &str) -> bool {
     text.starts_with(|first: char| first.is_ascii_digit()) && text.parse::<f64>().is_ok()
 }

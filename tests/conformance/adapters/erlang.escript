@@ -68,6 +68,28 @@ run(<<"append_sequenced">>, #{<<"sequences">> := Sequences}, #{producer := Produ
     Numbers = lists:map(fun binary_to_integer/1, Sequences),
     Appended = hstreamdb:append_many(Producer, [{N, #{n => N}} || N <- Sequences], #{sequences => Numbers}),
     {with(Appended, fun(Ids) -> #{<<"duplicates">> => lists:map(fun hstreamdb:is_duplicate/1, Ids)} end), State};
+run(<<"append_annotated">>, #{<<"records">> := Records} = Command, #{producer := Producer} = State) ->
+    Column = fun(Name) -> [maps:get(Name, Record, undefined) || Record <- Records] end,
+    Pairs = lists:zip(Column(<<"key">>), Column(<<"text">>)),
+    Times = [if is_binary(Ms) -> binary_to_integer(Ms); true -> Ms end || Ms <- Column(<<"deliver_at">>)],
+    Options = #{idempotency_keys => Column(<<"idempotency_key">>), deliver_at => Times, delay_ms => Column(<<"delay_ms">>)},
+    One = fun({{Key, Text}, Time, Record}) ->
+        Given = maps:with([<<"idempotency_key">>, <<"delay_ms">>], Record),
+        {ok, Id} = hstreamdb:append(Producer, Key, Text, Given#{deliver_at => Time}),
+        Id
+    end,
+    Appended =
+        case Command of
+            #{<<"stream">> := Stream} -> hstreamdb:append_many(client(State), Stream, Pairs, Options);
+            #{<<"singly">> := true} -> {ok, lists:map(One, lists:zip3(Pairs, Times, Records))};
+            _ -> hstreamdb:append_many(Producer, Pairs, Options)
+        end,
+    {with(Appended, fun(Ids) -> #{<<"duplicates">> => lists:map(fun hstreamdb:is_duplicate/1, Ids)} end), State};
+run(<<"append_within">>, #{<<"timeout_ms">> := TimeoutMs}, #{producer := Producer} = State) ->
+    case hstreamdb:append(Producer, <<>>, <<"late">>, #{timeout_ms => TimeoutMs}) of
+        {error, #{kind := timeout, may_have_been_applied := Applied}} -> {{ok, #{<<"timed_out">> => true, <<"withdrawn">> => not Applied}}, State};
+        _ -> {{ok, #{<<"timed_out">> => false}}, State}
+    end;
 run(<<"last_sequence">>, _Command, #{producer := Producer} = State) ->
     case hstreamdb:last_sequence(Producer) of
         undefined -> {{ok, #{<<"sequence">> => <<"none">>}}, State};

@@ -81,6 +81,26 @@ const commands = {
       : await producer.appendMany(payloads, sequences, { sequences: sequences.map(BigInt) })
     return { duplicates: ids.map((id) => id.isDuplicate) }
   },
+  append_annotated: async ({ records, singly, stream }) => {
+    const [target, ...first] = stream ? [client, stream] : [producer]
+    const column = (name) => records.map((record) => record[name])
+    const deliverAt = column('deliver_at').map((ms) => ms && new Date(Number(ms)))
+    const ids = []
+    if (singly) {
+      for (const [index, { text, key, idempotency_key: idempotencyKey, delay_ms: delayMs }] of records.entries()) {
+        ids.push(await target.append(...first, text, { key, idempotencyKey, deliverAt: deliverAt[index], delayMs }))
+      }
+    } else {
+      const options = { idempotencyKeys: column('idempotency_key'), deliverAt, delayMs: column('delay_ms') }
+      ids.push(...(await target.appendMany(...first, column('text'), column('key'), options)))
+    }
+    return { duplicates: ids.map((id) => id.isDuplicate) }
+  },
+  append_within: ({ timeout_ms }) =>
+    producer.append('late', { timeoutMs: timeout_ms }).then(
+      () => ({ timed_out: false }),
+      (error) => ({ timed_out: error.kind === 'timeout', withdrawn: !error.mayHaveBeenApplied }),
+    ),
   last_sequence: async () => ({ sequence: String(producer.lastSequence ?? 'none') }),
   integer: async ({ stream, number }) => {
     const id = await producer.append({ n: BigInt(Number(number)) === BigInt(number) ? Number(number) : BigInt(number) })

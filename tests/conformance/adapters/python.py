@@ -6,9 +6,9 @@ import json
 import re
 import sys
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timezone
 from decimal import Decimal
-from typing import List, Optional
+from typing import Any, Dict, List, Optional
 from uuid import UUID
 
 import hstreamdb
@@ -172,6 +172,35 @@ class Adapter(Workers):
                 [{"n": n} for n in sequences], sequences, sequences=map(int, sequences)
             )
         return {"duplicates": [id.is_duplicate for id in ids]}
+
+    async def append_annotated(
+        self, records: List[Dict[str, Any]], singly: bool, stream: Optional[str] = None
+    ) -> Dict[str, Any]:
+        def column(name: str, convert: Any = str) -> List[Any]:
+            return [convert(record[name]) if name in record else None for record in records]
+
+        target, first = (self.client, [stream]) if stream else (self.producer, [])
+        payloads, keys, names = column("text"), column("key"), column("idempotency_key")
+        times = column("deliver_at", lambda ms: datetime.fromtimestamp(int(ms) / 1000, timezone.utc))
+        delays = column("delay_ms", lambda ms: ms / 1000)
+        if singly:
+            ids = [
+                await target.append(*first, payload, key, idempotency_key=name, deliver_at=time, delay=delay)
+                for payload, key, name, time, delay in zip(payloads, keys, names, times, delays)
+            ]
+        else:
+            ids = await target.append_many(
+                *first, payloads, keys, idempotency_keys=names, deliver_at=times, delay=delays
+            )
+        return {"duplicates": [id.is_duplicate for id in ids]}
+
+    async def append_within(self, timeout_ms: int) -> Dict[str, Any]:
+        try:
+            await asyncio.wait_for(self.producer.append("late"), timeout_ms / 1000)
+        except asyncio.TimeoutError:
+            # asyncio's error does not say whether the record was withdrawn.
+            return {"timed_out": True, "short": True}
+        return {"timed_out": False}
 
     async def last_sequence(self):
         last = self.producer.last_sequence

@@ -275,6 +275,9 @@ pub enum Step {
     Mark {
         /// The name of the mark.
         name: String,
+        /// Milliseconds to add to the time.
+        #[serde(default)]
+        ahead_ms: u32,
     },
     /// Checks that every record is in the shard whose hash range, as the client lists it, contains its key.
     CheckRouting {},

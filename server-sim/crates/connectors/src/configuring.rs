@@ -165,7 +165,7 @@ impl Connectors {
         log: &TaskLog,
     ) -> (Result<()>, Members) {
         if webhook::is(program) {
-            return (webhook::check(definition).map_err(refused), Members::new());
+            return (webhook::check(&self.context, definition), Members::new());
         }
         log.set_secrets(definition.secret_texts());
         let catalog = match definition.kind == ConnectorKind::Sink && definition.extension.check_catalog {

@@ -67,6 +67,8 @@ pub struct ShardBatcher<S> {
     pending_bytes: usize,
     /// Maximum size of a stored batch.
     max_bytes: usize,
+    /// Bytes that the caller adds to a batch for each record, and once more for the batch.
+    reserved: usize,
     /// Producer id and epoch.
     producer: Option<(u128, u32)>,
 }
@@ -83,8 +85,15 @@ impl<S: Clone> ShardBatcher<S> {
             idle,
             pending_bytes: 0,
             max_bytes,
+            reserved: 0,
             producer,
         }
+    }
+
+    /// Keeps `bytes` free in a batch for each of its records, and once more for the batch.
+    #[doc(hidden)]
+    pub fn reserve_per_record(&mut self, bytes: usize) {
+        self.reserved = bytes;
     }
 
     /// Returns the queue of a shard, creating it if necessary. `owner` labels it, for example with its
@@ -120,7 +129,10 @@ impl<S: Clone> ShardBatcher<S> {
     pub fn push(&mut self, id: ShardQueueId, record: &impl Encode) -> Result<(), TooLarge> {
         let Some(queue) = self.queues.get_mut(id.0) else { return Ok(()) };
         let len = added_len(record);
-        if let Some(sealed) = queue.open.take_if(|open| !open.batch.has_room(len, self.max_bytes)) {
+        let needed = |batch: &Batch| len + self.reserved * (batch.records() as usize + 2);
+        if let Some(sealed) =
+            queue.open.take_if(|open| !open.batch.has_room(needed(&open.batch), self.max_bytes))
+        {
             queue.ready.push_back(sealed);
         }
         if queue.open.is_none() {

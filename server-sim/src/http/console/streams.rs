@@ -166,6 +166,7 @@ pub(super) struct Detail {
     backlog_secs: u32,
     /// 0 means no limit.
     retention_bytes: u64,
+    idempotency_window_secs: u32,
     replication_factor: u32,
     records: u64,
     /// Size of one replica.
@@ -237,6 +238,7 @@ pub(super) async fn show(
         backlog_secs: stream.backlog_secs,
         replication_factor: stream.replication_factor,
         retention_bytes: node.as_server().streams.retention_bytes(&stream),
+        idempotency_window_secs: node.as_server().streams.idempotency_window_secs(&stream),
         records: all.lag.records,
         bytes: all.bytes,
         is_estimate: all.is_estimate,

@@ -1,6 +1,7 @@
 //! The JSON form of records. A record that was read can be appended again unchanged.
 
 use super::hrecord::structure;
+use super::stream_changes::given;
 use super::streams::format_time;
 use super::text::Text;
 use crate::http::problem::Problem;
@@ -52,6 +53,24 @@ pub(super) enum Encoding {
     Base64,
 }
 
+/// ISO 8601 text, which is in UTC unless it has an offset, or milliseconds since 1970.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(untagged)]
+#[serde(expecting = "expected a time such as 2026-01-31T13:00:00Z, or milliseconds since 1970")]
+pub(super) enum GivenTime {
+    Text(String),
+    Millis(f64),
+}
+
+impl GivenTime {
+    pub(super) fn into_text(self) -> String {
+        match self {
+            GivenTime::Text(text) => text,
+            GivenTime::Millis(ms) => ms.ceil().to_string(),
+        }
+    }
+}
+
 /// A record to append.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -68,6 +87,15 @@ pub(super) struct NewRecord {
     /// The payload.
     #[schema(value_type = serde_json::Value)]
     data: Box<RawValue>,
+    /// Records with the same `key` and idempotency key are stored once within the stream's window.
+    #[schema(min_length = 1, max_length = 1024)]
+    pub(super) idempotency_key: Option<String>,
+    /// Subscriptions deliver the record no earlier than this time. It must be within the stream's retention.
+    pub(super) deliver_at: Option<GivenTime>,
+    /// Like `deliver_at`, in milliseconds after the append.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(value_type = u64, required = false)]
+    pub(super) delay_ms: Option<u64>,
     /// Ignored: the server assigns the id.
     #[serde(rename = "id")]
     _id: Option<String>,

@@ -28,6 +28,8 @@ struct StreamStorage {
     is_estimate: bool,
     /// Size limit in bytes; 0 is unlimited.
     retention_bytes: u64,
+    /// Seconds for which the stream remembers an idempotency key.
+    idempotency_window_secs: Option<u32>,
     holders: Vec<StreamHolder>,
     /// Size of the records that at least one holder has not processed.
     held_bytes: u64,
@@ -77,6 +79,7 @@ async fn stream_storage(
         records: storage.records,
         is_estimate: storage.is_estimate,
         retention_bytes: storage.retention_bytes,
+        idempotency_window_secs: storage.idempotency_window_secs,
         holders: storage.holders.into_iter().map(holder).collect(),
         held_bytes: storage.held_bytes,
         held_bytes_above_limit: storage.held_bytes_above_limit,

@@ -39,6 +39,10 @@ struct RetentionChange {
     #[serde(default, deserialize_with = "given")]
     #[schema(maximum = 9007199254740991_u64, value_type = u64, required = false)]
     retention_bytes: Option<u64>,
+    /// Seconds for which the stream remembers an idempotency key, at most its retention.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(minimum = 1, maximum = 604800, value_type = u32, required = false)]
+    idempotency_window_secs: Option<u32>,
 }
 
 /// The limits of a stream after a change.
@@ -49,13 +53,16 @@ struct StreamRetention {
     backlog_duration: u32,
     /// Size limit in bytes; 0 is unlimited.
     retention_bytes: u64,
+    /// Seconds for which the stream remembers an idempotency key. Present if the request has set it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    idempotency_window_secs: Option<u32>,
     /// Whether stored records keep an earlier, shorter retention.
     new_records_only: bool,
     /// An explanation for the user if `new_records_only` is true.
     notice: Option<String>,
 }
 
-/// Changes the retention of a stream.
+/// Changes the retention or the idempotency window of a stream.
 ///
 /// A shorter retention or a lower size limit deletes stored records immediately.
 #[utoipa::path(patch, path = "/v1/streams/{stream}", tag = "Streams", params(("stream" = String, Path)),
@@ -69,12 +76,14 @@ async fn alter_stream(
         stream_name: stream_name.clone(),
         backlog_duration_secs: change.backlog_duration,
         retention_bytes: change.retention_bytes,
+        idempotency_window_secs: change.idempotency_window_secs,
     };
     let altered = calls.manage(request).await?;
     Ok(Json(StreamRetention {
         stream_name,
         backlog_duration: altered.backlog_duration_secs,
         retention_bytes: altered.retention_bytes,
+        idempotency_window_secs: change.idempotency_window_secs.and(altered.idempotency_window_secs),
         new_records_only: altered.new_records_only,
         notice: altered.notice,
     }))

@@ -59,6 +59,10 @@ struct NewStream {
     #[serde(default, deserialize_with = "given")]
     #[schema(maximum = 9007199254740991_u64, default = 0, value_type = u64, required = false)]
     retention_bytes: Option<u64>,
+    /// Seconds for which the stream remembers an idempotency key, at most its retention. Default: 120.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(minimum = 1, maximum = 604800, value_type = u32, required = false)]
+    idempotency_window_secs: Option<u32>,
     /// Succeed if the stream exists, and leave it unchanged. Another `shard_count` is an error, and other given settings
     /// that differ are reported in `warning`.
     #[serde(default)]
@@ -135,6 +139,7 @@ async fn create_stream(calls: Calls, JsonBody(new): JsonBody<NewStream>) -> Resu
         backlog_duration,
         shard_count,
         retention_bytes,
+        idempotency_window_secs,
         if_not_exists,
         ..
     } = new;
@@ -144,6 +149,7 @@ async fn create_stream(calls: Calls, JsonBody(new): JsonBody<NewStream>) -> Resu
         backlog_duration_secs: backlog_duration.unwrap_or(0),
         shard_count: shard_count.unwrap_or(1),
         retention_bytes: retention_bytes.unwrap_or(0),
+        idempotency_window_secs,
     };
     let created = calls.manage(request).await.map(drop);
     let chosen = ChosenStreamSettings {
@@ -151,14 +157,15 @@ async fn create_stream(calls: Calls, JsonBody(new): JsonBody<NewStream>) -> Resu
         backlog_duration_secs: backlog_duration,
         shard_count,
         retention_bytes,
+        idempotency_window_secs,
     };
     let compare = async {
         let stream = find(&calls, stream_name.clone()).await?;
-        let limit = match retention_bytes {
-            Some(_) => calls.manage(GetStreamStorageRequest { stream_name }).await?.retention_bytes,
-            None => 0,
-        };
-        Ok(chosen.compare(&stream, limit))
+        if retention_bytes.is_none() && idempotency_window_secs.is_none() {
+            return Ok(chosen.compare(&stream, 0, None));
+        }
+        let storage = calls.manage(GetStreamStorageRequest { stream_name }).await?;
+        Ok(chosen.compare(&stream, storage.retention_bytes, storage.idempotency_window_secs))
     };
     accept_existing(created, if_not_exists, compare).await.map(done_with)
 }

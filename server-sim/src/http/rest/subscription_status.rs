@@ -40,6 +40,11 @@ struct SubscriptionStatus {
     /// When the next delayed record is due.
     #[schema(format = DateTime)]
     next_due_time: Option<String>,
+    /// Records whose delivery time has not come. They are not part of the lag.
+    scheduled_records: u64,
+    /// When the next of them is due.
+    #[schema(format = DateTime)]
+    next_scheduled_time: Option<String>,
     /// Whether `max_unacked_records` stops delivery.
     is_window_full: bool,
     /// Whether the subscription has reached its memory limit, and reads no further records.
@@ -105,6 +110,8 @@ async fn subscription_status(
         held_back_records: status.held_back_records,
         rejected_records: status.rejected_records,
         next_due_time: status.next_due_ms.and_then(time),
+        scheduled_records: status.scheduled_records,
+        next_scheduled_time: status.next_scheduled_ms.and_then(time),
         is_window_full: status.is_window_full,
         is_memory_full: status.is_memory_full,
         awaits_former_consumers: status.awaits_former_consumers,

@@ -37,6 +37,9 @@ pub(super) fn routes() -> OpenApiRouter<HttpContext> {
 struct Received {
     /// Its id, as `SHARD-BATCH-INDEX`.
     id: String,
+    /// Present and true if the delivery id was already stored. `id` is then that of the original.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_duplicate: bool,
 }
 
 /// Stores the body as a record of a webhook connector.
@@ -61,7 +64,9 @@ pub(super) async fn receive_webhook(
     request: Request,
 ) -> Response {
     let mut response = match receive(&context, &name, request).await {
-        Ok(Receipt::Stored(id)) => Json(Received { id: id.to_string() }).into_response(),
+        Ok(Receipt::Stored { id, is_duplicate }) => {
+            Json(Received { id: id.to_string(), is_duplicate }).into_response()
+        }
         Ok(Receipt::StoredQuietly) => StatusCode::OK.into_response(),
         Ok(Receipt::Challenge(text)) => text.into_response(),
         Err(problem) => problem.into_response(),

@@ -13,6 +13,36 @@ use std::time::{SystemTime, UNIX_EPOCH};
 const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
 
 #[tokio::test]
+async fn a_repeated_delivery_is_stored_once_on_request() {
+    let node = Node::start(&[]).await;
+    node.webhook("gh", json!({"signature": "github", "secret": "s", "deduplicate": true})).await;
+    node.call(Method::PATCH, "/v1/streams/gh", r#"{"idempotency_window_secs": 3600}"#).await;
+    let deliver = async |name| -> Value {
+        node.github(name, "s", &[("X-GitHub-Delivery", "7")], r#"{"event": {"id": 7}}"#)
+            .await
+            .body
+            .parse()
+            .unwrap()
+    };
+    let first = deliver("gh").await;
+    assert_eq!(deliver("gh").await, json!({"id": first["id"], "is_duplicate": true}));
+    node.until_shown("gh", "repeated deliveries that were skipped: 1").await;
+
+    // Each webhook of a stream has its own ids.
+    let by_field = json!({"signature": "none", "stream": "gh", "delivery_id_field": "event.id"});
+    node.create("field", "source", "webhook", by_field).await;
+    node.create("plain", "source", "webhook", json!({"signature": "github", "secret": "s", "stream": "gh"}))
+        .await;
+    for is_repeat in [false, true] {
+        assert_eq!(deliver("field").await.get("is_duplicate").is_some(), is_repeat);
+        assert_eq!(deliver("plain").await.get("is_duplicate"), None);
+        assert_eq!(node.post("field", &[JSON], "{}").await.status, 200);
+    }
+    node.until_shown("field", "stored each time: 2").await;
+    assert_eq!(node.records("gh").await.len(), 6);
+}
+
+#[tokio::test]
 async fn bodies_and_headers_can_be_queried_and_survive_a_kill() {
     let port = free_port();
     let mut node = Node::start_with(&[], |options| options.port = port).await;

@@ -150,9 +150,9 @@ impl Run {
                 );
             }
             Step::Read(read) => self.read(read).await?,
-            Step::Mark { name } => {
+            Step::Mark { name, ahead_ms } => {
                 let time = self.new_millisecond().await?;
-                self.times.insert(name.clone(), time);
+                self.times.insert(name.clone(), time + u64::from(*ahead_ms));
                 self.new_millisecond().await?;
             }
             Step::CheckRouting {} => self.check_routing().await?,

@@ -1,5 +1,6 @@
 //! Validates the configuration of a webhook. Errors never quote a value, which may be a secret.
 
+use super::delivery_id::DeliveryId;
 use super::description::STREAM;
 use super::signature::{Encoding, Scheme, Verifier};
 use crate::airbyte::PrimaryKey;
@@ -28,6 +29,8 @@ pub(super) struct Config {
     /// The headers that become attributes.
     pub headers: Vec<HeaderName>,
     pub key: Key,
+    /// `None` if a repeated request is stored again.
+    pub delivery_id: Option<DeliveryId>,
     /// Whether the sender may send changes, such as deletions. Otherwise every body is data.
     pub changes: bool,
     /// The name of the target stream.
@@ -46,7 +49,7 @@ pub(super) enum Key {
 ///
 /// # Errors
 /// A sentence that names the invalid setting.
-pub(crate) fn check(definition: &Definition) -> Result<(), String> {
+pub(super) fn check(definition: &Definition) -> Result<(), String> {
     if let Some(name) = INAPPLICABLE.iter().find(|name| definition.has_setting(name)) {
         return Err(format!("{name:?} does not apply to a webhook; remove it"));
     }
@@ -68,7 +71,8 @@ impl Config {
         let name = fields.text("signature")?.ok_or_else(|| {
             format!("\"signature\" is missing: it says how the sender signs its requests, and is {SCHEMES}")
         })?;
-        let (scheme, usual_headers) = scheme(&name.to_ascii_lowercase(), fields)?;
+        let name = name.to_ascii_lowercase();
+        let (scheme, usual_headers) = scheme(&name, fields)?;
         let headers = match fields.get("headers") {
             None => usual_headers.iter().map(|name| HeaderName::from_static(name)).collect(),
             Some(list) => header_names(list).ok_or("\"headers\" must be a list of header names")?,
@@ -78,7 +82,8 @@ impl Config {
             [AUTHORIZATION, PROXY_AUTHORIZATION, COOKIE].contains(name)
                 || matches!(&scheme, Some(Scheme::Token { header, .. }) if header == *name)
         };
-        if let Some(name) = headers.iter().chain(&key_header).find(is_credential) {
+        let id_header = fields.header("delivery_id_header")?;
+        if let Some(name) = headers.iter().chain(&key_header).chain(&id_header).find(is_credential) {
             return Err(format!("the header {name} holds a credential, and cannot be stored in records"));
         }
         let paths = settings.primary_key.iter().map(|path| path.split('.').map(str::to_owned).collect());
@@ -89,7 +94,8 @@ impl Config {
         };
         let verifier = scheme.map(|scheme| verifier(scheme, fields)).transpose()?;
         let stream = settings.stream.clone().unwrap_or_else(|| format!("{}{STREAM}", settings.prefix));
-        Ok(Config { verifier, headers, key, changes: fields.flag("changes")?, stream, settings })
+        let delivery_id = delivery_id(&name, id_header, fields)?;
+        Ok(Config { verifier, headers, key, delivery_id, changes: fields.flag("changes")?, stream, settings })
     }
 }
 
@@ -129,6 +135,27 @@ fn scheme(name: &str, fields: &mut Fields<'_>) -> Result<(Option<Scheme>, &'stat
         "none" => (None, &[]),
         _ => return Err(format!("\"signature\" must be {SCHEMES}")),
     })
+}
+
+fn delivery_id(
+    scheme: &str,
+    header: Option<HeaderName>,
+    fields: &mut Fields<'_>,
+) -> Result<Option<DeliveryId>, String> {
+    let chosen = match (header, fields.text("delivery_id_field")?) {
+        (Some(_), Some(_)) => {
+            return Err("set either \"delivery_id_header\" or \"delivery_id_field\"".to_owned());
+        }
+        (Some(name), None) => Some(DeliveryId::Header(name)),
+        (None, path) => path.map(DeliveryId::field),
+    };
+    if fields.get("deduplicate").is_none() {
+        return Ok(chosen);
+    }
+    let missing =
+        "with this \"signature\", \"deduplicate\" needs \"delivery_id_header\" or \"delivery_id_field\"";
+    let location = || chosen.or_else(|| DeliveryId::of_scheme(scheme)).ok_or_else(|| missing.to_owned());
+    fields.flag("deduplicate")?.then(location).transpose()
 }
 
 fn verifier(scheme: Scheme, fields: &mut Fields<'_>) -> Result<Verifier, String> {
@@ -262,6 +289,9 @@ mod tests {
             (json!({"signature": "standard", "secret": "whsec_"}), "whsec_"),
             (json!({"signature": "hmac-sha256", "secret": "hunter2"}), "\"signature_header\" is missing"),
             (json!({"signature": "none", "changes": "hunter2"}), "true or false"),
+            (json!({"signature": "none", "deduplicate": true}), "needs \"delivery_id_header\""),
+            (json!({"signature": "none", "delivery_id_header": "a", "delivery_id_field": "b"}), "either"),
+            (json!({"signature": "none", "delivery_id_header": "Cookie"}), "credential"),
             (json!({"signature": "none", "headers": "a b"}), "header names"),
             (json!({"signature": "none", "headers": "Authorization"}), "credential"),
             (

@@ -9,6 +9,7 @@
 //! | `config` | validates the configuration |
 //! | `signature` | verifies the signatures of senders |
 //! | `payload` | converts a request body to a record |
+//! | `delivery_id` | finds the id that identifies a repeated request |
 //! | `escaping` | keeps a body from being applied as a change |
 //! | `receiving` | authenticates and stores a request |
 //! | `traffic` | counts the requests that this node has received |
@@ -16,6 +17,7 @@
 //! | `reporting` | the run, which keeps the status up to date |
 
 mod config;
+mod delivery_id;
 mod description;
 mod escaping;
 mod payload;
@@ -25,8 +27,7 @@ mod signature;
 mod target;
 pub(crate) mod traffic;
 
-pub(crate) use config::check;
 pub(crate) use description::{catalog, is, program, spec};
 pub use receiving::{Receipt, Refusal, Request};
 pub(crate) use reporting::run;
-pub(crate) use target::prepare;
+pub(crate) use target::{check, prepare};

@@ -6,14 +6,16 @@ use super::escaping::escape;
 use super::payload::Payload;
 use super::signature::{Scheme, imitate};
 use super::target::counter;
+use super::traffic::Counter;
 use crate::definition::Definition;
 use crate::manager::Connectors;
 use crate::source::open_stream;
 use hstream_records::encoder::{Batch, Header, NewRecord};
-use hstream_store::{NewBatch, now_ms};
+use hstream_store::{NewBatch, ShardId, now_ms};
 use hstream_streams::error::Class;
 use hstream_streams::stream::check_name;
 use hstream_task::DesiredState;
+use hstreamdb_proto::annotations::{BatchAnnotations, MAX_BYTES_PER_RECORD, digest};
 use hstreamdb_proto::api::RecordId;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName};
@@ -42,7 +44,12 @@ impl std::fmt::Debug for Request<'_> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Receipt {
     /// The record is durable.
-    Stored(RecordId),
+    Stored {
+        /// The id of the record.
+        id: RecordId,
+        /// Whether an earlier request with the same delivery id has stored it.
+        is_duplicate: bool,
+    },
     /// The record is durable, and the answer must have no body, because Slack would show it to its user.
     StoredQuietly,
     /// Slack is verifying the address, and expects this text back. Nothing is stored.
@@ -77,13 +84,12 @@ impl Connectors {
             counter.refused(name, why);
             Refusal::Unauthenticated
         })?;
-        let receipt = self.store_request(&definition, &config, request).await;
+        let receipt = self.store_request(&definition, &config, request, &counter).await;
         match &receipt {
-            Ok(Receipt::Stored(_) | Receipt::StoredQuietly) => counter.stored(request.body.len()),
             Err(Refusal::Malformed(why) | Refusal::TooLarge(why) | Refusal::Unavailable(why)) => {
                 counter.refused(name, why.clone());
             }
-            Ok(Receipt::Challenge(_)) | Err(Refusal::Unauthenticated) => {}
+            Ok(_) | Err(Refusal::Unauthenticated) => {}
         }
         receipt
     }
@@ -105,6 +111,7 @@ impl Connectors {
         definition: &Definition,
         config: &Config,
         request: Request<'_>,
+        counter: &Counter,
     ) -> Result<Receipt, Refusal> {
         let context = &*self.context;
         if definition.intent.wanted != DesiredState::Running {
@@ -127,7 +134,17 @@ impl Connectors {
             false => escape(payload.bytes(), context.streams.schema(&stream).as_deref()),
         };
         let (key, batch) = encode(config, request.headers, &payload, escaped.as_deref());
-        let (size, limit) = (batch.bytes.len(), context.max_record_size);
+        let delivery_id =
+            config.delivery_id.as_ref().and_then(|location| location.read(request.headers, &payload));
+        // With the connector's name, a sender cannot suppress the records of the stream's other writers.
+        let annotations = delivery_id.as_ref().map(|id| BatchAnnotations {
+            key_digests: digest(&key, &format!("webhook\n{}\n{id}", definition.name)).to_vec().into(),
+            ..BatchAnnotations::default()
+        });
+        let (size, limit) = (
+            batch.bytes.len() + annotations.as_ref().map_or(0, |_| MAX_BYTES_PER_RECORD),
+            context.max_record_size,
+        );
         if size > limit {
             return Err(Refusal::TooLarge(format!(
                 "the record has {size} bytes, and --max-record-size is {limit}"
@@ -135,14 +152,35 @@ impl Connectors {
         }
         let shard = stream.shard_of_key(&key).map(|shard| shard.id);
         let shard_id = shard.ok_or_else(|| Refusal::Unavailable("the stream has no shard".to_owned()))?;
-        let appended = context.records.append(shard_id, batch).await;
-        let appended =
-            appended.map_err(|error| Refusal::Unavailable(format!("the append failed: {error}")))?;
-        if escaped.is_some() {
-            counter(context, definition).escaped(&definition.name);
+        let appended = self.append_record(shard_id, batch, annotations).await;
+        let (id, is_duplicate) =
+            appended.map_err(|why| Refusal::Unavailable(format!("the append failed: {why}")))?;
+        if is_duplicate {
+            counter.skipped_duplicate();
+        } else {
+            if escaped.is_some() {
+                counter.escaped(&definition.name);
+            }
+            counter.stored(request.body.len(), config.delivery_id.is_some() && delivery_id.is_none());
         }
-        let id = RecordId { shard_id, batch_id: appended.lsn, batch_index: 0 };
-        Ok(if is_slack { Receipt::StoredQuietly } else { Receipt::Stored(id) })
+        Ok(if is_slack { Receipt::StoredQuietly } else { Receipt::Stored { id, is_duplicate } })
+    }
+
+    /// Appends a batch of one record. Returns its id, and whether it was stored before.
+    async fn append_record(
+        &self,
+        shard_id: ShardId,
+        batch: NewBatch,
+        annotations: Option<BatchAnnotations>,
+    ) -> Result<(RecordId, bool), String> {
+        let log = &*self.context.records;
+        let Some(annotations) = annotations else {
+            let appended = log.append(shard_id, batch).await.map_err(|error| error.to_string())?;
+            return Ok((RecordId { shard_id, batch_id: appended.lsn, batch_index: 0 }, false));
+        };
+        let placed = self.context.streams.append_built(log, shard_id, batch, annotations).await;
+        let placed = placed.map_err(|error| error.to_string())?.pop().ok_or("the record has no id")?;
+        Ok((placed.id, placed.is_duplicate))
     }
 }
 

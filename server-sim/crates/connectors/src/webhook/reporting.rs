@@ -11,6 +11,8 @@ use crate::task_log::Level;
 use hstream_store::LogThrottle;
 
 const REFUSED: &str = "refused requests: ";
+const DUPLICATES: &str = "repeated deliveries that were skipped: ";
+const WITHOUT_ID: &str = "requests without a delivery id, which are stored each time: ";
 const ESCAPED: &str = "bodies in the form of a change that were stored as data: ";
 
 /// Reports the requests that this node receives, until the run is stopped.
@@ -32,14 +34,15 @@ pub(crate) async fn run(
     // A webhook has no position to lose, so the status must not warn of starting over.
     run.progress.state_saved(&stream);
     let (counter, warnings, mut all_refused) = (counter(context, definition), LogThrottle::default(), 0);
-    let mut all_escaped = 0;
+    let (mut all_escaped, mut all_duplicates, mut all_without_id) = (0, 0, 0);
     loop {
         let is_stopped = tokio::select! {
             () = counter.changed.notified() => false,
             () = run.stop.cancelled() => true,
             () = run.claim.lost().cancelled() => return Err(Failure::lost()),
         };
-        let Counts { records, bytes, refused, escaped, last_refusal } = counter.take();
+        let Counts { records, bytes, refused, escaped, duplicates, without_id, last_refusal } =
+            counter.take();
         if records > 0 {
             run.progress.stored(&stream, records, bytes);
             run.progress.heard();
@@ -48,6 +51,15 @@ pub(crate) async fn run(
             all_escaped += escaped;
             let note = format!("{ESCAPED}{}; {ALLOW_CHANGES}", grouped(all_escaped));
             run.progress.note_instead(|note| note.starts_with(ESCAPED), note);
+        }
+        for (label, new, all) in
+            [(DUPLICATES, duplicates, &mut all_duplicates), (WITHOUT_ID, without_id, &mut all_without_id)]
+        {
+            if new > 0 {
+                *all += new;
+                run.progress
+                    .note_instead(|note| note.starts_with(label), format!("{label}{}", grouped(*all)));
+            }
         }
         if let Some((at, why)) = last_refusal {
             all_refused += refused;

@@ -124,11 +124,7 @@ impl Scheme {
                 (name, format!("v0:{time}:"), seconds(time, time_name)?, signatures)
             }
             Scheme::Standard => {
-                // Svix, where the standard began, sends the same values under its own names.
-                let [id_name, time_name, name] = match headers.contains_key("svix-signature") {
-                    true => ["svix-id", "svix-timestamp", "svix-signature"],
-                    false => ["webhook-id", "webhook-timestamp", "webhook-signature"],
-                };
+                let [id_name, time_name, name] = standard_headers(headers);
                 let versions = text(name)?.split(' ').filter_map(|part| part.strip_prefix("v1,"));
                 let (id, time) = (text(id_name)?, text(time_name)?);
                 (
@@ -168,6 +164,15 @@ fn digest(key: &[u8], parts: &[&[u8]]) -> Hmac<Sha256> {
     let mut mac = Hmac::new_from_slice(key).unwrap_or_else(|_| unreachable!("HMAC takes keys of any length"));
     parts.iter().for_each(|part| mac.update(part));
     mac
+}
+
+/// Returns the names of the id, timestamp and signature headers in a request of Standard Webhooks.
+pub(super) fn standard_headers(headers: &HeaderMap) -> [&'static str; 3] {
+    // Svix, where the standard began, sends the same values under its own names.
+    match headers.contains_key("svix-signature") {
+        true => ["svix-id", "svix-timestamp", "svix-signature"],
+        false => ["webhook-id", "webhook-timestamp", "webhook-signature"],
+    }
 }
 
 #[cfg(test)]

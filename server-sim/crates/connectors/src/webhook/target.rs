@@ -1,6 +1,6 @@
 //! The stream and the counter of a webhook.
 
-use super::config::Config;
+use super::config::{self, Config};
 use super::description::is_webhook;
 use super::traffic::Counter;
 use crate::connector::{failed, refused};
@@ -9,6 +9,18 @@ use crate::definition::Definition;
 use crate::source::open_stream;
 use hstream_streams::error::Result;
 use std::sync::Arc;
+
+/// Checks the configuration of a webhook, and that every node can follow it.
+///
+/// # Errors
+/// A setting is invalid, or the webhook deduplicates and a node runs an earlier release, which would ignore that.
+pub(crate) fn check(context: &ConnectorContext, definition: &Definition) -> Result<()> {
+    config::check(definition).map_err(refused)?;
+    if Config::of(definition).map_err(refused)?.delivery_id.is_some() {
+        context.streams.check_annotation_support()?;
+    }
+    Ok(())
+}
 
 /// Creates the stream of a webhook, so that queries can name it before the first request. Does nothing for other
 /// connectors.

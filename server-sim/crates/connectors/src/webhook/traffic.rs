@@ -31,6 +31,10 @@ pub(super) struct Counts {
     pub refused: u64,
     /// The stored bodies that had the form of a change.
     pub escaped: u64,
+    /// The requests whose delivery id was already stored.
+    pub duplicates: u64,
+    /// The stored requests that lacked the configured delivery id.
+    pub without_id: u64,
     /// The time of the last refusal in milliseconds since the Unix epoch, and its reason.
     pub last_refusal: Option<(u64, String)>,
 }
@@ -49,10 +53,17 @@ impl Traffic {
 
 impl Counter {
     /// Counts a durable record.
-    pub fn stored(&self, bytes: usize) {
+    pub fn stored(&self, bytes: usize, lacks_delivery_id: bool) {
         let mut counts = self.counts.lock();
         counts.records += 1;
+        counts.without_id += u64::from(lacks_delivery_id);
         counts.bytes += bytes as u64;
+        self.changed.notify_one();
+    }
+
+    /// Counts a request whose delivery id was already stored.
+    pub fn skipped_duplicate(&self) {
+        self.counts.lock().duplicates += 1;
         self.changed.notify_one();
     }
 

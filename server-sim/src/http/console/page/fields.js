@@ -76,14 +76,15 @@ export function confirmName(name) {
  * @param {string} name
  * @param {Units} units
  * @param {number} value
+ * @param {string} [placeholder] the meaning of an empty field
  */
-export function limit(label, name, units, value) {
+export function limit(label, name, units, value, placeholder = 'no limit') {
   const [, factor] = units.filter(([, factor]) => value % factor === 0).at(-1) ?? units[0]
   const amount = value === 0 ? '' : String(value / factor)
   const options = units.map(([unit, factor]) => /** @type {[string, string]} */ ([String(factor), unit]))
   const unit = select(`${name}_unit`, options, String(factor))
   unit.setAttribute('aria-label', `Unit of ${label.toLowerCase()}`)
-  const number = input(name, { type: 'number', min: '0', step: 'any', value: amount, placeholder: 'no limit' })
+  const number = input(name, { type: 'number', min: '0', step: 'any', value: amount, placeholder })
   return element('div', { class: 'pair' }, field(label, number), unit)
 }
 

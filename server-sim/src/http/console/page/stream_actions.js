@@ -15,6 +15,7 @@ import {
   position,
   positionOf,
   select,
+  timeInput,
 } from './fields.js'
 import { ask, call, reason } from './server.js'
 import { about, bytes, counted, stored } from './text.js'
@@ -34,6 +35,7 @@ export function createStream() {
       field('Replicas', input('replicas', { type: 'number', min: '1', placeholder: 'the server’s default' })),
       limit('Retention', 'retention', SECONDS, 0),
       limit('Maximum size', 'size', BYTES, 0),
+      limit('Idempotency window', 'window', SECONDS, 0, '2 minutes'),
     ],
     verb: 'Create',
     async submit(values) {
@@ -44,6 +46,7 @@ export function createStream() {
         replication_factor: values('replicas') === '' ? undefined : Number(values('replicas')),
         backlog_duration: limitOf(values, 'retention'),
         retention_bytes: limitOf(values, 'size'),
+        idempotency_window_secs: limitOf(values, 'window') || undefined,
       })
       location.assign(link(['streams', name]))
       return ['Created the stream ', stored(name), '.']
@@ -63,6 +66,7 @@ export function changeRetention(stream) {
     content: [
       limit('Maximum age', 'backlog_duration', SECONDS, stream.backlog_secs),
       limit('Maximum size', 'retention_bytes', BYTES, stream.retention_bytes),
+      limit('Idempotency window', 'window', SECONDS, stream.idempotency_window_secs, 'unchanged'),
     ],
     verb: 'Change',
     async preview(values) {
@@ -71,6 +75,8 @@ export function changeRetention(stream) {
     },
     async submit(values) {
       const body = changes(values).map(({ name, after }) => [name, after])
+      const seconds = limitOf(values, 'window')
+      if (seconds > 0 && seconds !== stream.idempotency_window_secs) body.push(['idempotency_window_secs', seconds])
       if (body.length === 0) return 'The retention is unchanged.'
       const { notice } = await call('PATCH', pathOf(stream.name), Object.fromEntries(body))
       return ['Changed the retention.', notice ? [' Note: ', stored(notice)] : null]
@@ -164,13 +170,20 @@ export function appendRecord({ name }) {
         ]),
       ),
       field('Payload', element('textarea', { name: 'payload', rows: '6', spellcheck: 'false' })),
+      field('Idempotency key', input('idempotency_key', { placeholder: 'none' })),
+      field('Deliver at (empty for now)', timeInput('deliver_at', NaN)),
     ],
     verb: 'Append',
     async submit(values) {
       const data = values('format') === 'json' ? checkedJson(values('payload')) : JSON.stringify(values('payload'))
-      const body = `{"key": ${JSON.stringify(values('key'))}, "data": ${data}}`
-      const { ids } = await call('POST', `${pathOf(name)}/records`, body)
-      return ['Appended ', element('a', { href: link(['records', ids[0]]) }, 'the record'), '.']
+      const fields = JSON.stringify({
+        key: values('key'),
+        idempotency_key: values('idempotency_key') || undefined,
+        deliver_at: values('deliver_at') === '' ? undefined : new Date(values('deliver_at')),
+      })
+      const { ids, duplicates } = await call('POST', `${pathOf(name)}/records`, `{"data": ${data}, ${fields.slice(1)}`)
+      const record = element('a', { href: link(['records', ids[0]]) }, 'the record')
+      return duplicates ? ['Skipped a duplicate: ', record, ' is already stored.'] : ['Appended ', record, '.']
     },
   })
 }

@@ -3,6 +3,7 @@
 //! [`ShardBatcher`] groups the records into batches. This module bounds the memory in use and reports which lines
 //! were stored.
 
+use super::annotations::{Annotations, Prepared, of_batch};
 use super::outcome::{AppendFailure, Span, Stored};
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
@@ -10,15 +11,17 @@ use crate::http::problem::Problem;
 use crate::http::rest::calls::Calls;
 use crate::http::rest::grpc_status::status_to_problem;
 use crate::node::access::Access;
-use crate::node::append::append;
+use crate::node::append::{append, append_built};
 use crate::records::lanes::{ReadyBatch, ShardBatcher, ShardQueueId};
 use crate::store::memory::scaled;
 use crate::store::{Appended, ShardId, background};
 use crate::stream::Stream;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use hstream_streams::idempotency::Placed;
 use hstream_streams::status::status;
-use hstreamdb_proto::api::{HStreamRecord, RecordId};
+use hstreamdb_proto::annotations::MAX_BYTES_PER_RECORD;
+use hstreamdb_proto::api::RecordId;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -36,7 +39,15 @@ const MAX_CONCURRENT_APPENDS: usize = 16;
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The outcome of appending one batch.
-type Outcome = (ShardQueueId, ShardId, Result<Appended, ServerError>);
+type Outcome = (ShardQueueId, Result<Placement, ServerError>);
+
+/// The ids of the records of one batch.
+#[derive(Debug)]
+enum Placement {
+    /// A batch without annotations is stored whole.
+    Whole(ShardId, Appended),
+    Each(Vec<Placed>),
+}
 
 /// The batches of one append request, queued or in flight.
 #[derive(Debug)]
@@ -48,7 +59,12 @@ pub(super) struct Batches {
     read: usize,
     /// Appends run as separate tasks, so they complete even if the client disconnects.
     appends: FuturesUnordered<JoinHandle<Outcome>>,
+    /// The annotations of the unsent records of each queue. `None` until the first record has any.
+    annotations: Option<HashMap<ShardQueueId, VecDeque<Annotations>>>,
+    /// Memory for the annotations of the unsent records.
+    annotations_bytes: usize,
     stored: u64,
+    duplicates: u64,
     spans: BTreeMap<ShardId, (RecordId, RecordId)>,
     /// `None` if the number of records is unbounded.
     ids: Option<Ids>,
@@ -59,13 +75,13 @@ pub(super) struct Batches {
 struct Ids {
     /// The shard queue of each record.
     queues: Vec<ShardQueueId>,
-    /// The stored ids of each shard queue.
-    stored: HashMap<ShardQueueId, VecDeque<RecordId>>,
+    /// The ids of each shard queue, and whether each belongs to a duplicate.
+    stored: HashMap<ShardQueueId, VecDeque<(RecordId, bool)>>,
 }
 
 impl Ids {
     /// Returns the ids in request order.
-    fn in_order(mut self) -> Vec<RecordId> {
+    fn in_order(mut self) -> (Vec<RecordId>, Vec<bool>) {
         self.queues.iter().filter_map(|queue| self.stored.get_mut(queue)?.pop_front()).collect()
     }
 }
@@ -81,7 +97,19 @@ impl Batches {
         let max_record_bytes = usize::try_from(node.config.max_record_size).unwrap_or(usize::MAX);
         let (batcher, ids) = (ShardBatcher::new(max_record_bytes, None), Some(Ids::default()));
         let (appends, spans) = (FuturesUnordered::new(), BTreeMap::new());
-        Ok(Batches { node, stream, batcher, read: 0, appends, stored: 0, spans, ids })
+        Ok(Batches {
+            node,
+            stream,
+            batcher,
+            read: 0,
+            appends,
+            annotations: None,
+            annotations_bytes: 0,
+            stored: 0,
+            duplicates: 0,
+            spans,
+            ids,
+        })
     }
 
     /// Disables collecting record ids, for requests of unbounded size.
@@ -92,8 +120,15 @@ impl Batches {
     /// Adds the record of a line.
     ///
     /// # Errors
-    /// Fails if this record is too large or an earlier append has failed.
-    pub(super) async fn push(&mut self, line: u64, record: HStreamRecord) -> Result<(), AppendFailure> {
+    /// Fails if this record is too large or due too late, or if an earlier append has failed.
+    pub(super) async fn push(
+        &mut self,
+        line: u64,
+        Prepared { record, annotations }: Prepared,
+    ) -> Result<(), AppendFailure> {
+        if annotations != Annotations::NONE {
+            self.admit(line, annotations).await?;
+        }
         let key = record.header.as_ref().map_or("", |header| header.key.as_str());
         let Some(shard) = self.stream.shard_of_key(key).map(|shard| shard.id) else {
             return Err(self.refused(no_shard(&self.stream)).await);
@@ -102,9 +137,11 @@ impl Batches {
         let before = self.batcher.pending_bytes();
         self.batcher.skip(line - 1);
         if let Err(too_large) = self.batcher.push(queue, &record) {
-            self.settle().await?;
-            let error = problem(ServerError::new(Class::InvalidRecordSize, too_large.bytes));
-            return Err(AppendFailure { problem: error, stored: self.stored, line: Some(line) });
+            return self.refuse_line(line, ServerError::new(Class::InvalidRecordSize, too_large.bytes)).await;
+        }
+        if let Some(unsent) = &mut self.annotations {
+            unsent.entry(queue).or_default().push_back(annotations);
+            self.annotations_bytes += size_of::<Annotations>();
         }
         if let Some(ids) = &mut self.ids {
             ids.queues.push(queue);
@@ -117,10 +154,39 @@ impl Batches {
             }
             self.send_ready();
         }
-        while self.batcher.pending_bytes() > *MAX_PENDING_BYTES {
+        while self.batcher.pending_bytes() + self.annotations_bytes > *MAX_PENDING_BYTES {
             self.wait().await?;
         }
         Ok(())
+    }
+
+    /// Prepares for a record with annotations. Its time is checked here, so that a refusal names its line.
+    async fn admit(
+        &mut self,
+        line: u64,
+        Annotations { due_ms, .. }: Annotations,
+    ) -> Result<(), AppendFailure> {
+        if self.annotations.is_none() {
+            // The earlier batches have no room for annotations.
+            self.settle().await?;
+            if let Err(error) = self.node.as_server().streams.check_annotation_support() {
+                return self.refuse_line(line, error).await;
+            }
+            self.batcher.reserve_per_record(MAX_BYTES_PER_RECORD);
+            self.annotations = Some(HashMap::new());
+        }
+        if due_ms != 0
+            && let Err(refusal) = self.node.as_server().streams.check_schedule(&self.stream, &[due_ms])
+        {
+            return self.refuse_line(line, refusal.error).await;
+        }
+        Ok(())
+    }
+
+    /// Stores the records before `line`, and fails.
+    async fn refuse_line(&mut self, line: u64, error: ServerError) -> Result<(), AppendFailure> {
+        self.settle().await?;
+        Err(AppendFailure { problem: problem(error), stored: self.stored, line: Some(line) })
     }
 
     /// Starts appending the batches that are ready.
@@ -129,10 +195,22 @@ impl Batches {
             && let Some(ReadyBatch { lane: queue, shard, batch, .. }) = self.batcher.next_ready()
         {
             let node = self.node.clone();
+            let annotations =
+                self.annotations.as_mut().and_then(|annotations| annotations.get_mut(&queue)).map(|unsent| {
+                    let records = unsent.len().min(batch.records as usize);
+                    self.annotations_bytes -= records * size_of::<Annotations>();
+                    of_batch(unsent.drain(..records))
+                });
+            let store = async move {
+                Ok(match annotations.filter(|annotations| !annotations.is_empty()) {
+                    Some(annotations) => {
+                        Placement::Each(Box::pin(append_built(&node, shard, batch, annotations)).await?)
+                    }
+                    None => Placement::Whole(shard, append(&node, shard, Some(batch.bytes), Ok(None)).await?),
+                })
+            };
             self.appends.push(background::spawn(async move {
-                let appended =
-                    timeout(APPEND_TIMEOUT, append(&node, shard, Some(batch.bytes), Ok(None))).await;
-                (queue, shard, appended.unwrap_or_else(|_| Err(late())))
+                (queue, timeout(APPEND_TIMEOUT, store).await.unwrap_or_else(|_| Err(late())))
             }));
         }
     }
@@ -154,21 +232,43 @@ impl Batches {
     }
 
     fn count(&mut self, outcome: Result<Outcome, JoinError>) -> Result<(), ServerError> {
-        let (queue, shard_id, appended) = outcome.map_err(|error| {
+        let (queue, placement) = outcome.map_err(|error| {
             let text =
                 format!("the append failed inside the server, and some records may be stored: {error}");
             ServerError::plain(Code::Internal, text)
         })?;
-        let Appended { lsn, records, .. } = appended?;
-        let id = |batch_index| RecordId { shard_id, batch_id: lsn, batch_index };
-        self.batcher.stored(queue);
-        self.stored += u64::from(records);
-        let last = id(records.saturating_sub(1));
-        self.spans.entry(shard_id).or_insert((id(0), last)).1 = last;
-        if let Some(ids) = &mut self.ids {
-            ids.stored.entry(queue).or_default().extend((0..records).map(id));
+        match placement? {
+            Placement::Whole(shard_id, Appended { lsn, records, .. }) => {
+                self.count_ids(
+                    queue,
+                    (0..records)
+                        .map(|batch_index| (RecordId { shard_id, batch_id: lsn, batch_index }, false)),
+                );
+            }
+            Placement::Each(placed) => {
+                self.count_ids(queue, placed.iter().map(|one| (one.id, one.is_duplicate)))
+            }
         }
+        self.batcher.stored(queue);
         Ok(())
+    }
+
+    /// Counts the records of one batch. Each item is an id and whether it belongs to a duplicate.
+    fn count_ids(
+        &mut self,
+        queue: ShardQueueId,
+        all: impl DoubleEndedIterator<Item = (RecordId, bool)> + Clone,
+    ) {
+        let mut stored = all.clone().filter(|(_, is_duplicate)| !is_duplicate).map(|(id, _)| id);
+        self.stored += stored.clone().count() as u64;
+        self.duplicates += all.clone().filter(|(_, is_duplicate)| *is_duplicate).count() as u64;
+        if let Some(first) = stored.next() {
+            self.spans.entry(first.shard_id).or_insert((first, first)).1 =
+                stored.next_back().unwrap_or(first);
+        }
+        if let Some(ids) = &mut self.ids {
+            ids.stored.entry(queue).or_default().extend(all);
+        }
     }
 
     /// Builds the failure response. Sends no more batches and waits for those in flight, so that the reported
@@ -209,8 +309,10 @@ impl Batches {
             (shard.to_string(), Span { first: first.to_string(), last: last.to_string() })
         };
         let shards = self.spans.into_iter().map(span).collect();
-        let ids = self.ids.unwrap_or_default().in_order();
-        Ok((Stored { stored: self.stored, ids: Vec::new(), shards }, ids))
+        let (ids, is_duplicate) = self.ids.unwrap_or_default().in_order();
+        let duplicates = (self.duplicates > 0).then_some(self.duplicates);
+        let is_duplicate = if duplicates.is_some() { is_duplicate } else { Vec::new() };
+        Ok((Stored { stored: self.stored, duplicates, is_duplicate, ids: Vec::new(), shards }, ids))
     }
 
     /// Stores the records before an invalid line, and reports their number with the error.

@@ -1,5 +1,6 @@
 //! Appends newline-delimited JSON records while the request body streams in.
 
+use super::annotations::{Defaults, Prepared};
 use super::batches::{Batches, MAX_PENDING_BYTES};
 use super::outcome::{AppendFailure, Stored};
 use crate::http::context::HttpContext;
@@ -24,11 +25,11 @@ const MAX_TURN: Duration = Duration::from_millis(500);
 /// Memory for a line and its copies, and for the spare capacity of batches.
 const LINE_BYTES: usize = 3 << 20;
 
-/// Appends one record per line, skipping empty lines. `key` is the default key.
+/// Appends one record per line, skipping empty lines.
 pub(super) async fn append(
     batches: Batches,
     body: Body,
-    key: &str,
+    defaults: &Defaults,
     context: &HttpContext,
 ) -> Result<Stored, AppendFailure> {
     let mut batches = batches.without_ids();
@@ -69,7 +70,7 @@ pub(super) async fn append(
             None => break,
         }
         while let Some((line, text)) = lines.take() {
-            match record(line, &text, key) {
+            match record(line, &text, defaults) {
                 Ok(Some(record)) => batches.push(line, record).await?,
                 Ok(None) => {}
                 Err(reason) => return Err(batches.stop(line, bad_request(&reason)).await),
@@ -82,7 +83,7 @@ pub(super) async fn append(
         }
     }
     for (line, text) in lines.last() {
-        match record(line, text, key) {
+        match record(line, text, defaults) {
             Ok(Some(record)) => batches.push(line, record).await?,
             Ok(None) => {}
             Err(reason) => return Err(batches.stop(line, bad_request(&reason)).await),
@@ -122,7 +123,7 @@ impl Lines {
 }
 
 /// Parses the record of a line. Returns `None` for an empty line.
-fn record(line: u64, text: &[u8], key: &str) -> Result<Option<hstreamdb_proto::api::HStreamRecord>, String> {
+fn record(line: u64, text: &[u8], defaults: &Defaults) -> Result<Option<Prepared>, String> {
     let text = match encoding::detect(text).filter(|_| line == 1) {
         // Some editors write a byte order mark.
         Some((encoding, mark)) if encoding == UTF_8 => text.get(mark..).unwrap_or_default(),
@@ -141,7 +142,7 @@ fn record(line: u64, text: &[u8], key: &str) -> Result<Option<hstreamdb_proto::a
         }
         Ok(_) => format!("line {line} is wrong{}", reason.replace(" at line 1 column ", " at column ")),
     })?;
-    record.into_wire(key).map(Some).map_err(|reason| format!("line {line} is wrong: {reason}"))
+    defaults.prepare(line, record).map(Some).map_err(|reason| format!("line {line} is wrong: {reason}"))
 }
 
 #[cfg(test)]
@@ -152,9 +153,12 @@ mod tests {
     #[test]
     fn blank_lines_are_skipped_and_invalid_lines_are_reported_by_number() {
         let wide: Vec<u8> = "{\"data\":1}\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        assert_eq!(record(1, &wide, "").unwrap_err(), "the body is in UTF-16LE; send it in UTF-8");
-        assert!(record(1, b"\r\n", "").unwrap().is_none());
-        assert!(record(1, b"\xef\xbb\xbf{\"data\":1}\r\n", "").unwrap().is_some());
+        assert_eq!(
+            record(1, &wide, &Defaults::default()).unwrap_err(),
+            "the body is in UTF-16LE; send it in UTF-8"
+        );
+        assert!(record(1, b"\r\n", &Defaults::default()).unwrap().is_none());
+        assert!(record(1, b"\xef\xbb\xbf{\"data\":1}\r\n", &Defaults::default()).unwrap().is_some());
         for (text, expected_text) in [
             (&b"{\"data\":}"[..], "line 7 is wrong at data: expected value at column 9"),
             (b"{\"data\":1,\"keys\":2}", "line 7 is wrong at keys: unknown field `keys`"),
@@ -169,7 +173,7 @@ mod tests {
             ),
             (b"{\"data\":\"?\",\"encoding\":\"base64\"}", "line 7 is wrong: data is not base64"),
         ] {
-            let reason = record(7, text, "").unwrap_err();
+            let reason = record(7, text, &Defaults::default()).unwrap_err();
             assert!(reason.contains(expected_text), "{reason}");
         }
     }
@@ -223,8 +227,8 @@ mod tests {
         #[test]
         fn arbitrary_line_is_parsed_skipped_or_refused_with_its_number(text in texts(), line in 1_u64..9) {
             let text = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
-            match record(line, text, "k") {
-                Ok(Some(record)) => prop_assert!(record.header.is_some()),
+            match record(line, text, &Defaults::default()) {
+                Ok(Some(Prepared { record, .. })) => prop_assert!(record.header.is_some()),
                 Ok(None) => prop_assert!(text.iter().all(|byte| b" \t\r\x0c\xef\xbb\xbf".contains(byte))),
                 Err(reason) => {
                     prop_assert!(reason.contains(&format!("line {line}")) || reason.contains("send it in UTF-8"), "{reason}");

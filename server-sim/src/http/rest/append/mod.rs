@@ -1,5 +1,6 @@
 //! REST endpoints for appending one record, an array or a stream of lines.
 
+mod annotations;
 mod batches;
 mod lines;
 mod outcome;
@@ -8,18 +9,19 @@ use super::calls::Calls;
 use super::input::{
     JsonBody, PathParams, QueryParams, bad_request, bytes, check_encoding, content_type, parse, text,
 };
-use super::record::{NewRecord, raw};
+use super::record::NewRecord;
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use crate::limits::Charge;
+use annotations::{AppendHeaders, AppendParams, Defaults};
 use axum::Json;
 use axum::extract::{FromRequest as _, Request, State};
 use batches::Batches;
 use hstreamdb_proto::api::RecordId;
 use http_body::Body as _;
 use outcome::{AppendFailure, AppendProblem, Stored};
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
+use serde::Serialize;
+use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -38,6 +40,9 @@ struct Appended {
     rid: Rid,
     /// The same id as a string, because JavaScript numbers lack the precision.
     id: String,
+    /// Present and true if the idempotency key was already stored. The id is then that of the original.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_duplicate: bool,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -50,7 +55,7 @@ struct Rid {
 }
 
 /// Appends one record. Compatible with the upstream gateway.
-#[utoipa::path(post, path = "/v1/streams/{stream}", tag = "Records", params(("stream" = String, Path)),
+#[utoipa::path(post, path = "/v1/streams/{stream}", tag = "Records", params(("stream" = String, Path), AppendHeaders),
     request_body = NewRecord, responses((status = OK, body = Appended)))]
 async fn append_record(
     State(context): State<HttpContext>,
@@ -58,26 +63,22 @@ async fn append_record(
     PathParams(stream): PathParams<String>,
     request: Request,
 ) -> Result<Json<Appended>, Problem> {
+    let defaults = Defaults::of(AppendParams::default(), request.headers())?;
     let _charge = charge_body(&context, request.body().size_hint().upper()).await?;
     let JsonBody(record) = JsonBody::<NewRecord>::from_request(request, &context).await?;
     let mut batches = Batches::open(&calls, &stream).await?;
     batches
-        .push(1, record.into_wire("").map_err(|reason| bad_request(&reason))?)
+        .push(1, defaults.prepare(1, record).map_err(|reason| bad_request(&reason))?)
         .await
         .map_err(|refused| refused.problem)?;
-    let (_, ids) = batches.finish().await.map_err(|refused| refused.problem)?;
+    let (stored, ids) = batches.finish().await.map_err(|refused| refused.problem)?;
     let id = ids.first().copied().unwrap_or_default();
     let RecordId { shard_id, batch_id, batch_index } = id;
-    Ok(Json(Appended { rid: Rid { batch_id, batch_index, shard_id }, id: id.to_string() }))
-}
-
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-struct Key {
-    /// Key for records that have none.
-    #[serde(default)]
-    key: String,
+    Ok(Json(Appended {
+        rid: Rid { batch_id, batch_index, shard_id },
+        id: id.to_string(),
+        is_duplicate: stored.duplicates.is_some(),
+    }))
 }
 
 /// A JSON body: one record or an array of records.
@@ -85,7 +86,7 @@ struct Key {
 #[serde(untagged)]
 #[allow(dead_code, reason = "it is there for the document")]
 enum OneOrMore {
-    One(NewRecord),
+    One(Box<NewRecord>),
     More(Vec<NewRecord>),
 }
 
@@ -94,7 +95,7 @@ enum OneOrMore {
 ///
 /// Records with the same key are stored in order. Lines are stored as they arrive, and the response follows
 /// the last line.
-#[utoipa::path(post, path = "/v1/streams/{stream}/records", tag = "Records", params(("stream" = String, Path), Key),
+#[utoipa::path(post, path = "/v1/streams/{stream}/records", tag = "Records", params(("stream" = String, Path), AppendParams, AppendHeaders),
     request_body(content(
         (inline(OneOrMore) = "application/json"),
         (NewRecord = "application/x-ndjson"),
@@ -105,24 +106,44 @@ async fn append(
     State(context): State<HttpContext>,
     calls: Calls,
     PathParams(stream): PathParams<String>,
-    QueryParams(Key { key }): QueryParams<Key>,
+    QueryParams(params): QueryParams<AppendParams>,
     request: Request,
 ) -> Result<Json<Stored>, AppendFailure> {
     check_encoding(request.headers())?;
+    let defaults = Defaults::of(params, request.headers())?;
+    append_body(&context, &calls, &stream, &defaults, request).await.map(Json).map_err(|mut failure| {
+        if defaults.counts_positions() && (failure.stored > 0 || failure.line > Some(1)) {
+            failure.problem.message +=
+                "; with this Idempotency-Key, repeat the whole body and not only its rest";
+        }
+        failure
+    })
+}
+
+async fn append_body(
+    context: &HttpContext,
+    calls: &Calls,
+    stream: &str,
+    defaults: &Defaults,
+    request: Request,
+) -> Result<Stored, AppendFailure> {
     let kind = content_type(request.headers());
     let (_charge, bytes) = match kind.as_str() {
         "application/x-ndjson" | "application/ndjson" | "application/jsonl" | "application/x-jsonlines" => {
-            return lines::append(Batches::open(&calls, &stream).await?, request.into_body(), &key, &context)
-                .await
-                .map(Json);
+            return lines::append(
+                Batches::open(calls, stream).await?,
+                request.into_body(),
+                defaults,
+                context,
+            )
+            .await;
         }
-        _ => (
-            charge_body(&context, request.body().size_hint().upper()).await?,
-            bytes(request, &context).await?,
-        ),
+        _ => {
+            (charge_body(context, request.body().size_hint().upper()).await?, bytes(request, context).await?)
+        }
     };
     let records = match kind.as_str() {
-        "application/octet-stream" => vec![raw(key, bytes.to_vec())],
+        "application/octet-stream" => vec![defaults.prepare_raw(bytes.to_vec())],
         _ => {
             let text = text(&bytes)?;
             let records: Vec<NewRecord> = match text.trim_ascii_start().starts_with('[') {
@@ -135,18 +156,18 @@ async fn append(
                     stored: 0,
                     line: Some(line),
                 };
-                record.into_wire(&key).map_err(wrong)
+                defaults.prepare(line, record).map_err(wrong)
             };
             (1..).zip(records).map(wire).collect::<Result<Vec<_>, AppendFailure>>()?
         }
     };
-    let mut batches = Batches::open(&calls, &stream).await?;
+    let mut batches = Batches::open(calls, stream).await?;
     for (line, record) in (1..).zip(records) {
         batches.push(line, record).await?;
     }
     let (mut stored, ids) = batches.finish().await?;
     stored.ids = ids.iter().map(ToString::to_string).collect();
-    Ok(Json(stored))
+    Ok(stored)
 }
 
 /// Reserves the memory for a body that is read whole. `length` is its size, if the client has stated it.

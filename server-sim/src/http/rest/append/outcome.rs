@@ -10,8 +10,14 @@ use utoipa::ToSchema;
 /// A summary of the stored records.
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub(super) struct Stored {
-    /// Number of records.
+    /// Number of records that this request has stored.
     pub(super) stored: u64,
+    /// Number of records that were skipped, because their idempotency key was already stored. Omitted if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) duplicates: Option<u64>,
+    /// For each of `ids`, whether the record was skipped. Its id is then that of the original. Omitted if none was.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) is_duplicate: Vec<bool>,
     /// The id of each record, in request order. Omitted for `application/x-ndjson`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) ids: Vec<String>,

@@ -18,6 +18,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
+mod appending;
 mod workers;
 
 const CLOSE: Duration = Duration::from_secs(20);
@@ -156,6 +157,17 @@ impl Adapter {
             }
             "append" => return self.append(command).await,
             "append_sequenced" => return self.append_sequenced(command).await,
+            "append_annotated" => {
+                let producer = self.producer.as_ref().ok_or_else(|| missing("producer"))?;
+                return appending::annotated(&self.client()?, producer, command).await;
+            }
+            "append_within" => {
+                return appending::within(
+                    self.producer.as_ref().ok_or_else(|| missing("producer"))?,
+                    command,
+                )
+                .await;
+            }
             "last_sequence" => {
                 let last = self.producer.as_ref().ok_or_else(|| missing("producer"))?.last_sequence();
                 return Ok(
