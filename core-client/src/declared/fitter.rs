@@ -44,6 +44,7 @@ struct Layout {
 }
 
 impl Fitter {
+    /// Without `converts`, it only checks.
     pub fn new(target: Arc<Target>, input: InputKind, converts: bool) -> Self {
         let (layout, misfits, parsed, converted) = Default::default();
         Fitter { target, input, converts, layout, misfits, parsed, converted, is_converted: false }

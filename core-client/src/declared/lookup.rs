@@ -19,8 +19,11 @@ const MAX_AGE: Duration = Duration::from_secs(10);
 /// The treatment of a record that does not fit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OnMisfit {
+    /// Stores it with a warning.
     Warn,
+    /// Does not store it.
     Refuse,
+    /// Stores it without a warning.
     Ignore,
 }
 
@@ -40,7 +43,9 @@ impl FromStr for OnMisfit {
 /// A writer's use of the declaration.
 #[derive(Debug, Clone, Copy)]
 pub struct FitOptions {
+    /// Whether records are stored with the declared names and types.
     pub converts: bool,
+    /// The treatment of a record that does not fit.
     pub on_misfit: OnMisfit,
 }
 
@@ -66,6 +71,7 @@ pub struct TargetLookup {
 }
 
 impl TargetLookup {
+    /// Makes no call yet.
     pub fn new(client: &Client, stream: &str) -> Self {
         TargetLookup { client: client.clone(), stream: stream.to_owned(), recent: Mutex::new(None) }
     }
