@@ -58,7 +58,8 @@ impl Load {
     /// Starts two producers, two consumers and one reader of each kind.
     pub async fn start(cluster: &TestCluster) -> Load {
         let client = Client::connect(&cluster.url()).await.unwrap();
-        client.create_stream(STREAM, StreamOptions::new().shard_count(SHARDS)).await.unwrap();
+        let options = StreamOptions::new().shard_count(SHARDS).set("idempotency_window_secs", 3600).unwrap();
+        client.create_stream(STREAM, options).await.unwrap();
         let options = SubscriptionOptions::new().offset(StartFrom::Earliest).ack_timeout_secs(15);
         client.create_subscription(SUBSCRIPTION, STREAM, options).await.unwrap();
         let mut load = Load {
@@ -184,12 +185,21 @@ async fn append(
         for _ in 0..5 {
             let record = history.invoke(lane);
             round += 1;
-            let content = Record::raw(payload(record, 60)).with_key(format!("key-{}", round % 7));
+            let mut content = Record::raw(payload(record, 60)).with_key(format!("key-{}", round % 7));
+            // Both producers count their rounds, so they use the same idempotency keys.
+            if round % 5 < 3 {
+                history.note(Event::Keyed { record, key: round });
+                content = content.with_idempotency_key(round.to_string());
+            }
             waiting.push((record, producer.append(content).await.unwrap()));
         }
         for (record, receipt) in waiting {
             // Every node recovers within the delivery timeout of two minutes.
             let id = receipt.await.unwrap();
+            if id.is_duplicate() {
+                history.resolve(record, Outcome::Duplicate);
+                continue;
+            }
             let id = Id { shard: id.shard_id, batch: id.batch_id, index: id.batch_index };
             history.resolve(record, Outcome::Stored(id));
             mark.set(record);

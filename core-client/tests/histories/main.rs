@@ -9,6 +9,7 @@
 //! `RUST_LOG=hstreamdb=debug` shows the client and server logs.
 
 mod consuming;
+mod fleet;
 mod plan;
 mod producing;
 mod reading;
@@ -42,6 +43,15 @@ async fn histories_hold_without_capabilities_when_server_processes_are_killed() 
 
 mod helper {
     use super::*;
+
+    /// The body of a worker process, not a real test.
+    #[tokio::test]
+    #[ignore = "run by workers_produce_each_result_once_through_kills"]
+    async fn work_until_killed() {
+        let client = fleet::connect(&std::env::var(fleet::URL).expect("the parent passes a URL")).await;
+        // The limit ends the process if the parent test is killed.
+        let _ = tokio::time::timeout(hstream_testkit::HANG_TIMEOUT, fleet::work(&client, Some(3))).await;
+    }
 
     /// The body of the server process, not a real test.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -6,7 +6,7 @@ use super::plan::{Plan, ProducerPlan};
 use futures::FutureExt as _;
 use hstream_testkit::{
     HANG_TIMEOUT, eventually,
-    history::{History, Id, Outcome, Promise, payload},
+    history::{Event, History, Id, Outcome, Promise, payload},
 };
 use hstreamdb::{AppendOutcome, Client, Producer, Record, RecordBatch, RecordId, Result};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
@@ -47,6 +47,7 @@ struct Ledger {
 impl Ledger {
     fn record_result(&self, record: u64, result: &Result<RecordId>) {
         let outcome = match result {
+            Ok(stored) if stored.is_duplicate() => Outcome::Duplicate,
             Ok(stored) => Outcome::Stored(id(*stored)),
             Err(error) if error.may_have_been_applied() => Outcome::Unknown,
             Err(_) => Outcome::Failed,
@@ -112,6 +113,7 @@ impl Producing {
                 lane: self.ledger.history.lane(promise),
                 // Stay within the flow control limit. Another test covers oversized appends.
                 most: of.flow_records.min(25),
+                keyed_share: [0.3, 0.9, 0.0][(self.number + lane) as usize % 3],
                 random: StdRng::seed_from_u64(seed),
             };
             caller.run(over.clone())
@@ -157,15 +159,17 @@ struct Caller {
     ledger: Arc<Ledger>,
     lane: u32,
     most: usize,
+    /// The probability that a record has an idempotency key.
+    keyed_share: f64,
     random: StdRng,
 }
 
 impl Caller {
     async fn run(mut self, over: watch::Receiver<bool>) {
         while !*over.borrow() {
-            match self.random.random_range(0..20) {
-                0..=5 => self.append().await,
-                6..=10 => self.append_many().await,
+            match self.random.random_range(0..24) {
+                0..=5 => self.append(false).await,
+                6..=10 => self.append_many(false).await,
                 11 | 12 => self.try_append(),
                 13..=15 => self.try_append_many(),
                 16 => self.append_and_think_better_of_it(),
@@ -175,6 +179,8 @@ impl Caller {
                     // The result does not matter. Cancelling a flush cancels only the wait.
                     let _ = timeout(limit, self.producer.flush()).await;
                 }
+                19 | 20 => self.append(true).await,
+                21 | 22 => self.append_many(true).await,
                 _ => {}
             }
             let pause = self.random.random_range(0..12);
@@ -189,8 +195,14 @@ impl Caller {
         } else {
             self.random.random_range(0..300)
         };
-        let key = format!("key{}", self.random.random_range(0..12));
-        (number, Record::raw(payload(number, length)).with_key(key))
+        // All callers draw from the same moving range, so that they race for the same idempotency keys.
+        let key = number / 4 + self.random.random_range(0..48);
+        let record = Record::raw(payload(number, length)).with_key(format!("key{}", key % 12));
+        if !self.random.random_bool(self.keyed_share) {
+            return (number, record);
+        }
+        self.ledger.history.note(Event::Keyed { record: number, key });
+        (number, record.with_idempotency_key((key / 12).to_string()))
     }
 
     fn batch(&mut self) -> (Vec<u64>, RecordBatch) {
@@ -221,10 +233,21 @@ impl Caller {
         });
     }
 
-    async fn append(&mut self) {
+    /// Tries to withdraw records after a short wait, as a caller with a timeout does.
+    async fn withdraw(&mut self, records: &[u64], withdraw: impl FnOnce(&Producer) -> bool) {
+        tokio::time::sleep(Duration::from_millis(self.random.random_range(0..10))).await;
+        if withdraw(&self.producer) {
+            records.iter().for_each(|&record| self.ledger.history.note(Event::Withdrawn { record }));
+        }
+    }
+
+    async fn append(&mut self, withdraws: bool) {
         let (number, record) = self.record();
         match self.producer.append(record).await {
             Ok(receipt) => {
+                if withdraws {
+                    self.withdraw(&[number], |producer| producer.withdraw(&receipt)).await;
+                }
                 self.accept(1);
                 self.await_answer(receipt, move |ledger, result| ledger.record_result(number, &result));
             }
@@ -248,10 +271,13 @@ impl Caller {
         self.ledger.history.resolve(number, Outcome::Failed);
     }
 
-    async fn append_many(&mut self) {
+    async fn append_many(&mut self, withdraws: bool) {
         let (numbers, batch) = self.batch();
         match self.producer.append_many(batch).await {
             Ok(receipt) => {
+                if withdraws {
+                    self.withdraw(&numbers, |producer| producer.withdraw_many(&receipt)).await;
+                }
                 self.accept(numbers.len());
                 self.await_answer(receipt, move |ledger, outcome| ledger.record_results(&numbers, &outcome));
             }

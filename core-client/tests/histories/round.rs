@@ -64,7 +64,8 @@ async fn run(plan: &Plan, history: &Arc<History>) -> Result<String, String> {
     let world = World::start(plan, history.clone()).await;
     let direct = world.direct().await;
     let producers = world.client(&world.producers).await;
-    direct.create_stream(STREAM, StreamOptions::new().shard_count(plan.shards)).await.unwrap();
+    let options = StreamOptions::new().shard_count(plan.shards).set("idempotency_window_secs", 3600).unwrap();
+    direct.create_stream(STREAM, options).await.unwrap();
     let shards = direct.list_shards(STREAM).await.unwrap();
     let shards: Vec<u64> = shards.iter().map(|shard| shard.id).collect();
 
@@ -178,13 +179,16 @@ async fn drained(consuming: &[Consuming], reading: &Reading, stored: &[(Id, u64)
 fn report(plan: &Plan, summary: &Summary, world: &World, reading: &Reading) -> String {
     let (broken, accepted) = world.connections();
     format!(
-        "{} appended ({} stored, {} failed, {} unknown, {} doubled), {} delivered ({} again), {} read \
+        "{} appended ({} stored, {} failed, {} unknown, {} doubled, {} duplicates, {} withdrawn), \
+         {} delivered ({} again), {} read \
          ({} readers finished, {} failed), {} server faults, {} link faults, {broken} of {accepted} connections broken",
         summary.appended,
         summary.stored,
         summary.failed,
         summary.unknown,
         summary.doubled,
+        summary.duplicates,
+        summary.withdrawn,
         summary.delivered,
         summary.redelivered,
         summary.read,

@@ -71,7 +71,7 @@ impl Shared {
     /// Whether to drop this reply to `method`. Decrements the remaining count.
     fn lose_reply(&self, method: &str) -> bool {
         match (method, &mut *self.fault.lock()) {
-            ("Append" | "AppendBatches", Fault::LoseReplies(left))
+            ("Append" | "AppendBatches" | "AppendAnnotated", Fault::LoseReplies(left))
             | ("CreateStream", Fault::LoseCreationReplies(left))
             | ("ReadShard" | "CreateShardReader", Fault::LoseReaderReplies(left))
                 if *left > 0 =>
@@ -245,13 +245,15 @@ impl Proxy {
             request = request.map(|body| Body::new(MessageBody::new(body, change)));
         }
         let response = match (method, fault) {
-            ("Append" | "AppendBatches", Fault::Hang) => {
+            ("Append" | "AppendBatches" | "AppendAnnotated", Fault::Hang) => {
                 let _late = DelayedAppend::new(self.shared.clone());
                 std::future::pending().await
             }
-            ("Append" | "AppendBatches", Fault::Late(most)) => self.forward_late(request, most).await?,
+            ("Append" | "AppendBatches" | "AppendAnnotated", Fault::Late(most)) => {
+                self.forward_late(request, most).await?
+            }
             ("Append", Fault::ForgetAppends) => forget(request),
-            ("Append" | "AppendBatches" | "ReadShard" | "CreateShardReader", _)
+            ("Append" | "AppendBatches" | "AppendAnnotated" | "ReadShard" | "CreateShardReader", _)
             | ("CreateStream", Fault::LoseCreationReplies(_)) => {
                 let lose = self.shared.lose_reply(method);
                 let response = self.forward(request).await?;

@@ -15,6 +15,10 @@ pub struct Summary {
     pub failed: usize,
     /// Appends with an unknown outcome.
     pub unknown: usize,
+    /// Appends that were reported as duplicates.
+    pub duplicates: usize,
+    /// Appends that were withdrawn.
+    pub withdrawn: usize,
     /// Records stored more than once, where that is allowed.
     pub doubled: usize,
     /// Records delivered to consumers.
@@ -33,6 +37,7 @@ pub(super) fn check(events: &[Event]) -> Result<Summary, Violations> {
         run.take(at, event);
     }
     run.finish();
+    run.violations.extend(super::idempotency::check(events, &run.kept));
     if run.violations.is_empty() { Ok(run.summary) } else { Err(Violations(run.violations)) }
 }
 
@@ -41,6 +46,7 @@ struct Append {
     outcome: Option<Outcome>,
     resolved_at: usize,
     released: bool,
+    withdrawn: bool,
     promise: Option<Promise>,
 }
 
@@ -100,6 +106,11 @@ impl Run {
                 self.summary.appended += 1;
             }
             Event::Resolved { record, outcome } => self.resolved(at, *record, *outcome),
+            Event::Keyed { .. } => {}
+            Event::Withdrawn { record } => {
+                self.appends.entry(*record).or_default().withdrawn = true;
+                self.summary.withdrawn += 1;
+            }
             Event::Released { record } => self.appends.entry(*record).or_default().released = true,
             Event::Idle { producer, records, bytes } => {
                 if (*records, *bytes) != (0, 0) {
@@ -186,6 +197,7 @@ impl Run {
                 self.summary.stored += 1;
                 self.known(id, record);
             }
+            Outcome::Duplicate => self.summary.duplicates += 1,
             Outcome::Failed => self.summary.failed += 1,
             Outcome::Unknown => self.summary.unknown += 1,
         }
@@ -253,7 +265,7 @@ impl Run {
             let (id, record) = (*id, *record);
             match self.appends.get(&record) {
                 None => self.violations.push(Violation::Invented { record, id }),
-                Some(Append { outcome: Some(Outcome::Failed), .. }) => {
+                Some(Append { outcome: Some(Outcome::Failed), .. } | Append { withdrawn: true, .. }) => {
                     self.violations.push(Violation::FailedAndStored { record, id })
                 }
                 Some(append) => {

@@ -45,6 +45,8 @@ pub enum Promise {
 pub enum Outcome {
     /// The record is stored under this id.
     Stored(Id),
+    /// The record is not stored, because another one with its idempotency key is.
+    Duplicate,
     /// The record is definitely not stored.
     Failed,
     /// The record may or may not be stored.
@@ -60,6 +62,10 @@ pub enum Event {
     Lane { lane: u32, promise: Promise },
     /// An append begins.
     Invoked { record: u64, lane: u32 },
+    /// The record of a beginning append has an idempotency key. `key` stands for it and the partition key together.
+    Keyed { record: u64, key: u64 },
+    /// The producer has confirmed that it withdrew the record.
+    Withdrawn { record: u64 },
     /// An append has completed.
     Resolved { record: u64, outcome: Outcome },
     /// The receipt was dropped, so the outcome will not be reported.

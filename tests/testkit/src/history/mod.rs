@@ -19,6 +19,7 @@
 
 mod check;
 mod event;
+mod idempotency;
 mod payload;
 mod violation;
 

@@ -294,3 +294,33 @@ fn finished_reader_must_cover_records_acked_before_it_opened() {
     history.note(Event::Finished { reader: short });
     assert_eq!(violations(&history), [Violation::ReadShort { reader: short, id: id(11) }]);
 }
+
+#[test]
+fn an_idempotency_key_is_stored_once_and_a_duplicate_needs_a_stored_original() {
+    let check = |second: Outcome, stored: &[(Id, u64)]| {
+        let history = History::default();
+        for outcome in [Outcome::Unknown, second] {
+            let record = history.invoke(history.lane(Promise::ExactlyOnce));
+            history.note(Event::Keyed { record, key: 7 });
+            history.resolve(record, outcome);
+        }
+        history.keep(stored);
+        violations(&history)
+    };
+    let (first, second) = ((id(10), 0), (id(11), 1));
+    assert_eq!(check(Outcome::Duplicate, &[first]), []);
+    assert_eq!(check(Outcome::Stored(id(11)), &[second]), []);
+    assert_eq!(check(Outcome::Duplicate, &[]), [Violation::FalseDuplicate { record: 1 }]);
+    assert_eq!(check(Outcome::Duplicate, &[second]), [Violation::FalseDuplicate { record: 1 }]);
+    assert_eq!(
+        check(Outcome::Unknown, &[first, second]),
+        [Violation::KeyStoredTwice { first: 0, second: 1 }]
+    );
+}
+
+#[test]
+fn withdrawn_record_must_not_be_stored_whatever_its_receipt_says() {
+    let history = sound(Promise::ExactlyOnce, 1);
+    history.note(Event::Withdrawn { record: 0 });
+    assert_eq!(violations(&history), [Violation::FailedAndStored { record: 0, id: id(10) }]);
+}

@@ -12,10 +12,14 @@ pub enum Violation {
     Lost { record: u64, id: Id },
     /// A stored record was never appended.
     Invented { record: u64, id: Id },
-    /// A record is stored although its append definitely failed.
+    /// A record is stored although its append definitely failed, or was withdrawn.
     FailedAndStored { record: u64, id: Id },
     /// A record is stored twice where duplicates are not allowed.
     Doubled { record: u64, first: Id, second: Id },
+    /// Two records with the same idempotency key are stored.
+    KeyStoredTwice { first: u64, second: u64 },
+    /// A record was reported as a duplicate, but it is stored, or no earlier append with its idempotency key is.
+    FalseDuplicate { record: u64 },
     /// Two records of one lane are stored in a shard in reverse order.
     Inverted { earlier: (u64, Id), later: (u64, Id) },
     /// One id was reported for two records.
@@ -58,6 +62,12 @@ impl fmt::Display for Violation {
             }
             Violation::Doubled { record, first, second } => {
                 write!(f, "record {record} is stored as {first} and as {second}")
+            }
+            Violation::KeyStoredTwice { first, second } => {
+                write!(f, "records {first} and {second} have one idempotency key, and both are stored")
+            }
+            Violation::FalseDuplicate { record } => {
+                write!(f, "record {record} was wrongly reported as a duplicate")
             }
             Violation::Inverted { earlier, later } => write!(
                 f,
