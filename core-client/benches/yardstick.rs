@@ -3,7 +3,7 @@
 //! `cargo bench -p hstreamdb --bench yardstick -- URL RECORDS SIZE [SHARDS]` appends RECORDS records of SIZE bytes
 //! to a new stream in batches, and to another stream one by one. It then consumes and reads them. For each step it
 //! prints the records per second and this process's CPU microseconds per record, as JSON. With SHARDS, every record
-//! of the first stream has its own key.
+//! of the first stream has its own key. With `--idempotency-keys`, every record has its own idempotency key of 36 bytes.
 
 use hstreamdb::{
     Client, Producer, Receipt, Record, RecordBatch, Result, StartFrom, StreamOptions, SubscriptionOptions,
@@ -32,6 +32,8 @@ async fn main() -> Result<()> {
     let shards: Option<u32> = shards.first().map(|shards| shards.parse().expect("a number"));
     let key = |number: usize| shards.map(|_| number.to_string()).unwrap_or_default();
     let keys: Vec<String> = (0..count).map(key).collect();
+    let keyed = if std::env::args().any(|arg| arg == "--idempotency-keys") { count } else { 0 };
+    let idempotency_keys: Vec<String> = (0..keyed).map(|number| format!("{number:036}")).collect();
 
     let client = Client::connect(url).await?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
@@ -46,9 +48,11 @@ async fn main() -> Result<()> {
     let appending = Clock::start();
     let producer = open(&client, &stream).await?;
     let mut receipts = Vec::new();
+    let mut unused_keys = idempotency_keys.iter();
     for (payloads, keys) in payloads.chunks(CALL).zip(keys.chunks(CALL)) {
         let mut batch = RecordBatch::with_capacity(payloads.len(), 0);
         keys.iter().zip(payloads).for_each(|(key, payload)| batch.push(key, payload));
+        (0..batch.len()).zip(&mut unused_keys).for_each(|(index, key)| batch.set_idempotency_key(index, key));
         receipts.push(producer.append_many(batch).await?);
     }
     for receipt in receipts {
@@ -60,7 +64,7 @@ async fn main() -> Result<()> {
     let singles = format!("{stream}-singles");
     client.create_stream(&singles, copies).await?;
     let appending = Clock::start();
-    append_singly(&open(&client, &singles).await?, &payloads).await?;
+    append_singly(&open(&client, &singles).await?, &payloads, &idempotency_keys).await?;
     let appended = appending.stop(count);
     client.delete_stream(&singles, Default::default()).await?;
 
@@ -94,12 +98,17 @@ async fn open(client: &Client, stream: &str) -> Result<Producer> {
     client.producer(stream).build().await
 }
 
-async fn append_singly(producer: &Producer, payloads: &[Vec<u8>]) -> Result<()> {
+async fn append_singly(producer: &Producer, payloads: &[Vec<u8>], idempotency_keys: &[String]) -> Result<()> {
+    let mut unused_keys = idempotency_keys.iter();
     let mut groups: VecDeque<Vec<Receipt>> = VecDeque::new();
     for payloads in payloads.chunks(CALL) {
         let mut receipts = Vec::with_capacity(payloads.len());
         for payload in payloads {
-            receipts.push(producer.append(Record::raw(payload.clone())).await?);
+            let mut record = Record::raw(payload.clone());
+            if let Some(key) = unused_keys.next() {
+                record = record.with_idempotency_key(key);
+            }
+            receipts.push(producer.append(record).await?);
         }
         groups.push_back(receipts);
         if groups.len() > WINDOW

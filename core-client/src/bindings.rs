@@ -5,7 +5,12 @@
 #[doc(hidden)]
 pub use crate::deprecated::*;
 #[doc(hidden)]
-pub use crate::record::split_label;
+pub use crate::producer::{Withdrawer, weak::WeakProducer};
+#[doc(hidden)]
+pub use crate::record::{
+    annotation::{DELAY_MS, DELIVER_AT_MS, IDEMPOTENCY_KEY},
+    split_label,
+};
 pub use crate::{
     calls::{ArgumentKind, ArgumentSpec, CallGroup, CallSpec, call_table},
     cancel_safe::{CancelSafe, PendingDelivery},
@@ -126,7 +131,7 @@ pub fn end_linger(producer: &Producer) {
     producer.end_linger();
 }
 
-/// Returns the result of a receipt if its record is resolved. Takes no lock.
+/// Returns the result of a receipt if its record is resolved. Takes no lock, unless its batch has withdrawn records.
 pub fn receipt_result(receipt: &Receipt) -> Option<Result<RecordId>> {
     receipt.result()
 }
@@ -151,6 +156,19 @@ pub fn append_now(
     batch: &RecordBatch,
     done: Completion,
 ) -> Result<(), (Error, Completion)> {
+    post_now(producer, batch, done).map(drop)
+}
+
+/// Like [`append_now`], but returns a handle for [`Posted::withdraw`].
+///
+/// # Errors
+/// As for [`append_now`].
+#[doc(hidden)]
+pub fn post_now(
+    producer: &Producer,
+    batch: &RecordBatch,
+    done: Completion,
+) -> Result<Posted, (Error, Completion)> {
     producer.append_now(batch, done)
 }
 
@@ -160,6 +178,8 @@ pub async fn drain(producer: &Producer) {
 }
 
 /// Like [`Client::append_batch`], with options for compression and the number of attempts.
+///
+/// If a [`Runtime`] cancels the call or its time limit passes, records that were never sent are withdrawn.
 ///
 /// # Errors
 /// Fails only if no record was appended. `InvalidArgument` if the options are invalid.

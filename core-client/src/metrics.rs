@@ -261,7 +261,7 @@ metrics! {
         append_failures;
         /// Retried batches that the server had already stored.
         append_repeats;
-        /// Records that named producers skipped, because an earlier instance had stored them.
+        /// Records that were skipped as duplicates, by their idempotency key or by a named producer.
         append_duplicates;
         /// Batches received by consumers.
         consumer_batches;

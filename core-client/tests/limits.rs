@@ -97,3 +97,31 @@ fn check(error: &Error, subject: &str) {
     assert!(!error.may_have_been_applied(), "{text}");
     assert!(matches!(error.kind(), ErrorKind::Timeout | ErrorKind::Unavailable), "{text}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unsent_append_is_withdrawn_when_it_is_cancelled_or_runs_out_of_time() {
+    let mut node = TestNode::start().await;
+    node.stream("s", 16).await;
+    let (runtime, client) = (Runtime::start(RuntimeOptions::default()).unwrap(), node.client().await);
+    let append = |payload: &'static str| {
+        let records: Vec<_> = (0..100).map(|key| Record::raw(payload).with_key(key.to_string())).collect();
+        let client = client.clone();
+        async move { client.append_batch("s", records.iter().collect()).await?.into_result() }
+    };
+    append("before").await.unwrap();
+    node.stop().await;
+    // Afterwards, the client knows that its connection is lost.
+    let calling = client.clone();
+    failure(&runtime, async move { calling.get_stream("s").await }).await;
+
+    let (cancel, (sender, cancelled)) = (CancelToken::new(), oneshot::channel());
+    runtime.spawn(&cancel, append("cancelled"), |outcome| drop(sender.send(outcome)));
+    let timed_out = failure(&runtime, append("timed out")).await;
+    cancel.cancel();
+    for error in [timed_out, soon(cancelled).await.unwrap().unwrap_err()] {
+        assert!(!error.may_have_been_applied(), "{error}");
+    }
+    node.start_again().await;
+    soon(append("after")).await.unwrap();
+    assert_eq!(client.metrics().get("append_records"), Some(200));
+}

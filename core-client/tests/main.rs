@@ -10,6 +10,7 @@ mod wire_peer;
 
 mod acceptance;
 mod admin;
+mod annotated_appends;
 mod coalescing;
 mod compat;
 mod connecting;

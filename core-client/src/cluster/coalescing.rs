@@ -161,12 +161,12 @@ impl Coalescing {
 
 impl Cluster {
     /// Appends a small batch to a node that supports `AppendBatches`, with the call timeout `limit`. The
-    /// batch must be safe to retry.
+    /// batch must be safe to retry. `batch` is called once the node has a connection.
     pub(crate) async fn coalesce(
         &self,
         node: &NodeAddress,
         limit: Duration,
-        batch: impl FnOnce() -> ShardBatch,
+        batch: impl FnOnce() -> Result<ShardBatch>,
     ) -> CoalesceOutcome {
         if self.0.coalescing.is_refused(node) {
             return CoalesceOutcome::Alone(None);
@@ -175,8 +175,16 @@ impl Cluster {
         if let Some(call_permit) = queue.enter() {
             return CoalesceOutcome::Alone(Some(call_permit));
         }
+        let connected = match self.0.pool.is_connected(node) {
+            true => Ok(()),
+            false => Box::pin(self.channel_for_append(node, limit)).await.map(drop),
+        };
+        let batch = match connected.and_then(|()| batch()) {
+            Ok(batch) => batch,
+            Err(error) => return CoalesceOutcome::Together(Err(error)),
+        };
         let (reply, outcome) = oneshot::channel();
-        let (full, needs_flush_task) = queue.add(PendingBatch { batch: batch(), reply });
+        let (full, needs_flush_task) = queue.add(PendingBatch { batch, reply });
         let (cluster, node) = (self.clone(), node.clone());
         if let Some((full, call_permit)) = full {
             self.0
@@ -258,7 +266,8 @@ impl Cluster {
     }
 }
 
-fn outcome_to_result(node: &NodeAddress, outcome: AppendOutcome) -> Result<AppendOutcome> {
+/// Converts the status in an outcome to an error.
+pub(crate) fn outcome_to_result(node: &NodeAddress, outcome: AppendOutcome) -> Result<AppendOutcome> {
     match Code::from(outcome.code) {
         Code::Ok => Ok(outcome),
         code => Err(Error::from_status("append", &Status::new(code, outcome.message)).with_node(node)),

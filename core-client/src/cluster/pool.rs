@@ -72,6 +72,12 @@ impl Pool {
         Ok(self.over(result?, Some(timeout)))
     }
 
+    /// Whether the node has a working connection.
+    pub(super) fn is_connected(&self, address: &NodeAddress) -> bool {
+        let is_open = |slot: &Slot| matches!(slot, Slot::Open(connection) if !connection.state.is_broken());
+        self.nodes.lock().get(address).is_some_and(|channels| channels.slots.iter().any(is_open))
+    }
+
     /// Returns the next connection, or the attempt that is opening it.
     fn pick(&self, address: &NodeAddress) -> Result<Connection, Opening> {
         let mut nodes = self.nodes.lock();

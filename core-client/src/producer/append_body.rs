@@ -2,31 +2,73 @@
 
 use crate::cluster::ZeroCopyBody;
 use bytes::Bytes;
-use hstreamdb_proto::api::{AppendRequest, BatchedRecord};
+use hstreamdb_proto::{
+    annotations::{AnnotatedBatch, BatchAnnotations},
+    api::{AppendRequest, BatchedRecord},
+    extension::ShardBatch,
+};
 use prost::{
     Message as _,
     encoding::{WireType, encode_key, encode_varint},
 };
 
-// Field numbers in `AppendRequest` and `BatchedRecord`. Each is the last field of its message.
+// Field numbers in `AppendRequest`, `BatchedRecord`, `AppendAnnotatedRequest`, `AnnotatedBatch` and `ShardBatch`.
 const RECORDS: u32 = 3;
 const PAYLOAD: u32 = 4;
+const BATCHES: u32 = 1;
+const BATCH: u32 = 1;
+const SHARD_RECORDS: u32 = 2;
 
-/// Encodes `request` as a small head followed by the uncopied batch payload.
-pub(super) fn append_body(request: AppendRequest) -> ZeroCopyBody {
-    let AppendRequest { stream_name, shard_id, records } = request;
-    let mut head = AppendRequest { stream_name, shard_id, records: None }.encode_to_vec();
-    let Some(BatchedRecord { compression_type, publish_time, batch_size, payload }) = records else {
-        return ZeroCopyBody::new(&head, Bytes::new());
-    };
-    let mut batch =
-        BatchedRecord { compression_type, publish_time, batch_size, payload: Bytes::new() }.encode_to_vec();
-    encode_key(PAYLOAD, WireType::LengthDelimited, &mut batch);
-    encode_varint(payload.len() as u64, &mut batch);
-    encode_key(RECORDS, WireType::LengthDelimited, &mut head);
-    encode_varint((batch.len() + payload.len()) as u64, &mut head);
-    head.extend_from_slice(&batch);
-    ZeroCopyBody::new(&head, payload)
+/// An encoded message that ends with the uncopied batch payload.
+struct SplitMessage {
+    head: Vec<u8>,
+    payload: Bytes,
+}
+
+impl SplitMessage {
+    fn of_batch(mut records: BatchedRecord, annotations: &BatchAnnotations) -> Self {
+        let payload = std::mem::take(&mut records.payload);
+        let mut fields = records.encode_to_vec();
+        annotations.encode_raw(&mut fields);
+        SplitMessage { head: Vec::new(), payload }.nested(PAYLOAD, fields)
+    }
+
+    /// Makes this the last field of a message whose other fields are `head`.
+    fn nested(self, number: u32, mut head: Vec<u8>) -> Self {
+        encode_key(number, WireType::LengthDelimited, &mut head);
+        encode_varint((self.head.len() + self.payload.len()) as u64, &mut head);
+        head.extend_from_slice(&self.head);
+        SplitMessage { head, payload: self.payload }
+    }
+
+    fn into_body(self) -> ZeroCopyBody {
+        ZeroCopyBody::new(&self.head, self.payload)
+    }
+}
+
+/// Encodes the request of `Append`.
+pub(super) fn append_body(mut request: AppendRequest) -> ZeroCopyBody {
+    let (records, head) = (request.records.take(), request.encode_to_vec());
+    match records {
+        Some(records) => {
+            SplitMessage::of_batch(records, &BatchAnnotations::default()).nested(RECORDS, head).into_body()
+        }
+        None => ZeroCopyBody::new(&head, Bytes::new()),
+    }
+}
+
+/// Encodes the request of `AppendAnnotated` for one batch. `target` has its shard and its stamp.
+pub(super) fn annotated_body(
+    target: &ShardBatch,
+    skipped_sequences: u32,
+    records: BatchedRecord,
+    annotations: &BatchAnnotations,
+) -> ZeroCopyBody {
+    SplitMessage::of_batch(records, annotations)
+        .nested(SHARD_RECORDS, target.encode_to_vec())
+        .nested(BATCH, AnnotatedBatch { batch: None, skipped_sequences }.encode_to_vec())
+        .nested(BATCHES, Vec::new())
+        .into_body()
 }
 
 #[cfg(test)]

@@ -2,14 +2,24 @@
 
 use super::{
     flow::Permit,
-    observer::{BatchReport, Observer},
-    outcome::Waiters,
+    observer::{BatchPart, BatchReport, Observer},
+    omissions::{self, Omissions},
+    outgoing::{Outgoing, SharedOutgoing},
+    sequencing::NamedInstance,
+    settings::ProducerSettings,
     unseen::UnseenFailures,
+    waiters::Waiters,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
-    record::{RecordId, codec::BatchEncoder},
+    lock::Mutex,
+    record::{
+        Annotation, RecordId,
+        codec::{BatchEncoder, RecordLayout},
+    },
 };
+use hstreamdb_proto::annotations::{MAX_BYTES_PER_RECORD, MAX_KEYED_RECORDS};
+use std::mem::take;
 use std::sync::{
     Arc, OnceLock,
     atomic::{AtomicBool, Ordering},
@@ -27,6 +37,10 @@ pub(super) struct Batch {
     pub bytes: usize,
     /// For a named producer, the sequence number of each record.
     pub sequences: Vec<u64>,
+    /// The annotation of each record, up to the last record that has one.
+    pub annotations: Vec<Annotation>,
+    /// Holds the content, the sequence numbers, the annotations and the waiters after packing.
+    outgoing: Option<SharedOutgoing>,
     /// When the first record was added.
     pub opened: Instant,
     pub waiters: Waiters,
@@ -54,6 +68,8 @@ impl Batch {
             records: 0,
             bytes: 0,
             sequences: Vec::new(),
+            annotations: Vec::new(),
+            outgoing: None,
             opened: Instant::now(),
             waiters,
             permit,
@@ -75,6 +91,51 @@ impl Batch {
         self.sequences.last().copied().unwrap_or_default()
     }
 
+    /// Whether the batch stays within `max_bytes` and the server's limits if a record is added.
+    #[inline]
+    pub fn has_room(&self, layout: RecordLayout, is_annotated: bool, max_bytes: usize) -> bool {
+        let bytes = self.encoder.encoded_len_with(layout);
+        if !is_annotated && self.annotations.is_empty() {
+            return bytes <= max_bytes;
+        }
+        // The share of one more record covers the field headers.
+        self.records < MAX_KEYED_RECORDS && bytes + (self.records + 2) * MAX_BYTES_PER_RECORD <= max_bytes
+    }
+
+    /// Compresses the records for sending.
+    pub fn pack(
+        &mut self,
+        settings: &ProducerSettings,
+        instance: Option<Arc<NamedInstance>>,
+    ) -> Result<SharedOutgoing> {
+        let encoded =
+            take(&mut self.encoder).finish(settings.compression.to_wire(), settings.compression_level)?;
+        self.bytes = encoded.payload.len();
+        if !self.annotations.is_empty() {
+            self.annotations.resize(self.records, Annotation::default());
+        }
+        let outgoing = Outgoing {
+            shard_id: self.shard_id,
+            encoded,
+            compression_level: settings.compression_level,
+            annotations: take(&mut self.annotations),
+            waiters: take(&mut self.waiters),
+            omissions: Omissions::new(self.records),
+            instance,
+            sequences: take(&mut self.sequences),
+            is_committed: false,
+        };
+        Ok(self.outgoing.insert(Arc::new(Mutex::new(outgoing))).clone())
+    }
+
+    /// Returns the number of records that are not omitted, and the number of duplicates among the others.
+    pub fn remaining_and_duplicates(&self, is_stored: bool) -> (usize, usize) {
+        self.outgoing.as_ref().map_or((self.records, 0), |outgoing| {
+            let omissions = &outgoing.lock().omissions;
+            (omissions.remaining(), omissions.duplicates(is_stored))
+        })
+    }
+
     /// Keeps the first records that fit into `bytes`, at least one. Returns the others, if there are any.
     pub fn split_off(&mut self, bytes: usize) -> Option<Batch> {
         let encoder = self.encoder.split_off(bytes)?;
@@ -86,6 +147,8 @@ impl Batch {
             bytes: encoder.content_len(),
             encoder,
             sequences: self.sequences.split_off(self.records.min(self.sequences.len())),
+            annotations: self.annotations.split_off(self.records.min(self.annotations.len())),
+            outgoing: None,
             opened: self.opened,
             waiters: self.waiters.split_off(self.records),
             permit: self.permit.split_share(records),
@@ -97,30 +160,55 @@ impl Batch {
     }
 
     /// Releases the flow-control permit and notifies the waiters. Runs application code, so the caller must
-    /// not hold a lock.
+    /// not hold a lock. `result` is that of the records that are not omitted.
     pub fn resolve(mut self, result: Result<&[RecordId], &Error>) {
         self.notify(result);
     }
 
     fn notify(&mut self, result: Result<&[RecordId], &Error>) {
         self.resolved = true;
-        if let Err(error) = result {
-            self.generation.fail(error);
+        let mut omissions = Omissions::new(self.records);
+        if let Some(outgoing) = self.outgoing.take() {
+            Outgoing { waiters: self.waiters, omissions, .. } = take(&mut *outgoing.lock());
+        }
+        if result.is_err() {
+            self.waiters.omit_withdrawn(&mut omissions);
         }
         let parts = self.observer.as_ref().map(|_| self.waiters.parts()).unwrap_or_default();
         // Release first, so that a waiter that appends again finds the capacity free.
         self.permit.release();
         // `on_batch` shows every failed batch to the application.
-        self.waiters.resolve(result, self.observer.is_none().then_some((&self.unseen, self.shard_id)));
+        let unseen = self.observer.is_none().then_some((&self.unseen, self.shard_id));
+        if omissions.is_empty() {
+            if let Err(error) = result {
+                self.generation.fail(error);
+            }
+            self.waiters.resolve(result, unseen);
+            return self.report(self.records, result, &parts);
+        }
+        let results = omissions.results(self.shard_id, result);
+        let mut errors = results.iter().filter_map(|result| result.as_ref().err());
+        if let Some(error) = errors.find(|error| error.kind() != ErrorKind::Cancelled) {
+            self.generation.fail(error);
+        }
+        self.waiters.resolve_each(&results, unseen);
+        let mut parts = parts.into();
+        for (records, result) in omissions::runs(&results) {
+            self.report(records, result.as_deref(), &BatchPart::take_first(&mut parts, records));
+        }
+    }
+
+    /// Passes the result of consecutive records to `on_batch`.
+    fn report(&self, records: usize, result: Result<&[RecordId], &Error>, parts: &[BatchPart]) {
         if let Some(observer) = &self.observer {
             observer.notify(&BatchReport {
                 stream: observer.stream(),
                 shard_id: self.shard_id,
-                records: self.records,
-                bytes: self.bytes,
+                records,
+                bytes: self.bytes.saturating_mul(records) / self.records.max(1),
                 took: self.opened.elapsed(),
                 result,
-                parts: &parts,
+                parts,
             });
         }
     }

@@ -1,12 +1,14 @@
 //! Tracks whether an in-flight batch may have been stored, and its last error.
 
+use super::{outgoing::SharedOutgoing, receipt::withdrawn};
 use crate::cluster::UplinkPermit;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind, Result};
 use crate::lock::Mutex;
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
 };
+use tokio::sync::Notify;
 
 /// The error of a producer's most recent failed attempt. Cleared when a batch is stored.
 #[derive(Debug, Clone, Default)]
@@ -22,8 +24,9 @@ impl LastFailure {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct BatchProgress {
+    pub outgoing: SharedOutgoing,
     /// Set when the batch is handed to a connection. Cleared when it is known not to be stored.
     maybe_stored: AtomicBool,
     /// The error of the last failed attempt.
@@ -34,11 +37,13 @@ pub(super) struct BatchProgress {
 }
 
 impl BatchProgress {
-    pub fn new(of_producer: &LastFailure, permit: Option<UplinkPermit>) -> Self {
+    pub fn new(outgoing: SharedOutgoing, of_producer: &LastFailure, permit: Option<UplinkPermit>) -> Self {
         BatchProgress {
             of_producer: of_producer.clone(),
             permit: Mutex::new(permit),
-            ..BatchProgress::default()
+            outgoing,
+            maybe_stored: AtomicBool::new(false),
+            last: Mutex::default(),
         }
     }
 
@@ -48,8 +53,28 @@ impl BatchProgress {
     }
 
     /// Marks the batch as possibly stored. Called once an attempt has a node, a call permit and a connection.
-    pub fn mark_sent(&self) {
+    ///
+    /// # Errors
+    /// `Cancelled` if the attempt contains withdrawn records, and must not be sent.
+    pub fn mark_sent(&self) -> Result<()> {
+        if !self.outgoing.lock().commit() {
+            return Err(withdrawn());
+        }
         self.maybe_stored.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    /// Waits until all records are withdrawn. Never ends once the batch has reached a connection.
+    pub async fn withdrawn(&self, withdrawals: &Notify) {
+        while !self.outgoing.lock().is_committed {
+            // Register before checking, so that no withdrawal is missed.
+            let next = withdrawals.notified();
+            if self.outgoing.lock().is_exhausted() {
+                return;
+            }
+            next.await;
+        }
+        std::future::pending().await
     }
 
     /// Records that no attempt so far has stored the batch.
@@ -62,6 +87,13 @@ impl BatchProgress {
         self.maybe_stored.load(Ordering::Acquire)
     }
 
+    /// Marks the refused records as possibly stored, if an attempt that had them may still reach the server.
+    pub fn doubt_refusals(&self) {
+        if self.is_unclear() {
+            self.outgoing.lock().omissions.map_refusals(mark_outcome_unknown);
+        }
+    }
+
     /// Returns the error of the last failed attempt.
     pub fn last_failure(&self) -> Option<Error> {
         self.last.lock().clone()
@@ -71,4 +103,9 @@ impl BatchProgress {
         self.of_producer.set(Some(error));
         *self.last.lock() = Some(error.clone());
     }
+}
+
+/// Marks the error as that of a batch that may be stored.
+pub(super) fn mark_outcome_unknown(error: Error) -> Error {
+    error.with_kind(ErrorKind::OutcomeUnknown).with_may_have_been_applied(true)
 }

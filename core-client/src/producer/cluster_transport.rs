@@ -1,14 +1,14 @@
 //! The producer transport that appends through the cluster's connections.
 
 use super::{
-    append_body::append_body,
+    append_body::{annotated_body, append_body},
     batch_progress::BatchProgress,
-    transport::{AppendAck, SequenceStamp, Transport},
+    transport::{Answer, AppendAck, Attempt, SequenceStamp, Transport},
 };
 use crate::{
     cluster::{
         AdmissionKind, Capabilities, Cluster, CoalesceOutcome, MAX_COALESCED_BATCH_BYTES, NodeAddress,
-        Resource, Sending, SilencePolicy, Target, UplinkPermit,
+        Resource, Sending, SilencePolicy, Target, UplinkPermit, outcome_to_result,
     },
     error::{Error, ErrorKind, Result},
     metrics::Metrics,
@@ -19,14 +19,17 @@ use crate::{
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use hstreamdb_proto::{
+    annotations::{APPEND_ANNOTATED, AnnotatedOutcome, AppendAnnotatedResponse},
     api::{AppendRequest, ListShardsRequest},
     extension::{AppendOutcome, ShardBatch},
     id_runs, metadata,
 };
+use http::uri::PathAndQuery;
 use prost::Message as _;
 use std::time::Duration;
 use tokio::time::Instant;
-use tonic::{Code, Request, Status, metadata::MetadataValue};
+use tonic::{Code, Request, Status, client::Grpc, metadata::MetadataValue};
+use tonic_prost::ProstCodec;
 
 const LIST_SHARDS: Operation = Operation::read("list shards");
 
@@ -75,13 +78,12 @@ impl ClusterTransport {
 
     async fn append_once(
         &self,
-        request: AppendRequest,
-        stamp: Option<SequenceStamp>,
+        attempt: Attempt,
         repeatable: bool,
         batch_progress: &BatchProgress,
-    ) -> Result<AppendAck> {
-        let shard = request.shard_id;
-        let bytes = request.records.as_ref().map_or(0, |records| records.payload.len());
+    ) -> Result<Answer> {
+        let shard = attempt.request.shard_id;
+        let bytes = attempt.request.records.as_ref().map_or(0, |records| records.payload.len());
         let mut permit =
             match batch_progress.take_permit().filter(|permit| !self.cluster.is_suspect(permit.node())) {
                 Some(permit) => permit,
@@ -90,13 +92,17 @@ impl ClusterTransport {
         permit.shrink_to(bytes);
         let (node, started) = (permit.node().clone(), Instant::now());
         tracing::Span::current().record("node", tracing::field::display(&node));
-        let answer = match stamp.filter(|_| repeatable) {
-            Some(stamp) => self.append_maybe_coalesced(&node, request, stamp, batch_progress).await,
-            None => {
-                let policy =
-                    if repeatable { SilencePolicy::FailOver } else { SilencePolicy::WaitForDeadline };
-                self.append_alone(&node, request, stamp, policy, batch_progress).await
-            }
+        let policy = if repeatable { SilencePolicy::FailOver } else { SilencePolicy::WaitForDeadline };
+        let answer = if !attempt.annotations.is_empty() || attempt.skipped_sequences > 0 {
+            Box::pin(self.append_annotated(&node, attempt, policy, batch_progress)).await
+        } else if let Some(stamp) = attempt.stamp.filter(|_| repeatable) {
+            self.append_maybe_coalesced(&node, attempt.request, stamp, batch_progress)
+                .await
+                .map(Answer::Stored)
+        } else {
+            self.append_alone(&node, attempt.request, attempt.stamp, policy, batch_progress)
+                .await
+                .map(Answer::Stored)
         };
         let Err(error) = &answer else {
             permit.acknowledged(started.elapsed());
@@ -127,12 +133,18 @@ impl ClusterTransport {
         let mut call_permit = None;
         if small && self.cluster.likely_capabilities(node).is_some_and(|node| node.append_batches) {
             let batch = || {
-                batch_progress.mark_sent();
-                shard_batch(&request, stamp)
+                batch_progress.mark_sent()?;
+                let records = request.records.as_ref().map(|records| records.encode_to_vec().into());
+                Ok(ShardBatch {
+                    records: records.unwrap_or_default(),
+                    ..target(request.shard_id, Some(stamp))
+                })
             };
             match self.cluster.coalesce(node, self.request_timeout, batch).await {
                 CoalesceOutcome::Alone(free) => call_permit = free,
-                CoalesceOutcome::Together(outcome) => return Ok(self.answer_of(&request, &outcome?)),
+                CoalesceOutcome::Together(outcome) => {
+                    return Ok(self.answer_of(request.shard_id, &outcome?, batch_progress));
+                }
             }
         }
         let answer =
@@ -162,7 +174,7 @@ impl ClusterTransport {
             if let Some(stamp) = stamp {
                 put_stamp(&mut request, stamp)?;
             }
-            batch_progress.mark_sent();
+            batch_progress.mark_sent()?;
             let call = client.append(request);
             let response =
                 self.cluster.await_append(node, &node_client, policy, self.request_timeout, call).await?;
@@ -178,13 +190,60 @@ impl ClusterTransport {
         })
     }
 
-    fn answer_of(&self, request: &AppendRequest, outcome: &AppendOutcome) -> AppendAck {
+    /// Appends a batch with `AppendAnnotated`. A server that does not know annotations refuses that call.
+    async fn append_annotated(
+        &self,
+        node: &NodeAddress,
+        attempt: Attempt,
+        policy: SilencePolicy,
+        batch_progress: &BatchProgress,
+    ) -> Result<Answer> {
+        let Attempt { request, annotations, stamp, skipped_sequences } = attempt;
+        let _permit = self.cluster.admission_permit(node, AdmissionKind::Append).await?;
+        let node_client = self.cluster.channel_for_append(node, self.request_timeout).await?;
+        let (target, records) =
+            (target(request.shard_id, stamp), request.records.clone().unwrap_or_default());
+        let mut message = Request::new(());
+        message.extensions_mut().insert(annotated_body(&target, skipped_sequences, records, &annotations));
+        let mut calls = Grpc::new(node_client.channel.clone());
+        batch_progress.mark_sent()?;
+        let call = async {
+            calls.ready().await.map_err(Status::from_error)?;
+            let codec = ProstCodec::<(), AppendAnnotatedResponse>::default();
+            let response =
+                calls.server_streaming(message, PathAndQuery::from_static(APPEND_ANNOTATED), codec).await?;
+            self.cluster.note_capabilities(node, response.metadata());
+            let (mut messages, mut first) = (response.into_inner(), None);
+            while let Some(AppendAnnotatedResponse { outcomes }) = messages.message().await? {
+                first = first.or(outcomes.into_iter().next());
+            }
+            match first {
+                Some(AnnotatedOutcome { outcome: Some(outcome), duplicates, refused }) => {
+                    Ok((outcome, duplicates, refused))
+                }
+                _ => Err(Status::unavailable("the response ended without an outcome for the batch")),
+            }
+        };
+        let answer = self.cluster.await_append(node, &node_client, policy, self.request_timeout, call).await;
+        let (outcome, duplicates, refused) = answer.map_err(explain_unimplemented)?;
+        match outcome_to_result(node, outcome) {
+            Err(error) if refused.is_empty() => Err(error),
+            Err(error) => Ok(Answer::Refused(refused, error)),
+            Ok(_) if !duplicates.is_empty() => Ok(Answer::Duplicates(duplicates)),
+            Ok(outcome) => {
+                let ack = self.answer_of(request.shard_id, &outcome, batch_progress);
+                Ok(Answer::Stored(AppendAck { honours_stamps: stamp.is_some(), ..ack }))
+            }
+        }
+    }
+
+    fn answer_of(&self, shard_id: u64, outcome: &AppendOutcome, batch_progress: &BatchProgress) -> AppendAck {
         if outcome.is_repeat {
             self.cluster.metrics().append_repeats.add(1);
         }
-        let (shard_id, batch_id) = (request.shard_id, outcome.batch_id);
+        let batch_id = outcome.batch_id;
         // Cap the count: one extra id is enough for the pipeline to detect a mismatch.
-        let sent = request.records.as_ref().map_or(0, |records| records.batch_size);
+        let sent = batch_progress.outgoing.lock().encoded.batch_size;
         let named = 0..outcome.records.min(sent.saturating_add(1));
         let ids = named.map(|batch_index| RecordId { shard_id, batch_id, batch_index }).collect();
         AppendAck { ids, honours_stamps: true }
@@ -199,14 +258,13 @@ impl Transport for ClusterTransport {
 
     fn append<'a>(
         &'a self,
-        request: AppendRequest,
-        stamp: Option<SequenceStamp>,
+        attempt: Attempt,
         repeatable: bool,
         batch_progress: &'a BatchProgress,
-    ) -> BoxFuture<'a, Result<AppendAck>> {
+    ) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
             self.cluster.write_barriers().pass().await;
-            self.append_once(request, stamp, repeatable, batch_progress).await
+            self.append_once(attempt, repeatable, batch_progress).await
         })
     }
 
@@ -219,13 +277,20 @@ impl Transport for ClusterTransport {
     }
 }
 
-fn shard_batch(request: &AppendRequest, stamp: SequenceStamp) -> ShardBatch {
-    ShardBatch {
-        shard_id: request.shard_id,
-        records: request.records.as_ref().map(|records| records.encode_to_vec().into()).unwrap_or_default(),
-        producer_id: Bytes::copy_from_slice(&stamp.producer.to_be_bytes()),
-        epoch: stamp.epoch,
-        sequence: stamp.sequence,
+/// Returns a `ShardBatch` without records.
+fn target(shard_id: u64, stamp: Option<SequenceStamp>) -> ShardBatch {
+    let unstamped = ShardBatch { shard_id, ..ShardBatch::default() };
+    let Some(SequenceStamp { producer, epoch, sequence }) = stamp else { return unstamped };
+    ShardBatch { producer_id: Bytes::copy_from_slice(&producer.to_be_bytes()), epoch, sequence, ..unstamped }
+}
+
+/// Names the features if the server does not know `AppendAnnotated`.
+fn explain_unimplemented(error: Error) -> Error {
+    match (error.kind(), error.code()) {
+        (ErrorKind::Unimplemented, None) => {
+            error.with_message("idempotency keys and scheduled delivery need release 0.8 on every node")
+        }
+        _ => error,
     }
 }
 

@@ -2,19 +2,19 @@
 
 use super::{
     batch_progress::BatchProgress,
+    failure_class::{FailureClass, classify},
     lookup::{Fetched, ShardLookup},
-    transport::{AppendAck, SequenceStamp, Transport},
+    transport::{Answer, AppendAck, Attempt, SequenceStamp, Transport},
 };
 use crate::{
-    error::{Error, ErrorKind},
+    error::{Error, ErrorKind, Result},
     retry::{ExactBackoff, RetryPolicy},
     spelling::typed,
 };
-use hstreamdb_proto::{
-    api::{AppendRequest, ErrorCode},
-    metadata::producer_error,
-};
+use hstreamdb_proto::{api::AppendRequest, metadata::producer_error};
 use std::{
+    future::pending,
+    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -22,7 +22,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::watch,
+    sync::{Notify, watch},
     time::{Instant, sleep, timeout_at},
 };
 
@@ -31,14 +31,15 @@ const MAX_GAP_DELAY: Duration = Duration::from_millis(250);
 /// Initial delay before resending such a batch.
 const MIN_GAP_DELAY: Duration = Duration::from_millis(4);
 
-/// The message of a server that has reached its call or memory limit. A full disk has a different message.
-const BUSY: &str = "ResourceExhausted";
-
 /// The final outcome of a batch.
 #[derive(Debug)]
 pub(super) enum Delivered {
     /// The batch is stored.
     Stored(AppendAck),
+    /// The server has found all remaining records to be duplicates. The next batch skips the stamp.
+    Duplicates,
+    /// All records were withdrawn or refused, so the stamp stays unused.
+    Exhausted,
     /// The server has expired the producer or lost its earlier batches, and stored nothing. The batch can be resent
     /// under a new epoch.
     Forgotten(Error),
@@ -46,6 +47,13 @@ pub(super) enum Delivered {
     ShardGone(Error, Gone),
     /// The batch was rejected, or ran out of attempts or time.
     Failed(Error),
+}
+
+impl Delivered {
+    /// Whether the following batches can be stored under the same epoch.
+    pub fn is_success(&self) -> bool {
+        matches!(self, Delivered::Stored(_) | Delivered::Duplicates)
+    }
 }
 
 /// The reason why a shard no longer exists.
@@ -57,68 +65,44 @@ pub(super) enum Gone {
     Stream(Error),
 }
 
-/// The classification of a failed attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum FailureClass {
-    /// Not stored; a retry may succeed.
-    NotStored,
-    /// Not stored; the previous batch must arrive first.
-    Gap,
-    /// The connection or node failed; the outcome is unknown.
-    Unclear,
-    /// An internal error that is likely to persist. If the batch was sent, the outcome is unknown.
-    Broken,
-    /// Not stored; the server has expired the producer.
-    Forgotten,
-    /// Not stored; the shard does not exist.
-    ShardMissing,
-    /// Stored or possibly stored, but the record ids cannot be recovered.
-    Lost,
-    /// Not stored; a retry would fail too.
-    Refused,
+/// The progress of a pipeline, as its deliveries see it.
+#[derive(Debug, Default)]
+pub(super) struct Settled {
+    /// Number of settled batches.
+    pub batches: u64,
+    /// The latest run of this epoch's sequence numbers whose batches held only duplicates.
+    pub skipped: Range<u64>,
 }
 
-fn classify(error: &Error) -> FailureClass {
-    match error.message() {
-        producer_error::SEQUENCE_GAP => return FailureClass::Gap,
-        producer_error::EXPIRED => return FailureClass::Forgotten,
-        producer_error::SEQUENCE_TOO_OLD => return FailureClass::Lost,
-        producer_error::TABLE_FULL | BUSY => return FailureClass::NotStored,
-        _ => {}
+impl Settled {
+    /// Counts a settled batch. `skipped` is its sequence number if it held only duplicates.
+    pub fn add(&mut self, skipped: Option<u64>) {
+        self.batches += 1;
+        if let Some(sequence) = skipped {
+            let start = if self.skipped.end == sequence { self.skipped.start } else { sequence };
+            self.skipped = start..sequence + 1;
+        }
     }
-    if says_shard_is_missing(error) {
-        return FailureClass::ShardMissing;
-    }
-    match error.kind() {
-        ErrorKind::Internal => FailureClass::Broken,
-        ErrorKind::Closed if error.may_have_been_applied() => FailureClass::Lost,
-        _ if error.may_have_been_applied() => FailureClass::Unclear,
-        _ if error.is_retryable() => FailureClass::NotStored,
-        _ => FailureClass::Refused,
+
+    fn skipped_before(&self, stamp: Option<SequenceStamp>) -> u32 {
+        let follows = stamp.is_some_and(|stamp| stamp.sequence == self.skipped.end);
+        if follows { u32::try_from(self.skipped.end - self.skipped.start).unwrap_or(u32::MAX) } else { 0 }
     }
 }
 
-/// Upstream servers report a missing shard as `UNAVAILABLE` with a storage message. `hstream-server` uses an
-/// error code.
-fn says_shard_is_missing(error: &Error) -> bool {
-    let gone = [ErrorCode::StreamShardNotExists as i32, ErrorCode::StreamNotFound as i32];
-    if error.code().is_some_and(|code| gone.contains(&code)) || error.kind() == ErrorKind::NotFound {
-        return true;
-    }
-    // Match only messages from a server: DNS resolvers also say "not found".
-    error.kind() == ErrorKind::Unavailable && error.status().is_some() && !error.is_transport() && {
-        let words = error.message().to_ascii_lowercase();
-        ["not found", "notfound", "does not exist", "not in server config"]
-            .iter()
-            .any(|phrase| words.contains(phrase))
-    }
+/// The result of one call that did not fail.
+enum Step {
+    Done(Delivered),
+    /// The batch or its stamp has changed, and is sent again at once.
+    Again,
 }
 
 /// A batch to deliver.
 pub(super) struct Delivery {
     pub transport: Arc<dyn Transport>,
     pub lookup: Arc<ShardLookup>,
-    pub request: AppendRequest,
+    pub stream: String,
+    pub shard_id: u64,
     /// `None` if the server does not support sequence stamps.
     pub stamp: Option<SequenceStamp>,
     /// Whether to retry an unstamped batch that may already be stored.
@@ -133,20 +117,26 @@ pub(super) struct Delivery {
     pub since: Instant,
     /// The pipeline reads it when it abandons the batch.
     pub batch_progress: Arc<BatchProgress>,
-    /// Number of batches that the pipeline has settled.
-    pub progress: watch::Receiver<u64>,
-    /// The value of `progress` once all earlier batches are settled.
+    pub progress: watch::Receiver<Settled>,
+    /// Whether an earlier batch that is in flight may turn out to hold only duplicates.
+    pub follows_annotated: bool,
+    /// The number of settled batches once all earlier ones are settled.
     pub progress_when_next: u64,
     /// Cleared when a node that ignores stamps responds. A retry could then store the batch twice.
     pub honoured: Arc<AtomicBool>,
 }
 
 impl Delivery {
-    /// Retries until the outcome is final or the deadline passes.
-    pub async fn run(mut self) -> Delivered {
+    /// Retries until the outcome is final or the deadline passes. `withdrawals` is notified after each withdrawal.
+    pub async fn run(mut self, withdrawals: &Notify) -> Delivered {
         self.deadline = self.callers_end.map_or(self.deadline, |end| end.min(self.deadline));
         let mut tries = 0;
-        let delivered = self.attempt(&mut tries).await;
+        let batch_progress = self.batch_progress.clone();
+        let delivered = tokio::select! {
+            biased;
+            delivered = self.attempt(&mut tries) => delivered,
+            () = batch_progress.withdrawn(withdrawals) => Delivered::Exhausted,
+        };
         // A batch that has run out of time before its first attempt must not hold its part of the link.
         drop(self.batch_progress.take_permit());
         tracing::Span::current().record("tries", tries);
@@ -160,6 +150,9 @@ impl Delivery {
         let mut gap_backoff = ExactBackoff::doubling(MIN_GAP_DELAY, MAX_GAP_DELAY);
         let mut delays = self.retry.unlimited().backoff(rand::random::<f64>);
         loop {
+            if self.batch_progress.outgoing.lock().is_exhausted() {
+                return Delivered::Exhausted;
+            }
             if Instant::now() >= self.deadline {
                 return Delivered::Failed(self.out_of_time(*tries));
             }
@@ -171,11 +164,13 @@ impl Delivery {
             let has_more = self.max_tries.is_none_or(|most| tries.saturating_sub(gaps) < most);
             let repeatable = has_more && (self.is_safe() || self.allow_duplicates);
             // Check before sending: earlier batches may settle while the response is in flight.
-            let is_next = *self.progress.borrow() >= self.progress_when_next;
-            let attempt =
-                self.transport.append(self.request.clone(), self.stamp, repeatable, &self.batch_progress);
-            let error = match timeout_at(self.deadline, attempt).await {
-                Ok(Ok(answer)) => return Delivered::Stored(answer),
+            let is_next = self.progress.borrow().batches >= self.progress_when_next;
+            let error = match timeout_at(self.deadline, self.send(repeatable)).await {
+                Ok(Ok(Step::Done(delivered))) => return delivered,
+                Ok(Ok(Step::Again)) => {
+                    *tries -= 1;
+                    continue;
+                }
                 Ok(Err(error)) => error,
                 Err(_) => return Delivered::Failed(self.out_of_time(*tries)),
             };
@@ -256,11 +251,91 @@ impl Delivery {
         }
     }
 
+    /// Sends the remaining records once, and omits those that the server objects to.
+    async fn send(&self, repeatable: bool) -> Result<Step> {
+        let (attempt, sent) = self.next_attempt()?;
+        let was_unclear = self.batch_progress.is_unclear();
+        let may_be_skipped_to = self.follows_annotated && attempt.skipped_sequences == 0 && self.is_safe();
+        let answer = tokio::select! {
+            biased;
+            answer = self.transport.append(attempt, repeatable, &self.batch_progress) => answer,
+            // The server is holding this batch back for a predecessor that will never come.
+            () = self.predecessor_skipped(), if may_be_skipped_to => return Ok(Step::Again),
+        };
+        let mut outgoing = self.batch_progress.outgoing.lock();
+        let of_stream = |error: &Error| error.clone().with_resource(format!("stream {:?}", self.stream));
+        let has_duplicates = matches!(answer, Ok(Answer::Duplicates(_)));
+        let error = match answer {
+            Ok(Answer::Stored(ack)) => {
+                outgoing.omissions.revert_to(ack.ids.len());
+                return Ok(Step::Done(Delivered::Stored(ack)));
+            }
+            Ok(Answer::Duplicates(duplicates)) => {
+                outgoing.omit_duplicates(&duplicates);
+                Error::new(ErrorKind::Internal, "append")
+                    .with_message("the server reported duplicates that the batch does not have")
+            }
+            Ok(Answer::Refused(indexes, error)) => {
+                outgoing.omit_refused(&of_stream(&error), |index, _| indexes.binary_search(&index).is_ok());
+                error
+            }
+            Err(error) if error.kind() == ErrorKind::Unimplemented => {
+                outgoing.omit_refused(&of_stream(&error), |_, _| true);
+                error
+            }
+            Err(error) if error.message() == producer_error::KEYS_FULL => {
+                outgoing.omit_refused(&of_stream(&error).with_retryable(true), |_, annotation| {
+                    annotation.has_key()
+                });
+                error
+            }
+            // This includes the error of `mark_sent`, which has omitted the withdrawn records.
+            Err(error) => error,
+        };
+        let remaining = outgoing.omissions.remaining();
+        if remaining == sent {
+            return Err(error);
+        }
+        if !was_unclear {
+            self.batch_progress.mark_not_stored();
+        }
+        Ok(if has_duplicates && remaining == 0 { Step::Done(Delivered::Duplicates) } else { Step::Again })
+    }
+
+    /// Returns the next attempt and its number of records. All versions of a batch have the same sequence number, so the
+    /// server stores at most one.
+    fn next_attempt(&self) -> Result<(Attempt, usize)> {
+        let outgoing = self.batch_progress.outgoing.lock();
+        let (records, annotations) = outgoing.current()?;
+        // The id of a named producer ends with the batch's last sequence number.
+        let last_sequence = u128::from(outgoing.last_sequence());
+        let attempt = Attempt {
+            request: AppendRequest {
+                stream_name: self.stream.clone(),
+                shard_id: self.shard_id,
+                records: Some(records),
+            },
+            annotations,
+            stamp: self
+                .stamp
+                .map(|stamp| SequenceStamp { producer: stamp.producer | last_sequence, ..stamp }),
+            skipped_sequences: self.progress.borrow().skipped_before(self.stamp),
+        };
+        Ok((attempt, outgoing.omissions.remaining()))
+    }
+
+    async fn predecessor_skipped(&self) {
+        let mut progress = self.progress.clone();
+        if progress.wait_for(|settled| settled.skipped_before(self.stamp) > 0).await.is_err() {
+            pending().await
+        }
+    }
+
     /// Logs that the store lacks acknowledged batches, and returns the error for a producer that cannot continue.
     fn store_went_back(&self, gap: Error) -> Error {
         let text =
             "the store was restored or replaced, and lacks records that it had acknowledged to this producer";
-        tracing::warn!(stream = self.request.stream_name, shard = self.request.shard_id, "{text}");
+        tracing::warn!(stream = self.stream, shard = self.shard_id, "{text}");
         Error::new(ErrorKind::FailedPrecondition, "append")
             .with_message(format!("{text}; open the producer again, and repeat the records since the backup"))
             .with_source(gap)
@@ -275,7 +350,7 @@ impl Delivery {
     async fn confirm_shard_gone(&self) -> Option<Gone> {
         let fetched = timeout_at(self.deadline, self.lookup.after(Instant::now())).await.ok()?;
         match fetched {
-            Ok(shards) if shards.map.has_shard(self.request.shard_id) => None,
+            Ok(shards) if shards.map.has_shard(self.shard_id) => None,
             Ok(shards) => Some(Gone::Shards(shards)),
             Err(error) if error.kind() == ErrorKind::NotFound => Some(Gone::Stream(error)),
             Err(_) => None,
@@ -297,37 +372,5 @@ impl Delivery {
         };
         let error = Error::new(ErrorKind::Timeout, "append").with_message(cause);
         error.with_tries(tries.max(1), waited)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn errors_are_classified_by_whether_the_batch_may_be_stored() {
-        let status = |code, message: &str| Error::from_status("append", &tonic::Status::new(code, message));
-        let body =
-            |code, class: &str| status(code, &format!(r#"{{"error":0,"message":"{class}","extra":null}}"#));
-        use tonic::Code;
-        for (error, class) in [
-            (body(Code::Aborted, producer_error::SEQUENCE_GAP), FailureClass::Gap),
-            (body(Code::FailedPrecondition, producer_error::EXPIRED), FailureClass::Forgotten),
-            (body(Code::FailedPrecondition, producer_error::FENCED), FailureClass::Refused),
-            (body(Code::FailedPrecondition, producer_error::SEQUENCE_TOO_OLD), FailureClass::Lost),
-            (body(Code::ResourceExhausted, producer_error::TABLE_FULL), FailureClass::NotStored),
-            (body(Code::ResourceExhausted, "ResourceExhausted"), FailureClass::NotStored),
-            (status(Code::ResourceExhausted, "No space left on device"), FailureClass::Refused),
-            (status(Code::Unavailable, "broken pipe"), FailureClass::Unclear),
-            (status(Code::Unavailable, "log not found"), FailureClass::ShardMissing),
-            (status(Code::DeadlineExceeded, ""), FailureClass::Unclear),
-            (status(Code::Cancelled, ""), FailureClass::Unclear),
-            (status(Code::Internal, "disk"), FailureClass::Broken),
-            (status(Code::InvalidArgument, ""), FailureClass::Refused),
-            (status(Code::Unauthenticated, ""), FailureClass::Refused),
-            (Error::new(ErrorKind::Unavailable, "append"), FailureClass::NotStored),
-        ] {
-            assert_eq!(classify(&error), class, "{error}");
-        }
     }
 }

@@ -20,7 +20,7 @@ impl Producer {
         batch: RecordBatch,
         done: Completion,
     ) -> Result<(), (Error, RecordBatch, Completion)> {
-        self.append_now(&batch, seeing(done)).map_err(|(error, done)| (error, batch, done))
+        self.append_now(&batch, seeing(done)).map(drop).map_err(|(error, done)| (error, batch, done))
     }
 
     /// Waits until there is capacity for `records` and `bytes`. The capacity is not reserved.

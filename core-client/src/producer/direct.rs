@@ -7,7 +7,7 @@ use crate::{
     lock::Mutex,
     options::{OptionScope, OptionValue, Setting},
     record::{Record, RecordBatch, RecordId, codec::MAX_BATCH_BYTES},
-    runtime::CallLimit,
+    runtime::{CallLimit, SideEffects},
     spelling::advice,
     stall::sleep_excluding_stalls,
 };
@@ -174,7 +174,11 @@ impl DirectProducers {
             return Ok(outcome);
         }
         match CallLimit::keep(producer.append_until(end, &batch.select(&stale), None), unsent).await {
-            Ok(again) => Ok(merge(outcome, &stale, settled(&producer, again, end).await?)),
+            Ok(again) => match settled(&producer, again, end).await {
+                Ok(again) => Ok(merge(outcome, &stale, again)),
+                Err(error) if stale.len() < batch.len() => Err(error.with_may_have_been_applied(true)),
+                Err(error) => Err(error),
+            },
             Err(_) => Ok(outcome),
         }
     }
@@ -217,20 +221,40 @@ impl fmt::Debug for DirectProducers {
     }
 }
 
+/// Withdraws the records of a binding's call that is cancelled. In Rust, dropping the future only stops the wait.
+struct CancelGuard<'a> {
+    producer: &'a Producer,
+    receipt: ManyReceipt,
+    side_effects: Option<SideEffects>,
+}
+
+impl Drop for CancelGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(side_effects) = &self.side_effects
+            && self.producer.withdraw_many(&self.receipt)
+        {
+            side_effects.undo();
+        }
+    }
+}
+
 /// Waits for the outcome of the records. A batch normally ends at its callers' deadline, but not if it is
 /// queued behind others or holds records with a later deadline.
 async fn settled(producer: &Producer, receipt: ManyReceipt, end: Option<Instant>) -> Result<AppendOutcome> {
-    let Some(end) = end else { return Ok(receipt.await) };
-    // Only the batch knows whether it was sent. If a stall used up the grace period, a batch that was never
-    // sent would be reported as possibly applied.
+    let mut guard = CancelGuard { producer, receipt, side_effects: SideEffects::current() };
+    let Some(end) = end else { return Ok((&mut guard.receipt).await) };
+    // The batch has the more exact error, so a stall must not use up its grace period.
     let grace = async {
         sleep_until(end).await;
         sleep_excluding_stalls(OUTCOME_GRACE).await;
     };
     tokio::select! {
         biased;
-        outcome = receipt => Ok(outcome),
-        () = grace => Err(producer.pending_timeout_error("append").with_may_have_been_applied(true)),
+        outcome = &mut guard.receipt => Ok(outcome),
+        () = grace => {
+            let error = producer.pending_timeout_error("append");
+            Err(error.with_may_have_been_applied(!producer.withdraw_many(&guard.receipt)))
+        }
     }
 }
 

@@ -10,12 +10,15 @@ mod cluster_transport;
 mod delivery;
 mod deprecated;
 mod direct;
+mod failure_class;
 mod flow;
 mod lookup;
 mod null_transport;
 mod observer;
+mod omissions;
 mod opening;
 mod outcome;
+mod outgoing;
 mod pacing;
 mod pipeline;
 mod post_worker;
@@ -28,7 +31,10 @@ mod settings;
 mod shared;
 mod transport;
 mod unseen;
+mod waiters;
 mod waiting_post;
+pub(crate) mod weak;
+mod withdrawal;
 
 pub use builder::ProducerBuilder;
 pub(crate) use cluster_transport::shard_map;
@@ -41,6 +47,7 @@ pub use receipt::Receipt;
 pub use report::{CloseReport, UnresolvedShard};
 pub use settings::{Compression, WhenFull};
 pub use unseen::{CallFailures, UnseenFailures};
+pub use withdrawal::Withdrawer;
 
 use crate::{
     cluster::with_timers,
@@ -57,7 +64,13 @@ use outcome::{Call, closed};
 use parking_lot::MutexGuard;
 use sequencing::StopGuard;
 use shared::ProducerShared;
-use std::{fmt, pin::pin, sync::Arc, task::Poll, time::Duration};
+use std::{
+    fmt,
+    pin::pin,
+    sync::{Arc, Weak},
+    task::Poll,
+    time::Duration,
+};
 use tokio::time::{Instant, timeout};
 use waiting_post::Part;
 
@@ -260,8 +273,9 @@ impl Producer {
             // If the refresh fails, routing fails below.
             let _ = self.shared().refresh_shards().await;
         }
-        let (done, receipt) = outcome::many_receipt(batch.len());
-        self.hand_over(end, batch, permit, outcome::ending(span.cloned(), done))
+        let (done, mut receipt) = outcome::many_receipt(batch.len());
+        receipt.call = self
+            .hand_over(end, batch, permit, outcome::ending(span.cloned(), done))
             .map_err(|(error, _)| error)?;
         Ok(receipt)
     }
@@ -480,7 +494,7 @@ impl Producer {
         records: &(impl Records + ?Sized),
         permit: Permit,
         done: Completion,
-    ) -> Result<(), (Error, Completion)> {
+    ) -> Result<Weak<Call>, (Error, Completion)> {
         let intake = self.shared().intake();
         if intake.is_closed() {
             return Err((self.named(closed()), done));
@@ -489,8 +503,9 @@ impl Producer {
             return Err((self.named(error), done));
         }
         let call = Call::until(end, records.count(), records.tag(), done);
+        let handle = Arc::downgrade(&call);
         self.push(intake, records, 0, permit, call);
-        Ok(())
+        Ok(handle)
     }
 
     /// Adds a part that waited for capacity to the intake. Returns the part if the producer is closed.

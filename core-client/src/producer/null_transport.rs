@@ -4,11 +4,11 @@ use super::{
     Producer, ProducerBuilder,
     batch_progress::BatchProgress,
     shared::{Identity, ProducerShared},
-    transport::{AppendAck, SequenceStamp, Transport},
+    transport::{Answer, AppendAck, Attempt, Transport},
 };
 use crate::{cluster::Cluster, error::Result, metrics::Metrics, record::RecordId, routing::ShardMap};
 use futures::future::BoxFuture;
-use hstreamdb_proto::{api::AppendRequest, partition::even_range};
+use hstreamdb_proto::partition::even_range;
 use std::sync::Arc;
 
 /// Acknowledges every batch immediately.
@@ -20,17 +20,14 @@ struct NullTransport {
 impl Transport for NullTransport {
     fn append<'a>(
         &'a self,
-        request: AppendRequest,
-        _stamp: Option<SequenceStamp>,
+        Attempt { request, .. }: Attempt,
         _repeatable: bool,
-        _batch_progress: &'a BatchProgress,
-    ) -> BoxFuture<'a, Result<AppendAck>> {
+        batch_progress: &'a BatchProgress,
+    ) -> BoxFuture<'a, Result<Answer>> {
         let records = request.records.map_or(0, |records| records.batch_size);
         let id = |batch_index| RecordId { shard_id: request.shard_id, batch_id: 1, batch_index };
-        Box::pin(std::future::ready(Ok(AppendAck {
-            ids: (0..records).map(id).collect(),
-            honours_stamps: true,
-        })))
+        let ack = AppendAck { ids: (0..records).map(id).collect(), honours_stamps: true };
+        Box::pin(std::future::ready(batch_progress.mark_sent().map(|()| Answer::Stored(ack))))
     }
 
     fn shards(&self) -> BoxFuture<'_, Result<ShardMap>> {

@@ -5,6 +5,7 @@ use crate::{
     record::RecordId,
 };
 use std::{
+    collections::VecDeque,
     fmt,
     ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -20,6 +21,24 @@ pub struct BatchPart {
     pub tag: u64,
     /// The positions of the records in the call.
     pub positions: Range<usize>,
+}
+
+impl BatchPart {
+    /// Removes and returns the parts that cover the first `records` records.
+    pub(super) fn take_first(parts: &mut VecDeque<BatchPart>, mut records: usize) -> Vec<BatchPart> {
+        let mut first = Vec::new();
+        while records > 0
+            && let Some(BatchPart { tag, positions }) = parts.pop_front()
+        {
+            let end = positions.end.min(positions.start + records);
+            if end < positions.end {
+                parts.push_front(BatchPart { tag, positions: end..positions.end });
+            }
+            records -= end - positions.start;
+            first.push(BatchPart { tag, positions: positions.start..end });
+        }
+        first
+    }
 }
 
 /// The result of one batch, passed to [`on_batch`](super::ProducerBuilder::on_batch).

@@ -1,11 +1,6 @@
 //! Receipts and completions, which report the result of an append exactly once.
 
 pub(super) use super::receipt::closed;
-use super::{
-    observer::BatchPart,
-    receipt::{Receipt, ReceiptGroup},
-    unseen::UnseenFailures,
-};
 use crate::{
     error::{Error, ErrorKind, Result},
     lock::Mutex,
@@ -15,11 +10,13 @@ use crate::{
 use std::{
     fmt,
     future::Future,
-    hint::black_box,
     ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
-    sync::Arc,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU8, Ordering},
+    },
     task::{Context, Poll, ready},
 };
 use tokio::{sync::oneshot, time::Instant};
@@ -65,12 +62,13 @@ pub type Completion = Box<dyn FnOnce(AppendOutcome) + Send>;
 
 /// A future that resolves to the outcome of an `append_many` call once all its records are resolved.
 ///
-/// Dropping the receipt does not cancel the append.
+/// Dropping the receipt does not cancel the append; [`withdraw_many`](super::Producer::withdraw_many) does.
 #[must_use = "records may fail: await the receipt, or flush the producer"]
 #[derive(Debug)]
 pub struct ManyReceipt {
     receiver: oneshot::Receiver<AppendOutcome>,
     records: usize,
+    pub(super) call: Weak<Call>,
 }
 
 impl Future for ManyReceipt {
@@ -92,7 +90,7 @@ pub(super) fn many_receipt(records: usize) -> (Completion, ManyReceipt) {
         // The receipt may have been dropped; the records are stored regardless.
         let _ = sender.send(outcome);
     });
-    (done, ManyReceipt { receiver, records })
+    (done, ManyReceipt { receiver, records, call: Weak::new() })
 }
 
 /// Returns a completion that ends the span of a traced call, and then calls `done`.
@@ -117,9 +115,15 @@ pub(super) fn seeing(done: Completion) -> Completion {
 pub(super) struct Call {
     tag: u64,
     /// The caller's deadline, after which delivery may be abandoned.
-    end: Option<Instant>,
+    pub end: Option<Instant>,
+    /// Changes once, from `UNSENT` to `COMMITTED` or `WITHDRAWN`.
+    stage: AtomicU8,
     state: Mutex<CallState>,
 }
+
+const UNSENT: u8 = 0;
+const COMMITTED: u8 = 1;
+const WITHDRAWN: u8 = 2;
 
 struct CallState {
     outcome: AppendOutcome,
@@ -136,12 +140,35 @@ impl Call {
     pub fn until(end: Option<Instant>, records: usize, tag: u64, done: Completion) -> Arc<Self> {
         let outcome = AppendOutcome { ids: vec![None; records], errors: Vec::new() };
         let state = CallState { outcome, remaining: records, done: Some(done) };
-        Arc::new(Call { tag, end, state: Mutex::new(state) })
+        Arc::new(Call { tag, end, stage: AtomicU8::new(UNSENT), state: Mutex::new(state) })
     }
 
     /// The tag of its records.
     pub fn tag(&self) -> u64 {
         self.tag
+    }
+
+    fn advance(&self, stage: u8) -> bool {
+        self.stage.load(Ordering::Acquire) == UNSENT
+            && self.stage.compare_exchange(UNSENT, stage, Ordering::AcqRel, Ordering::Acquire).is_ok()
+    }
+
+    /// Rules out a later withdrawal, because some of the records are about to be sent.
+    pub fn commit(&self) {
+        self.advance(COMMITTED);
+    }
+
+    pub fn is_withdrawn(&self) -> bool {
+        self.stage.load(Ordering::Acquire) == WITHDRAWN
+    }
+
+    /// Withdraws an unsent call. Returns a new call that has its completion, and the number of records.
+    pub fn withdraw(&self) -> Option<(Arc<Call>, usize)> {
+        let mut state = self.state.lock();
+        let done = state.done.take_if(|_| self.advance(WITHDRAWN))?;
+        state.outcome.mark_seen();
+        let records = state.outcome.ids.len();
+        Some((Call::new(records, self.tag, done), records))
     }
 
     /// Fails the records at `positions`, which never entered a batch.
@@ -150,7 +177,7 @@ impl Call {
     }
 
     /// Resolves the records at `positions`. The ids in `result` are in the same order.
-    fn resolve(&self, positions: Positions, result: Result<&[RecordId], &Error>) {
+    pub fn resolve(&self, positions: Positions, result: Result<&[RecordId], &Error>) {
         let finished = {
             let mut state = self.state.lock();
             state.remaining = state.remaining.saturating_sub(positions.len());
@@ -229,20 +256,20 @@ pub(super) fn complete(done: Completion, outcome: AppendOutcome) {
 
 /// Ascending positions of records in their call. A contiguous run needs no allocation.
 #[derive(Debug, Clone)]
-enum Positions {
+pub(super) enum Positions {
     Run(Range<usize>),
     List(Vec<u32>),
 }
 
 impl Positions {
-    fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         match self {
             Positions::Run(run) => run.len(),
             Positions::List(list) => list.len(),
         }
     }
 
-    fn push(&mut self, position: usize) {
+    pub fn push(&mut self, position: usize) {
         match self {
             Positions::Run(run) if run.end == position => run.end += 1,
             Positions::Run(run) => {
@@ -255,7 +282,7 @@ impl Positions {
     }
 
     /// Keeps the first `count` positions, and returns the others.
-    fn split_off(&mut self, count: usize) -> Positions {
+    pub fn split_off(&mut self, count: usize) -> Positions {
         match self {
             Positions::Run(run) => {
                 let others = run.start + count..run.end;
@@ -266,7 +293,7 @@ impl Positions {
         }
     }
 
-    fn iter(&self) -> impl Iterator<Item = usize> + '_ {
+    pub fn iter(&self) -> impl Iterator<Item = usize> + '_ {
         let (run, list) = match self {
             Positions::Run(run) => (run.clone(), &[][..]),
             Positions::List(list) => (0..0, list.as_slice()),
@@ -275,7 +302,7 @@ impl Positions {
     }
 
     /// Returns the positions as contiguous ranges.
-    fn runs(&self) -> impl Iterator<Item = Range<usize>> + '_ {
+    pub fn runs(&self) -> impl Iterator<Item = Range<usize>> + '_ {
         let mut positions = self.iter().peekable();
         std::iter::from_fn(move || {
             let start = positions.next()?;
@@ -288,236 +315,9 @@ impl Positions {
     }
 }
 
-#[derive(Debug)]
-enum Waiter {
-    Singles(ReceiptGroup),
-    Many(Arc<Call>, Positions),
-}
-
-impl Waiter {
-    fn records(&self) -> usize {
-        match self {
-            Waiter::Singles(group) => group.records(),
-            Waiter::Many(_, positions) => positions.len(),
-        }
-    }
-
-    fn split_off(&mut self, records: usize) -> Waiter {
-        match self {
-            Waiter::Singles(group) => Waiter::Singles(group.split_off(records)),
-            Waiter::Many(call, positions) => Waiter::Many(call.clone(), positions.split_off(records)),
-        }
-    }
-
-    fn tag(&self) -> u64 {
-        match self {
-            Waiter::Singles(_) => 0,
-            Waiter::Many(call, _) => call.tag,
-        }
-    }
-}
-
-/// The waiters for the records of one batch, in batch order.
-#[derive(Debug, Default)]
-pub(super) struct Waiters(Vec<Waiter>);
-
-impl Waiters {
-    /// Creates a list with capacity for `waiters`.
-    pub fn with_capacity(waiters: usize) -> Self {
-        Waiters(Vec::with_capacity(waiters))
-    }
-
-    /// The number of waiters. One waiter can stand for many records.
-    pub fn count(&self) -> usize {
-        self.0.len()
-    }
-
-    /// Returns a receipt for the batch's next record.
-    pub fn push_one(&mut self) -> Receipt {
-        if let Some(Waiter::Singles(group)) = self.0.last_mut() {
-            return group.issue();
-        }
-        let mut group = ReceiptGroup::default();
-        let receipt = group.issue();
-        self.0.push(Waiter::Singles(group));
-        receipt
-    }
-
-    /// Registers the batch's next record as `position` of `call`. `handle` supplies a clone of `call` if
-    /// needed.
-    pub fn push_many(&mut self, call: &Arc<Call>, position: usize, mut handle: impl FnMut() -> Arc<Call>) {
-        if let Some(Waiter::Many(last, positions)) = self.0.last_mut()
-            && Arc::ptr_eq(last, call)
-        {
-            positions.push(position);
-            return;
-        }
-        // Construct in place: `push` would copy the value, stalling the CPU until earlier writes complete.
-        let waiters = self.0.len() + 1;
-        self.0.resize_with(waiters, || Waiter::Many(handle(), Positions::Run(position..position + 1)));
-    }
-
-    /// Prefetches the last waiter.
-    pub fn touch(&self) -> usize {
-        match self.0.last() {
-            Some(Waiter::Many(_, positions)) => positions.len(),
-            Some(Waiter::Singles(_)) | None => 0,
-        }
-    }
-
-    /// Keeps the waiters of the first `records` records, and returns the others.
-    pub fn split_off(&mut self, mut records: usize) -> Waiters {
-        let (mut others, mut kept) = (Vec::new(), 0);
-        for waiter in &mut self.0 {
-            if records == 0 {
-                break;
-            }
-            if waiter.records() > records {
-                others.push(waiter.split_off(records));
-            }
-            records -= waiter.records();
-            kept += 1;
-        }
-        others.extend(self.0.drain(kept..));
-        Waiters(others)
-    }
-
-    /// Returns the latest deadline of the callers, or `None` if one has no deadline.
-    pub fn end(&self) -> Option<Instant> {
-        let mut last = None;
-        for waiter in &self.0 {
-            match waiter {
-                Waiter::Singles(_) => return None,
-                Waiter::Many(call, _) => last = last.max(Some(call.end?)),
-            }
-        }
-        last
-    }
-
-    /// Returns the calls that the records came from, in batch order.
-    pub fn parts(&self) -> Vec<BatchPart> {
-        let mut parts = Vec::with_capacity(self.0.len());
-        for waiter in &self.0 {
-            match waiter {
-                Waiter::Singles(group) => {
-                    parts.extend((0..group.records()).map(|_| BatchPart { tag: 0, positions: 0..1 }));
-                }
-                Waiter::Many(call, positions) => {
-                    parts.extend(positions.runs().map(|positions| BatchPart { tag: call.tag, positions }));
-                }
-            }
-        }
-        parts
-    }
-
-    /// Notifies all waiters. The caller has checked that `result` holds one id per record.
-    ///
-    /// A failure is registered in `unseen` under the shard id that comes with it.
-    pub fn resolve(&mut self, result: Result<&[RecordId], &Error>, unseen: Option<(&UnseenFailures, u64)>) {
-        // Prefetch the calls together instead of taking one cache miss after another.
-        black_box(self.0.iter().map(Waiter::tag).fold(0, u64::wrapping_add));
-        let mut rest = result;
-        for waiter in self.0.drain(..) {
-            let (count, per_receipt) = match &waiter {
-                Waiter::Singles(group) => (group.records(), 1),
-                Waiter::Many(_, positions) => (positions.len(), positions.len()),
-            };
-            let registered;
-            let mine = match rest {
-                Ok(ids) => {
-                    let (mine, others) = ids.split_at(count.min(ids.len()));
-                    rest = Ok(others);
-                    Ok(mine)
-                }
-                Err(error) => {
-                    registered =
-                        unseen.map(|(unseen, shard)| unseen.add(error, Some(shard), count, per_receipt));
-                    Err(registered.as_ref().unwrap_or(error))
-                }
-            };
-            match waiter {
-                Waiter::Singles(group) => group.resolve(mine),
-                Waiter::Many(call, positions) => call.resolve(positions, mine),
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
-
-    fn id(batch_index: u32) -> RecordId {
-        RecordId { shard_id: 1, batch_id: 2, batch_index }
-    }
-
-    #[tokio::test]
-    async fn a_call_spread_over_batches_completes_once_with_everything_in_order() {
-        let (done, receipt) = many_receipt(6);
-        let call = Call::new(6, 0, done);
-        let (mut first, mut second) = (Waiters::default(), Waiters::default());
-        for position in 0..6 {
-            if position % 2 == 0 { &mut first } else { &mut second }
-                .push_many(&call, position, || call.clone());
-        }
-        drop(call);
-        second.resolve(Err(&closed()), None);
-        first.resolve(Ok(&[id(0), id(1), id(2)]), None);
-        let outcome = receipt.await;
-        assert_eq!(outcome.ids, [Some(id(0)), None, Some(id(1)), None, Some(id(2)), None]);
-        let failed: Vec<_> = outcome.errors.iter().map(|(range, _)| range.clone()).collect();
-        assert_eq!(failed, [1..2, 3..4, 5..6]);
-        assert_eq!(outcome.into_result().unwrap_err().kind(), ErrorKind::Closed);
-    }
-
-    #[tokio::test]
-    async fn receipts_and_calls_share_a_batch() {
-        let (done, many) = many_receipt(3);
-        let call = Call::new(3, 7, done);
-        let mut waiters = Waiters::default();
-        waiters.push_many(&call, 0, || call.clone());
-        let one = waiters.push_one();
-        waiters.push_many(&call, 1, || call.clone());
-        waiters.push_many(&call, 2, || call.clone());
-        let parts: Vec<_> = waiters.parts().into_iter().map(|part| (part.tag, part.positions)).collect();
-        assert_eq!(parts, [(7, 0..1), (0, 0..1), (7, 1..3)]);
-        waiters.resolve(Ok(&[id(0), id(1), id(2), id(3)]), None);
-        assert_eq!(one.await.unwrap(), id(1));
-        assert_eq!(many.await.into_result().unwrap(), [id(0), id(2), id(3)]);
-    }
-
-    #[tokio::test]
-    async fn dropped_call_fails_unresolved_records_as_closed() {
-        let (done, many) = many_receipt(3);
-        let call = Call::new(3, 7, done);
-        call.fail(1..2, Error::new(ErrorKind::InvalidArgument, "append"));
-        drop(call);
-        let outcome = many.await;
-        let kinds: Vec<_> = outcome.errors.iter().map(|(range, e)| (range.clone(), e.kind())).collect();
-        assert_eq!(
-            kinds,
-            [(0..1, ErrorKind::Closed), (1..2, ErrorKind::InvalidArgument), (2..3, ErrorKind::Closed)]
-        );
-        let one = Waiters::default().push_one();
-        assert_eq!(one.await.unwrap_err().kind(), ErrorKind::Closed);
-    }
-
-    #[tokio::test]
-    async fn batch_deadline_is_the_latest_of_its_callers() {
-        let now = Instant::now();
-        let call = |seconds| Call::until(Some(now + Duration::from_secs(seconds)), 1, 0, many_receipt(1).0);
-        let mut waiters = Waiters::default();
-        assert_eq!(waiters.end(), None);
-        for seconds in [2, 5, 3] {
-            let call = call(seconds);
-            waiters.push_many(&call, 0, || call.clone());
-        }
-        assert_eq!(waiters.end(), Some(now + Duration::from_secs(5)));
-        let with_min_timeout = Call::new(1, 0, many_receipt(1).0);
-        waiters.push_many(&with_min_timeout, 0, || with_min_timeout.clone());
-        assert_eq!(waiters.end(), None);
-    }
 
     #[test]
     fn a_completion_that_panics_is_contained() {

@@ -5,10 +5,12 @@
 use super::{
     background,
     batch::Batch,
-    batch_progress::BatchProgress,
+    batch_progress::{BatchProgress, mark_outcome_unknown},
     batcher::{InFlight, NewShardQueue, Next},
-    delivery::{Delivered, Delivery},
+    delivery::{Delivered, Delivery, Settled},
+    outgoing::SharedOutgoing,
     pacing::Pacing,
+    receipt::withdrawn,
     shared::ProducerShared,
     transport::{AppendAck, SequenceStamp, Transport},
 };
@@ -18,10 +20,7 @@ use crate::{
     record::{RecordId, codec::MAX_BATCH_BYTES},
 };
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use hstreamdb_proto::{
-    api::{AppendRequest, BatchedRecord, ErrorCode},
-    metadata::producer_error,
-};
+use hstreamdb_proto::{api::ErrorCode, metadata::producer_error};
 use prost::Message as _;
 use std::{
     collections::VecDeque,
@@ -43,7 +42,8 @@ const MAX_RESTARTS: u32 = 3;
 /// An encoded batch that is ready to send.
 struct ReadyBatch {
     batch: Batch,
-    encoded: BatchedRecord,
+    outgoing: SharedOutgoing,
+    is_annotated: bool,
     restarts: u32,
 }
 
@@ -54,8 +54,8 @@ struct InFlightGauge {
 }
 
 impl InFlightGauge {
-    fn new(transport: Arc<dyn Transport>, encoded: &BatchedRecord) -> Self {
-        let bytes = i64::try_from(encoded.payload.len()).unwrap_or(i64::MAX);
+    fn new(transport: Arc<dyn Transport>, bytes: usize) -> Self {
+        let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         transport.metrics().append_inflight_batches.change(1);
         transport.metrics().append_inflight_bytes.change(bytes);
         InFlightGauge { transport, bytes }
@@ -73,6 +73,7 @@ impl Drop for InFlightGauge {
 struct InFlightBatch {
     /// Launch number, used to ignore the results of abandoned attempts.
     number: u64,
+    sequence: Option<u64>,
     ready_batch: ReadyBatch,
     batch_progress: Arc<BatchProgress>,
     outcome: Option<Delivered>,
@@ -105,7 +106,7 @@ struct Pipeline {
     pacing: Pacing,
     in_flight_batches: VecDeque<InFlightBatch>,
     tries: FuturesUnordered<BoxFuture<'static, (u64, Delivered)>>,
-    progress: watch::Sender<u64>,
+    progress: watch::Sender<Settled>,
     stamps: Arc<AtomicBool>,
     /// For a named producer, the error of all batches after the first one that failed.
     stopped: Option<Error>,
@@ -127,7 +128,7 @@ impl Pipeline {
             pacing: Pacing::default(),
             in_flight_batches: VecDeque::new(),
             tries: FuturesUnordered::new(),
-            progress: watch::Sender::new(0),
+            progress: watch::Sender::default(),
             stamps,
             stopped: None,
             ended: false,
@@ -183,7 +184,7 @@ impl Pipeline {
     fn launch_what_is_ready(&mut self) -> Next {
         // After a failed batch, nothing can be stored under this epoch.
         let failed = |in_flight_batch: &InFlightBatch| {
-            in_flight_batch.outcome.as_ref().is_some_and(|outcome| !matches!(outcome, Delivered::Stored(_)))
+            in_flight_batch.outcome.as_ref().is_some_and(|outcome| !outcome.is_success())
         };
         let was_idle = self.in_flight_batches.is_empty();
         while self.has_free_place()
@@ -267,7 +268,7 @@ impl Pipeline {
     fn awaits_size_verdict(&self) -> bool {
         self.shared.instance.is_some()
             && self.in_flight_batches.back().is_some_and(|last| {
-                let encoded = &last.ready_batch.encoded;
+                let encoded = &last.ready_batch.outgoing.lock().encoded;
                 encoded.batch_size == 1 && encoded.encoded_len() > MAX_BATCH_BYTES
             })
     }
@@ -296,13 +297,11 @@ impl Pipeline {
     }
 
     fn pack(&mut self, mut batch: Batch) -> Option<ReadyBatch> {
-        let settings = &self.shared.settings;
-        let encoder = std::mem::take(&mut batch.encoder);
-        match encoder.finish(settings.compression.to_wire(), settings.compression_level) {
-            Ok(encoded) => {
-                self.pacing.packed(batch.bytes, encoded.payload.len());
-                batch.bytes = encoded.payload.len();
-                Some(ReadyBatch { batch, encoded, restarts: 0 })
+        let (content_bytes, is_annotated) = (batch.bytes, !batch.annotations.is_empty());
+        match batch.pack(&self.shared.settings, self.shared.instance.clone()) {
+            Ok(outgoing) => {
+                self.pacing.packed(content_bytes, batch.bytes);
+                Some(ReadyBatch { batch, outgoing, is_annotated, restarts: 0 })
             }
             Err(error) => {
                 self.fail(batch, error);
@@ -313,9 +312,8 @@ impl Pipeline {
 
     fn launch(&mut self, ready_batch: ReadyBatch, permit: Option<UplinkPermit>) {
         let shared = &self.shared;
-        let stamp = self.stamps.load(Ordering::Acquire).then(|| SequenceStamp {
-            // The id of a named producer ends with the batch's last sequence number.
-            producer: shared.producer_id | u128::from(ready_batch.batch.last_sequence()),
+        let stamp = self.stamps.load(Ordering::Acquire).then_some(SequenceStamp {
+            producer: shared.producer_id,
             epoch: self.epoch,
             sequence: self.next_sequence,
         });
@@ -323,25 +321,27 @@ impl Pipeline {
             self.next_sequence += 1;
         }
         let since = ready_batch.batch.opened;
-        let batch_progress = Arc::new(BatchProgress::new(&shared.last_failure, permit));
+        let batch_progress =
+            Arc::new(BatchProgress::new(ready_batch.outgoing.clone(), &shared.last_failure, permit));
         let delivery = Delivery {
             transport: shared.transport.clone(),
             lookup: shared.lookup.clone(),
-            request: AppendRequest {
-                stream_name: shared.stream.clone(),
-                shard_id: self.shard_id,
-                records: Some(ready_batch.encoded.clone()),
-            },
+            stream: shared.stream.clone(),
+            shard_id: self.shard_id,
             stamp,
             allow_duplicates: shared.settings.allow_duplicates,
             retry: shared.retry,
             max_tries: shared.settings.retry_max_attempts,
             deadline: self.pacing.deadline(shared, &ready_batch.batch),
-            callers_end: ready_batch.batch.waiters.end(),
+            callers_end: ready_batch.outgoing.lock().waiters.end(),
             since,
             batch_progress: batch_progress.clone(),
             progress: self.progress.subscribe(),
-            progress_when_next: *self.progress.borrow() + self.in_flight_batches.len() as u64,
+            follows_annotated: self
+                .in_flight_batches
+                .back()
+                .is_some_and(|last| last.ready_batch.is_annotated),
+            progress_when_next: self.progress.borrow().batches + self.in_flight_batches.len() as u64,
             honoured: self.stamps.clone(),
         };
         self.launched += 1;
@@ -356,11 +356,13 @@ impl Pipeline {
             node = Empty,
             tries = Empty,
         );
-        let delivered = async move { (number, delivery.run().await) };
+        let withdrawals = shared.withdrawals.clone();
+        let delivered = async move { (number, delivery.run(&withdrawals).await) };
         self.tries.push(Box::pin(delivered.instrument(span)));
-        let gauge = InFlightGauge::new(self.shared.transport.clone(), &ready_batch.encoded);
+        let gauge = InFlightGauge::new(self.shared.transport.clone(), ready_batch.batch.bytes);
         self.in_flight_batches.push_back(InFlightBatch {
             number,
+            sequence: stamp.map(|stamp| stamp.sequence),
             ready_batch,
             batch_progress,
             outcome: None,
@@ -374,14 +376,28 @@ impl Pipeline {
         while let Some(outcome) =
             self.in_flight_batches.front_mut().and_then(|in_flight_batch| in_flight_batch.outcome.take())
         {
-            let Some(InFlightBatch { ready_batch, batch_progress, .. }) = self.in_flight_batches.pop_front()
+            let Some(InFlightBatch { ready_batch, batch_progress, sequence, .. }) =
+                self.in_flight_batches.pop_front()
             else {
                 return;
             };
-            self.progress.send_modify(|settled| *settled += 1);
-            self.pacing.settled(&self.shared, matches!(outcome, Delivered::Stored(_)));
+            let skipped = sequence.filter(|_| matches!(outcome, Delivered::Duplicates));
+            self.progress.send_modify(|settled| settled.add(skipped));
+            if !matches!(outcome, Delivered::Stored(_)) {
+                batch_progress.doubt_refusals();
+            }
+            self.pacing.settled(&self.shared, outcome.is_success());
             match outcome {
                 Delivered::Stored(answer) => self.stored(ready_batch, &answer),
+                Delivered::Duplicates => {
+                    self.shared.last_failure.set(None);
+                    self.resolve_as_stored(ready_batch.batch, &[]);
+                }
+                Delivered::Exhausted => {
+                    self.stopped = self.shared.instance.as_ref().map(|instance| instance.stop(&withdrawn()));
+                    self.resolve_as_stored(ready_batch.batch, &[]);
+                    self.abandon_or_keep(batch_progress.is_unclear());
+                }
                 Delivered::Forgotten(error) if self.shared.instance.is_some() => {
                     self.fail(ready_batch.batch, mark_not_applied(error));
                     self.abandon_or_keep(false);
@@ -433,13 +449,12 @@ impl Pipeline {
         self.shared.last_failure.set(None);
         let batch = ready_batch.batch;
         if let Some(instance) = &self.shared.instance {
-            instance.note_stored(batch.last_sequence());
+            instance.note_stored(ready_batch.outgoing.lock().last_sequence());
         }
-        let expected = ready_batch.encoded.batch_size as usize;
+        let expected = ready_batch.outgoing.lock().omissions.remaining();
         if answer.ids.len() == expected {
-            self.shared.count_stored(expected, ready_batch.encoded.payload.len());
             self.shared.transport.metrics().append_duration.observe(batch.opened.elapsed());
-            batch.resolve(Ok(&answer.ids));
+            self.resolve_as_stored(batch, &answer.ids);
         } else {
             let error = Error::new(ErrorKind::Internal, "append")
                 .with_message(format!(
@@ -478,6 +493,7 @@ impl Pipeline {
             // neither are the later ones.
             let possible = in_flight_batch.batch_progress.is_unclear() && (oldest_unclear || !stamped);
             if possible {
+                in_flight_batch.batch_progress.doubt_refusals();
                 let error =
                     mark_outcome_unknown(Error::new(ErrorKind::OutcomeUnknown, "append").with_message(
                         "an earlier batch of the shard failed while this one was in flight; it may be stored",
@@ -507,6 +523,7 @@ impl Pipeline {
         self.to_resend = keep;
         self.epoch = self.shared.next_epoch();
         self.next_sequence = 0;
+        self.progress.send_modify(|settled| settled.skipped = 0..0);
     }
 
     fn fail(&mut self, batch: Batch, mut error: Error) {
@@ -522,8 +539,17 @@ impl Pipeline {
         self.resolve_as_failed(batch, error);
     }
 
+    /// Resolves a batch with the ids of the records that were not omitted.
+    fn resolve_as_stored(&self, batch: Batch, ids: &[RecordId]) {
+        let stored = self.shared.count_omitted(&batch, true);
+        if stored > 0 {
+            self.shared.count_stored(stored, batch.bytes.saturating_mul(stored) / batch.records);
+        }
+        batch.resolve(Ok(ids));
+    }
+
     fn resolve_as_failed(&self, batch: Batch, error: Error) {
-        self.shared.count_failed(batch.records);
+        self.shared.count_failed(self.shared.count_omitted(&batch, false));
         batch.resolve(Err(&self.shared.describe(error, self.shard_id)));
     }
 }
@@ -534,22 +560,26 @@ impl Drop for Pipeline {
         if self.ended {
             return;
         }
-        for in_flight_batch in self.in_flight_batches.drain(..) {
+        for in_flight_batch in std::mem::take(&mut self.in_flight_batches) {
             let batch = in_flight_batch.ready_batch.batch;
             match in_flight_batch.outcome {
                 Some(Delivered::Stored(answer))
-                    if answer.ids.len() == in_flight_batch.ready_batch.encoded.batch_size as usize =>
+                    if answer.ids.len() == batch.remaining_and_duplicates(true).0 =>
                 {
-                    self.shared
-                        .count_stored(answer.ids.len(), in_flight_batch.ready_batch.encoded.payload.len());
-                    batch.resolve(Ok(&answer.ids));
+                    self.resolve_as_stored(batch, &answer.ids)
                 }
                 _ => {
+                    in_flight_batch.batch_progress.doubt_refusals();
                     let unclear = in_flight_batch.batch_progress.is_unclear();
                     let cause = in_flight_batch.batch_progress.last_failure();
                     let error = given_up("the producer was closed before an answer came", cause.as_ref());
                     let error = if unclear { mark_outcome_unknown(error) } else { error };
-                    self.shared.count_unresolved(self.shard_id, batch.records, unclear, cause);
+                    self.shared.count_unresolved(
+                        self.shard_id,
+                        self.shared.count_omitted(&batch, false),
+                        unclear,
+                        cause,
+                    );
                     batch.resolve(Err(&self.shared.describe(error, self.shard_id)));
                 }
             }
@@ -564,7 +594,12 @@ impl Drop for Pipeline {
         self.shared.flow.close();
         for batch in unsent.chain(queued) {
             let error = given_up("the producer was closed before the record was sent", None);
-            self.shared.count_unresolved(self.shard_id, batch.records, false, None);
+            self.shared.count_unresolved(
+                self.shard_id,
+                self.shared.count_omitted(&batch, false),
+                false,
+                None,
+            );
             batch.resolve(Err(&self.shared.describe(error, self.shard_id)));
         }
     }
@@ -577,11 +612,6 @@ fn given_up(what: &str, cause: Option<&Error>) -> Error {
         None => what.to_owned(),
     };
     Error::new(ErrorKind::Closed, "append").with_message(message)
-}
-
-/// Marks the error as that of a batch that may be stored.
-fn mark_outcome_unknown(error: Error) -> Error {
-    error.with_kind(ErrorKind::OutcomeUnknown).with_may_have_been_applied(true)
 }
 
 /// Marks the error as that of a batch that is definitely not stored.

@@ -1,6 +1,6 @@
 //! The handle that [`Producer::post`](super::Producer::post) returns.
 
-use super::{shared::ProducerShared, waiting_post::Ticket};
+use super::{outcome::Call, shared::ProducerShared, waiting_post::Ticket};
 use crate::error::Result;
 use std::{
     fmt,
@@ -8,25 +8,25 @@ use std::{
 };
 
 /// A handle to a [`post`](super::Producer::post). It reports whether the records were accepted, and can
-/// cancel them while they wait for capacity.
+/// withdraw them until they are sent.
 ///
 /// Cheap to clone. Dropping it has no effect on the records.
 #[derive(Clone)]
-pub struct Posted(State);
+pub struct Posted {
+    acceptance: Acceptance,
+    pub(super) call: Weak<Call>,
+    pub(super) producer: Weak<ProducerShared>,
+}
 
 #[derive(Clone)]
-enum State {
+pub(super) enum Acceptance {
     Known(Result<()>),
-    Waits(Arc<Ticket>, Weak<ProducerShared>),
+    Waits(Arc<Ticket>),
 }
 
 impl Posted {
-    pub(super) fn known(accepted: Result<()>) -> Self {
-        Posted(State::Known(accepted))
-    }
-
-    pub(super) fn waits(ticket: Arc<Ticket>, producer: Weak<ProducerShared>) -> Self {
-        Posted(State::Waits(ticket, producer))
+    pub(super) fn new(producer: &Arc<ProducerShared>, call: Weak<Call>, acceptance: Acceptance) -> Self {
+        Posted { acceptance, call, producer: Arc::downgrade(producer) }
     }
 
     /// Returns whether the records were accepted, or `None` while they wait for capacity. Never waits.
@@ -40,9 +40,9 @@ impl Posted {
     /// If the call was split into parts, earlier parts may have been accepted. `may_have_been_applied` is
     /// then true, and the completion reports which records were stored.
     pub fn accepted(&self) -> Option<Result<()>> {
-        match &self.0 {
-            State::Known(accepted) => Some(accepted.clone()),
-            State::Waits(ticket, _) => ticket.accepted.get().cloned(),
+        match &self.acceptance {
+            Acceptance::Known(accepted) => Some(accepted.clone()),
+            Acceptance::Waits(ticket) => ticket.accepted.get().cloned(),
         }
     }
 
@@ -51,19 +51,20 @@ impl Posted {
     /// # Errors
     /// As for [`accepted`](Self::accepted).
     pub async fn wait(&self) -> Result<()> {
-        match &self.0 {
-            State::Known(accepted) => accepted.clone(),
-            State::Waits(ticket, _) => ticket.accepted.wait().await.clone(),
+        match &self.acceptance {
+            Acceptance::Known(accepted) => accepted.clone(),
+            Acceptance::Waits(ticket) => ticket.accepted.wait().await.clone(),
         }
     }
 
     /// Cancels the records that still wait for capacity: they fail with `Cancelled` and are not stored.
     ///
-    /// Accepted records are still sent. Safe to call repeatedly and from any thread.
+    /// Accepted records are still sent; [`withdraw`](Self::withdraw) takes those back too.
+    /// Safe to call repeatedly and from any thread.
     pub fn cancel(&self) {
-        if let State::Waits(ticket, producer) = &self.0
+        if let Acceptance::Waits(ticket) = &self.acceptance
             && ticket.accepted.get().is_none()
-            && let Some(producer) = producer.upgrade()
+            && let Some(producer) = self.producer.upgrade()
         {
             producer.take_back(ticket);
         }

@@ -4,7 +4,7 @@ use super::{
     Completion, Producer, WhenFull, background,
     outcome::{Call, closed, ending, seeing},
     post_worker::PostWorker,
-    posted::Posted,
+    posted::{Acceptance, Posted},
     sequencing,
     waiting_post::{Part, Refusal},
 };
@@ -38,7 +38,7 @@ impl Producer {
     pub(crate) fn post_unseen(&self, mut batch: RecordBatch, done: Completion) -> Posted {
         let done = ending(self.tracing().send_batch(self.stream(), &mut batch), done);
         match self.append_now(&batch, done) {
-            Ok(()) => Posted::known(Ok(())),
+            Ok(posted) => posted,
             Err((error, done)) => self.post_later(error, batch, done),
         }
     }
@@ -47,7 +47,7 @@ impl Producer {
     /// queue.
     pub(crate) fn post_in_place(&self, records: &[RecordView<'_>], done: Completion) -> Posted {
         match self.append_now(records, done) {
-            Ok(()) => Posted::known(Ok(())),
+            Ok(posted) => posted,
             Err((error, done)) => self.post_later(error, records.iter().copied().collect(), done),
         }
     }
@@ -57,9 +57,11 @@ impl Producer {
         &self,
         records: &(impl Records + ?Sized),
         done: Completion,
-    ) -> Result<(), (Error, Completion)> {
+    ) -> Result<Posted, (Error, Completion)> {
         match self.shared().flow.try_acquire(records.count(), records.flow_bytes()) {
-            Ok(permit) => self.hand_over(None, records, permit, done),
+            Ok(permit) => self
+                .hand_over(None, records, permit, done)
+                .map(|call| Posted::new(self.shared(), call, Acceptance::Known(Ok(())))),
             Err(error) => Err((self.named(error), done)),
         }
     }
@@ -72,6 +74,7 @@ impl Producer {
             (counts.is_ok(), counts.map_or_else(|invalid| self.named(invalid), |()| error));
         let telling = shared.intake().telling();
         let call = Call::new(batch.len(), batch.tag(), done);
+        let handle = Arc::downgrade(&call);
         let (parts, mut refused) = match error.kind() {
             ErrorKind::InvalidArgument if is_valid => self.split(&batch, &call),
             ErrorKind::Overloaded => (vec![Part { batch, offset: 0, call }], Vec::new()),
@@ -81,10 +84,10 @@ impl Producer {
             WhenFull::WaitTimeout(limit) => Instant::now().checked_add(limit),
             WhenFull::Wait | WhenFull::Fail => None,
         };
-        let posted = if parts.is_empty() {
-            Posted::known(Err(error))
+        let acceptance = if parts.is_empty() {
+            Acceptance::Known(Err(error))
         } else if shared.settings.when_full == WhenFull::Fail {
-            Posted::known(self.append_parts_now(parts, &mut refused))
+            Acceptance::Known(self.append_parts_now(parts, &mut refused))
         } else {
             match shared.flow.push(parts, deadline) {
                 Ok((ticket, has_no_worker)) => {
@@ -93,18 +96,18 @@ impl Producer {
                     if has_no_worker {
                         background::run(&shared.runtime, PostWorker::new(self.clone()).run());
                     }
-                    Posted::waits(ticket, Arc::downgrade(shared))
+                    Acceptance::Waits(ticket)
                 }
                 Err((error, parts)) => {
                     let error = self.named(error);
                     shared.stop_if_named(&error);
                     refused.extend(parts.into_iter().map(|part| Refusal::new(part, &error)));
-                    Posted::known(Err(error))
+                    Acceptance::Known(Err(error))
                 }
             }
         };
         shared.refuse_later(refused, telling);
-        posted
+        Posted::new(shared, handle, acceptance)
     }
 
     /// Accepts parts while capacity lasts. All parts after a rejected one are rejected too, to avoid a gap.
@@ -147,9 +150,10 @@ impl Producer {
                     records == 1 || flow.check(records, bytes).is_ok()
                 })
             };
-            let batch: RecordBatch = iter::from_fn(next).collect();
-            let sequences = sequences.by_ref().take(batch.len());
-            let batch = batch.with_sequences(sequences);
+            let mut part: RecordBatch = iter::from_fn(next).collect();
+            part.copy_annotations_at(batch, offset..offset + part.len());
+            let sequences = sequences.by_ref().take(part.len());
+            let batch = part.with_sequences(sequences);
             let (end, admitted) = (offset + batch.len(), flow.check(batch.len(), batch.flow_bytes()));
             let part = Part { batch, offset, call: call.clone() };
             match admitted {

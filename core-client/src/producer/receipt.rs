@@ -7,7 +7,7 @@ use crate::{
     telemetry::SendSpan,
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     future::Future,
     iter::successors,
     ops::Range,
@@ -18,7 +18,7 @@ use std::{
 
 /// A future that resolves to the id of an appended record once the record is stored.
 ///
-/// Dropping the receipt does not cancel the append.
+/// Dropping the receipt does not cancel the append; [`withdraw`](super::Producer::withdraw) does.
 ///
 /// # Examples
 /// ```
@@ -54,6 +54,11 @@ pub(super) fn closed() -> Error {
     Error::new(ErrorKind::Closed, "append").with_message("the producer is closed")
 }
 
+/// Returns the error for a withdrawn record.
+pub(super) fn withdrawn() -> Error {
+    Error::new(ErrorKind::Cancelled, "append").with_message("the append was cancelled before it was sent")
+}
+
 /// The results of consecutive records, and the tasks that wait for them.
 #[derive(Debug, Default)]
 struct SharedResult {
@@ -62,21 +67,42 @@ struct SharedResult {
     wakers: Mutex<BTreeMap<usize, Waker>>,
     /// The spans of traced records, with the index of their receipt.
     spans: Mutex<Vec<(usize, SendSpan)>>,
+    withdrawals: Mutex<Withdrawals>,
+    /// The result of the withdrawn receipts, if there are any.
+    withdrawal_error: OnceLock<Error>,
+}
+
+#[derive(Debug, Default)]
+struct Withdrawals {
+    receipts: BTreeSet<usize>,
+    /// The receipts before this index can no longer be withdrawn.
+    committed: usize,
+}
+
+#[derive(Debug)]
+enum Results {
+    Stored(Box<[RecordId]>),
+    Failed(Error),
+    Mixed(Box<[Result<RecordId>]>),
 }
 
 /// The result of the receipts that were sent in one batch. There are several if a slow link made the producer split the batch.
 #[derive(Debug)]
 struct BatchResult {
     receipts: Range<usize>,
-    ids: Result<Box<[RecordId]>>,
+    results: Results,
     next: OnceLock<Box<BatchResult>>,
 }
 
 impl BatchResult {
     #[inline]
     fn id_of(&self, receipt: usize) -> Result<RecordId> {
-        let ids = self.ids.as_ref().map_err(Error::clone)?;
-        ids.get(receipt - self.receipts.start).copied().ok_or_else(closed)
+        let index = receipt - self.receipts.start;
+        match &self.results {
+            Results::Stored(ids) => ids.get(index).copied().ok_or_else(closed),
+            Results::Failed(error) => Err(error.clone()),
+            Results::Mixed(results) => results.get(index).cloned().ok_or_else(closed)?,
+        }
     }
 }
 
@@ -87,8 +113,8 @@ impl SharedResult {
     }
 
     /// Resolves these receipts. Spans end first, because a program may exit as soon as it has the result.
-    fn set(&self, receipts: Range<usize>, ids: Result<Box<[RecordId]>>) {
-        let result = BatchResult { receipts: receipts.clone(), ids, next: OnceLock::new() };
+    fn set(&self, receipts: Range<usize>, results: Results) {
+        let result = BatchResult { receipts: receipts.clone(), results, next: OnceLock::new() };
         {
             // The lock also orders the results.
             let mut spans = self.spans.lock();
@@ -128,10 +154,30 @@ pub(super) fn ending(span: Option<SendSpan>, receipt: Result<Receipt>) -> Result
 }
 
 impl Receipt {
-    /// Returns the result if the record is resolved. Takes no lock.
+    /// Returns the result if the record is resolved. Takes no lock, unless its batch has withdrawn records.
     pub(crate) fn result(&self) -> Option<Result<RecordId>> {
+        if let Some(error) = self.shared.withdrawal_error.get()
+            && self.shared.withdrawals.lock().receipts.contains(&self.index)
+        {
+            return Some(Err(error.clone()));
+        }
         let result = self.shared.results().find(|result| result.receipts.contains(&self.index))?;
         Some(result.id_of(self.index))
+    }
+
+    /// Resolves the receipt with `error`, unless its record is committed to a connection. Returns whether it did.
+    pub(super) fn withdraw(&self, error: impl FnOnce() -> Error) -> bool {
+        {
+            let mut withdrawals = self.shared.withdrawals.lock();
+            if self.index < withdrawals.committed {
+                return false;
+            }
+            self.shared.withdrawal_error.get_or_init(error);
+            withdrawals.receipts.insert(self.index);
+        }
+        let waker = self.shared.wakers.lock().remove(&self.index);
+        waker.into_iter().for_each(Waker::wake);
+        true
     }
 
     /// Returns another receipt for the same record.
@@ -187,16 +233,45 @@ impl ReceiptGroup {
         ReceiptGroup { shared: self.shared.clone(), receipts: others }
     }
 
+    /// Rules out later withdrawals.
+    pub fn commit(&self) {
+        let mut withdrawals = self.shared.withdrawals.lock();
+        withdrawals.committed = withdrawals.committed.max(self.receipts.end);
+    }
+
+    /// Whether all receipts are withdrawn.
+    pub fn is_withdrawn(&self) -> bool {
+        let withdrawals = self.shared.withdrawals.lock();
+        self.receipts.clone().rev().all(|index| withdrawals.receipts.contains(&index))
+    }
+
+    /// Visits the withdrawn receipts in order, by their position in this group.
+    pub fn for_each_withdrawn(&self, visit: impl FnMut(usize)) {
+        let withdrawals = self.shared.withdrawals.lock();
+        withdrawals
+            .receipts
+            .range(self.receipts.clone())
+            .map(|index| index - self.receipts.start)
+            .for_each(visit);
+    }
+
+    /// Resolves each receipt with its own result.
+    pub fn resolve_each(mut self, results: Box<[Result<RecordId>]>) {
+        self.shared.set(std::mem::take(&mut self.receipts), Results::Mixed(results));
+    }
+
     /// Resolves all receipts. `result` holds one id for each, in order.
     pub fn resolve(mut self, result: Result<&[RecordId], &Error>) {
-        self.shared.set(std::mem::take(&mut self.receipts), result.map(Box::from).map_err(Error::clone));
+        let results =
+            result.map_or_else(|error| Results::Failed(error.clone()), |ids| Results::Stored(ids.into()));
+        self.shared.set(std::mem::take(&mut self.receipts), results);
     }
 }
 
 impl Drop for ReceiptGroup {
     fn drop(&mut self) {
         if !self.receipts.is_empty() {
-            self.shared.set(self.receipts.clone(), Err(closed()));
+            self.shared.set(self.receipts.clone(), Results::Failed(closed()));
         }
     }
 }

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, fmt};
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct CloseReport {
-    /// Number of stored records, including those that a named producer skipped as duplicates.
+    /// Number of stored records, including those that were skipped as duplicates.
     pub acknowledged: u64,
     /// Number of records that failed before the close ended. Their receipts give the cause, and say whether
     /// they may be stored.

@@ -19,12 +19,20 @@ pub(super) struct NamedInstance {
     highest: Mutex<Option<u64>>,
     /// The error for all records after the first failure.
     stopped: OnceLock<Error>,
+    sending: Mutex<HashMap<u64, ShardSending>>,
+}
+
+/// The sequence numbers that decide which records of a shard may still be sent.
+#[derive(Debug, Default)]
+struct ShardSending {
+    highest_sent: Option<u64>,
+    lowest_withdrawn: Option<u64>,
 }
 
 impl NamedInstance {
     pub fn new(name: String, epoch: u32, stored: HashMap<u64, u64>) -> Self {
         let highest = Mutex::new(stored.values().copied().max());
-        NamedInstance { name, epoch, stored, highest, stopped: OnceLock::new() }
+        NamedInstance { name, epoch, stored, highest, stopped: OnceLock::new(), sending: Mutex::default() }
     }
 
     pub fn last_sequence(&self) -> Option<u64> {
@@ -40,6 +48,23 @@ impl NamedInstance {
     /// Whether an earlier instance has stored the record.
     pub fn is_duplicate(&self, shard_id: u64, sequence: u64) -> bool {
         self.stored.get(&shard_id).is_some_and(|stored| sequence <= *stored)
+    }
+
+    /// Returns how many leading records of a batch may be sent. No record may be stored after a withdrawn one, because
+    /// the next instance would then skip the withdrawn record.
+    pub fn admit(&self, shard_id: u64, sequences: &[u64], first_withdrawn: Option<usize>) -> usize {
+        let mut sending = self.sending.lock();
+        let shard = sending.entry(shard_id).or_default();
+        let withdrawn = first_withdrawn.and_then(|position| sequences.get(position).copied());
+        shard.lowest_withdrawn = shard.lowest_withdrawn.into_iter().chain(withdrawn).min();
+        if withdrawn.is_some() && shard.highest_sent > withdrawn {
+            // A later batch has overtaken this one. The server would store it after any part of this batch.
+            return 0;
+        }
+        let allowed =
+            sequences.partition_point(|sequence| shard.lowest_withdrawn.is_none_or(|end| *sequence < end));
+        shard.highest_sent = shard.highest_sent.max(sequences.get(allowed.wrapping_sub(1)).copied());
+        allowed
     }
 
     /// Refuses all further records. If one of them were stored, the next instance would skip the failed record.

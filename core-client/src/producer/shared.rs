@@ -35,6 +35,7 @@ use std::{
 };
 use tokio::{
     runtime::Handle,
+    sync::Notify,
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
@@ -75,6 +76,8 @@ pub(super) struct ProducerShared {
     pub last_failure: LastFailure,
     /// When a batch last passed a slow link.
     pub slow_progress: Mutex<Option<Instant>>,
+    /// Notified after each withdrawal.
+    pub withdrawals: Arc<Notify>,
     /// Aborts all pipelines.
     pub abort: CancellationToken,
     pub runtime: Handle,
@@ -119,6 +122,7 @@ impl ProducerShared {
             unseen,
             last_failure: LastFailure::default(),
             slow_progress: Mutex::default(),
+            withdrawals: Arc::default(),
             abort: CancellationToken::new(),
             runtime,
             intake: parking_lot::Mutex::new(intake.of_instance(identity.instance.clone())),
@@ -206,7 +210,9 @@ impl ProducerShared {
         for Refusal { part: Part { batch, offset, call }, mut error, is_rest, is_unresolved } in refused {
             let positions = offset..offset + batch.len();
             if is_rest && !positions.is_empty() {
-                telling.fail(&error);
+                if !call.is_withdrawn() {
+                    telling.fail(&error);
+                }
                 self.report_refused(call.tag(), positions.clone(), &error);
             }
             if !is_unresolved && error.kind() != ErrorKind::Closed {
@@ -339,6 +345,16 @@ impl ProducerShared {
         self.transport.metrics().append_bytes.add(bytes as u64);
     }
 
+    /// Counts the records that were omitted from a batch, and returns the number of the others.
+    pub fn count_omitted(&self, batch: &Batch, is_stored: bool) -> usize {
+        let (remaining, duplicates) = batch.remaining_and_duplicates(is_stored);
+        if remaining < batch.records {
+            self.count_duplicates(duplicates);
+            self.count_refused(batch.records - remaining - duplicates);
+        }
+        remaining
+    }
+
     pub fn count_duplicates(&self, records: usize) {
         self.totals.acknowledged.fetch_add(records as u64, Ordering::AcqRel);
         self.transport.metrics().append_duplicates.add(records as u64);
@@ -349,7 +365,7 @@ impl ProducerShared {
         self.transport.metrics().append_failures.add(1);
     }
 
-    /// Counts failed records that never entered a batch.
+    /// Counts records that have failed individually.
     pub fn count_refused(&self, records: usize) {
         self.totals.failed.fetch_add(records as u64, Ordering::AcqRel);
     }

@@ -3,13 +3,16 @@
 use super::batch_progress::BatchProgress;
 use crate::{
     cluster::{Sending, UplinkPermit},
-    error::Result,
+    error::{Error, Result},
     metrics::Metrics,
     record::RecordId,
     routing::ShardMap,
 };
 use futures::future::BoxFuture;
-use hstreamdb_proto::api::AppendRequest;
+use hstreamdb_proto::{
+    annotations::{BatchAnnotations, DuplicateRecord},
+    api::AppendRequest,
+};
 
 /// Identifies a batch and its position among its producer's batches for one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -20,6 +23,27 @@ pub(super) struct SequenceStamp {
     pub epoch: u32,
     /// Starts at 0 in each epoch and increases by one per batch.
     pub sequence: u64,
+}
+
+/// The content of one append call.
+#[derive(Debug)]
+pub(super) struct Attempt {
+    pub request: AppendRequest,
+    pub annotations: BatchAnnotations,
+    /// `None` if the server does not support sequence stamps.
+    pub stamp: Option<SequenceStamp>,
+    /// The number of sequence numbers before the stamp's whose batches held only duplicates.
+    pub skipped_sequences: u32,
+}
+
+/// The server's answer to an attempt.
+#[derive(Debug)]
+pub(super) enum Answer {
+    Stored(AppendAck),
+    /// Nothing is stored, because these records are duplicates.
+    Duplicates(Vec<DuplicateRecord>),
+    /// Nothing is stored, because of the records at these ascending indexes.
+    Refused(Vec<u32>, Error),
 }
 
 /// The acknowledgement of a stored batch.
@@ -48,11 +72,10 @@ pub(super) trait Transport: Send + Sync + 'static {
     /// if its node is unresponsive.
     fn append<'a>(
         &'a self,
-        request: AppendRequest,
-        stamp: Option<SequenceStamp>,
+        attempt: Attempt,
         repeatable: bool,
         batch_progress: &'a BatchProgress,
-    ) -> BoxFuture<'a, Result<AppendAck>>;
+    ) -> BoxFuture<'a, Result<Answer>>;
 
     /// Fetches the stream's current shards.
     fn shards(&self) -> BoxFuture<'_, Result<ShardMap>>;

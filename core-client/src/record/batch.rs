@@ -1,7 +1,7 @@
 //! [`RecordBatch`] and [`RecordView`]: records to append, without an allocation per record.
 
-use super::{PayloadKind, Record};
-use std::ops::Range;
+use super::{Annotation, PayloadKind, Record, annotation};
+use std::{ops::Range, time::Duration};
 
 /// A record to append that borrows the application's memory. See [`post_views`](crate::bindings::post_views).
 #[derive(Debug, Clone, Copy)]
@@ -44,6 +44,11 @@ pub(crate) trait Records {
     /// The sequence numbers of the records. Empty if they have none.
     fn sequences(&self) -> &[u64];
 
+    /// The annotations that are not in attributes. Records beyond the end of the list have none.
+    fn annotations(&self) -> &[Annotation] {
+        &[]
+    }
+
     /// Iterates over the records in order.
     fn views(&self) -> impl Iterator<Item = RecordView<'_>>;
 }
@@ -63,6 +68,10 @@ impl Records for RecordBatch {
 
     fn sequences(&self) -> &[u64] {
         &self.sequences
+    }
+
+    fn annotations(&self) -> &[Annotation] {
+        &self.annotations
     }
 
     fn views(&self) -> impl Iterator<Item = RecordView<'_>> {
@@ -126,6 +135,7 @@ pub struct RecordBatch {
     attribute_bytes: usize,
     tag: u64,
     sequences: Vec<u64>,
+    annotations: Vec<Annotation>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -192,6 +202,57 @@ impl RecordBatch {
         self.ends.push(Ends { payload: self.payloads.len(), key: self.keys.len(), kind: view.kind });
     }
 
+    /// Like [`Record::with_idempotency_key`], for the record that was pushed at `index`. It allocates nothing per record.
+    ///
+    /// ```
+    /// let mut batch = hstreamdb::RecordBatch::default();
+    /// batch.push("customer-7", b"paid");
+    /// batch.set_idempotency_key(0, "payment-1041");
+    /// ```
+    pub fn set_idempotency_key(&mut self, index: usize, idempotency_key: &str) {
+        self.annotate(index, |annotation, key| annotation.set_idempotency_key(key, idempotency_key));
+    }
+
+    /// Like [`Record::with_deliver_at`], for the record that was pushed at `index`, in milliseconds since the Unix epoch.
+    pub fn set_deliver_at_ms(&mut self, index: usize, time_ms: i64) {
+        self.annotate(index, |annotation, _| annotation.set_time(time_ms));
+    }
+
+    /// Like [`Record::with_delay`], for the record that was pushed at `index`.
+    pub fn set_delay(&mut self, index: usize, delay: Duration) {
+        self.annotate(index, |of_record, _| of_record.set_delay(annotation::millis(delay)));
+    }
+
+    /// Passes the annotation and the key of a record to `change`. If there is no such record, the next one will be refused.
+    fn annotate(&mut self, index: usize, change: impl FnOnce(&mut Annotation, &str)) {
+        if self.annotations.len() < self.len() {
+            self.annotations.resize(self.len(), Annotation::default());
+        }
+        let start = self.ends.get(index.wrapping_sub(1)).map_or(0, |ends| ends.key);
+        match (self.ends.get(index), self.annotations.get_mut(index)) {
+            (Some(ends), Some(annotation)) => {
+                change(annotation, self.keys.get(start..ends.key).unwrap_or_default())
+            }
+            _ => self.annotations.resize(self.ends.len() + 1, Annotation::PREMATURE),
+        }
+    }
+
+    /// Takes over the idempotency keys and delivery times of the batch from whose [`views`](Self::views) this one was built.
+    #[doc(hidden)]
+    pub fn copy_annotations_from(&mut self, original: &RecordBatch) {
+        self.copy_annotations_at(original, 0..self.len());
+    }
+
+    /// Takes over the annotations of the records at `positions`, which must be ascending.
+    pub(crate) fn copy_annotations_at(
+        &mut self,
+        original: &RecordBatch,
+        positions: impl Iterator<Item = usize>,
+    ) {
+        self.annotations =
+            positions.map_while(|position| original.annotations.get(position).copied()).collect();
+    }
+
     /// Lets `edit` change the attributes of each record.
     #[cfg(feature = "opentelemetry")]
     pub(crate) fn edit_attributes(&mut self, mut edit: impl FnMut(&mut Vec<(String, String)>)) {
@@ -214,6 +275,7 @@ impl RecordBatch {
                 selected.push_view(view);
             }
         }
+        selected.copy_annotations_at(self, positions.iter().copied());
         selected
     }
 
@@ -237,7 +299,7 @@ impl RecordBatch {
         self.payloads.len() + self.keys.len() + self.attribute_bytes
     }
 
-    /// Returns all records in order.
+    /// Returns all records in order, without the idempotency keys and delivery times that were set by index.
     pub fn views(&self) -> impl Iterator<Item = RecordView<'_>> {
         let mut attributes = self.attributes.iter().peekable();
         let mut payload_start = 0;

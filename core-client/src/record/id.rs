@@ -33,7 +33,7 @@ pub struct RecordId {
 pub enum Appended {
     /// The record was stored with this id.
     Stored(RecordId),
-    /// A [named producer](crate::ProducerBuilder::name) skipped the record, because an earlier instance had stored it.
+    /// The record was skipped as a [duplicate](RecordId::is_duplicate).
     Duplicate {
         /// The shard that has the record. Its position there is not known.
         shard_id: u64,
@@ -63,13 +63,14 @@ impl RecordId {
         }
     }
 
-    /// Returns whether a [named producer](crate::ProducerBuilder::name) skipped the record, because an earlier instance
-    /// had stored it. Only the shard of such an id is known; its batch id is 0.
+    /// Returns whether the record was skipped: the stream has a record with its
+    /// [idempotency key](crate::Record::with_idempotency_key), or an earlier instance of its
+    /// [named producer](crate::ProducerBuilder::name) had stored it. Only the shard of such an id is known; its batch id is 0.
     pub fn is_duplicate(&self) -> bool {
         self.batch_id == 0 && self.shard_id != 0
     }
 
-    /// The result for a record that an earlier instance of a named producer has stored.
+    /// The result for a skipped record.
     pub(crate) fn duplicate(shard_id: u64) -> Self {
         RecordId { shard_id, batch_id: 0, batch_index: 0 }
     }

@@ -1,5 +1,6 @@
 //! Records, record ids, offsets and batches, both to append and as received.
 
+pub(crate) mod annotation;
 mod batch;
 pub(crate) mod codec;
 mod content;
@@ -14,6 +15,7 @@ mod row;
 pub(crate) mod samples;
 pub(crate) mod structured;
 
+pub(crate) use annotation::Annotation;
 pub(crate) use batch::Records;
 pub use batch::{RecordBatch, RecordView};
 pub use content::{BatchContent, RecordLocation};
@@ -29,7 +31,10 @@ pub use structured::{StructDecoder, StructEncoder, Token, split_label};
 
 use crate::error::Result;
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
 
 /// The format of a record's payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -80,7 +85,7 @@ impl From<ReceivedRecord> for Record {
 /// Creates the record that a consumer would receive, for a unit test. Its id and time are zero.
 impl From<Record> for ReceivedRecord {
     fn from(Record { key, payload, kind, attributes }: Record) -> Self {
-        let attributes = BTreeMap::from_iter(attributes).into_iter().collect();
+        let attributes = BTreeMap::from_iter(attributes).into_iter().filter(annotation::is_stored).collect();
         ReceivedRecord { id: RecordId::default(), key, attributes, publish_time_ms: 0, kind, payload }
     }
 }
@@ -129,6 +134,35 @@ impl Record {
     pub fn with_attribute(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.attributes.push((name.into(), value.into()));
         self
+    }
+
+    /// Sets an idempotency key of 1 to 1,024 bytes. Within the stream's idempotency window, records with the same key and
+    /// idempotency key are stored once. The others are reported as [duplicates](RecordId::is_duplicate).
+    ///
+    /// The append fails with `Unimplemented` if a node does not support idempotency keys, and with `Overloaded` if the
+    /// server cannot remember more of them. The value is kept in an attribute that is not stored.
+    ///
+    /// ```
+    /// let record = hstreamdb::Record::raw("paid").with_key("customer-7").with_idempotency_key("payment-1041");
+    /// ```
+    #[must_use]
+    pub fn with_idempotency_key(self, idempotency_key: impl Into<String>) -> Self {
+        self.with_attribute(annotation::IDEMPOTENCY_KEY, idempotency_key)
+    }
+
+    /// Makes subscriptions deliver the record no earlier than `time`, by the server's clock. Readers see it at once.
+    ///
+    /// The append fails with `InvalidArgument` if the time is beyond the stream's retention or the record also has a delay,
+    /// and with `Unimplemented` if a node does not support it. The value is kept in an attribute that is not stored.
+    #[must_use]
+    pub fn with_deliver_at(self, time: SystemTime) -> Self {
+        self.with_attribute(annotation::DELIVER_AT_MS, annotation::unix_millis(time).to_string())
+    }
+
+    /// Like [`with_deliver_at`](Self::with_deliver_at), for the time `delay` after the server has stored the record.
+    #[must_use]
+    pub fn with_delay(self, delay: Duration) -> Self {
+        self.with_attribute(annotation::DELAY_MS, annotation::millis(delay).to_string())
     }
 
     /// Borrows the record as a [`RecordView`].

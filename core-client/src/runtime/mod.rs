@@ -149,8 +149,8 @@ impl Runtime {
         let cancel = cancel.clone();
         let closed_token = self.closed.clone();
         spawn_on(&self.handle, async move {
+            let changes = SideEffects::default();
             let result = {
-                let changes = SideEffects::default();
                 let call_limit = limit.map(CallLimit::new);
                 let mut future = pin!(CallLimit::set_for(call_limit.clone(), changes.noted_of(future)));
                 // `done` must be called even after a panic.
@@ -163,16 +163,17 @@ impl Runtime {
                 tokio::select! {
                     biased;
                     // Poll the call first, so that a ready result is not discarded.
-                    result = guarded => result,
-                    () = closed_token.cancelled() => Err(closed("the runtime was shut down")),
-                    () = cancel.cancelled() => Err(ended(ErrorKind::Cancelled, &changes, "the caller cancelled it")),
+                    result = guarded => Ok(result),
+                    () = closed_token.cancelled() => Ok(Err(closed("the runtime was shut down"))),
+                    () = cancel.cancelled() => Err((ErrorKind::Cancelled, "the caller cancelled it".to_owned())),
                     () = exceeded(call_limit) => {
                         let limit = limit.unwrap_or_default();
-                        Err(ended(ErrorKind::Timeout, &changes, format!("it did not end within {limit:?}")))
+                        Err((ErrorKind::Timeout, format!("it did not end within {limit:?}")))
                     }
                 }
             };
-            done.call(result);
+            // The call has been dropped, which may have undone its side effects.
+            done.call(result.unwrap_or_else(|(kind, message)| Err(ended(kind, &changes, message))));
         });
     }
 

@@ -32,7 +32,17 @@ impl SideEffects {
 
     /// Records that the last request definitely failed.
     pub fn fail() {
-        let _ = SIDE_EFFECTS.try_with(|noted| noted.0.fetch_sub(1, Ordering::AcqRel));
+        let _ = SIDE_EFFECTS.try_with(SideEffects::undo);
+    }
+
+    /// Returns the count of the current call, if a binding runs it.
+    pub fn current() -> Option<SideEffects> {
+        SIDE_EFFECTS.try_with(Clone::clone).ok()
+    }
+
+    /// Records that one of the requests has no effect.
+    pub fn undo(&self) {
+        self.0.fetch_sub(1, Ordering::AcqRel);
     }
 
     /// Whether any request may have taken effect.

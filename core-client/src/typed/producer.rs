@@ -94,7 +94,8 @@ impl<T: 'static> TypedProducer<T> {
         self.producer.append_many(batch).await
     }
 
-    /// Queues a record as it is: a received record, or the result of [`encode`](Self::encode) with attributes.
+    /// Queues a record as it is: a received record, or the result of [`encode`](Self::encode) with attributes, an
+    /// [idempotency key](Record::with_idempotency_key) or a [delay](Record::with_delay).
     ///
     /// For a value without attributes, prefer [`append`](Self::append).
     ///

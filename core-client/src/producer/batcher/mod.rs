@@ -7,16 +7,17 @@ use super::{
     flow::Permit,
     lookup::Fetched,
     observer::Observer,
-    outcome::{Call, Waiters},
+    outcome::Call,
     receipt::Receipt,
     sequencing::{self, NamedInstance},
     settings::{Compression, ProducerSettings},
     unseen::UnseenFailures,
+    waiters::Waiters,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
     record::{
-        RecordBatch, RecordView, Records,
+        Annotation, RecordBatch, RecordView, Records,
         codec::{BatchEncoder, RecordLayout},
     },
     routing::ShardMap,
@@ -184,7 +185,7 @@ impl Intake {
         started: &mut Vec<NewShardQueue>,
     ) -> Result<Receipt> {
         let queue_index = self.queue_of(view.key)?;
-        let batch = self.push_record(queue_index, view, layout, permit, started)?;
+        let batch = self.push_record(queue_index, view, None, layout, permit, started)?;
         let receipt = batch.waiters.push_one();
         self.seal_if_full(queue_index);
         Ok(receipt)
@@ -229,7 +230,14 @@ impl Intake {
             let found = queues.get(at).copied().flatten();
             let placed = found.ok_or_else(|| no_shard(view.key)).and_then(|queue_index| {
                 let layout = measure(&self.settings, &view)?;
-                let batch = self.push_record(queue_index, &view, layout, &mut permit, started)?;
+                let batch = self.push_record(
+                    queue_index,
+                    &view,
+                    records.annotations().get(at),
+                    layout,
+                    &mut permit,
+                    started,
+                )?;
                 batch.waiters.push_many(call, position, || handles.pop().unwrap_or_else(|| call.clone()));
                 self.seal_if_full(queue_index);
                 Ok(())
@@ -299,16 +307,21 @@ impl Intake {
         &mut self,
         queue_index: usize,
         view: &RecordView<'_>,
+        annotation: Option<&Annotation>,
         layout: RecordLayout,
         permit: &mut Permit,
         started: &mut Vec<NewShardQueue>,
     ) -> Result<&mut Batch> {
+        let annotation = match (annotation, view.attributes) {
+            (None, []) => None,
+            _ => annotation.copied().unwrap_or_default().with_attributes(view.key, view.attributes)?,
+        };
         let unknown = || Error::new(ErrorKind::Internal, "append").with_message("the shard has no queue");
         let queue_index = self.queues.get_mut(queue_index).ok_or_else(unknown)?;
         if queue_index
             .open
             .as_ref()
-            .is_some_and(|batch| batch.encoder.encoded_len_with(layout) > self.settings.batch_max_bytes)
+            .is_some_and(|batch| !batch.has_room(layout, annotation.is_some(), self.settings.batch_max_bytes))
         {
             queue_index.seal();
         }
@@ -347,6 +360,10 @@ impl Intake {
         };
         batch.permit.absorb(permit, 1, view.flow_bytes());
         batch.encoder.push(view, layout);
+        if let Some(annotation) = annotation {
+            batch.annotations.resize(batch.records, Annotation::default());
+            batch.annotations.push(annotation);
+        }
         batch.records += 1;
         if self.instance.is_some() {
             batch.sequences.push(sequence);

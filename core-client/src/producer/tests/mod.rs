@@ -7,6 +7,7 @@ mod model;
 mod observing;
 mod posting;
 mod routing;
+mod withdrawing;
 
 use super::{Producer, outcome::AppendOutcome, settings::ProducerSettings};
 use crate::{

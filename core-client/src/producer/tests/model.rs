@@ -4,9 +4,10 @@
 use super::super::{
     Producer,
     batch_progress::BatchProgress,
+    sequencing::NamedInstance,
     settings::ProducerSettings,
     shared::{Identity, ProducerShared},
-    transport::{AppendAck, SequenceStamp, Transport},
+    transport::{Answer, AppendAck, Attempt, SequenceStamp, Transport},
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -33,6 +34,9 @@ use std::{
 };
 use tokio::time::sleep;
 use tonic::{Code, Status};
+
+/// The id of the named producer, without the sequence number at its end.
+const NAMED_ID: u128 = 1 << 64;
 
 /// The probabilities of network faults, in percent.
 #[derive(Debug, Clone, Copy, Default)]
@@ -99,6 +103,7 @@ impl Model {
 
     /// Handles a request that reaches the server.
     fn store(&self, request: &AppendRequest, stamp: Option<SequenceStamp>) -> Result<AppendAck> {
+        let stamp = stamp.map(|stamp| SequenceStamp { producer: stamp.producer.min(NAMED_ID), ..stamp });
         let refuse = |code, class: &str| {
             let body = format!(r#"{{"error":0,"message":"{class}","extra":null}}"#);
             Err(Error::from_status("append", &Status::new(code, body)))
@@ -163,11 +168,10 @@ fn lost(kind: ErrorKind) -> Error {
 impl Transport for Network {
     fn append<'a>(
         &'a self,
-        request: AppendRequest,
-        stamp: Option<SequenceStamp>,
+        Attempt { request, stamp, .. }: Attempt,
         _repeatable: bool,
         batch_progress: &'a BatchProgress,
-    ) -> BoxFuture<'a, Result<AppendAck>> {
+    ) -> BoxFuture<'a, Result<Answer>> {
         let model = self.0.clone();
         Box::pin(async move {
             model.appends.fetch_add(1, SeqCst);
@@ -194,7 +198,7 @@ impl Transport for Network {
             if happens(faults.slow) {
                 sleep(Duration::from_millis(u64::from(model.percent()))).await;
             }
-            batch_progress.mark_sent();
+            batch_progress.mark_sent()?;
             if happens(faults.request_lost) {
                 return Err(lost(ErrorKind::Unavailable));
             }
@@ -222,7 +226,7 @@ impl Transport for Network {
             if loses {
                 return Err(lost(ErrorKind::Unavailable));
             }
-            answer
+            answer.map(Answer::Stored)
         })
     }
 
@@ -268,8 +272,17 @@ pub fn producer(model: &Arc<Model>, settings: ProducerSettings) -> Producer {
 }
 
 pub fn producer_with_map(model: &Arc<Model>, settings: ProducerSettings, map: ShardMap) -> Producer {
-    settings.validate().unwrap();
     let identity = Identity { producer_id: 77, stamps: model.honours_stamps, instance: None };
+    start(model, settings, map, identity)
+}
+
+pub fn named_producer(model: &Arc<Model>, settings: ProducerSettings) -> Producer {
+    let instance = Some(Arc::new(NamedInstance::new("job".into(), 0, HashMap::new())));
+    start(model, settings, shard_map(1, 1), Identity { producer_id: NAMED_ID, stamps: true, instance })
+}
+
+fn start(model: &Arc<Model>, settings: ProducerSettings, map: ShardMap, identity: Identity) -> Producer {
+    settings.validate().unwrap();
     let transport = Arc::new(Network(model.clone()));
     let runtime = tokio::runtime::Handle::current();
     Producer::new(ProducerShared::new(

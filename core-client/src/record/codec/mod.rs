@@ -1,6 +1,6 @@
 //! Batch encoding and decoding. Records are encoded directly into the buffer that is sent.
 
-use super::{BatchContent, PayloadKind, RecordId, RecordView};
+use super::{BatchContent, PayloadKind, RecordId, RecordView, annotation::is_stored};
 use crate::error::{Error, ErrorKind, Result};
 use bytes::Bytes;
 use hstreamdb_proto::{api, compression};
@@ -38,7 +38,7 @@ impl RecordLayout {
         if view.kind == PayloadKind::Raw {
             header += key_len(HEADER_FLAG) + 1;
         }
-        for (name, value) in view.attributes {
+        for (name, value) in view.attributes.iter().filter(|pair| is_stored(pair)) {
             header += nested_len(HEADER_ATTRIBUTES, entry_len(name, value));
         }
         let record = nested_len(RECORD_HEADER, header) + field_len(RECORD_PAYLOAD, view.payload.len());
@@ -99,8 +99,7 @@ impl BatchEncoder {
 
     /// Returns the end of the record that starts at this offset of the content, if there is one.
     pub fn record_end(&self, start: usize) -> Option<usize> {
-        let length = decode_varint(&mut self.content.get(start + 1..)?).ok()?;
-        Some(start + nested_len(BATCH_RECORDS, length as usize))
+        record_end(&self.content, start)
     }
 
     /// Keeps the first records that fit into `bytes`, at least one. Returns the others, if there are any.
@@ -133,7 +132,7 @@ impl BatchEncoder {
         if view.kind == PayloadKind::Raw {
             out.extend_from_slice(&RAW_FLAG_FIELD);
         }
-        for (name, value) in view.attributes {
+        for (name, value) in view.attributes.iter().filter(|pair| is_stored(pair)) {
             put_length(out, HEADER_ATTRIBUTES, entry_len(name, value));
             put_field(out, ENTRY_KEY, name.as_bytes());
             put_field(out, ENTRY_VALUE, value.as_bytes());
@@ -166,6 +165,33 @@ impl BatchEncoder {
             payload,
         })
     }
+}
+
+/// Returns the records at the ascending `positions` of a batch that a [`BatchEncoder`] has finished.
+pub(crate) fn select(
+    encoded: &api::BatchedRecord,
+    positions: &[usize],
+    level: Option<i32>,
+) -> Result<api::BatchedRecord> {
+    let kind = encoded.compression_type();
+    let content = compression::decompress(kind, &encoded.payload, i32::MAX as usize)
+        .map_err(|error| Error::new(ErrorKind::Internal, "unpack batch").with_message(error.to_string()))?;
+    let mut selected = BatchEncoder::with_capacity(content.len());
+    let (mut wanted, mut start) = (positions.iter().peekable(), 0);
+    for position in 0..encoded.batch_size as usize {
+        let Some(end) = record_end(&content, start) else { break };
+        if wanted.next_if_eq(&&position).is_some() {
+            selected.content.extend_from_slice(content.get(start..end).unwrap_or_default());
+            selected.records += 1;
+        }
+        start = end;
+    }
+    selected.finish(kind, level)
+}
+
+fn record_end(content: &[u8], start: usize) -> Option<usize> {
+    let length = decode_varint(&mut content.get(start + 1..)?).ok()?;
+    Some(start + nested_len(BATCH_RECORDS, length as usize))
 }
 
 fn batched_record_len(records: u32, content: usize) -> usize {

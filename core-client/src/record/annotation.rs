@@ -1,0 +1,122 @@
+//! [`Annotation`]: the idempotency key and the delivery time of a record, which are sent beside its batch.
+
+use crate::error::{Error, ErrorKind, Result};
+use hstreamdb_proto::annotations::{self, BatchAnnotations, Digest, MAX_KEY_BYTES, NO_KEY};
+use hstreamdb_proto::parse::time;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// The attribute that passes a record's idempotency key to the producer. It is not stored.
+pub const IDEMPOTENCY_KEY: &str = "hstream.idempotency-key";
+/// The attribute that passes a record's delivery time, in milliseconds since the Unix epoch. It is not stored.
+pub const DELIVER_AT_MS: &str = "hstream.deliver-at-ms";
+/// The attribute that passes a record's delivery delay, in milliseconds. It is not stored.
+pub const DELAY_MS: &str = "hstream.delay-ms";
+
+/// Whether an attribute is stored with its record.
+pub(super) fn is_stored((name, _): &(String, String)) -> bool {
+    !matches!(name.as_str(), IDEMPOTENCY_KEY | DELIVER_AT_MS | DELAY_MS)
+}
+
+/// Rounds up, so that no record is delivered early.
+pub(super) fn millis(duration: Duration) -> i64 {
+    i64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(i64::MAX)
+}
+
+pub(super) fn unix_millis(time: SystemTime) -> i64 {
+    millis(time.duration_since(UNIX_EPOCH).unwrap_or_default())
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Annotation {
+    digest: Digest,
+    /// As in [`BatchAnnotations::due_ms`].
+    due_ms: i64,
+    /// Setters cannot fail, so the append reports their mistakes.
+    mistake: Option<Mistake>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Mistake {
+    KeyLength,
+    TimeAndDelay,
+    NotMilliseconds,
+    NoRecord,
+}
+
+impl Annotation {
+    /// The annotation for an index that has no record yet.
+    pub const PREMATURE: Annotation =
+        Annotation { digest: NO_KEY, due_ms: 0, mistake: Some(Mistake::NoRecord) };
+
+    /// Adds the reserved attributes of the record with this key. Returns `None` if the result is empty.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if any part of the annotation is invalid.
+    pub fn with_attributes(mut self, key: &str, attributes: &[(String, String)]) -> Result<Option<Self>> {
+        for (name, value) in attributes {
+            match name.as_str() {
+                IDEMPOTENCY_KEY => self.set_idempotency_key(key, value),
+                DELIVER_AT_MS | DELAY_MS => match value.parse::<i64>() {
+                    Ok(time) if name == DELIVER_AT_MS => self.set_time(time),
+                    Ok(delay @ 0..) => self.set_delay(delay),
+                    _ => self.mistake = Some(Mistake::NotMilliseconds),
+                },
+                _ => {}
+            }
+        }
+        let message: &str = match self.mistake {
+            None if self.due_ms <= 0 => return Ok((!self.is_empty()).then_some(self)),
+            None => match time::check(self.due_ms) {
+                Ok(()) => return Ok(Some(self)),
+                Err(reason) => &format!("the delivery time {reason}"),
+            },
+            Some(Mistake::KeyLength) => &format!("an idempotency key must have 1 to {MAX_KEY_BYTES} bytes"),
+            Some(Mistake::TimeAndDelay) => "a record can have a delivery time or a delay, but not both",
+            Some(Mistake::NotMilliseconds) => {
+                "a delivery time or delay must be whole milliseconds, and a delay cannot be negative"
+            }
+            Some(Mistake::NoRecord) => "push a record before setting its idempotency key or delivery time",
+        };
+        Err(Error::new(ErrorKind::InvalidArgument, "append").with_message(message))
+    }
+
+    pub fn set_idempotency_key(&mut self, key: &str, idempotency_key: &str) {
+        match annotations::check_key(idempotency_key) {
+            Ok(()) => self.digest = annotations::digest(key, idempotency_key),
+            Err(_) => self.mistake = Some(Mistake::KeyLength),
+        }
+    }
+
+    pub fn set_time(&mut self, unix_ms: i64) {
+        if std::mem::replace(&mut self.due_ms, unix_ms.max(1)) < 0 {
+            self.mistake = Some(Mistake::TimeAndDelay);
+        }
+    }
+
+    pub fn set_delay(&mut self, delay_ms: i64) {
+        if std::mem::replace(&mut self.due_ms, -delay_ms) > 0 {
+            self.mistake = Some(Mistake::TimeAndDelay);
+        }
+    }
+
+    pub fn has_key(&self) -> bool {
+        self.digest != NO_KEY
+    }
+
+    pub fn is_empty(&self) -> bool {
+        !self.has_key() && self.due_ms == 0
+    }
+
+    /// Returns the wire form for a batch whose records have these annotations.
+    pub fn to_wire(records: &[Annotation]) -> BatchAnnotations {
+        let mut wire = BatchAnnotations::default();
+        if records.iter().any(Annotation::has_key) {
+            wire.key_digests =
+                records.iter().map(|record| record.digest).collect::<Vec<_>>().into_flattened().into();
+        }
+        if records.iter().any(|record| record.due_ms != 0) {
+            wire.due_ms = records.iter().map(|record| record.due_ms).collect();
+        }
+        wire
+    }
+}
