@@ -15,6 +15,7 @@ import type {
   NodeStats,
   ProducerName,
   QueryInfo,
+  QueueInfo,
   RetentionReport,
   Row,
   Schema,
@@ -89,13 +90,18 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * Changes the retention of a stream: by age with `backlogDurationSecs`, and by the size of the whole stream
    * with `retentionBytes`. 0 removes a limit, and an omitted limit stays unchanged. A shorter time or a lower
    * size deletes stored records immediately. The result says whether a longer time applies only to new records.
+   * `idempotencyWindowSecs` is the time for which the stream remembers an idempotency key.
    *
    * Rejects with `NotFoundError`; `InvalidArgumentError` if no limit is given or one is too large; `UnimplementedError`
    * on an upstream server or before `ecff041c`; `OutcomeUnknownError`.
    */
   alterStream(
     name: string,
-    options?: { backlogDurationSecs?: number | undefined; retentionBytes?: number | undefined } & CallOptions,
+    options?: {
+      backlogDurationSecs?: number | undefined
+      retentionBytes?: number | undefined
+      idempotencyWindowSecs?: number | undefined
+    } & CallOptions,
   ): Promise<StreamRetention> {
     return this.call('alter_stream', { name }, options)
   }
@@ -272,6 +278,43 @@ export abstract class Calls extends Emitter<ClientEvents> {
    */
   deleteSubscription(subscription: string, options?: { force?: boolean | undefined } & CallOptions): Promise<void> {
     return this.call('delete_subscription', { subscription }, options)
+  }
+
+  /**
+   * Creates a job queue unless it exists: a stream and a subscription of this name, and a dead-letter stream. It
+   * keeps each job until it is done, and its consumers need no options to retry failures for more than an hour. With
+   * `orderByKey`, a job waits for the earlier jobs of its key. If the stream already has records, `offset` must say
+   * whether they become jobs. An existing queue keeps its settings.
+   *
+   * Rejects with `FailedPreconditionError` if an existing stream, subscription or queue of this name does not fit;
+   * `InvalidArgumentError`; `UnimplementedError` unless all nodes run 0.8 or later.
+   */
+  createQueue(
+    name: string,
+    options?: {
+      orderByKey?: boolean | undefined
+      maxDeliveries?: number | undefined
+      backoffBaseMs?: number | undefined
+      backoffMaxMs?: number | undefined
+      ackTimeoutSecs?: number | undefined
+      backlogDurationSecs?: number | undefined
+      shardCount?: number | undefined
+      replicationFactor?: number | undefined
+      offset?: 'earliest' | 'latest' | undefined
+    } & CallOptions,
+  ): Promise<QueueInfo> {
+    return this.call('create_queue', { name }, options)
+  }
+
+  /**
+   * Deletes a job queue with its stream and its dead letters. With `force`, it is deleted even if it has unfinished
+   * jobs, dead letters, workers or other subscriptions.
+   *
+   * Rejects with `NotFoundError`; `FailedPreconditionError` if the subscription is not a queue, or is in use and
+   * `force` is not set; `UnimplementedError` on an upstream server or before 0.8; `OutcomeUnknownError`.
+   */
+  deleteQueue(name: string, options?: { force?: boolean | undefined } & CallOptions): Promise<void> {
+    return this.call('delete_queue', { name }, options)
   }
 
   /**

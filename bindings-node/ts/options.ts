@@ -83,6 +83,8 @@ export interface StreamOptions {
   retentionBytes?: number | undefined
   /** Succeed if the stream exists, and leave it unchanged. If a given `shardCount` differs, the call fails. If another given option differs, the client logs a warning. Default: false. */
   ifNotExists?: boolean | undefined
+  /** Time for which the stream remembers an idempotency key; at most the retention time. Default: 120. Requires server support. Unit: seconds. */
+  idempotencyWindowSecs?: number | undefined
 }
 
 /** Options of `createSubscription`. */
@@ -179,7 +181,7 @@ export interface ConsumerOptions {
   probeIntervalMs?: number | undefined
   /** Time after which the server gives the unstarted records of a silent consumer to others. At most 600000; the server raises values below 1000. 0: no lease, so these records wait for the ack timeout and strict order does not survive a lost session. Requires server support. Unit: milliseconds. Default: 5000. */
   leaseMs?: number | undefined
-  /** How long the consumer keeps extending the ack deadline of records that the application has pulled and not yet acknowledged. 0: no extension. Requires server support. Unit: milliseconds. Default: 0. */
+  /** How long the consumer keeps extending the ack deadline of records that the application has pulled and not yet acknowledged. 0: no extension. On a job queue, the default is one hour. Requires server support. Unit: milliseconds. Default: 0. */
   autoExtendMs?: number | undefined
   /** With tracing, name the spans of handlers after the subscription instead of the stream. Erlang creates no spans. Default: false. */
   subscriptionSpanNames?: boolean | undefined
@@ -205,9 +207,9 @@ export interface HandlerOptions {
   retryBaseMs?: number | undefined
   /** Maximum back-off between retries. Unit: milliseconds. Default: 5000. */
   retryMaxMs?: number | undefined
-  /** Action after the last retry fails. skip: leave the records unacknowledged, so that the server redelivers them after the ack timeout; acknowledge: acknowledge them; stop: stop the consumer; nack: have them redelivered after the subscription's back-off; reject: move them to the dead-letter stream, with the error as the reason. Default: skip. */
+  /** Action after the last retry fails. skip: leave the records unacknowledged, so that the server redelivers them after the ack timeout; acknowledge: acknowledge them; stop: stop the consumer; nack: have them redelivered after the subscription's back-off; reject: move them to the dead-letter stream, with the error as the reason. On a job queue, the default is nack, and reject for an invalid record. Default: skip. */
   onError?: 'skip' | 'acknowledge' | 'stop' | 'nack' | 'reject' | undefined
-  /** Action for a batch that cannot be decoded. The choices are those of `onError`. Default: acknowledge. */
+  /** Action for a batch that cannot be decoded. The choices are those of `onError`. On a job queue, the default is reject. Default: acknowledge. */
   onUnreadable?: 'acknowledge' | 'skip' | 'stop' | 'nack' | 'reject' | undefined
   /** Payload kind that a per-record handler accepts. A record of another kind counts as a failure. Default: any. */
   expect?: 'any' | 'raw' | 'hrecord' | undefined
@@ -223,6 +225,8 @@ export interface HandlerOptions {
   maxOverdueHandlers?: number | undefined
   /** Run a redelivered record although an abandoned handler of this consumer still has it. false: postpone it until that handler ends. Default: false. */
   rerunAbandoned?: boolean | undefined
+  /** End the run when the subscription has no lag: every record that is due is acknowledged or dead-lettered. Except on a job queue, `onError` then defaults to stop. Requires server support. Default: false. */
+  untilCaughtUp?: boolean | undefined
   /** How long running handlers may continue after a stop has begun, before they are signalled to give up. It does not extend the timeout of the stop. Unit: milliseconds. Default: 0. */
   stopGraceMs?: number | undefined
   /** Timeout for stopping the consumer after a failure, and for handlers that are still running when the consumer has ended. Unit: milliseconds. Default: 30000. */

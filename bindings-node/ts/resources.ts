@@ -32,6 +32,8 @@ export interface StreamRetention {
   newRecordsOnly: boolean
   /** An explanation for the user, if the change applies only to new records. */
   notice?: string
+  /** Time for which the stream remembers an idempotency key, in seconds, if the server supports such keys. */
+  idempotencyWindowSecs?: number
 }
 
 /** A reader that holds a stream's records. */
@@ -71,6 +73,8 @@ export interface StreamStorage {
   earlierRecordsExpireMs?: number
   /** An explanation for the user, if the holds do not protect all records yet. */
   notice?: string
+  /** Time for which the stream remembers an idempotency key, in seconds, if the server supports such keys. */
+  idempotencyWindowSecs?: number
 }
 
 /** The records that a reader has lost since it was created. */
@@ -155,6 +159,8 @@ export interface SubscriptionPolicy {
   shared: boolean
   /** Whether the stream keeps its records until the subscription has acknowledged them. */
   holdRecords: boolean
+  /** Whether `createQueue` has created the subscription. There is no such option. */
+  jobQueue: boolean
 }
 
 /** The settings of a subscription. */
@@ -173,6 +179,28 @@ export interface SubscriptionInfo {
   createdMs?: number
   /** The settings that control redelivery, if the server reports them. */
   policy?: SubscriptionPolicy
+}
+
+/** The current settings of a job queue. */
+export interface QueueInfo {
+  /** Name of the queue, of its stream and of its subscription. */
+  name: string
+  /** The stream of the jobs that have failed permanently, unless it was removed from the subscription. */
+  deadLetterStream?: string
+  /** Whether a job waits until all earlier jobs of its key are acknowledged or dead-lettered. */
+  orderByKey: boolean
+  /** Number of attempts after which a job becomes a dead letter, or 0 if there is no limit. */
+  maxDeliveries: number
+  /** Milliseconds before the first retry. */
+  backoffBaseMs: number
+  /** Maximum milliseconds before a retry. */
+  backoffMaxMs: number
+  /** Seconds that a consumer has for a job, unless it extends them. */
+  ackTimeoutSecs: number
+  /** Seconds for which finished jobs are kept, and the longest delay of a job. 0 is unlimited. */
+  backlogDurationSecs: number
+  /** Number of shards. */
+  shardCount: number
 }
 
 /** The settings and the position of a subscription. */
@@ -270,6 +298,10 @@ export interface SubscriptionStatus {
   removedUnreadRecords: number
   /** Whether more records than that may have been removed. */
   isRemovedUnreadLowerBound: boolean
+  /** Number of scheduled records that are not due yet. The lag does not include them. */
+  scheduledRecords: number
+  /** When the first of them is due, in milliseconds since the Unix epoch. */
+  nextScheduledMs?: number
 }
 
 /** The lag of a subscription in one shard. */

@@ -14,6 +14,7 @@ pub const CLASSES: &[(&str, &str)] = &[
     ("ProducerName", "ProducerName"),
     ("SubscriptionPolicy", "SubscriptionPolicy"),
     ("SubscriptionInfo", "Subscription"),
+    ("QueueInfo", "Queue"),
     ("SubscriptionSettings", "SubscriptionSettings"),
     ("BlockingRecord", "BlockingRecord"),
     ("SubscriptionStatus", "SubscriptionStatus"),

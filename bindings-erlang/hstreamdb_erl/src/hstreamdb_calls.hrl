@@ -42,6 +42,10 @@
     create_subscription/4,
     delete_subscription/2,
     delete_subscription/3,
+    create_queue/2,
+    create_queue/3,
+    delete_queue/2,
+    delete_queue/3,
     get_subscription/2,
     get_subscription/3,
     alter_subscription/2,
@@ -176,6 +180,7 @@
     node_stats/0,
     producer_name/0,
     query_info/0,
+    queue_info/0,
     reader_loss/0,
     retention_report/0,
     schema/0,
@@ -407,6 +412,32 @@
 %% <li>`node_id': Id of the node that runs the query.</li>
 %% </ul>
 
+-type queue_info() :: #{
+    name := binary(),
+    dead_letter_stream := binary() | undefined,
+    order_by_key := boolean(),
+    max_deliveries := integer(),
+    backoff_base_ms := integer(),
+    backoff_max_ms := integer(),
+    ack_timeout_secs := integer(),
+    backlog_duration_secs := integer(),
+    shard_count := integer()
+}.
+%% The current settings of a job queue.
+%% <ul>
+%% <li>`name': Name of the queue, of its stream and of its subscription.</li>
+%% <li>`dead_letter_stream': The stream of the jobs that have failed permanently, unless it was removed from the
+%% subscription.</li>
+%% <li>`order_by_key': Whether a job waits until all earlier jobs of its key are acknowledged or dead-lettered.</li>
+%% <li>`max_deliveries': Number of attempts after which a job becomes a dead letter, or 0 if there is no limit.</li>
+%% <li>`backoff_base_ms': Milliseconds before the first retry.</li>
+%% <li>`backoff_max_ms': Maximum milliseconds before a retry.</li>
+%% <li>`ack_timeout_secs': Seconds that a consumer has for a job, unless it extends them.</li>
+%% <li>`backlog_duration_secs': Seconds for which finished jobs are kept, and the longest delay of a job. 0 is
+%% unlimited.</li>
+%% <li>`shard_count': Number of shards.</li>
+%% </ul>
+
 -type reader_loss() :: #{
     kind := binary(),
     name := binary(),
@@ -567,7 +598,8 @@
     backlog_duration_secs := integer(),
     retention_bytes := integer(),
     new_records_only := boolean(),
-    notice := binary() | undefined
+    notice := binary() | undefined,
+    idempotency_window_secs := integer() | undefined
 }.
 %% The limits of a stream after a change.
 %% <ul>
@@ -575,6 +607,8 @@
 %% <li>`retention_bytes': Size limit in bytes. 0 is unlimited.</li>
 %% <li>`new_records_only': Whether stored records keep an earlier, shorter retention time.</li>
 %% <li>`notice': An explanation for the user, if the change applies only to new records.</li>
+%% <li>`idempotency_window_secs': Time for which the stream remembers an idempotency key, in seconds, if the server
+%% supports such keys.</li>
 %% </ul>
 
 -type stream_storage() :: #{
@@ -586,7 +620,8 @@
     held_bytes := integer(),
     held_bytes_above_limit := integer(),
     earlier_records_expire_ms := integer() | undefined,
-    notice := binary() | undefined
+    notice := binary() | undefined,
+    idempotency_window_secs := integer() | undefined
 }.
 %% The size of a stream, and the readers that hold its records.
 %% <ul>
@@ -600,6 +635,8 @@
 %% <li>`earlier_records_expire_ms': On NATS, the time by which held records from before the stream's first hold still
 %% expire, in milliseconds since the Unix epoch.</li>
 %% <li>`notice': An explanation for the user, if the holds do not protect all records yet.</li>
+%% <li>`idempotency_window_secs': Time for which the stream remembers an idempotency key, in seconds, if the server
+%% supports such keys.</li>
 %% </ul>
 
 -type subscription_details() :: #{
@@ -669,7 +706,8 @@
     backoff_max_ms := integer(),
     strict_order := boolean(),
     shared := boolean(),
-    hold_records := boolean()
+    hold_records := boolean(),
+    job_queue := boolean()
 }.
 %% The settings of a subscription that control redelivery. Each field is the option of the same name.
 %% <ul>
@@ -685,6 +723,7 @@
 %% dead-lettered.</li>
 %% <li>`shared': Whether all consumers share every shard.</li>
 %% <li>`hold_records': Whether the stream keeps its records until the subscription has acknowledged them.</li>
+%% <li>`job_queue': Whether `create_queue' has created the subscription. There is no such option.</li>
 %% </ul>
 
 -type subscription_settings() :: #{
@@ -717,7 +756,9 @@
     dead_letter_problem := binary() | undefined,
     is_estimate := boolean(),
     removed_unread_records := integer(),
-    is_removed_unread_lower_bound := boolean()
+    is_removed_unread_lower_bound := boolean(),
+    scheduled_records := integer(),
+    next_scheduled_ms := integer() | undefined
 }.
 %% The states of the unacknowledged records of a subscription, and what holds them up.
 %% <ul>
@@ -742,6 +783,8 @@
 %% <li>`removed_unread_records': Number of records that retention or a trim has removed before their delivery, since
 %% the subscription was created. A server before 0.8 reports 0.</li>
 %% <li>`is_removed_unread_lower_bound': Whether more records than that may have been removed.</li>
+%% <li>`scheduled_records': Number of scheduled records that are not due yet. The lag does not include them.</li>
+%% <li>`next_scheduled_ms': When the first of them is due, in milliseconds since the Unix epoch.</li>
 %% </ul>
 
 -type view_info() :: #{
@@ -771,7 +814,7 @@ create_stream(Client, Name) -> create_stream(Client, Name, #{}).
 %% @doc Creates a stream.
 %%
 %% Options: `replication_factor', `backlog_duration_secs' (86400), `shard_count' (1), `retention_bytes' (0),
-%% `if_not_exists' (false).
+%% `if_not_exists' (false), `idempotency_window_secs'.
 %%
 %% Errors: `already_exists'; `failed_precondition' if the stream may exist and has another number of shards;
 %% `invalid_argument' if the server rejects the name or an option; `unimplemented' for a size limit on an upstream
@@ -814,8 +857,9 @@ alter_stream(Client, Name) -> alter_stream(Client, Name, #{}).
 %% @doc Changes the retention of a stream: by age with `backlog_duration_secs', and by the size of the whole stream
 %% with `retention_bytes'. 0 removes a limit, and an omitted limit stays unchanged. A shorter time or a lower size
 %% deletes stored records immediately. The result says whether a longer time applies only to new records.
+%% `idempotency_window_secs' is the time for which the stream remembers an idempotency key.
 %%
-%% Options: `backlog_duration_secs', `retention_bytes'.
+%% Options: `backlog_duration_secs', `retention_bytes', `idempotency_window_secs'.
 %%
 %% Errors: `not_found'; `invalid_argument' if no limit is given or one is too large; `unimplemented' on an upstream
 %% server or before `ecff041c'; `outcome_unknown'.
@@ -1087,6 +1131,39 @@ delete_subscription(Client, Subscription) -> delete_subscription(Client, Subscri
 -spec delete_subscription(client(), text(), options()) -> ok | {error, error()}.
 delete_subscription(Client, Subscription, Options) ->
     manage(Client, delete_subscription, [{subscription, hstreamdb_term:text(Subscription)}], named, Options).
+
+%% @equiv create_queue(Client, Name, #{})
+-spec create_queue(client(), text()) -> {ok, queue_info()} | {error, error()}.
+create_queue(Client, Name) -> create_queue(Client, Name, #{}).
+
+%% @doc Creates a job queue unless it exists: a stream and a subscription of this name, and a dead-letter stream. It
+%% keeps each job until it is done, and its consumers need no options to retry failures for more than an hour. With
+%% `order_by_key', a job waits for the earlier jobs of its key. If the stream already has records, `offset' must say
+%% whether they become jobs. An existing queue keeps its settings.
+%%
+%% Options: `order_by_key', `max_deliveries', `backoff_base_ms', `backoff_max_ms', `ack_timeout_secs',
+%% `backlog_duration_secs', `shard_count', `replication_factor', `offset'.
+%%
+%% Errors: `failed_precondition' if an existing stream, subscription or queue of this name does not fit;
+%% `invalid_argument'; `unimplemented' unless all nodes run 0.8 or later.
+-spec create_queue(client(), text(), options()) -> {ok, queue_info()} | {error, error()}.
+create_queue(Client, Name, Options) ->
+    manage(Client, create_queue, [{name, hstreamdb_term:text(Name)}], named, Options).
+
+%% @equiv delete_queue(Client, Name, #{})
+-spec delete_queue(client(), text()) -> ok | {error, error()}.
+delete_queue(Client, Name) -> delete_queue(Client, Name, #{}).
+
+%% @doc Deletes a job queue with its stream and its dead letters. With `force', it is deleted even if it has
+%% unfinished jobs, dead letters, workers or other subscriptions.
+%%
+%% Options: `force' (false).
+%%
+%% Errors: `not_found'; `failed_precondition' if the subscription is not a queue, or is in use and `force' is not set;
+%% `unimplemented' on an upstream server or before 0.8; `outcome_unknown'.
+-spec delete_queue(client(), text(), options()) -> ok | {error, error()}.
+delete_queue(Client, Name, Options) ->
+    manage(Client, delete_queue, [{name, hstreamdb_term:text(Name)}], named, Options).
 
 %% @equiv get_subscription(Client, Subscription, #{})
 -spec get_subscription(client(), text()) -> {ok, subscription_details()} | {error, error()}.

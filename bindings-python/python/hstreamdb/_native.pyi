@@ -290,8 +290,8 @@ class ReceivedRecord(Generic[_T]):
         """Returns the value that the codec decodes. Without a codec: bytes for a raw record, a dict for a
         structured one.
 
-        The dict shows type labels, such as `{"$numberDecimal": "12.50"}`. With `native=True` it has
-        `Decimal`, `datetime` and other native values instead.
+        The dict shows type labels, such as `{"$numberDecimal": "12.50"}`, and the first one logs a warning.
+        With `native=True` it has `Decimal`, `datetime` and other native values instead.
 
         Raises `CodecError` if a structured record is malformed or the codec refuses the record.
         """
@@ -368,6 +368,15 @@ class ReceivedBatch(Generic[_T]):
     `payloads`, `keys`, `ids` and the other columns each return the values of the whole batch in one
     call. `records` creates one object per record. If the batch cannot be decoded, all of these except
     `ids` raise `CodecError`. The batch can still be acknowledged.
+
+    To test a handler, construct a batch from values or records. The `outcome` of each record shows its
+    decision.
+
+    >>> batch = hstreamdb.ReceivedBatch([{"quantity": 2}, hstreamdb.ReceivedRecord(b"?", key="bob")])
+    >>> batch.records[1].reject("not an order")
+    >>> batch.ack()
+    >>> [record.outcome for record in batch]
+    [('ack', None), ('reject', 'not an order')]
     """
 
     @overload
@@ -458,10 +467,23 @@ class ReceivedBatch(Generic[_T]):
 
 @final
 class HandlerContext:
-    """The optional second argument of a handler: the attempt number and the signals to give up."""
+    """The optional second argument of a handler: the attempt number and the signals to give up.
+
+    To test a handler, construct a context, and signal it with `interrupt`.
+
+    >>> context = hstreamdb.HandlerContext(tries=2)
+    >>> context.interrupt()
+    >>> context.tries, context.is_stopping, context.is_cancelled
+    (2, True, True)
+    """
 
     def __new__(cls, *, tries: int = 1) -> "HandlerContext": ...
-    def interrupt(self, *, stopping: bool = True) -> None: ...
+    def interrupt(self, *, stopping: bool = True) -> None:
+        """Signals a constructed context as a stop does or, with `stopping=False`, as a lost lease does.
+
+        Raises `TypeError` for the context of a consumer's handler.
+        """
+
     @property
     def tries(self) -> int:
         """The attempt number for this batch or record, starting at 1. Redeliveries by the server are not
@@ -503,7 +525,7 @@ class Receipt:
         """Waits for the append and returns the id (a list of ids for `submit_many`), or raises the append's
         error.
 
-        Raises the built-in `TimeoutError` after `timeout` seconds. The append continues in that case.
+        Raises the built-in `TimeoutError` after `timeout` seconds. The append continues until `withdraw`.
         `done` tells this from an append that has failed with `hstreamdb.TimeoutError`.
         """
 
@@ -514,7 +536,11 @@ class Receipt:
         """Sends the append without waiting for `batch_max_age_ms`."""
 
     def withdraw(self) -> bool:
-        """Withdraws the append."""
+        """Withdraws the append unless it was already sent. Never blocks.
+
+        If it returns `True`, none of the records is or will be stored, and `result` raises
+        `hstreamdb.CancelledError`. A named producer then stops.
+        """
 
     def done(self) -> bool:
         """Returns whether the append is stored or has failed. Never blocks."""
@@ -581,7 +607,7 @@ class Client(ClientCalls):
         `codec` is as for `producer`. An instance of a dataclass, or of a pydantic, msgspec or protobuf
         class, needs none.
 
-        Options: `compression`, `compression_level`.
+        The other arguments are as for `Producer.append`. Options: `compression`, `compression_level`.
 
         Raises `NotFoundError` for an unknown stream, and the errors of `Producer.append`.
         """
@@ -739,6 +765,9 @@ class Client(ClientCalls):
         `date`, `time`, `timedelta`, `Decimal` and `bytes` values. Reading issues a `QueryWarning` if rows
         were dropped.
 
+        With a `codec`, each row is decoded like a record, and `native` has no effect. An invalid row raises
+        `CodecError` after the rows before it.
+
         Raises `InvalidArgumentError` for a parameter that has no SQL type. The first use of the iterator
         raises the errors of the statement.
         """
@@ -819,7 +848,7 @@ class SyncClient(SyncClientCalls):
         `codec` is as for `producer`. An instance of a dataclass, or of a pydantic, msgspec or protobuf
         class, needs none.
 
-        Options: `compression`, `compression_level`.
+        The other arguments are as for `Producer.append`. Options: `compression`, `compression_level`.
 
         Raises `NotFoundError` for an unknown stream, and the errors of `Producer.append`.
         """
@@ -978,6 +1007,9 @@ class SyncClient(SyncClientCalls):
         `date`, `time`, `timedelta`, `Decimal` and `bytes` values. Reading issues a `QueryWarning` if rows
         were dropped.
 
+        With a `codec`, each row is decoded like a record, and `native` has no effect. An invalid row raises
+        `CodecError` after the rows before it.
+
         Raises `InvalidArgumentError` for a parameter that has no SQL type. The first use of the iterator
         raises the errors of the statement.
         """
@@ -1045,11 +1077,15 @@ class Producer(Generic[_P]):
         producer with a codec encodes every other value with it. A producer with a `name` needs an
         increasing `sequence` number for each record.
 
+        Records with the same `key` and `idempotency_key` are stored once within the stream's window, which
+        is two minutes unless set. The id of a repeat has `is_duplicate`. Subscriptions deliver the record
+        no earlier than the `datetime` in `deliver_at`, or than `delay` seconds after it is stored.
+
         For throughput, call it many times before awaiting: records appended while others are in flight
         share a batch.
 
-        Within a shard, records are stored in call order. Cancellation withdraws a record that is waiting
-        for buffer space, but not one that was sent.
+        Within a shard, records are stored in call order. Cancellation withdraws the record unless it was
+        already sent.
 
         Raises `InvalidArgumentError` (code 207) if the record is too large, `OverloadedError` if the buffer
         is full, `OutcomeUnknownError` if the record may or may not be stored, `NotFoundError` if the stream
@@ -1090,7 +1126,8 @@ class Producer(Generic[_P]):
 
         `keys` is one key per payload, one key for all, or `None`. `attributes` is one mapping per payload,
         one for all, or `None`. `sequences` is one number per payload, such as a `range`, for a producer
-        with a `name`.
+        with a `name`. `idempotency_keys` has a key or `None` for each payload. `deliver_at` and `delay` are
+        one per payload, or one for all.
 
         Raises the errors of `append`. If only some records fail, it raises the error of the first. Its
         `ids` has the id of each stored record and `None` for the others. Its `errors` is a list of `(start,
@@ -1242,11 +1279,15 @@ class SyncProducer(Generic[_P]):
         producer with a codec encodes every other value with it. A producer with a `name` needs an
         increasing `sequence` number for each record.
 
+        Records with the same `key` and `idempotency_key` are stored once within the stream's window, which
+        is two minutes unless set. The id of a repeat has `is_duplicate`. Subscriptions deliver the record
+        no earlier than the `datetime` in `deliver_at`, or than `delay` seconds after it is stored.
+
         For throughput, call it many times before awaiting: records appended while others are in flight
         share a batch.
 
-        Within a shard, records are stored in call order. Cancellation withdraws a record that is waiting
-        for buffer space, but not one that was sent.
+        Within a shard, records are stored in call order. Cancellation withdraws the record unless it was
+        already sent.
 
         Raises `InvalidArgumentError` (code 207) if the record is too large, `OverloadedError` if the buffer
         is full, `OutcomeUnknownError` if the record may or may not be stored, `NotFoundError` if the stream
@@ -1287,7 +1328,8 @@ class SyncProducer(Generic[_P]):
 
         `keys` is one key per payload, one key for all, or `None`. `attributes` is one mapping per payload,
         one for all, or `None`. `sequences` is one number per payload, such as a `range`, for a producer
-        with a `name`.
+        with a `name`. `idempotency_keys` has a key or `None` for each payload. `deliver_at` and `delay` are
+        one per payload, or one for all.
 
         Raises the errors of `append`. If only some records fail, it raises the error of the first. Its
         `ids` has the id of each stored record and `None` for the others. Its `errors` is a list of `(start,
@@ -2184,8 +2226,8 @@ class Rows(Generic[_R]):
     """An async iterator over the rows of a query, returned by `Client.query` or `select`. `async with`
     closes it.
 
-    Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is
-    bounded.
+    Each row is a `dict`, or the value of the `codec`. Rows arrive in order and exactly once, even
+    across reconnects. Prefetching is bounded.
     """
 
     def open(self) -> Future["Rows[_R]"]:
@@ -2275,8 +2317,8 @@ class Rows(Generic[_R]):
 class SyncRows(Generic[_R]):
     """An iterator over the rows of a query, returned by `SyncClient.query` or `select`. `with` closes it.
 
-    Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is
-    bounded.
+    Each row is a `dict`, or the value of the `codec`. Rows arrive in order and exactly once, even
+    across reconnects. Prefetching is bounded.
     """
 
     def open(self) -> "SyncRows[_R]":

@@ -103,6 +103,7 @@ class HandlerOptions(TypedDict, total=False):
     max_overdue_ms: Union[int, timedelta, None]
     max_overdue_handlers: Union[int, None]
     rerun_abandoned: Union[bool, None]
+    until_caught_up: Union[bool, None]
     stop_grace_ms: Union[int, timedelta, None]
     stop_timeout_ms: Union[int, timedelta, None]
 
@@ -129,6 +130,7 @@ class StreamOptions(TypedDict, total=False):
     shard_count: Union[int, None]
     retention_bytes: Union[int, None]
     exist_ok: Union[bool, None]
+    idempotency_window_secs: Union[int, timedelta, None]
 
 class SubscriptionOptions(TypedDict, total=False):
     ack_timeout_secs: Union[int, timedelta, None]

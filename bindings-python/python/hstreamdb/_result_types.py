@@ -12,9 +12,7 @@ def _repr_with_attributes(result: Any) -> str:
     return "%s(%s)" % (type(result).__name__, ", ".join("%s=%r" % field for field in fields))
 
 
-class StreamRetention(NamedTuple):
-    """The limits of a stream after a change."""
-
+class _StreamRetention(NamedTuple):
     #: Retention time in seconds. 0 keeps records indefinitely.
     backlog_duration_secs: int
     #: Size limit in bytes. 0 is unlimited.
@@ -23,6 +21,37 @@ class StreamRetention(NamedTuple):
     new_records_only: bool
     #: An explanation for the user, if the change applies only to new records.
     notice: Optional[str]
+
+
+class StreamRetention(_StreamRetention):
+    """The limits of a stream after a change.
+
+    The tuple has the first 4 fields. The others are only attributes.
+    """
+
+    #: Time for which the stream remembers an idempotency key, in seconds, if the server supports such keys.
+    idempotency_window_secs: Optional[int] = None
+
+    def __new__(
+        cls,
+        backlog_duration_secs: int,
+        retention_bytes: int,
+        new_records_only: bool,
+        notice: Optional[str],
+        idempotency_window_secs: Optional[int] = None,
+    ) -> "StreamRetention":
+        result = super().__new__(
+            cls,
+            backlog_duration_secs,
+            retention_bytes,
+            new_records_only,
+            notice,
+        )
+        result.idempotency_window_secs = idempotency_window_secs
+        return result
+
+    def __repr__(self) -> str:
+        return _repr_with_attributes(self)
 
 
 class StreamHolder(NamedTuple):
@@ -68,6 +97,8 @@ class StreamStorage(_StreamStorage):
     earlier_records_expire_ms: Optional[int] = None
     #: An explanation for the user, if the holds do not protect all records yet.
     notice: Optional[str] = None
+    #: Time for which the stream remembers an idempotency key, in seconds, if the server supports such keys.
+    idempotency_window_secs: Optional[int] = None
 
     def __new__(
         cls,
@@ -80,6 +111,7 @@ class StreamStorage(_StreamStorage):
         held_bytes_above_limit: int = 0,
         earlier_records_expire_ms: Optional[int] = None,
         notice: Optional[str] = None,
+        idempotency_window_secs: Optional[int] = None,
     ) -> "StreamStorage":
         result = super().__new__(
             cls,
@@ -93,6 +125,7 @@ class StreamStorage(_StreamStorage):
         result.held_bytes_above_limit = held_bytes_above_limit
         result.earlier_records_expire_ms = earlier_records_expire_ms
         result.notice = notice
+        result.idempotency_window_secs = idempotency_window_secs
         return result
 
     def __repr__(self) -> str:
@@ -179,6 +212,8 @@ class SubscriptionPolicy(_SubscriptionPolicy):
     shared: bool = False
     #: Whether the stream keeps its records until the subscription has acknowledged them.
     hold_records: bool = False
+    #: Whether `create_queue` has created the subscription. There is no such option.
+    job_queue: bool = False
 
     def __new__(
         cls,
@@ -190,6 +225,7 @@ class SubscriptionPolicy(_SubscriptionPolicy):
         strict_order: bool,
         shared: bool = False,
         hold_records: bool = False,
+        job_queue: bool = False,
     ) -> "SubscriptionPolicy":
         result = super().__new__(
             cls,
@@ -202,10 +238,34 @@ class SubscriptionPolicy(_SubscriptionPolicy):
         )
         result.shared = shared
         result.hold_records = hold_records
+        result.job_queue = job_queue
         return result
 
     def __repr__(self) -> str:
         return _repr_with_attributes(self)
+
+
+class Queue(NamedTuple):
+    """The current settings of a job queue."""
+
+    #: Name of the queue, of its stream and of its subscription.
+    name: str
+    #: The stream of the jobs that have failed permanently, unless it was removed from the subscription.
+    dead_letter_stream: Optional[str]
+    #: Whether a job waits until all earlier jobs of its key are acknowledged or dead-lettered.
+    order_by_key: bool
+    #: Number of attempts after which a job becomes a dead letter, or 0 if there is no limit.
+    max_deliveries: int
+    #: Milliseconds before the first retry.
+    backoff_base_ms: int
+    #: Maximum milliseconds before a retry.
+    backoff_max_ms: int
+    #: Seconds that a consumer has for a job, unless it extends them.
+    ack_timeout_secs: int
+    #: Seconds for which finished jobs are kept, and the longest delay of a job. 0 is unlimited.
+    backlog_duration_secs: int
+    #: Number of shards.
+    shard_count: int
 
 
 class SubscriptionSettings(NamedTuple):
@@ -286,6 +346,10 @@ class SubscriptionStatus(_SubscriptionStatus):
     removed_unread_records: int = 0
     #: Whether more records than that may have been removed.
     is_removed_unread_lower_bound: bool = False
+    #: Number of scheduled records that are not due yet. The lag does not include them.
+    scheduled_records: int = 0
+    #: When the first of them is due, in milliseconds since the Unix epoch.
+    next_scheduled_ms: Optional[int] = None
 
     def __new__(
         cls,
@@ -307,6 +371,8 @@ class SubscriptionStatus(_SubscriptionStatus):
         is_estimate: bool,
         removed_unread_records: int = 0,
         is_removed_unread_lower_bound: bool = False,
+        scheduled_records: int = 0,
+        next_scheduled_ms: Optional[int] = None,
     ) -> "SubscriptionStatus":
         result = super().__new__(
             cls,
@@ -329,6 +395,8 @@ class SubscriptionStatus(_SubscriptionStatus):
         )
         result.removed_unread_records = removed_unread_records
         result.is_removed_unread_lower_bound = is_removed_unread_lower_bound
+        result.scheduled_records = scheduled_records
+        result.next_scheduled_ms = next_scheduled_ms
         return result
 
     def __repr__(self) -> str:
@@ -609,6 +677,7 @@ __all__ = [
     "NodeStats",
     "ProducerName",
     "Query",
+    "Queue",
     "ReaderLoss",
     "RetentionReport",
     "Schema",

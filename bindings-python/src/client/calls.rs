@@ -26,6 +26,8 @@ impl ClientBase {
     ///   limit. Requires server support.
     /// - `exist_ok=False`: Succeed if the stream exists, and leave it unchanged. If a given shard_count
     ///   differs, the call fails. If another given option differs, the client logs a warning.
+    /// - `idempotency_window_secs`: Time for which the stream remembers an idempotency key; at most the
+    ///   retention time. Default: 120. Requires server support.
     #[pyo3(signature = (name, *, timeout = None, **options))]
     fn create_stream<'py>(
         &self,
@@ -74,25 +76,34 @@ impl ClientBase {
     /// Changes the retention of a stream: by age with `backlog_duration_secs`, and by the size of the whole
     /// stream with `retention_bytes`. 0 removes a limit, and an omitted limit stays unchanged. A shorter
     /// time or a lower size deletes stored records immediately. The result says whether a longer time
-    /// applies only to new records.
+    /// applies only to new records. `idempotency_window_secs` is the time for which the stream remembers an
+    /// idempotency key.
     ///
     /// Result: `StreamRetention`.
     ///
     /// Raises `NotFoundError`; `InvalidArgumentError` if no limit is given or one is too large;
     /// `UnimplementedError` on an upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like
     /// every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (name, *, backlog_duration_secs = None, retention_bytes = None, timeout = None))]
+    #[pyo3(signature = (name, *, backlog_duration_secs = None, retention_bytes = None, idempotency_window_secs = None, timeout = None))]
     fn alter_stream<'py>(
         &self,
         py: Python<'py>,
         name: String,
         backlog_duration_secs: Option<&Bound<'py, PyAny>>,
         retention_bytes: Option<&Bound<'py, PyAny>>,
+        idempotency_window_secs: Option<&Bound<'py, PyAny>>,
         timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let backlog_duration_secs = integer("backlog_duration_secs", backlog_duration_secs)?;
         let retention_bytes = integer("retention_bytes", retention_bytes)?;
-        self.call(py, "alter_stream", timeout, named_values![name, backlog_duration_secs, retention_bytes])
+        let idempotency_window_secs = integer("idempotency_window_secs", idempotency_window_secs)?;
+        let values = named_values![
+            name,
+            backlog_duration_secs,
+            retention_bytes,
+            idempotency_window_secs
+        ];
+        self.call(py, "alter_stream", timeout, values)
     }
 
     /// Returns the size of a stream, its size limit, and the readers that hold its records.
@@ -410,6 +421,74 @@ impl ClientBase {
         timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "delete_subscription", timeout, named_values![subscription, force])
+    }
+
+    /// Creates a job queue unless it exists: a stream and a subscription of this name, and a dead-letter
+    /// stream. It keeps each job until it is done, and its consumers need no options to retry failures for
+    /// more than an hour. With `order_by_key`, a job waits for the earlier jobs of its key. If the stream
+    /// already has records, `offset` must say whether they become jobs. An existing queue keeps its
+    /// settings.
+    ///
+    /// `offset`: `"earliest"`, `"latest"`.
+    ///
+    /// Result: `Queue`.
+    ///
+    /// Raises `FailedPreconditionError` if an existing stream, subscription or queue of this name does not
+    /// fit; `InvalidArgumentError`; `UnimplementedError` unless all nodes run 0.8 or later; or, like every
+    /// call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (name, *, order_by_key = None, max_deliveries = None, backoff_base_ms = None, backoff_max_ms = None, ack_timeout_secs = None, backlog_duration_secs = None, shard_count = None, replication_factor = None, offset = None, timeout = None))]
+    fn create_queue<'py>(
+        &self,
+        py: Python<'py>,
+        name: String,
+        order_by_key: Option<bool>,
+        max_deliveries: Option<&Bound<'py, PyAny>>,
+        backoff_base_ms: Option<&Bound<'py, PyAny>>,
+        backoff_max_ms: Option<&Bound<'py, PyAny>>,
+        ack_timeout_secs: Option<&Bound<'py, PyAny>>,
+        backlog_duration_secs: Option<&Bound<'py, PyAny>>,
+        shard_count: Option<&Bound<'py, PyAny>>,
+        replication_factor: Option<&Bound<'py, PyAny>>,
+        offset: Option<String>,
+        timeout: Option<Seconds>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let max_deliveries = integer("max_deliveries", max_deliveries)?;
+        let backoff_base_ms = integer("backoff_base_ms", backoff_base_ms)?;
+        let backoff_max_ms = integer("backoff_max_ms", backoff_max_ms)?;
+        let ack_timeout_secs = integer("ack_timeout_secs", ack_timeout_secs)?;
+        let backlog_duration_secs = integer("backlog_duration_secs", backlog_duration_secs)?;
+        let shard_count = integer("shard_count", shard_count)?;
+        let replication_factor = integer("replication_factor", replication_factor)?;
+        let values = named_values![
+            name,
+            order_by_key,
+            max_deliveries,
+            backoff_base_ms,
+            backoff_max_ms,
+            ack_timeout_secs,
+            backlog_duration_secs,
+            shard_count,
+            replication_factor,
+            offset
+        ];
+        self.call(py, "create_queue", timeout, values)
+    }
+
+    /// Deletes a job queue with its stream and its dead letters. With `force`, it is deleted even if it has
+    /// unfinished jobs, dead letters, workers or other subscriptions.
+    ///
+    /// Raises `NotFoundError`; `FailedPreconditionError` if the subscription is not a queue, or is in use
+    /// and `force` is not set; `UnimplementedError` on an upstream server or before 0.8;
+    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (name, *, force = false, timeout = None))]
+    fn delete_queue<'py>(
+        &self,
+        py: Python<'py>,
+        name: String,
+        force: bool,
+        timeout: Option<Seconds>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "delete_queue", timeout, named_values![name, force])
     }
 
     /// Returns the settings and the position of a subscription.

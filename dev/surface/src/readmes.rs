@@ -13,7 +13,7 @@ const READMES: [&str; 4] = [
 const HEADER: &str = "| Task | Call |\n| --- | --- |\n";
 
 /// Each task with its page in `docs/guides/clients`, and its call in the order of [`READMES`].
-const TASKS: [(&str, &str, [&str; 4]); 6] = [
+const TASKS: [(&str, &str, [&str; 4]); 7] = [
     (
         "Write",
         "writing",
@@ -32,6 +32,16 @@ const TASKS: [(&str, &str, [&str; 4]); 6] = [
             "`consumer.runRecords`",
             "`consumer.run_records`",
             "`hstreamdb_consumer`, with `handle_record/2`",
+        ],
+    ),
+    (
+        "Run jobs",
+        "jobs",
+        [
+            "`client.create_queue`",
+            "`client.createQueue`",
+            "`client.create_queue`",
+            "`hstreamdb:create_queue/2`",
         ],
     ),
     (
