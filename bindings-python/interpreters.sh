@@ -2,7 +2,7 @@
 # Prints `VERSION PROGRAM` for each supported CPython in PATH or pyenv, except for the version of python3:
 # bindings-python/interpreters.sh [VERSION...]
 set -euo pipefail
-[ $# -gt 0 ] || set -- 3.{7..14}
+[ $# -gt 0 ] || set -- 3.{7..15}
 default=$(python3 -c 'import sys; print("%d.%d" % sys.version_info[:2])')
 for version in "$@"; do
     [ "$version" != "$default" ] || continue

@@ -15,7 +15,7 @@ system:*)
     runs=("$python" "$tests"/system/test_*.py)
     if [ -n "$(bindings-python/interpreters.sh 3.7)" ]; then
         # These depend most on the interpreter: event loops, threads, signals, forks, exit and annotations.
-        runs+=(.setup/python-3.7/bin/python "$tests"/test_{codecs,edges,models,process,records,scheduling,structured,sync}.py)
+        runs+=(.setup/python-3.7/bin/python "$tests"/test_{codecs,coroutine_functions,edges,models,process,records,scheduling,structured,sync}.py)
     else
         runs+=(--skipped "Python 3.7 is not installed")
     fi

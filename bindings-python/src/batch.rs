@@ -23,6 +23,14 @@ use pyo3::{
 /// `payloads`, `keys`, `ids` and the other columns each return the values of the whole batch in one call. `records`
 /// creates one object per record. If the batch cannot be decoded, all of these except `ids` raise `CodecError`. The
 /// batch can still be acknowledged.
+///
+/// To test a handler, construct a batch from values or records. The `outcome` of each record shows its decision.
+///
+/// >>> batch = hstreamdb.ReceivedBatch([{"quantity": 2}, hstreamdb.ReceivedRecord(b"?", key="bob")])
+/// >>> batch.records[1].reject("not an order")
+/// >>> batch.ack()
+/// >>> [record.outcome for record in batch]
+/// [('ack', None), ('reject', 'not an order')]
 #[pyclass(frozen, module = "hstreamdb")]
 pub struct ReceivedBatch {
     inner: hstreamdb::ReceivedBatch,
@@ -30,12 +38,23 @@ pub struct ReceivedBatch {
     acker: Option<Acker>,
     codec: Option<Codec>,
     records: PyOnceLock<Py<PyList>>,
+    /// The records of a batch that a test constructed. Each has its own codec and outcome.
+    constructed: Option<Vec<Py<ReceivedRecord>>>,
 }
 
 impl ReceivedBatch {
     /// Wraps a batch. Acks go to `acker`.
     pub fn new(inner: hstreamdb::ReceivedBatch, acker: Option<Acker>) -> Self {
-        ReceivedBatch { inner, acker, codec: None, records: PyOnceLock::new() }
+        ReceivedBatch { inner, acker, codec: None, records: PyOnceLock::new(), constructed: None }
+    }
+
+    /// Creates a batch that no server has delivered.
+    pub fn constructed(py: Python<'_>, records: Vec<Bound<'_, ReceivedRecord>>) -> PyResult<Self> {
+        let copies: Vec<_> = records.iter().map(|record| record.get().inner().clone()).collect();
+        let count = records.first().and_then(|record| record.get().delivery_count());
+        let inner = hstreamdb::ReceivedBatch::from_records(&copies, count);
+        let batch = ReceivedBatch::new(inner.map_err(|error| errors::raise(py, &error))?, None);
+        Ok(ReceivedBatch { constructed: Some(records.into_iter().map(Bound::unbind).collect()), ..batch })
     }
 
     /// Sets the codec of `values` and of the records.
@@ -44,7 +63,12 @@ impl ReceivedBatch {
     }
 
     fn settle(&self, py: Python<'_>, settlement: &Settlement) -> PyResult<()> {
-        settlement.send(py, self.acker.as_ref(), self.inner.ids())
+        match &self.constructed {
+            Some(records) => {
+                records.iter().try_for_each(|record| record.get().settle(py, settlement.clone()))
+            }
+            None => settlement.send(py, self.acker.as_ref(), self.inner.ids()),
+        }
     }
 
     /// All records.
@@ -71,6 +95,9 @@ impl ReceivedBatch {
     #[getter]
     fn records<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
         let records = self.records.get_or_try_init(py, || {
+            if let Some(records) = &self.constructed {
+                return Ok(PyList::new(py, records)?.unbind());
+            }
             let decoded =
                 gate::detach(py, || self.inner.records()).map_err(|error| errors::raise(py, &error))?;
             let settler = self.acker.clone().map_or(Settler::None, Settler::Consumer);
@@ -123,6 +150,9 @@ impl ReceivedBatch {
     /// Returns `ReceivedRecord.value` of every record.
     #[pyo3(signature = (*, native = false))]
     fn values<'py>(&self, py: Python<'py>, native: bool) -> PyResult<Bound<'py, PyList>> {
+        if let Some(records) = &self.constructed {
+            return column(py, records.iter().map(|record| record.get().value(py, native)));
+        }
         let content = self.content(py)?;
         let mut decoder = DictDecoder::new(py);
         let value = |(record, id): (&RecordLocation, &hstreamdb::RecordId)| {

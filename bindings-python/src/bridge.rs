@@ -8,7 +8,13 @@ use hstreamdb::{
     Error, ErrorKind,
     bindings::{CancelToken, Runtime},
 };
-use pyo3::{exceptions::PyRuntimeError, intern, prelude::*, sync::PyOnceLock, types::PyWeakrefReference};
+use pyo3::{
+    exceptions::PyRuntimeError,
+    intern,
+    prelude::*,
+    sync::PyOnceLock,
+    types::{IntoPyDict as _, PyWeakrefReference},
+};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 /// Converts a result to the value of a future, on the loop's thread. Dropped unused if the future was cancelled.
@@ -77,9 +83,16 @@ fn resolve(future: &Bound<'_, PyAny>, outcome: PyResult<Py<PyAny>>) -> PyResult<
     Ok(())
 }
 
+fn new_future<'py>(event_loop: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+    static FUTURE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    let py = event_loop.py();
+    let options = [(intern!(py, "loop"), event_loop)].into_py_dict(py)?;
+    FUTURE.import(py, "hstreamdb._futures", "Future")?.call((), Some(&options))
+}
+
 /// An asyncio future that is resolved already.
 pub fn ready(py: Python<'_>, outcome: PyResult<Py<PyAny>>) -> PyResult<Bound<'_, PyAny>> {
-    let future = Port::of_running_loop(py)?.0.call_method0(intern!(py, "create_future"))?;
+    let future = new_future(&Port::of_running_loop(py)?.0)?;
     resolve(&future, outcome)?;
     Ok(future)
 }
@@ -192,7 +205,7 @@ impl Promise {
     pub fn new(py: Python<'_>) -> PyResult<(Promise, Bound<'_, PyAny>)> {
         let _staying = gate::stay(py);
         let (event_loop, port) = Port::of_running_loop(py)?;
-        let future = event_loop.call_method0(intern!(py, "create_future"))?;
+        let future = new_future(&event_loop)?;
         Ok((Promise(Some((port, future.clone().unbind()))), future))
     }
 

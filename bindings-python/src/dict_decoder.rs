@@ -5,6 +5,7 @@ use crate::{
     field_names::FieldNames,
     gate,
     labels::{self, Tokens},
+    listener,
     lock::lock,
     row_values,
 };
@@ -17,7 +18,10 @@ use pyo3::{
     prelude::*,
     types::{PyBytes, PyDict, PyList, PyString},
 };
-use std::sync::Mutex;
+use std::sync::{
+    Mutex,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 /// A dict with more fields has to grow while it is filled. Copying a template is cheaper.
 const MAX_SMALL_DICT_FIELDS: usize = 5;
@@ -32,6 +36,12 @@ static IDLE: Mutex<[Option<Box<State>>; IDLE_STATES]> = Mutex::new([const { None
 /// Without the GIL, threads decode at the same time.
 const IDLE_STATES: usize = if cfg!(Py_GIL_DISABLED) { 16 } else { 1 };
 
+/// Whether [`LABEL_WARNING`] has been logged.
+static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+const LABEL_WARNING: &str = "a record was read with type labels, such as {\"$timestamp\": ...}, in place of its times, \
+    decimals, bytes or large integers; to get the values, use value(native=True), values(native=True) or codec=dict. \
+    record.json() returns the labels without this warning";
+
 #[derive(Default)]
 struct State {
     wire: StructDecoder,
@@ -44,6 +54,8 @@ enum Form {
     /// JSON values, with whole numbers as integers.
     #[default]
     Plain,
+    /// Like `Plain`, with a warning about the first type label.
+    Watched,
     /// JSON values, with all numbers as floats.
     FloatsOnly,
     /// The values of `row_values::object_of`, without type labels.
@@ -89,9 +101,13 @@ impl<'py> DictDecoder<'py> {
 
     /// Returns the dict of a payload. Raises `CodecError`, with the id, if the payload is malformed.
     pub fn dict(&mut self, id: RecordId, payload: &[u8]) -> PyResult<Bound<'py, PyAny>> {
+        self.dict_in(self.form, id, payload)
+    }
+
+    fn dict_in(&mut self, form: Form, id: RecordId, payload: &[u8]) -> PyResult<Bound<'py, PyAny>> {
         let py = self.py;
         let _staying = gate::stay(py);
-        let dict = self.with_state(self.form, payload, |State { wire, objects }| {
+        let dict = self.with_state(form, payload, |State { wire, objects }| {
             wire.decode(id, payload, |tokens| objects.record(py, &mut tokens.iter()))
         });
         dict.map_err(|error| errors::raise(py, &error))?
@@ -112,6 +128,9 @@ impl<'py> DictDecoder<'py> {
                 let _staying = gate::stay(py);
                 let dict = self.native_dict(kind, payload);
                 dict.map_err(|error| errors::raise(py, &error.with_resource(format!("record {id}"))))?
+            }
+            PayloadKind::HRecord if self.form == Form::Plain && !HAS_WARNED.load(Relaxed) => {
+                self.dict_in(Form::Watched, id, payload)
             }
             PayloadKind::HRecord => self.dict(id, payload),
         }
@@ -237,6 +256,7 @@ impl Objects {
         }
         let is_float =
             |magnitude| self.form == Form::FloatsOnly || (is_native && magnitude > MAX_EXACT_INTEGER);
+        let mut unread = tokens.clone();
         match tokens.next().copied() {
             Some(Token::Text(text) | Token::Name(text)) => text.into_bound_py_any(py),
             // The integers were stored as floats, so these casts are exact.
@@ -248,7 +268,15 @@ impl Objects {
             Some(Token::Unsigned(number)) => number.into_bound_py_any(py),
             Some(Token::Float(number)) => number.into_bound_py_any(py),
             Some(Token::Bool(truth)) => truth.into_bound_py_any(py),
-            Some(Token::Object(count)) => self.object(py, count, tokens),
+            Some(Token::Object(count)) => {
+                if self.form == Form::Watched
+                    && labels::take(&mut unread).is_some()
+                    && !HAS_WARNED.swap(true, Relaxed)
+                {
+                    listener::log(py, "warning", LABEL_WARNING, None);
+                }
+                self.object(py, count, tokens)
+            }
             Some(Token::List(count)) => {
                 let list = PyList::empty(py);
                 for _ in 0..count {

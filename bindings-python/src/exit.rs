@@ -1,6 +1,6 @@
 //! Hooks for interpreter exit and `fork`.
 
-use crate::{consumer::ConsumerSlot, gate, lock::lock, logs, runtime, unseen};
+use crate::{child_exit, consumer::ConsumerSlot, gate, lock::lock, logs, runtime, unseen};
 use hstreamdb::bindings::handlers::leave_at_exit;
 use pyo3::prelude::*;
 use std::{
@@ -57,5 +57,6 @@ pub fn _after_fork_in_parent() {
 pub fn _after_fork(py: Python<'_>) {
     gate::after_fork();
     lock(&CONSUMERS).clear();
+    child_exit::after_fork();
     logs::after_fork(py);
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     batch::ReceivedBatch, consumer::ConsumerBase, producer::ProducerBase, reader::ReaderBase,
-    record::ReceivedRecord,
+    record::ReceivedRecord, rows::RowsBase,
 };
 use pyo3::{prelude::*, types::PyType};
 
@@ -18,4 +18,4 @@ macro_rules! generic {
     )*};
 }
 
-generic!(ConsumerBase, ProducerBase, ReaderBase, ReceivedBatch, ReceivedRecord);
+generic!(ConsumerBase, ProducerBase, ReaderBase, ReceivedBatch, ReceivedRecord, RowsBase);

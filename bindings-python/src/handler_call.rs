@@ -41,6 +41,8 @@ pub struct HandlerCall {
     work: Py<PyAny>,
     #[pyo3(get)]
     context: Py<HandlerContext>,
+    core: ForkGuard<Arc<CoreContext>>,
+    run: Arc<RunScope>,
     /// Whether this call raises the timeout of an overdue one instead of calling the handler.
     reports_timeout: bool,
     has_failed: AtomicBool,
@@ -74,8 +76,11 @@ impl HandlerCall {
         work: Py<PyAny>,
         context: Arc<CoreContext>,
     ) -> PyResult<Self> {
-        let context = Py::new(py, HandlerContext { inner: ForkGuard::new(context), run: run.clone() })?;
+        let core = ForkGuard::new(context.clone());
+        let context = Py::new(py, HandlerContext::of_call(context, run.clone()))?;
         Ok(HandlerCall {
+            core,
+            run: run.clone(),
             worker: ForkGuard::new(worker),
             work,
             context,
@@ -86,11 +91,11 @@ impl HandlerCall {
     }
 
     fn core(&self) -> &Arc<CoreContext> {
-        &self.context.get().inner
+        &self.core
     }
 
     fn run(&self) -> &Arc<RunScope> {
-        &self.context.get().run
+        &self.run
     }
 
     fn timeout_report(&self, py: Python<'_>, context: Arc<CoreContext>) -> PyResult<HandlerCall> {

@@ -1,29 +1,32 @@
 //! The `HandlerContext` class, and the detection of calls from inside a handler.
 
-use crate::{fork_guard::ForkGuard, gate, run_scope::RunScope};
+use crate::{bridge::Port, caller::Caller, fork_guard::ForkGuard, gate, run_scope::RunScope};
 use hstreamdb::{
     HandlerContext as CoreContext,
     bindings::{CancelToken, call_token},
 };
-use pyo3::{prelude::*, sync::PyOnceLock};
+use pyo3::{exceptions::PyTypeError, prelude::*, sync::PyOnceLock};
 use std::sync::Arc;
 
-fn current(py: Python<'_>) -> PyResult<Option<Bound<'_, HandlerContext>>> {
+fn current(py: Python<'_>) -> PyResult<Option<(Arc<CoreContext>, Arc<RunScope>)>> {
     static CURRENT: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let current = CURRENT.import(py, "hstreamdb._handling", "current_handler")?.call_method0("get")?;
-    Ok(current.cast_into::<HandlerContext>().ok().filter(|handler| handler.get().inner.is_same_process()))
+    Ok(match current.cast::<HandlerContext>().map(|handler| &handler.get().0) {
+        Ok(Origin::Call(core, run)) if core.is_same_process() => Some((Arc::clone(core), run.clone())),
+        _ => None,
+    })
 }
 
 /// Returns the context of the calling handler, if any. `stop` and `close` must not wait for that handler.
 pub fn calling_handler(py: Python<'_>) -> PyResult<Option<CoreContext>> {
-    Ok(current(py)?.map(|handler| CoreContext::clone(&handler.get().inner)))
+    Ok(current(py)?.map(|(core, _)| CoreContext::clone(&core)))
 }
 
 /// Marks the span of the calling handler as failed, if it has one.
 pub fn trace_rejection(py: Python<'_>, reason: &str) -> PyResult<()> {
     let _staying = gate::stay(py);
     let handler = current(py)?;
-    let Some(tracer) = handler.as_ref().and_then(|handler| handler.get().run.caller.tracer()) else {
+    let Some(tracer) = handler.as_ref().and_then(|(_, run)| run.caller.tracer()) else {
         return Ok(());
     };
     tracer.object().call_method1(py, "rejected", (reason,)).map(drop)
@@ -38,21 +41,39 @@ pub async fn within<F: Future>(handler: Option<CoreContext>, call: F) -> F::Outp
 }
 
 /// The optional second argument of a handler: the attempt number and the signals to give up.
+///
+/// To test a handler, construct a context, and signal it with `interrupt`.
+///
+/// >>> context = hstreamdb.HandlerContext(tries=2)
+/// >>> context.interrupt()
+/// >>> context.tries, context.is_stopping, context.is_cancelled
+/// (2, True, True)
 #[pyclass(frozen, module = "hstreamdb")]
-pub struct HandlerContext {
-    pub inner: ForkGuard<Arc<CoreContext>>,
-    pub run: Arc<RunScope>,
+pub struct HandlerContext(Origin);
+
+enum Origin {
+    Call(ForkGuard<Arc<CoreContext>>, Arc<RunScope>),
+    Test { tries: u32, stopping: CancelToken, cancelled: CancelToken },
 }
 
 impl HandlerContext {
+    /// Wraps the core's context of a call.
+    pub fn of_call(core: Arc<CoreContext>, run: Arc<RunScope>) -> Self {
+        HandlerContext(Origin::Call(ForkGuard::new(core), run))
+    }
+
     /// Waits for `signal`, or for the end of the run.
     fn wait<'py>(&self, py: Python<'py>, signal: CancelToken) -> PyResult<Bound<'py, PyAny>> {
-        let RunScope { caller, end, .. } = &*self.run;
-        let run = CancelToken::clone(end);
+        let (caller, end) = match &self.0 {
+            Origin::Call(_, run) => (run.caller.clone(), CancelToken::clone(&run.end)),
+            Origin::Test { stopping, .. } => {
+                (Caller::new(py, Port::of_running_loop(py).is_err(), None)?, stopping.clone())
+            }
+        };
         caller.call_none(py, async move {
             tokio::select! {
                 () = signal.cancelled() => {}
-                () = run.cancelled() => {}
+                () = end.cancelled() => {}
             }
             Ok(())
         })
@@ -61,10 +82,36 @@ impl HandlerContext {
 
 #[pymethods]
 impl HandlerContext {
+    #[new]
+    #[pyo3(signature = (*, tries = 1))]
+    fn construct(tries: u32) -> Self {
+        HandlerContext(Origin::Test { tries, stopping: CancelToken::new(), cancelled: CancelToken::new() })
+    }
+
+    /// Signals a constructed context as a stop does or, with `stopping=False`, as a lost lease does.
+    ///
+    /// Raises `TypeError` for the context of a consumer's handler.
+    #[pyo3(signature = (*, stopping = true))]
+    fn interrupt(&self, stopping: bool) -> PyResult<()> {
+        let Origin::Test { stopping: stop, cancelled, .. } = &self.0 else {
+            return Err(PyTypeError::new_err(
+                "only a context that a test has constructed can be interrupted",
+            ));
+        };
+        if stopping {
+            stop.cancel();
+        }
+        cancelled.cancel();
+        Ok(())
+    }
+
     /// The attempt number for this batch or record, starting at 1. Redeliveries by the server are not counted.
     #[getter]
     fn tries(&self) -> u32 {
-        self.inner.tries()
+        match &self.0 {
+            Origin::Call(core, _) => core.tries(),
+            Origin::Test { tries, .. } => *tries,
+        }
     }
 
     /// Whether the consumer is stopping or the run was cancelled, for example by Ctrl-C.
@@ -73,12 +120,18 @@ impl HandlerContext {
     /// `on_failure` applies to it, and the attempt does not count.
     #[getter]
     fn is_stopping(&self) -> bool {
-        self.inner.is_stopping() || self.run.end.is_cancelled()
+        match &self.0 {
+            Origin::Call(core, run) => core.is_stopping() || run.end.is_cancelled(),
+            Origin::Test { stopping, .. } => stopping.is_cancelled(),
+        }
     }
 
     /// Waits until `is_stopping` is true.
     fn stopping<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        self.wait(py, self.inner.cancel_token())
+        match &self.0 {
+            Origin::Call(core, _) => self.wait(py, core.cancel_token()),
+            Origin::Test { stopping, .. } => self.wait(py, stopping.clone()),
+        }
     }
 
     /// Whether the handler should give up: `is_stopping` is true, the consumer has lost its lease, the subscription was
@@ -87,11 +140,17 @@ impl HandlerContext {
     /// An exception is then treated as after `is_stopping`. In the last case, the attempt has already failed.
     #[getter]
     pub fn is_cancelled(&self) -> bool {
-        self.inner.is_cancelled()
+        match &self.0 {
+            Origin::Call(core, _) => core.is_cancelled(),
+            Origin::Test { cancelled, .. } => cancelled.is_cancelled(),
+        }
     }
 
     /// Waits until `is_cancelled` is true, or the run has ended. A call that has ended is never cancelled.
     fn cancelled<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        self.wait(py, call_token(&self.inner).clone())
+        match &self.0 {
+            Origin::Call(core, _) => self.wait(py, call_token(core).clone()),
+            Origin::Test { cancelled, .. } => self.wait(py, cancelled.clone()),
+        }
     }
 }

@@ -82,7 +82,8 @@ impl ReceivedRecord {
         codec.decode(&mut DictDecoder::new(py), self.inner.id, self.inner.kind, &self.inner.payload)
     }
 
-    fn settle(&self, py: Python<'_>, settlement: Settlement) -> PyResult<()> {
+    /// Applies the application's decision.
+    pub fn settle(&self, py: Python<'_>, settlement: Settlement) -> PyResult<()> {
         match &self.settler {
             Settler::None => settlement.send(py, None, &[]),
             Settler::Consumer(acker) => settlement.send(py, Some(acker), &[self.inner.id]),
@@ -118,12 +119,12 @@ impl ReceivedRecord {
 
     /// Returns the value that the codec decodes. Without a codec: bytes for a raw record, a dict for a structured one.
     ///
-    /// The dict shows type labels, such as `{"$numberDecimal": "12.50"}`. With `native=True` it has `Decimal`, `datetime`
-    /// and other native values instead.
+    /// The dict shows type labels, such as `{"$numberDecimal": "12.50"}`, and the first one logs a warning. With
+    /// `native=True` it has `Decimal`, `datetime` and other native values instead.
     ///
     /// Raises `CodecError` if a structured record is malformed or the codec refuses the record.
     #[pyo3(signature = (*, native = false))]
-    fn value<'py>(&self, py: Python<'py>, native: bool) -> PyResult<Bound<'py, PyAny>> {
+    pub fn value<'py>(&self, py: Python<'py>, native: bool) -> PyResult<Bound<'py, PyAny>> {
         if let Some(codec) = &self.codec {
             let validated = lock(&self.validated).take();
             return validated.map_or_else(|| self.decode(py, codec), |value| Ok(value.into_bound(py)));

@@ -1,7 +1,8 @@
-//! Received records that no consumer delivered: those that a test constructs, and unpickled ones.
+//! Received records and batches that no consumer delivered: those that a test constructs, and unpickled ones.
 
 use crate::{
     arguments,
+    batch::ReceivedBatch,
     codec::Codec,
     gate,
     hrecord::HRecord,
@@ -10,6 +11,7 @@ use crate::{
 };
 use hstreamdb::{PayloadKind, RecordId, bindings::RecordView};
 use pyo3::{
+    exceptions::PyTypeError,
     prelude::*,
     types::{PyBytes, PyDict, PyMemoryView, PyString, PyTuple, PyType},
 };
@@ -81,5 +83,44 @@ impl ReceivedRecord {
         let view = RecordView { key: &key, payload, kind, attributes: &attributes };
         let record = owned(view, RecordId { shard_id, batch_id, batch_index }, time_ms);
         Ok(ReceivedRecord::new(record, Settler::None, Codec::of(codec)?, delivery_count))
+    }
+}
+
+#[pymethods]
+impl ReceivedBatch {
+    #[new]
+    #[pyo3(signature = (values, *, codec = None, delivery_count = 1))]
+    fn construct<'py>(
+        values: &Bound<'py, PyAny>,
+        codec: Option<&Bound<'py, PyAny>>,
+        delivery_count: u32,
+    ) -> PyResult<Self> {
+        let py = values.py();
+        let _staying = gate::stay(py);
+        if is_payload(values) {
+            return Err(PyTypeError::new_err(
+                "values: expected a list of values or records, not one payload",
+            ));
+        }
+        let mut records = Vec::new();
+        for (index, value) in values.try_iter()?.enumerate() {
+            let value = value?;
+            records.push(if let Ok(record) = value.cast::<ReceivedRecord>() {
+                record.clone()
+            } else {
+                let id = (0, 0, index).into_pyobject(py)?.into_any();
+                let record = ReceivedRecord::construct(
+                    &value,
+                    None,
+                    None,
+                    codec.cloned(),
+                    Some(&id),
+                    0,
+                    delivery_count,
+                )?;
+                Bound::new(py, record)?
+            });
+        }
+        ReceivedBatch::constructed(py, records)
     }
 }

@@ -5,12 +5,14 @@ use crate::{
     blocking,
     caller::Caller,
     cancel_safe::{self, PendingBatches},
+    codec::Codec,
+    dict_decoder::DictDecoder,
     errors,
     fork_guard::ForkGuard,
     gate, handle,
     lock::lock,
     query_start::QueryStart,
-    reports, row_values,
+    reports, row_codec, row_values,
 };
 use hstreamdb::{
     Client, ErrorKind, Parameters,
@@ -18,7 +20,7 @@ use hstreamdb::{
 };
 use pyo3::{
     IntoPyObjectExt as _,
-    exceptions::{PyStopAsyncIteration, PyStopIteration},
+    exceptions::{PyException, PyStopAsyncIteration, PyStopIteration},
     prelude::*,
     sync::PyOnceLock,
     types::{PyList, PyTuple},
@@ -35,6 +37,7 @@ pub struct RowsBase {
     returned: ForkGuard<Arc<PendingBatches>>,
     pub(crate) caller: Caller,
     native: bool,
+    codec: Option<Codec>,
     pub(crate) table: TableExport,
     /// The rows of the current batch that the iterator has not returned yet.
     left: Mutex<VecDeque<Py<PyAny>>>,
@@ -42,25 +45,29 @@ pub struct RowsBase {
 
 /// An async iterator over the rows of a query, returned by `Client.query` or `select`. `async with` closes it.
 ///
-/// Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is bounded.
+/// Each row is a `dict`, or the value of the `codec`. Rows arrive in order and exactly once, even across reconnects.
+/// Prefetching is bounded.
 #[pyclass(frozen, extends = RowsBase, module = "hstreamdb")]
 #[derive(Debug)]
 pub struct Rows;
 
 /// An iterator over the rows of a query, returned by `SyncClient.query` or `select`. `with` closes it.
 ///
-/// Each row is a `dict`. Rows arrive in order and exactly once, even across reconnects. Prefetching is bounded.
+/// Each row is a `dict`, or the value of the `codec`. Rows arrive in order and exactly once, even across reconnects.
+/// Prefetching is bounded.
 #[pyclass(frozen, extends = RowsBase, module = "hstreamdb.sync")]
 #[derive(Debug)]
 pub struct SyncRows;
 
 /// Selects the source of a query's rows and the form of their values.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct RowsOptions {
     /// Whether rows have native values, such as `datetime`, instead of JSON values.
     pub native: bool,
     /// Whether the query reads stored records instead of following new ones.
     pub stored: bool,
+    /// Decodes each row.
+    pub codec: Option<Codec>,
 }
 
 impl RowsBase {
@@ -71,7 +78,7 @@ impl RowsBase {
         caller: &Caller,
         sql: &str,
         parameters: Parameters,
-        RowsOptions { native, stored }: RowsOptions,
+        RowsOptions { native, stored, codec }: RowsOptions,
     ) -> PyResult<Py<PyAny>> {
         caller.check(py)?;
         let start =
@@ -82,7 +89,7 @@ impl RowsBase {
         }
         let returned = ForkGuard::new(Arc::default());
         let (table, left) = (TableExport::default(), Mutex::default());
-        let base = RowsBase { start, returned, caller: caller.clone(), native, table, left };
+        let base = RowsBase { start, returned, caller: caller.clone(), native, codec, table, left };
         handle::make(py, base, caller, Rows, SyncRows)
     }
 
@@ -113,10 +120,11 @@ impl RowsBase {
     ) -> PyResult<Bound<'py, PyAny>> {
         self.caller.check(py)?;
         self.table.check_unused(py)?;
-        let (start, native) = (self.start.clone(), self.native);
+        let (start, native, has_codec) = (self.start.clone(), self.native, self.codec.is_some());
         let next = async move { Ok(start.wait().await?.read().await) };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches {
             [] => at_end(py),
+            batches if has_codec => row_codec::encoded_rows(py, batches),
             batches => row_values::list_of(py, batches, native).map(Bound::unbind),
         })
     }
@@ -138,7 +146,7 @@ impl RowsBase {
         self._check_finite(py)?;
         let all = PyList::empty(py);
         while let Some(rows) = self.wait_for_rows(py)? {
-            all.call_method1("extend", (rows,))?;
+            all.call_method1("extend", (self._values(rows)?,))?;
         }
         Ok(all)
     }
@@ -193,7 +201,7 @@ impl RowsBase {
         if !this.caller.is_blocking() {
             return coroutine(slf.as_any(), "next_rows");
         }
-        this.wait_for_rows(py)?.into_bound_py_any(py)
+        this.wait_for_rows(py)?.map(|rows| this._values(rows)).transpose()?.into_bound_py_any(py)
     }
 
     /// Returns all remaining rows as a list. An error or a cancellation closes the query.
@@ -268,6 +276,34 @@ impl RowsBase {
         self.left().pop_front()
     }
 
+    /// Applies the codec to a row.
+    fn _value<'py>(&self, row: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        let Some(codec) = &self.codec else { return Ok(row) };
+        row_codec::decode(codec, &mut DictDecoder::new(row.py()), &row)
+    }
+
+    /// Applies the codec to the rows before the first invalid one, or else raises its error. Buffers the others.
+    fn _values<'py>(&self, rows: Bound<'py, PyList>) -> PyResult<Bound<'py, PyList>> {
+        let Some(codec) = &self.codec else { return Ok(rows) };
+        let py = rows.py();
+        let (values, mut decoder) = (PyList::empty(py), DictDecoder::new(py));
+        for row in &rows {
+            match row_codec::decode(codec, &mut decoder, &row) {
+                Ok(value) => values.append(value)?,
+                // An interrupt, such as Ctrl-C, consumes no row.
+                Err(error) if !error.is_instance_of::<PyException>(py) => {
+                    self._keep(rows.iter().map(Bound::unbind).collect());
+                    return Err(error);
+                }
+                Err(error) => {
+                    self._keep(rows.iter().skip(values.len().max(1)).map(Bound::unbind).collect());
+                    return if values.is_empty() { Err(error) } else { Ok(values) };
+                }
+            }
+        }
+        Ok(values)
+    }
+
     fn _rest<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyList>>> {
         let left = std::mem::take(&mut *self.left());
         if left.is_empty() { Ok(None) } else { PyList::new(py, left).map(Some) }
@@ -306,7 +342,7 @@ impl SyncRows {
         let (py, this) = (slf.py(), slf.as_super().get());
         loop {
             if let Some(row) = this._next() {
-                return Ok(row);
+                return this._value(row.into_bound(py)).map(Bound::unbind);
             }
             this._keep(this.wait_for_rows(py)?.ok_or_else(|| PyStopIteration::new_err(()))?.extract()?);
         }

@@ -53,7 +53,8 @@ impl Failures {
     pub fn check_futures(&self, py: Python<'_>) {
         // Dropping a future runs Python code, so the lock is not held.
         let mut futures = std::mem::take(&mut *lock(&self.futures));
-        futures.retain(|(future, outcome)| {
+        futures.retain_mut(|(future, outcome)| {
+            *future = holder_of_exception(future.bind(py)).unbind();
             !note_retrieval(future.bind(py), outcome) && !is_unreferenced(future.bind(py))
         });
         futures.reserve(futures.len());
@@ -72,6 +73,16 @@ impl Failures {
             None => {}
         }
         Ok(())
+    }
+}
+
+/// Returns the task that has run the future as its coroutine, or else the future.
+fn holder_of_exception<'py>(future: &Bound<'py, PyAny>) -> Bound<'py, PyAny> {
+    let name = intern!(future.py(), "_failed_task");
+    match future.getattr(name) {
+        // The task refers to the future, so this ends a cycle.
+        Ok(task) if future.delattr(name).is_ok() => task,
+        _ => future.clone(),
     }
 }
 
@@ -110,8 +121,9 @@ impl FailedFuture {
     fn __call__(&self, future: &Bound<'_, PyAny>) {
         let _staying = gate::stay(future.py());
         let (failures, outcome) = &*self.0;
-        if self.0.is_same_process() && !note_retrieval(future, outcome) {
-            failures.keep(future, outcome);
+        let future = holder_of_exception(future);
+        if self.0.is_same_process() && !note_retrieval(&future, outcome) {
+            failures.keep(&future, outcome);
         }
     }
 }

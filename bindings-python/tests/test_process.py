@@ -33,6 +33,36 @@ class Process(ServerTestCase):
         run(main())
         return stream
 
+    def test_a_multiprocessing_child_sends_its_records_before_it_exits(self):
+        script = """
+            import atexit, multiprocessing, sys
+            import hstreamdb.sync
+
+            def child():
+                global kept
+                client = hstreamdb.sync.connect(sys.argv[1])
+                atexit.register(client.close)
+                kept, dropped = (client.producer(sys.argv[2], batch_max_age_ms=20_000).open() for _ in range(2))
+                for producer in [kept, dropped] * 500:
+                    producer.submit(b"x")
+
+            multiprocessing.get_context("fork").Process(target=child).start()
+            """
+        stream = self.stream()
+        done = self.script(script, self.url, stream)
+        with self.connect_sync() as client, client.stream_reader(stream, until="latest") as reader:
+            self.assertEqual((sum(map(len, reader)), done.stderr), (1000, ""))
+
+    def test_the_first_type_label_in_a_value_is_logged(self):
+        script = """
+            import sys, hstreamdb
+            record = hstreamdb.ReceivedRecord({"ids": [2**60 + 1]})
+            record.value(native=True), record.json(), hstreamdb.ReceivedRecord({"link": {"$ref": "a"}}).value()
+            print("quiet", file=sys.stderr)
+            assert record.value() == record.value() == record.json()
+            """
+        self.assertRegex(self.script(script).stderr, r"^quiet\n.*type labels.*native=True.*\n$")
+
     def test_exit_with_calls_in_flight_is_clean(self):
         script = """
             import asyncio, sys

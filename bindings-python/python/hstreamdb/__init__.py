@@ -9,7 +9,7 @@
             async with client.producer("orders") as producer:
                 record_id = await producer.append({"total": 12}, key="customer-1")
             async with client.consumer("billing") as consumer:
-                await consumer.run_records(lambda record: print(record.value()))
+                await consumer.run_records(lambda record: print(record.value(native=True)))
 
     asyncio.run(main())
 
@@ -18,7 +18,7 @@ Client errors are subclasses of :class:`HStreamError`, listed in :mod:`hstreamdb
 """
 
 from . import _interpreter  # noqa: F401  # isort: skip
-from . import _handlers  # noqa: F401  # isort: skip
+from . import _coroutine_methods, _futures, _patching  # noqa: F401  # isort: skip
 from . import sync as sync
 from ._connecting import connect
 from ._native import (
@@ -45,7 +45,7 @@ from ._native import (
 from .aio.client import HStreamDBClient, insecure_client, secure_client
 from .aio.messages import ShardOffset, SpecialOffset
 from .aio.producer import BufferedProducer
-from .codec import Codec, StrictCodec
+from .codec import Codec, JsonCodec, StrictCodec
 from .errors import *  # noqa: F401,F403
 from .errors import __all__ as _errors
 from .record_id import RecordId
@@ -78,6 +78,7 @@ __all__ += [
     "Events",
     "HRecord",
     "HandlerContext",
+    "JsonCodec",
     "PolledReader",
     "Producer",
     "Reader",

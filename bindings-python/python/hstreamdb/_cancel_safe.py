@@ -1,6 +1,6 @@
 """Cancel-safe coroutines that return batches and rows to the caller."""
 
-from typing import Any
+from typing import Any, List
 
 
 async def arrive(handle: Any, wanted: Any) -> Any:
@@ -45,12 +45,13 @@ async def next_row(rows: Any) -> Any:
     while row is None:
         rows._keep(await _wait_for_rows(rows, True))
         row = rows._next()
-    return row
+    return rows._value(row)
 
 
 async def next_rows(rows: Any) -> Any:
     """Returns the rest of the current batch of rows, or the next batch."""
-    return rows._rest() or await _wait_for_rows(rows, False)
+    batch = rows._rest() or await _wait_for_rows(rows, False)
+    return batch and rows._values(batch)
 
 
 async def all_rows(rows: Any) -> Any:
@@ -58,12 +59,12 @@ async def all_rows(rows: Any) -> Any:
     try:
         await rows.open()
         rows._check_finite()
-        result = rows._rest() or []
+        result: List[Any] = []
         while True:
-            batch = await _wait_for_rows(rows, False)
+            batch = rows._rest() or await _wait_for_rows(rows, False)
             if batch is None:
                 return result
-            result += batch
+            result += rows._values(batch)
     except BaseException:
         rows._abandon()
         raise

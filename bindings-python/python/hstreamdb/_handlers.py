@@ -6,6 +6,7 @@ The core schedules the work and applies the failure policy. Python only calls th
 import asyncio
 from typing import Any, Generator
 
+from ._futures import Stepped
 from ._handler_checks import check_function
 from ._handler_tasks import run_in_tasks
 from ._handler_threads import run_in_calling_thread, run_in_threads
@@ -13,7 +14,7 @@ from ._handling import Handler, Handling, OnFailure
 from ._native import Consumer, SyncConsumer
 
 
-class Stopping:
+class Stopping(Stepped):
     """The awaitable that `Consumer.stop` returns inside a handler.
 
     The stop completes only after the handler returns. The task that called `stop` therefore gets the current report
@@ -27,6 +28,9 @@ class Stopping:
 
     def __await__(self) -> Generator[Any, None, Any]:
         return (self._at_once if asyncio.current_task() is self._caller else self._at_the_end).__await__()
+
+    def close(self) -> None:
+        self._steps().close()
 
 
 _DOC = """Calls `handler` for every %(what)s and acknowledges the %(what)s when the handler returns.

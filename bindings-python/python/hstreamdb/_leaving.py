@@ -3,8 +3,8 @@
 import asyncio
 from typing import Awaitable, Callable
 
-#: The iterations of the event loop that a result needs to reach its task, also through `asyncio.wait_for`.
-_DELIVERY_ITERATIONS = 3
+#: The iterations of the event loop that a result needs to reach its task, also through a task and `wait_for`.
+_DELIVERY_ITERATIONS = 4
 
 
 async def leave(closing: Awaitable[None], report_unseen: Callable[[], None]) -> None:

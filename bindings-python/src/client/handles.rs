@@ -176,18 +176,23 @@ impl ClientBase {
     /// Rows have JSON values, with times as ISO 8601 strings. With `native=True` they have `datetime`, `date`,
     /// `time`, `timedelta`, `Decimal` and `bytes` values. Reading issues a `QueryWarning` if rows were dropped.
     ///
+    /// With a `codec`, each row is decoded like a record, and `native` has no effect. An invalid row raises
+    /// `CodecError` after the rows before it.
+    ///
     /// Raises `InvalidArgumentError` for a parameter that has no SQL type. The first use of the iterator raises the
     /// errors of the statement.
-    #[pyo3(signature = (sql, params = None, *, native = false))]
+    #[pyo3(signature = (sql, params = None, *, native = false, codec = None))]
     fn query(
         &self,
         py: Python<'_>,
         sql: &str,
         params: Option<&Bound<'_, PyAny>>,
         native: bool,
+        codec: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Py<PyAny>> {
         let parameters = params.map(parameters_of).transpose()?.unwrap_or_default();
-        RowsBase::make(py, &self.core, &self.caller, sql, parameters, RowsOptions { native, stored: false })
+        let options = RowsOptions { native, stored: false, codec: Codec::of(codec)? };
+        RowsBase::make(py, &self.core, &self.caller, sql, parameters, options)
     }
 
     /// Runs a `SELECT` over stored data, so the rows always end. This is the recommended way to query once.
@@ -197,15 +202,17 @@ impl ClientBase {
     /// the iterator cancels it on the server.
     ///
     /// The iterator raises `InvalidArgumentError` if the statement has `EMIT CHANGES` or exceeds its memory limit.
-    #[pyo3(signature = (sql, params = None, *, native = false))]
+    #[pyo3(signature = (sql, params = None, *, native = false, codec = None))]
     fn select(
         &self,
         py: Python<'_>,
         sql: &str,
         params: Option<&Bound<'_, PyAny>>,
         native: bool,
+        codec: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Py<PyAny>> {
         let parameters = params.map(parameters_of).transpose()?.unwrap_or_default();
-        RowsBase::make(py, &self.core, &self.caller, sql, parameters, RowsOptions { native, stored: true })
+        let options = RowsOptions { native, stored: true, codec: Codec::of(codec)? };
+        RowsBase::make(py, &self.core, &self.caller, sql, parameters, options)
     }
 }

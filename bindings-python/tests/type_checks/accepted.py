@@ -41,6 +41,8 @@ async def codecs(client: hstreamdb.Client) -> None:
     assert_type(client.producer("s", codec=Created), Producer[Created])
     assert_type(client.producer("s", codec=Text()), Producer[str])
     assert_type(client.producer("s", codec=hstreamdb.StrictCodec(Created)), Producer[Created])
+    assert_type(client.producer("s", codec=hstreamdb.JsonCodec(Created, library="msgspec")), Producer[Created])
+    assert_type(client.producer("s", codec=hstreamdb.StrictCodec(hstreamdb.JsonCodec(Created))), Producer[Created])
     await client.producer("s", codec=hstreamdb.StrictCodec(Created | Refunded)).append(Refunded(1))
     assert_type(client.producer("s", codec=TypeAdapter(List[Created])), Producer[List[Created]])
     await client.producer("s", codec=Created | Refunded).append(Refunded(1))
@@ -75,6 +77,10 @@ async def futures(client: hstreamdb.Client) -> None:
     appends = [client.producer("s").append(b"1") for _ in range(2)]
     appends[0].add_done_callback(print)
     await asyncio.wait(appends)
+    assert_type(await asyncio.create_task(client.echo("x")), str)
+    assert_type((await client.select("", codec=Created).all())[0], Created)
+    assert_type((await client.select("").all())[0].popitem()[0], str)
+    assert_type(hstreamdb.ReceivedBatch(await client.select("", codec=Created).all()).values()[0], Created)
     assert_type(await asyncio.wait_for(client.echo("x"), 1), str)
     await asyncio.create_task(client.consumer("s").run_records(print))
 

@@ -49,7 +49,7 @@ async def awaits(client: hstreamdb.Client, consumer: hstreamdb.Consumer) -> None
     print(client.get_stream("s").name)  # type: ignore[attr-defined]
     print(hstreamdb.connect("url").nodes)  # type: ignore[attr-defined]
     consumer.run_records(plain)  # type: ignore[unused-coroutine]
-    await asyncio.create_task(client.list_streams())  # type: ignore[arg-type]
+    await asyncio.create_task(client.producer("s"))  # type: ignore[arg-type]
 
 
 async def handlers(client: hstreamdb.Client, consumer: hstreamdb.Consumer) -> None:

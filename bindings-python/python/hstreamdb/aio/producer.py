@@ -321,7 +321,7 @@ class _StreamWriter:
             # For example a key that is not valid UTF-8. It must not fail the other records.
             self._one_by_one(tag, error)
             return
-        self._accepted = asyncio.ensure_future(posted)
+        self._accepted = posted
         self._accepted.add_done_callback(lambda done: self._posted(tag, done))
 
     def _one_by_one(self, tag: int, error: ValueError) -> None:

@@ -2,6 +2,9 @@
 
 use super::{BatchContent, Inner, ReceivedBatch, ReceivedRecord, RecordId};
 use crate::error::Result;
+use crate::record::RecordView;
+use crate::record::codec::{BatchEncoder, RecordLayout};
+use hstreamdb_proto::api;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -36,6 +39,34 @@ impl ReceivedBatch {
             merged.parts.push(MergedPart { batch, positions, start });
         }
         Some(ReceivedBatch(Arc::new(merged)))
+    }
+
+    /// Creates a batch of these records, for the unit tests of handlers.
+    #[doc(hidden)]
+    pub fn from_records(records: &[ReceivedRecord], delivery_count: Option<u32>) -> Result<Self> {
+        let empty = api::ReceivedRecord { record_ids: Vec::new(), record: Some(Default::default()) };
+        let empty = Self::from_wire(empty, u32::MAX as usize)?;
+        let redelivered = delivery_count.is_some_and(|count| count > 1);
+        let mut merged = Inner { delivery_count, redelivered, ..empty.derive() };
+        if let Some(first) = records.first() {
+            (merged.shard_id, merged.publish_time_ms) = (first.id.shard_id, first.publish_time_ms);
+        }
+        for appended in records.chunk_by(|one, next| one.publish_time_ms == next.publish_time_ms) {
+            let (mut part, mut encoder) = (empty.derive(), BatchEncoder::default());
+            for ReceivedRecord { id, key, attributes, publish_time_ms, kind, payload } in appended {
+                let view = RecordView { key, payload, kind: *kind, attributes };
+                encoder.push(&view, RecordLayout::of(&view));
+                part.ids.push(*id);
+                part.publish_time_ms = *publish_time_ms;
+            }
+            part.encoded = encoder.finish(api::CompressionType::None, None)?;
+            merged.encoded_bytes += part.encoded.payload.len();
+            let start = merged.ids.len();
+            merged.ids.extend_from_slice(&part.ids);
+            let batch = ReceivedBatch(Arc::new(part));
+            merged.parts.push(MergedPart { batch, positions: 0..appended.len(), start });
+        }
+        Ok(ReceivedBatch(Arc::new(merged)))
     }
 
     /// Returns the time of the append of the record at `position`, in milliseconds since the Unix epoch.
