@@ -46,3 +46,13 @@ export async function rejected(name, count) {
   const records = await firstRecords(`${name}-dead`, count)
   return records.map(({ payload, attributes }) => [String(payload), new Map(attributes).get('dead-letter-reason')])
 }
+
+let valueStreams = 0
+
+/** Appends one value with the codec `writer`, and reads the record with `reader`. */
+export async function readBack(value, writer, reader = writer) {
+  const stream = `values-${(valueStreams += 1)}`
+  await client.createStream(stream)
+  await client.append(stream, value, { codec: writer ?? undefined })
+  return (await firstRecords(stream, 1, { codec: reader }))[0]
+}

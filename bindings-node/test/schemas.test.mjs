@@ -9,17 +9,7 @@ import * as mini from 'zod/mini'
 import { z as z3 } from 'zod/v3'
 
 import { Decimal, SqlDate, SqlInterval, SqlTime, strictCodec } from '../dist/index.js'
-import { client, firstRecords, queue } from './queue.mjs'
-
-let streams = 0
-
-/** Appends one value with the codec `writer`, and reads the record with `reader`. */
-async function stored(value, writer, reader = writer) {
-  const stream = `values-${(streams += 1)}`
-  await client.createStream(stream)
-  await client.append(stream, value, { codec: writer ?? undefined })
-  return (await firstRecords(stream, 1, { codec: reader }))[0]
-}
+import { client, firstRecords, queue, readBack } from './queue.mjs'
 
 const cents = (lib) =>
   lib.codec(lib.int(), lib.number(), { decode: (n) => n / 100, encode: (n) => Math.round(n * 100) })
@@ -45,10 +35,10 @@ test('a schema that converts in both directions stores its input type', async ()
     [z.lazy(() => cents(z)), 1, 100],
     [z.object({ a: z.bigint() }).and(z.object({ b: z.set(z.date()) })), { a: 1n, b: new Set() }, { a: 1, b: [] }],
   ]) {
-    const record = await stored({ field: value }, z.object({ field }))
+    const record = await readBack({ field: value }, z.object({ field }))
     assert.deepEqual([record.value, record.json()], [{ field: value }, { field: json }])
   }
-  assert.deepEqual((await stored({ a: 12 }, mini.object({ a: cents(mini) }))).json(), { a: 1200 })
+  assert.deepEqual((await readBack({ a: 12 }, mini.object({ a: cents(mini) }))).json(), { a: 1200 })
 })
 
 test('a schema may normalise a value or drop a field, and the record has what was given', async (t) => {
@@ -65,13 +55,13 @@ test('a schema may normalise a value or drop a field, and the record has what wa
   ]) {
     const codec = z.object({ email, field }).transform((value) => ({ ...value, nonce: Math.random() }))
     const value = { email: 'Ann@x.org', field: given }
-    const record = await stored(value, codec, strictCodec(codec))
+    const record = await readBack(value, codec, strictCodec(codec))
     assert.deepEqual([record.json(), record.value.email, record.value.field], [value, 'ann@x.org', read])
-    await assert.rejects(stored(value, strictCodec(codec)), { name: 'InvalidArgumentError' })
+    await assert.rejects(readBack(value, strictCodec(codec)), { name: 'InvalidArgumentError' })
   }
   assert.match(warnings.calls[0].arguments[0], /field "field\[0\]\.more"/)
-  assert.deepEqual((await stored({ a: 0.126 }, z.object({ a: cents(z) }))).json(), { a: 13 })
-  assert.deepEqual((await stored({ a: ' x' }, yup.object({ a: yup.string().trim() }))).value, { a: 'x' })
+  assert.deepEqual((await readBack({ a: 0.126 }, z.object({ a: cents(z) }))).json(), { a: 13 })
+  assert.deepEqual((await readBack({ a: ' x' }, yup.object({ a: yup.string().trim() }))).value, { a: 'x' })
   assert.throws(() => strictCodec({ encode() {}, decode() {} }), { name: 'InvalidArgumentError' })
 })
 
@@ -93,7 +83,7 @@ test('a value that is unreadable, converted twice or hidden in a getter is refus
     [z.object({ id: z.int(), owner: z.string().optional() }), new Account()],
   ]) {
     const codec = z.object({ email: z.string().toLowerCase(), field })
-    await assert.rejects(stored({ email: 'Ann', field: given }, codec), {
+    await assert.rejects(readBack({ email: 'Ann', field: given }, codec), {
       name: 'InvalidArgumentError',
       message: /"field/,
     })
@@ -125,7 +115,7 @@ test('a strict codec refuses a value that would not come back, and names its fie
     [yup.object({ a: yup.string().trim() }), { a: ' x' }, /field "a" .*another value/],
     [yup.object({ a: yup.number().min(2) }), { a: 1 }, /field "a": /],
   ]) {
-    await assert.rejects(stored(value, strictCodec(codec)), { name: 'InvalidArgumentError', message })
+    await assert.rejects(readBack(value, strictCodec(codec)), { name: 'InvalidArgumentError', message })
   }
 })
 
@@ -138,7 +128,7 @@ test('instances, defaults, undefined fields and recursive schemas are accepted',
     }
   }
   const Orders = z.object({ id: z.int(), note: z.string().optional(), price: cents(z).default(1) })
-  assert.deepEqual((await stored(new Order(), Orders)).value, { id: 1, price: 1 })
+  assert.deepEqual((await readBack(new Order(), Orders)).value, { id: 1, price: 1 })
   const Tree = z.object({
     n: z.bigint(),
     get children() {
@@ -146,9 +136,9 @@ test('instances, defaults, undefined fields and recursive schemas are accepted',
     },
   })
   const tree = Object.freeze({ n: 1n, children: [{ n: 2n, children: [] }] })
-  assert.deepEqual((await stored(tree, Tree)).value, tree)
+  assert.deepEqual((await readBack(tree, Tree)).value, tree)
   const given = { tags: ['a'] }
-  await stored(given, z.object({ tags: z.any().readonly() }))
+  await readBack(given, z.object({ tags: z.any().readonly() }))
   assert.ok(!Object.isFrozen(given.tags))
 })
 
@@ -173,7 +163,7 @@ test('a declared type accepts the forms of other writers, where nothing is lost'
     [z.union([z.date(), z.string()]), ISO, ISO],
   ]
   for (const [field, json, expected] of cases) {
-    const record = await stored({ field: json }, null, z.object({ field }))
+    const record = await readBack({ field: json }, null, z.object({ field }))
     if (expected === undefined) assert.throws(() => record.value, { name: 'CodecError' })
     else assert.deepEqual(record.value, { field: expected })
   }
@@ -201,19 +191,19 @@ const foreign = (z, date) =>
 
 test('values of other languages are appended again without loss', async () => {
   for (const codec of [foreign(z, z.date()), foreign(z, z.coerce.date()), foreign(z3, z3.date())]) {
-    const { value } = await stored(FOREIGN, null, codec)
-    assert.deepEqual((await stored(value, codec)).json(), FOREIGN)
+    const { value } = await readBack(FOREIGN, null, codec)
+    assert.deepEqual((await readBack(value, codec)).json(), FOREIGN)
     const plain = { ...FOREIGN, day: '2026-01-31', at: FINE, price: '12.50' }
-    assert.deepEqual((await stored(value, null)).json(), plain)
-    assert.deepEqual((await stored({ at: value.at }, null)).json(), { at: FINE })
+    assert.deepEqual((await readBack(value, null)).json(), plain)
+    assert.deepEqual((await readBack({ at: value.at }, null)).json(), { at: FINE })
     value.at.setUTCMilliseconds(0)
-    assert.deepEqual((await stored(value, codec)).json().at, { $timestamp: '2026-01-31T13:00:00Z' })
+    assert.deepEqual((await readBack(value, codec)).json().at, { $timestamp: '2026-01-31T13:00:00Z' })
   }
 })
 
 test('a label of a date or time can still stand for its value', async () => {
   const { day, time, span } = FOREIGN
-  const record = await stored({ day, time, span }, z.object({ day: z.any(), time: z.unknown(), span: z.any() }))
+  const record = await readBack({ day, time, span }, z.object({ day: z.any(), time: z.unknown(), span: z.any() }))
   assert.deepEqual(record.json(), { day, time, span })
   for (const [Class, wrong] of [
     [SqlDate, '2026-02-30'],
@@ -295,13 +285,13 @@ test('the encoder of a field runs whatever the other fields are', async () => {
     ],
     [z.lazy(() => card.extend({ day: z.date() })), { day: { $date: '2026-01-31' } }],
   ]) {
-    assert.deepEqual((await stored({ card: '4111', ...more }, codec)).json(), { card: 'hidden:4111', ...more })
+    assert.deepEqual((await readBack({ card: '4111', ...more }, codec)).json(), { card: 'hidden:4111', ...more })
   }
 })
 
 test('the method encode of another library is not called', async () => {
   const codec = { '~standard': { vendor: 'other', validate: (value) => ({ value }) }, encode: assert.fail }
-  assert.deepEqual((await stored({ a: 1 }, codec)).value, { a: 1 })
+  assert.deepEqual((await readBack({ a: 1 }, codec)).value, { a: 1 })
 })
 
 test('a number comes back exactly, or its record is invalid', async () => {
@@ -325,11 +315,11 @@ test('a number comes back exactly, or its record is invalid', async () => {
     [z.number(), '{"$numberDecimal": "1000000000000000000000"}', 1e21],
     [z.number(), '{"$numberLong": "9007199254740993"}'],
   ]) {
-    const record = await stored(`{"field": ${text}}`, null, z.object({ field }).and(z.object({})))
+    const record = await readBack(`{"field": ${text}}`, null, z.object({ field }).and(z.object({})))
     if (expected === undefined) assert.throws(() => record.value, { name: 'CodecError' }, text)
     else assert.deepEqual(record.value, { field: expected })
   }
-  const { value } = await stored({ a: [1e-7, 1e21] }, null, z.object({ a: z.array(decimal) }))
+  const { value } = await readBack({ a: [1e-7, 1e21] }, null, z.object({ a: z.array(decimal) }))
   assert.deepEqual(value.a.map(String), ['0.0000001', '1000000000000000000000'])
 })
 
@@ -348,16 +338,16 @@ test('a type is converted behind metadata, refinements, preprocessing and lazy s
     v.lazy((given) => ('id' in given ? Order : v.never())),
     v.lazyAsync(async () => v.objectAsync({ ...Order.entries, id: v.lazyAsync(async () => v.bigint()) })),
   ]) {
-    assert.deepEqual((await stored(value, codec)).value, value)
+    assert.deepEqual((await readBack(value, codec)).value, value)
   }
   // A function that converts a field itself gets the native value.
   const sizes = z.preprocess((fields) => new Map(Object.entries(fields)), z.map(z.string(), z.int()))
   const codec = z.preprocess((given) => given, z.object({ id: z.bigint(), sizes }))
-  assert.deepEqual((await stored({ id: 1, sizes: { a: 1 } }, null, codec)).value, {
+  assert.deepEqual((await readBack({ id: 1, sizes: { a: 1 } }, null, codec)).value, {
     id: 1n,
     sizes: new Map([['a', 1]]),
   })
-  const wrong = await stored({ id: 1, sizes: { a: 'x' } }, null, codec)
+  const wrong = await readBack({ id: 1, sizes: { a: 'x' } }, null, codec)
   assert.throws(() => wrong.value, { name: 'CodecError' })
 })
 
@@ -383,8 +373,8 @@ test('a strict codec notices the loss of private state', async () => {
     [money, new Money(1), new Money(1.5)],
     [query, new URLSearchParams('a=1'), new URLSearchParams('a=1&a=2')],
   ]) {
-    await stored({ field: exact }, z.object({ field }))
-    await assert.rejects(stored({ field: lossy }, strictCodec(z.object({ field }))), /field "field" .*another value/)
+    await readBack({ field: exact }, z.object({ field }))
+    await assert.rejects(readBack({ field: lossy }, strictCodec(z.object({ field }))), /field "field" .*another value/)
   }
 })
 
@@ -393,8 +383,8 @@ test('the integers of a row are appended as integers', async () => {
   const json = { id: big, list: [big], inner: { id: big } }
   await queue('integers', [json])
   const [[record], [row]] = [await firstRecords('integers', 1), await client.select('SELECT * FROM integers').all()]
-  for (const given of [row, record.row()]) assert.deepEqual((await stored(given, null, null)).json(), json)
-  assert.deepEqual((await stored(JSON.parse(JSON.stringify(row)), null, null)).json().list, [big.$numberLong])
+  for (const given of [row, record.row()]) assert.deepEqual((await readBack(given, null, null)).json(), json)
+  assert.deepEqual((await readBack(JSON.parse(JSON.stringify(row)), null, null)).json().list, [big.$numberLong])
 })
 
 test('a parameter takes the maps and undefined fields of a record', async () => {
@@ -408,7 +398,7 @@ test('a parameter takes the maps and undefined fields of a record', async () => 
     list: [undefined],
   }
   const rows = await client.select('SELECT $1 AS v', [value]).all()
-  assert.deepEqual(rows, [{ v: (await stored(value, null, null)).json() }])
+  assert.deepEqual(rows, [{ v: (await readBack(value, null, null)).json() }])
   await assert.rejects(
     client.select('SELECT $1 AS v', [
       new Map([
@@ -421,8 +411,8 @@ test('a parameter takes the maps and undefined fields of a record', async () => 
 })
 
 test('messages name the field or the misplaced argument', async () => {
-  await assert.rejects(stored({ a: [{ b: 'x' }] }, z.object({ a: z.array(z.object({ b: z.int() })) })), /"a\[0\]\.b"/)
-  await assert.rejects(stored({ a: new Set([1, 'x']) }, v.object({ a: v.set(v.number()) })), /field "a\[1\]"/)
+  await assert.rejects(readBack({ a: [{ b: 'x' }] }, z.object({ a: z.array(z.object({ b: z.int() })) })), /"a\[0\]\.b"/)
+  await assert.rejects(readBack({ a: new Set([1, 'x']) }, v.object({ a: v.set(v.number()) })), /field "a\[1\]"/)
   await assert.rejects(client.appendMany('any', [{}], { codec: z.object({}) }), /options follow the keys/)
   await assert.rejects(client.executeQuery('SHOW STREAMS', { codec: z.object({}) }), /no option "codec"/)
   await assert.rejects(client.select('SELECT 1 AS a').all({ signal: AbortSignal.abort() }), { name: 'CancelledError' })

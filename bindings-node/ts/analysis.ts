@@ -1,14 +1,22 @@
 /** The analysis of a Standard Schema, which the standard itself does not describe. */
 import { types } from 'node:util'
 
+import { watchingMembers, watchingNames } from './event-types.js'
 import { nativeOf } from './labels.js'
-import { ANY, deferred, object, type Shape } from './shapes.js'
+import { ANY, convertingAbsence, deferred, object, orEmpty, union, type Shape } from './shapes.js'
+import type { StandardSchema, Validation } from './standard-schema.js'
 
 /** Beyond this many parts, the rest is analysed on demand. A schema's getters can create parts without end. */
 const MAX_PARTS = 1000
 
 /** Returns the shape of one part of a library's schema, or `undefined` for a part that it does not know. */
 export type Describer = (schema: never, analysis: Analysis) => Shape | undefined
+
+/**
+ * An `append` checks its record by the schema's own rules. A `read` also takes the forms of other writers for an absent
+ * field, and watches event types. A `retry` converts values for the hidden types.
+ */
+export type Purpose = 'append' | 'read' | 'retry'
 
 export class Analysis {
   readonly shape: Shape
@@ -24,19 +32,21 @@ export class Analysis {
   hasHiddenTypes = false
   /** Whether the shape remembers values that it has read, so that it serves only one record. */
   hasChoices = false
+  /** Whether a part has a default. */
+  hasDefaults = false
   /** The parts that `shape.read` has had to skip. Read again when they have resolved. */
   readonly pending: Promise<unknown>[] = []
   /** The names of all declared fields, at any depth. */
   readonly fieldNames = new Set<string>()
   readonly #describe: Describer
-  readonly #revealsTypes: boolean
+  readonly #purpose: Purpose
   readonly #parts = new Map<unknown, Shape>()
 
-  /** @param revealsTypes whether the shape also converts values for the hidden types. */
-  constructor(schema: unknown, describe: Describer, revealsTypes = false) {
-    this.#revealsTypes = revealsTypes
+  constructor(schema: unknown, describe: Describer, purpose: Purpose) {
+    this.#purpose = purpose
     this.#describe = describe
-    this.shape = this.of(schema)
+    const shape = this.of(schema)
+    this.shape = purpose === 'read' ? watchingNames(shape) : shape
   }
 
   /** Returns the shape of a part. */
@@ -60,14 +70,14 @@ export class Analysis {
   before(schema: unknown): Shape {
     const shape = this.of(schema)
     if (shape !== ANY) this.hasHiddenTypes = true
-    return this.#revealsTypes ? shape : ANY
+    return this.#purpose === 'retry' ? shape : ANY
   }
 
   /** Returns the shape of a part that is chosen by its input, possibly asynchronously. */
   chosen(choose: (input: unknown) => unknown): Shape {
     this.isPure = false
     this.hasHiddenTypes = this.hasChoices = true
-    if (!this.#revealsTypes) return ANY
+    if (this.#purpose !== 'retry') return ANY
     const shapes = new Map<unknown, Shape>()
     const shapeFor = (stored: unknown) => {
       if (!shapes.has(stored)) {
@@ -91,7 +101,26 @@ export class Analysis {
   object(fields: object, rest?: unknown): Shape {
     for (const name of Object.keys(fields)) this.fieldNames.add(name)
     const shapes = new Map(Object.entries(fields).map(([name, schema]) => [name, this.of(schema)]))
-    return object(shapes, rest === undefined ? undefined : this.of(rest))
+    const shape = object(shapes, rest === undefined ? undefined : this.of(rest))
+    return this.#purpose === 'read' ? convertingAbsence(shape, shapes) : shape
+  }
+
+  /** Returns the shape of a part that replaces a missing value. */
+  withDefault(shape: Shape): Shape {
+    this.hasDefaults = true
+    return { ...orEmpty(shape, undefined), hasDefault: true }
+  }
+
+  /** Returns the shape of a union of these parts. */
+  union(schemas: readonly unknown[], hasDiscriminator: boolean): Shape {
+    const members = this.all(schemas)
+    if (hasDiscriminator || this.#purpose !== 'read') return union(members)
+    // The application's code must not run again, so then the types alone decide.
+    const accepts = (index: number, stored: unknown) => {
+      const standard = (schemas[index] as StandardSchema<unknown>)['~standard']
+      return !this.isPure || !(standard.validate(members[index]!.read(stored)) as Validation<unknown>).issues
+    }
+    return watchingMembers(union(members), members, accepts)
   }
 
   #add(schema: unknown): Shape {

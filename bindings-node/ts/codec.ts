@@ -5,7 +5,7 @@ import { encodeFields, type Encoded } from './fields.js'
 import { nativeContentOf, withLabels } from './labels.js'
 import { withLongNumbers } from './long-numbers.js'
 import type { RecordId } from './record-id.js'
-import { SchemaCodec, isThenable } from './schema-codec.js'
+import { SchemaCodec, isThenable, type AppendRules } from './schema-codec.js'
 import { textOfIssues, type StandardSchema, type Validation } from './standard-schema.js'
 import { AsyncValue, Validations, type MaybeAsync } from './validations.js'
 import { describe, isBytes, messageOf, refuse } from './values.js'
@@ -62,17 +62,30 @@ export interface Conversions {
   store(value: unknown): unknown
 }
 
-/** The schema behind each result of `strictCodec`. */
-const strictSchemas = new WeakMap<object, StandardSchema<unknown>>()
+/** The schema and the rules behind each result of `strictCodec` and `storeDefaults`. */
+const adjusted = new WeakMap<object, [StandardSchema<unknown>, AppendRules]>()
 
 /**
  * Returns a codec that refuses every value that the schema would not read back equal. The schema alone also accepts
  * what it normalises or drops, such as a string before `trim` or an undeclared field.
  */
 export function strictCodec<T>(schema: StandardSchema<T>): StandardSchema<T> {
-  if (!isSchema(schema)) throw refuse(`strictCodec takes a Standard Schema, not this ${describe(schema)}`)
+  return withRules('strictCodec', schema, { isStrict: true })
+}
+
+/**
+ * Returns a codec that stores the defaults of missing fields. With the schema alone, each read computes them again, so
+ * a generated id or a changed default differs between readers. It combines with {@link strictCodec}.
+ */
+export function storeDefaults<T>(schema: StandardSchema<T>): StandardSchema<T> {
+  return withRules('storeDefaults', schema, { storesDefaults: true })
+}
+
+function withRules<T>(call: string, schema: StandardSchema<T>, rules: AppendRules): StandardSchema<T> {
+  if (!isSchema(schema)) throw refuse(`${call} takes a Standard Schema, not this ${describe(schema)}`)
+  const [original, earlier] = adjusted.get(schema) ?? [schema, {}]
   const codec = { '~standard': schema['~standard'] }
-  strictSchemas.set(codec, strictSchemas.get(schema) ?? schema)
+  adjusted.set(codec, [original, { ...earlier, ...rules }])
   return codec
 }
 
@@ -101,10 +114,10 @@ export function conversionsOf(codec: unknown): Conversions | undefined {
 }
 
 function withSchema(schema: StandardSchema<unknown>): Conversions {
-  const strict = strictSchemas.get(schema)
-  const codec = SchemaCodec.of(strict ?? schema)
-  const encode = refusing((value) => codec.encode(value, strict !== undefined), throwSchemaException)
-  const decode = validator(codec)
+  const [original, rules] = adjusted.get(schema) ?? [schema, {}]
+  const codec = SchemaCodec.of(original, 'append')
+  const encode = refusing((value) => codec.encode(value, rules), throwSchemaException)
+  const decode = validator(SchemaCodec.of(original, 'read'))
   const store = refusing((value) => codec.store(value))
   if (!codec.mayWait) return { encode, decode, store }
   const validations = new Validations()

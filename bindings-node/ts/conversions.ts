@@ -70,7 +70,7 @@ function stepsOf(given: unknown, read: unknown): Path | undefined {
   return hasFields(given) && isPlain(read) ? Object.keys(given) : undefined
 }
 
-function hasFields(value: unknown): value is object {
+export function hasFields(value: unknown): value is object {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return false
   return isPlain(value) || !('toJSON' in value || hasHiddenContent(value))
 }

@@ -3,12 +3,14 @@
  */
 import { types } from 'node:util'
 
+import { Decimal } from './decimal.js'
 import { HStreamError } from './errors.js'
 import { SqlText } from './sql-times.js'
 import { exactTextOf, isReadBytes, storedBinary, storedInteger } from './stored-forms.js'
 import { encodeStruct } from './struct-encoder.js'
 import { withoutJsonForRow } from './to-json.js'
 import { describe, isFieldKey, isOpaque, isPlain, refuse } from './values.js'
+import { warn } from './warnings.js'
 
 /** Exceeds the maximum depth of an HRecord, and ends the check of a cycle. */
 const MAX_DEPTH = 32
@@ -69,6 +71,7 @@ function converter(): (this: Record<string, unknown>, name: string, value: unkno
     }
     const original = this[name]
     if (types.isDate(original) && Number.isNaN(original.getTime())) fail('the Date is invalid')
+    if (original instanceof Decimal) warnOfDecimal(path)
     const exact = typeof original === 'object' ? exactFormOf(original) : undefined
     if (exact !== undefined) return exact
     if (given === undefined && original !== undefined) fail('its toJSON gives nothing')
@@ -85,6 +88,17 @@ function converter(): (this: Record<string, unknown>, name: string, value: unkno
     paths.set(result, path)
     return result
   }
+}
+
+let hasWarnedOfDecimal = false
+
+function warnOfDecimal(path: string): void {
+  if (hasWarnedOfDecimal) return
+  hasWarnedOfDecimal = true
+  warn(
+    `field ${JSON.stringify(path)} has a Decimal, which is stored as a string without a codec, so SQL does not read it ` +
+      'as a number; append with a codec, or convert it to a string first',
+  )
 }
 
 /** Returns the stored form of a value of which JSON would lose the type or some digits. */

@@ -14,7 +14,7 @@ export class HiddenTypes {
   #analysis: Analysis | undefined
 
   constructor(schema: unknown, describe: Describer) {
-    this.#analyse = () => new Analysis(schema, describe, true)
+    this.#analyse = () => new Analysis(schema, describe, 'retry')
   }
 
   /** Calls `retry` with a copy of `input` in which the refused fields are converted, or with `input` if none can be. */

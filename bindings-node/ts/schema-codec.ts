@@ -3,6 +3,7 @@ import { types } from 'node:util'
 
 import { Analysis, type Describer } from './analysis.js'
 import { changesType, conversionsIn, repeatedOf } from './conversions.js'
+import { withDefaults } from './defaults.js'
 import { differenceOf, snapshotOf, type Difference } from './equality.js'
 import { withCause } from './errors.js'
 import { encodeFields, hrecordJson, type Encoded } from './fields.js'
@@ -13,6 +14,7 @@ import {
   textOfIssues,
   textOfPath,
   type Issue,
+  type Path,
   type StandardSchema,
   type Validation,
 } from './standard-schema.js'
@@ -30,7 +32,15 @@ type Schema = StandardSchema<unknown> & Partial<Zod4>
 const CONVERTED_TWICE =
   'the schema would read it back as another value, which is 0 or which it converts again; convert in both directions, as z.codec does, or give the producer a schema of the input type'
 
-const codecs = new WeakMap<object, SchemaCodec>()
+/** How an append treats a value that is read back differently. */
+export interface AppendRules {
+  /** Refuse it if it loses or changes anything. */
+  isStrict?: boolean
+  /** Store the fields that the schema has added. */
+  storesDefaults?: boolean
+}
+
+const codecs = { append: new WeakMap<object, SchemaCodec>(), read: new WeakMap<object, SchemaCodec>() }
 
 export class SchemaCodec {
   readonly #analysis: Analysis
@@ -38,22 +48,26 @@ export class SchemaCodec {
   readonly #validator: { validate: Validate }
   /** Only zod 4 has one. A method `encode` of another library may mean anything. */
   readonly #encoder: Validate | undefined
+  /** Whether the analysis knows the fields and defaults of this library. */
+  readonly #isDescribed: boolean
   #hasWarned = false
+  #hasWarnedOfDefault = false
 
-  private constructor(schema: Schema) {
+  private constructor(schema: Schema, purpose: keyof typeof codecs) {
     const describer = describerOf(schema)
-    this.#analysis = new Analysis(schema, describer)
+    this.#analysis = new Analysis(schema, describer, purpose)
     this.#hiddenTypes = new HiddenTypes(schema, describer)
     const isZod = describer === describeZod4 || describer === describeZod3
+    this.#isDescribed = isZod || describer === describeValibot
     const validate = isZod ? zodValidation(schema, this.#analysis) : undefined
     this.#validator = validate ? { validate } : schema['~standard']
     this.#encoder = describer === describeZod4 && this.#analysis.mayEncode ? zodEncoder(schema as Zod4) : undefined
   }
 
-  /** Analyses each schema only once. */
-  static of(schema: StandardSchema<unknown>): SchemaCodec {
-    let codec = codecs.get(schema)
-    if (codec === undefined) codecs.set(schema, (codec = new SchemaCodec(schema)))
+  /** Analyses each schema once for each purpose. */
+  static of(schema: StandardSchema<unknown>, purpose: keyof typeof codecs): SchemaCodec {
+    let codec = codecs[purpose].get(schema)
+    if (codec === undefined) codecs[purpose].set(schema, (codec = new SchemaCodec(schema, purpose)))
     return codec
   }
 
@@ -98,16 +112,16 @@ export class SchemaCodec {
   }
 
   /** Returns the payload of a value. Throws if `decode` would fail, convert it twice or, with `isStrict`, change it. */
-  encode(value: unknown, isStrict: boolean): MaybeAsync<Encoded> {
+  encode(value: unknown, rules: AppendRules): MaybeAsync<Encoded> {
     const encoder = this.#encoder
-    if (encoder === undefined) return this.#checked(value, value, isStrict)
+    if (encoder === undefined) return this.#checked(value, value, rules)
     const input = encoder(value)
-    if (!types.isPromise(input)) return this.#checkedInput(value, input, isStrict)
+    if (!types.isPromise(input)) return this.#checkedInput(value, input, rules)
     // The application may change the value while the encoder waits.
     input.catch(() => undefined)
     const given = snapshotOf(value)
     return new AsyncValue(
-      Promise.resolve(encoder(given)).then((input) => promiseOf(this.#checkedInput(given, input, isStrict))),
+      Promise.resolve(encoder(given)).then((input) => promiseOf(this.#checkedInput(given, input, rules))),
     )
   }
 
@@ -118,32 +132,32 @@ export class SchemaCodec {
     return withLabels(types.isPromise(input) || input.issues ? value : input.value)
   }
 
-  #checkedInput(value: unknown, input: Result, isStrict: boolean): MaybeAsync<Encoded> {
-    if (!input.issues) return this.#checked(value, input.value, isStrict)
-    if (isStrict) throw misfit(input.issues)
-    return this.#storedAsInput(value, input.issues)
+  #checkedInput(value: unknown, input: Result, rules: AppendRules): MaybeAsync<Encoded> {
+    if (!input.issues) return this.#checked(value, input.value, rules)
+    if (rules.isStrict) throw misfit(input.issues)
+    return this.#storedAsInput(value, input.issues, rules)
   }
 
   /** Accepts a value that the encoder has refused because it has the input type already. */
-  #storedAsInput(value: unknown, issues: readonly Issue[]): MaybeAsync<Encoded> {
+  #storedAsInput(value: unknown, issues: readonly Issue[], rules: AppendRules): MaybeAsync<Encoded> {
     const stored = withLabels(value)
     const encoded = encodeFields(stored)
     const decide = (result: Result) => {
       if (result.issues || !issues.every((issue) => changesType(value, result.value, pathOf(issue))))
         throw misfit(issues)
-      return encoded
+      return this.#withDefaults(value, result.value, rules) ?? encoded
     }
     const result = this.#readBack(stored, encoded)
-    return isThenable(result) ? new AsyncValue(result.then(decide)) : decide(result)
+    return isThenable(result) ? new AsyncValue(result.then((result) => promiseOf(decide(result)))) : decide(result)
   }
 
-  #checked(value: unknown, input: unknown, isStrict: boolean): MaybeAsync<Encoded> {
+  #checked(value: unknown, input: unknown, rules: AppendRules): MaybeAsync<Encoded> {
     const stored = withLabels(input)
     const encoded = encodeFields(stored)
     const result = this.#readBack(stored, encoded)
     return isThenable(result)
-      ? this.#comparedLater(snapshotOf(value), result, encoded, isStrict)
-      : this.#compared(value, result, encoded, isStrict)
+      ? this.#comparedLater(snapshotOf(value), result, encoded, rules)
+      : this.#compared(value, result, encoded, rules)
   }
 
   #readBack(stored: unknown, { payload }: Encoded): Result | Promise<Result> {
@@ -154,16 +168,42 @@ export class SchemaCodec {
     )
   }
 
-  #comparedLater(value: unknown, result: Promise<Result>, encoded: Encoded, isStrict: boolean): AsyncValue<Encoded> {
-    return new AsyncValue(result.then((result) => promiseOf(this.#compared(value, result, encoded, isStrict))))
+  #comparedLater(value: unknown, result: Promise<Result>, encoded: Encoded, rules: AppendRules): AsyncValue<Encoded> {
+    return new AsyncValue(result.then((result) => promiseOf(this.#compared(value, result, encoded, rules))))
   }
 
-  #compared(value: unknown, result: Result, encoded: Encoded, isStrict: boolean): MaybeAsync<Encoded> {
+  #compared(value: unknown, result: Result, encoded: Encoded, rules: AppendRules): MaybeAsync<Encoded> {
     if (result.issues) throw misfit(result.issues)
     const difference = differenceOf(value, result.value, this.#analysis.fieldNames)
-    if (difference === undefined) return encoded
-    if (isStrict) throw unstorable(difference.path, reasonFor(difference))
-    return this.#convertedOnce(value, result.value, encoded)
+    if (difference && rules.isStrict) throw unstorable(difference.path, reasonFor(difference))
+    const accepted = difference ? this.#convertedOnce(value, result.value, encoded) : encoded
+    if (!(accepted instanceof AsyncValue)) return this.#withDefaults(value, result.value, rules) ?? accepted
+    return new AsyncValue(
+      accepted.promise.then(() => promiseOf(this.#withDefaults(value, result.value, rules) ?? encoded)),
+    )
+  }
+
+  /** Returns the payload with the defaults that `read` has, if the rules ask for them. Otherwise warns about the first. */
+  #withDefaults(value: unknown, read: unknown, rules: AppendRules): MaybeAsync<Encoded> | undefined {
+    const { hasDefaults, fieldNames } = this.#analysis
+    if ((this.#isDescribed && !hasDefaults) || (this.#hasWarnedOfDefault && !rules.storesDefaults)) return undefined
+    const filled = withDefaults(value, read, (path: Path) => {
+      const step = path.at(-1)
+      // A transform has computed the field.
+      if (this.#isDescribed && typeof step === 'string' && !fieldNames.has(step)) return false
+      if (!rules.storesDefaults) this.#warnOfDefault(path)
+      return rules.storesDefaults === true
+    })
+    return filled === value ? undefined : this.encode(filled, { ...rules, storesDefaults: false })
+  }
+
+  #warnOfDefault(path: Path): void {
+    if (this.#hasWarnedOfDefault) return
+    this.#hasWarnedOfDefault = true
+    warn(
+      `the default of field "${textOfPath(path)}" is not stored, so each reader computes its own and SQL sees none; ` +
+        'append with the codec storeDefaults(schema), or append the result of parse',
+    )
   }
 
   /** Accepts a value that is read back differently, unless another round trip would change the same part again. */

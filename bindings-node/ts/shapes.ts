@@ -15,6 +15,8 @@ import { isPlain } from './values.js'
 /** How well a stored value suits a shape. */
 export const enum Fit {
   None,
+  /** An object has null where the schema takes only a missing field, or the reverse. */
+  OtherAbsence,
   Converted,
   Exact,
 }
@@ -30,6 +32,12 @@ export interface Shape {
   readonly keepsPrimitives?: boolean
   /** The fields of an object that declares no others. */
   readonly fields?: ReadonlyMap<string, Shape> | undefined
+  /** Returns the fields that the shape declares for a stored object. */
+  declared?(stored: unknown): ReadonlyMap<string, Shape> | undefined
+  /** Whether the schema replaces a missing value. */
+  readonly hasDefault?: boolean | undefined
+  /** Whether an object converts between null and a missing field. */
+  readonly convertsAbsence?: boolean
 }
 
 /** Returns another form of a native value, or `undefined` if that would lose something. */
@@ -157,23 +165,27 @@ export function orEmpty(shape: Shape, empty: undefined | null): Shape {
     fit: (stored) => (stored === empty ? Fit.Exact : shape.fit(stored)),
     read: (stored) => (stored === empty ? stored : shape.read(stored)),
     keepsPrimitives: shape.keepsPrimitives,
+    hasDefault: shape.hasDefault,
+    declared: (stored) => shape.declared?.(stored),
   }
 }
 
-/** Reads with the first member that needs no conversion, and otherwise with the first that fits. */
+/** Reads with the first of the members that fit best. */
 export function union(members: readonly Shape[]): Shape {
   const best = (stored: unknown): [Shape, Fit] => {
-    let converting: Shape | undefined
+    let found: [Shape, Fit] = [ANY, Fit.None]
     for (const member of members) {
       const fit = member.fit(stored)
       if (fit === Fit.Exact) return [member, fit]
-      if (fit === Fit.Converted) converting ??= member
+      if (fit > found[1]) found = [member, fit]
     }
-    return converting ? [converting, Fit.Converted] : [ANY, Fit.None]
+    return found
   }
   return {
     fit: (stored) => best(stored)[1],
     read: (stored) => best(stored)[0].read(stored),
+    declared: (stored) =>
+      best(stored)[0].declared?.(stored) ?? members.map((member) => member.declared?.(stored)).find(Boolean),
     keepsPrimitives: members.every((member) => member.keepsPrimitives),
   }
 }
@@ -186,7 +198,8 @@ export function intersection(parts: readonly Shape[]): Shape {
       const other = fields.get(name)
       fields.set(name, other === undefined || other === shape ? shape : intersection([other, shape]))
     }
-    return object(fields)
+    const whole = object(fields)
+    return parts.some((part) => part.convertsAbsence) ? convertingAbsence(whole, fields) : whole
   }
   return {
     fit: (stored) => worst(parts, (part) => part.fit(stored)),
@@ -252,8 +265,42 @@ export function object(fields: ReadonlyMap<string, Shape>, rest?: Shape): Shape 
       return worst(Object.keys(stored), (name) => (fields.has(name) ? Fit.Exact : rest.fit(stored[name])), fit)
     },
     read: (stored) => (isObject(stored) ? mapFields(stored, readField) : nativeOf(stored)),
+    declared: () => (fields.size > 0 || rest === undefined ? fields : undefined),
     fields: rest === undefined ? fields : undefined,
     keepsPrimitives: true,
+  }
+}
+
+/** Lets an object take null for an optional field without a default, and a missing field for a nullable one. */
+export function convertingAbsence(shape: Shape, fields: ReadonlyMap<string, Shape>): Shape {
+  const refusedForm = ([name, field]: [string, Shape]): [string, null | undefined][] => {
+    const takesNull = field.fit(null) !== Fit.None
+    return field.hasDefault || takesNull === (field.fit(undefined) !== Fit.None)
+      ? []
+      : [[name, takesNull ? undefined : null]]
+  }
+  // The fields of a recursive schema are complete only at the first read.
+  let refused: [string, null | undefined][] | undefined
+  const converted = (stored: unknown) => {
+    refused ??= [...fields].flatMap(refusedForm)
+    if (refused.length === 0 || !isPlain(stored) || labelNameOf(stored) !== undefined) return stored
+    let copy: Record<string, unknown> | undefined
+    for (const [name, absent] of refused) {
+      if (stored[name] !== absent) continue
+      copy ??= { ...stored }
+      if (absent === null) delete copy[name]
+      else copy[name] = null
+    }
+    return copy ?? stored
+  }
+  return {
+    ...shape,
+    fit(stored) {
+      const input = converted(stored)
+      return Math.min(shape.fit(input), input === stored ? Fit.Exact : Fit.OtherAbsence)
+    },
+    read: (stored) => shape.read(converted(stored)),
+    convertsAbsence: true,
   }
 }
 
@@ -280,5 +327,9 @@ export function map(key: Shape, value: Shape): Shape {
 /** A shape that is made on its first use, for a recursive schema. */
 export function deferred(make: () => Shape): Shape {
   let shape: Shape | undefined
-  return { fit: (stored) => (shape ??= make()).fit(stored), read: (stored) => (shape ??= make()).read(stored) }
+  return {
+    fit: (stored) => (shape ??= make()).fit(stored),
+    read: (stored) => (shape ??= make()).read(stored),
+    declared: (stored) => (shape ??= make()).declared?.(stored),
+  }
 }

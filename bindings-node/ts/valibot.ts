@@ -17,12 +17,21 @@ interface Valibot {
   value: unknown
   options: unknown[]
   wrapped: unknown
+  default?: unknown
+  fallback?: unknown
   literal: unknown
   class: new () => unknown
   getter(input?: unknown): unknown
 }
 
 export function describeValibot(schema: Valibot, analysis: Analysis): Shape | undefined {
+  const shape = shapeOf(schema, analysis)
+  // The default of `nullable` replaces only null.
+  const hasDefault = 'fallback' in schema || (schema.default !== undefined && schema.type !== 'nullable')
+  return shape && hasDefault ? analysis.withDefault(shape) : shape
+}
+
+function shapeOf(schema: Valibot, analysis: Analysis): Shape | undefined {
   const { pipe = [] } = schema
   if (schema.async || pipe.some(({ kind }) => kind === 'transformation')) analysis.isPure = false
   const steps = pipe.filter(({ kind }) => kind === 'schema')
@@ -74,7 +83,7 @@ export function describeValibot(schema: Valibot, analysis: Analysis): Shape | un
       return shapes.record(analysis.of(schema.value))
     case 'union':
     case 'variant':
-      return shapes.union(analysis.all(schema.options))
+      return analysis.union(schema.options, schema.type === 'variant')
     case 'intersect':
       return shapes.intersection(analysis.all(schema.options))
     case 'lazy':

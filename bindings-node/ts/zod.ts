@@ -17,6 +17,7 @@ interface Definition {
   rest?: unknown
   items: unknown[]
   options: unknown[]
+  discriminator?: string
   getter(): unknown
 }
 
@@ -29,7 +30,6 @@ export interface Definition4 extends Definition {
   entries: object
   values: unknown[]
   reverseTransform?: unknown
-  discriminator?: string
   fn(value: unknown): unknown
 }
 
@@ -169,10 +169,11 @@ function describeShared(type: string, def: Definition, analysis: Analysis): Shap
   switch (type) {
     case 'template_literal':
       return shapes.STRING
-    case 'optional':
     case 'default':
     case 'prefault':
     case 'catch':
+      return analysis.withDefault(analysis.of(def.innerType))
+    case 'optional':
       return shapes.orEmpty(analysis.of(def.innerType), undefined)
     case 'nullable':
       return shapes.orEmpty(analysis.of(def.innerType), null)
@@ -193,7 +194,7 @@ function describeShared(type: string, def: Definition, analysis: Analysis): Shap
       return shapes.record(analysis.of(def.valueType))
     case 'union':
     case 'discriminatedunion':
-      return shapes.union(analysis.all(def.options))
+      return analysis.union(def.options, def.discriminator !== undefined)
     case 'intersection':
       return shapes.intersection(analysis.all([def.left, def.right]))
     case 'pipe':

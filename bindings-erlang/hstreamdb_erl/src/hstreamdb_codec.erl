@@ -28,13 +28,14 @@
 %% fields, and encoding refuses them.
 -type schema() :: #{atom() | binary() => type() | module()}.
 %% `string', `uuid' and `bytes' are binaries. A missing optional field is `undefined', or `nil' anywhere in a struct.
-%% In `any', atoms and keys are read back as binaries.
+%% A missing field of the type `{default, Type, Value}' is stored and read as `Value'. In `any', atoms and keys are read back as binaries.
 -type type() ::
     integer | float | boolean | string | uuid | bytes | any
     | decimal | date | time | timestamp | interval
     | 'Elixir.Decimal' | 'Elixir.Date' | 'Elixir.Time' | 'Elixir.DateTime' | 'Elixir.NaiveDateTime'
     | {enum, [atom()]}
     | {optional, type()}
+    | {default, type(), term()}
     | {union, [type(), ...]}
     | [type()]
     | schema().
@@ -119,8 +120,11 @@ convert({elixir, structured}, Fields) ->
 convert(Codec, Fields) when not is_atom(Codec) ->
     {Language, Schema} = language(Codec),
     case hstreamdb_schema:cast(decode, Language, Schema, Fields) of
-        {ok, _} = Decoded -> Decoded;
-        {error, Reason} -> hstreamdb_reply:failed(codec, <<"decode value: ", Reason/binary>>, false)
+        {ok, _} = Decoded ->
+            ok = hstreamdb_schema_warnings:of_other_type(Schema, Fields),
+            Decoded;
+        {error, Reason} ->
+            hstreamdb_reply:failed(codec, <<"decode value: ", Reason/binary>>, false)
     end;
 convert(Module, Content) ->
     try

@@ -1,7 +1,7 @@
 %% @private Converts native values to Elixir's structs. A struct is a map, so this needs no Elixir module.
 -module(hstreamdb_elixir).
 
--export([tag/1, struct/2, from_native/1, without_precision/1, is_exact/1]).
+-export([tag/1, name/1, struct/2, from_native/1, without_precision/1, is_exact/1]).
 
 %% Longer decimals take too long to convert.
 -define(MAX_DIGITS, 100000).
@@ -14,6 +14,10 @@ tag('Elixir.Time') -> time;
 tag('Elixir.DateTime') -> timestamp;
 tag('Elixir.NaiveDateTime') -> timestamp;
 tag(_Other) -> undefined.
+
+%% `Shop.Created' has the name `Created', like a class in the other languages.
+-spec name(module()) -> binary().
+name(Module) -> lists:last(binary:split(atom_to_binary(Module), <<".">>, [global])).
 
 %% Builds a struct from a native value, or from `{precise, Value, Digits}'. It truncates nanoseconds.
 -spec struct(module(), tuple()) -> {ok, map()} | error.

@@ -2,7 +2,7 @@
 %% process, because a move to another thread costs more than the conversion.
 -module(hstreamdb_hrecord).
 
--export([encode/1, encode_typed/1, decode/2, read_back/1]).
+-export([encode/1, encode_typed/1, decode/2, read_back/1, read_back/2]).
 -export_type([form/0]).
 
 %% Type labels stay maps (`plain') or become native values. With `precise', each time and timestamp is `{precise, Value,
@@ -33,10 +33,13 @@ decode(Payload, Form) ->
 
 %% Stores a value in a field and reads it, in the form `precise'.
 -spec read_back(term()) -> {ok, term()} | error.
-read_back(Value) ->
+read_back(Value) -> read_back(Value, precise).
+
+-spec read_back(term(), form()) -> {ok, term()} | error.
+read_back(Value, Form) ->
     case encode_typed(#{value => Value}) of
         {ok, Payload} ->
-            {ok, #{<<"value">> := Read}} = decode(Payload, precise),
+            {ok, #{<<"value">> := Read}} = decode(Payload, Form),
             {ok, Read};
         {error, _} ->
             error

@@ -1,7 +1,7 @@
 %% @private Converts single values to the types of a schema.
 -module(hstreamdb_scalar).
 
--export([is_type/1, is_stored_form/2, cast/3]).
+-export([is_type/1, is_stored_form/2, cast/3, without_label/2]).
 
 -define(IS_NATIVE(Type),
     (Type =:= decimal orelse Type =:= date orelse Type =:= time orelse Type =:= timestamp orelse Type =:= interval)
@@ -79,6 +79,33 @@ cast(Direction, Module, Value) ->
         {ok, Native} when Direction =:= decode -> hstreamdb_elixir:struct(Module, Native);
         {ok, Native} -> exact_struct(Module, Native, hstreamdb_elixir:is_exact(Native));
         error -> error
+    end.
+
+%% Converts a labelled value for a `float' or a `string', unless that loses something. Other values stay as they are.
+-spec without_label(float | string, term()) -> term().
+without_label(float, {decimal, Digits} = Decimal) ->
+    try
+        Float = binary_to_float(with_fraction(Digits)),
+        {ok, {decimal, Shortest}} = native(decimal, Float),
+        true = string:trim(with_fraction(Shortest), trailing, "0") =:= string:trim(with_fraction(Digits), trailing, "0"),
+        Float
+    catch
+        error:_ -> Decimal
+    end;
+without_label(string, {precise, Native, _Digits}) ->
+    without_label(string, Native);
+without_label(string, {Tag, _} = Native) when ?IS_NATIVE(Tag) ->
+    case hstreamdb_hrecord:read_back(Native, plain) of
+        {ok, #{} = Label} -> hd(maps:values(Label));
+        _ -> Native
+    end;
+without_label(_Type, Value) ->
+    Value.
+
+with_fraction(Digits) ->
+    case binary:match(Digits, <<".">>) of
+        nomatch -> <<Digits/binary, ".0">>;
+        _ -> Digits
     end.
 
 rounded(Type, Value) when Type =:= float; Type =:= 'Elixir.Time'; Type =:= 'Elixir.DateTime'; Type =:= 'Elixir.NaiveDateTime' ->

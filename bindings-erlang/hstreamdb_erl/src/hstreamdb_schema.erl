@@ -26,7 +26,7 @@ check(Schema) ->
 check(Path, #{} = Schema) ->
     Fields = maps:remove('__struct__', Schema),
     Field = fun
-        (Name, Type) when is_atom(Name); is_binary(Name) -> check([Name | Path], Type);
+        (Name, Type) when is_atom(Name); is_binary(Name) -> check_field([Name | Path], Type);
         (_Name, _Type) -> refuse(Path, "a field name must be an atom or a binary")
     end,
     maps:foreach(Field, Fields),
@@ -45,12 +45,21 @@ check(Path, [Type]) ->
     check(Path, Type);
 check(Path, {optional, Type}) ->
     check(Path, Type);
+check(Path, {default, _Type, _Value}) ->
+    refuse(Path, "only a field has a default; write {default, Type, Value} around its whole type");
 check(Path, {enum, [_ | _] = Atoms}) ->
     lists:all(fun is_atom/1, Atoms) orelse refuse(Path, "the values of an enum must be atoms"),
     ok;
 check(Path, Type) ->
     Type =:= any orelse hstreamdb_scalar:is_type(Type) orelse refuse(Path, io_lib:format("~0tP is not a type", [Type, 5])),
     ok.
+
+check_field(Path, {default, Type, Value}) ->
+    ok = check(Path, Type),
+    _ = default(erlang, Path, Type, Value),
+    ok;
+check_field(Path, Type) ->
+    check(Path, Type).
 
 check_member(Path, Member) when Member =:= any; element(1, Member) =:= union; element(1, Member) =:= optional ->
     refuse(Path, "a member of a union cannot be any, a union or optional; write {optional, {union, AllMembers}}");
@@ -61,10 +70,23 @@ check_member(Path, Member) ->
 %% are read back equal. `convert' also takes those that are read back in the form of their type.
 -spec cast(encode | convert | decode, language(), hstreamdb_codec:type(), term()) -> {ok, map()} | {error, binary()}.
 cast(Direction, Language, Schema, Value) ->
-    case attempt(Direction, Language, [], Schema, Value) of
+    Result =
+        case attempt(Direction, Language, [], Schema, Value) of
+            {error, _} when Direction =:= decode -> attempt(decode, Language, [], widened(Schema), Value);
+            First -> First
+        end,
+    case Result of
         {ok, _} = Converted -> Converted;
         {error, {Path, Reason}} -> {error, describe(Path, Reason)}
     end.
+
+%% Returns a type whose floats and strings also read labelled values. A union prefers the members that do not need that.
+widened(Type) when Type =:= float; Type =:= string; element(1, Type) =:= union -> {widened, Type};
+widened(#{} = Schema) -> maps:map(fun(_Name, Type) -> widened(Type) end, Schema);
+widened([Type]) -> [widened(Type)];
+widened({optional, Type}) -> {optional, widened(Type)};
+widened({default, _Type, _Value} = Field) -> {widened, Field};
+widened(Type) -> Type.
 
 attempt(Direction, Language, Path, Type, Value) ->
     try
@@ -81,6 +103,17 @@ cast(_Direction, _Language, _Path, Type, Value) when
     Type =:= boolean, is_boolean(Value)
 ->
     Value;
+cast(decode, Language, Path, {widened, {union, Members} = Union}, Value) ->
+    case attempt(decode, Language, Path, Union, Value) of
+        {ok, Converted} -> Converted;
+        {error, _} -> cast(decode, Language, Path, {union, lists:map(fun widened/1, Members)}, Value)
+    end;
+cast(decode, Language, Path, {widened, {default, Type, _Default}}, Value) ->
+    cast(decode, Language, Path, widened(Type), Value);
+cast(decode, Language, Path, {widened, Type}, Value) ->
+    cast(decode, Language, Path, Type, hstreamdb_scalar:without_label(Type, Value));
+cast(Direction, Language, Path, {default, Type, _Default}, Value) ->
+    cast(Direction, Language, Path, Type, Value);
 cast(convert, _Language, _Path, any, Value) ->
     Value;
 cast(encode, _Language, Path, any, Value) ->
@@ -124,7 +157,7 @@ cast(Direction, Language, Path, {union, Members}, Value) ->
         {refused, Reason} -> refuse(Path, Reason)
     end;
 cast(decode, Language, Path, #{} = Schema, #{} = Fields) ->
-    maps:from_list(decode_fields(language(Schema, Language), Path, maps:to_list(Schema), Fields));
+    maps:from_list(decode_fields(language(Schema, Language), Path, Schema, maps:to_list(Schema), Fields));
 cast(Direction, _Language, Path, #{} = Schema, #{'__struct__' := Module}) when
     Direction =:= encode, not is_map_key('__struct__', Schema); map_get('__struct__', Schema) =/= Module
 ->
@@ -164,15 +197,38 @@ has_atom(_Type, _Atom) -> false.
 language(#{'__struct__' := _}, erlang) -> elixir;
 language(_Schema, Outer) -> Outer.
 
-decode_fields(Language, Path, [{'__struct__', _} = Struct | Types], Fields) ->
-    [Struct | decode_fields(Language, Path, Types, Fields)];
-decode_fields(Language, Path, [{Name, Type} | Types], Fields) ->
-    Value = cast(decode, Language, [Name | Path], Type, maps:get(stored_name(Name), Fields, undefined)),
-    [{Name, Value} | decode_fields(Language, Path, Types, Fields)];
-decode_fields(_Language, _Path, [], _Fields) ->
+decode_fields(Language, Path, Schema, [{'__struct__', _} = Struct | Types], Fields) ->
+    [Struct | decode_fields(Language, Path, Schema, Types, Fields)];
+decode_fields(Language, Path, Schema, [{Name, Type} | Types], Fields) ->
+    StoredName = stored_name(Name),
+    Value =
+        case Fields of
+            #{StoredName := Stored} -> cast(decode, Language, [Name | Path], Type, Stored);
+            #{} -> missing(Language, [Name | Path], Schema, Type)
+        end,
+    [{Name, Value} | decode_fields(Language, Path, Schema, Types, Fields)];
+decode_fields(_Language, _Path, _Schema, [], _Fields) ->
     [].
 
+missing(Language, Path, Schema, {widened, Type}) ->
+    missing(Language, Path, Schema, Type);
+missing(Language, Path, _Schema, {default, Type, Value}) ->
+    default(Language, Path, Type, Value);
+missing(Language, [Name | _] = Path, Schema, Type) ->
+    Nothing = cast(decode, Language, Path, Type, undefined),
+    ok = hstreamdb_schema_warnings:of_struct_default(Schema, Name),
+    Nothing.
+
+%% Returns a default as it is read from a record that stores it.
+default(Language, Path, Type, Value) ->
+    case hstreamdb_hrecord:read_back(cast(convert, Language, Path, Type, Value)) of
+        {ok, Stored} -> cast(decode, Language, Path, Type, Stored);
+        error -> refuse(Path, "the default cannot be stored")
+    end.
+
 %% Copies the map only for the fields that change.
+encode_fields(Direction, Language, Path, [{Name, {default, _Type, Value}} | _] = Types, Fields) when not is_map_key(Name, Fields) ->
+    encode_fields(Direction, Language, Path, Types, Fields#{Name => Value});
 encode_fields(Direction, Language, Path, [{Name, Type} | Types], Fields) ->
     Given = maps:get(Name, Fields, undefined),
     case cast(Direction, Language, [Name | Path], Type, Given) of

@@ -16,7 +16,7 @@
 
 -spec check(members()) -> ok | {refused, unicode:chardata()}.
 check(Members) ->
-    Names = [name(Module) || #{'__struct__' := Module} <- Members, is_atom(Module)],
+    Names = [hstreamdb_elixir:name(Module) || #{'__struct__' := Module} <- Members, is_atom(Module)],
     case Names -- lists:usort(Names) of
         [] -> ok;
         [Name | _] -> only_with_discriminator(discriminator(Members), Name)
@@ -53,7 +53,7 @@ no_member(Results) -> {no_member, [Failure || {_Member, {error, Failure}} <- Res
 %% decimal, is it enough that the form is read back as its own member.
 read_back(Members, Forms, Value, Cast) ->
     Readings = [
-        {Stored, decode(Members, Read, Cast), Cast(decode, Member, Read)}
+        {Stored, without_fits(choose(Members, Read, Cast)), Cast(decode, Member, Read)}
      || {Member, Stored} <- Forms, {ok, Read} <- [hstreamdb_hrecord:read_back(Stored)]
     ],
     Same = [Stored || {Stored, AsUnion, _} <- Readings, AsUnion =:= {ok, Value}],
@@ -67,12 +67,31 @@ read_back(Members, Forms, Value, Cast) ->
     end.
 
 -spec decode(members(), term(), cast()) -> result().
-decode(Members, Fields, Cast) when is_map(Fields) ->
+decode(Members, Stored, Cast) ->
+    Chosen = choose(Members, Stored, Cast),
+    ok = warn_of_guess(Members, Stored, Chosen),
+    without_fits(Chosen).
+
+without_fits({fits, [{_Distance, _Member, Value} | _]}) -> {ok, Value};
+without_fits(Result) -> Result.
+
+warn_of_guess(Members, #{} = Fields, {fits, [{{Dropped, _}, Member, _} | Others]}) ->
+    Schemas = [Each || #{} = Each <- Members],
+    case Others of
+        _ when Dropped > 0, length(Schemas) > 1 -> hstreamdb_schema_warnings:of_union(Members, drops_fields);
+        [{{Dropped, _}, _, _} | _] -> hstreamdb_schema_warnings:of_union(Members, fits_several);
+        _ -> hstreamdb_schema_warnings:of_other_type(Member, Fields)
+    end;
+warn_of_guess(_Members, _Stored, _Chosen) ->
+    ok.
+
+%% Without a discriminator or a name, the result is `{fits, Members}', with the closest member first.
+choose(Members, Fields, Cast) when is_map(Fields) ->
     case discriminator(Members) of
         {ok, Field} -> by_discriminator(decode, Members, {Field, maps:get(text(Field), Fields, undefined)}, Fields, Cast);
         none -> by_name(Members, atom_to_binary(name_field(Members)), Fields, Cast)
     end;
-decode(Members, Stored, Cast) ->
+choose(Members, Stored, Cast) ->
     best_fit(Members, Stored, Cast).
 
 by_discriminator(Direction, Members, {Field, Given}, Value, Cast) ->
@@ -82,7 +101,7 @@ by_discriminator(Direction, Members, {Field, Given}, Value, Cast) ->
     end.
 
 by_name(Members, Field, Fields, Cast) ->
-    Named = maps:from_list([{name(Module), Member} || #{'__struct__' := Module} = Member <- Members]),
+    Named = maps:from_list([{hstreamdb_elixir:name(Module), Member} || #{'__struct__' := Module} = Member <- Members]),
     HasOnlyStructs = map_size(Named) > 0 andalso map_size(Named) =:= length([Member || #{} = Member <- Members]),
     case Fields of
         #{Field := Name} when is_map_key(Name, Named) ->
@@ -96,9 +115,9 @@ by_name(Members, Field, Fields, Cast) ->
 best_fit(Members, Stored, Cast) ->
     Results = [{Member, Cast(decode, Member, Stored)} || Member <- Members],
     %% The sort is stable, so the first of equal members wins.
-    case lists:keysort(1, [{distance(Member, Stored, Value), Value} || {Member, {ok, Value}} <- Results]) of
-        [{_, Value} | _] -> {ok, Value};
-        [] -> no_member(Results)
+    case lists:keysort(1, [{distance(Member, Stored, Value), Member, Value} || {Member, {ok, Value}} <- Results]) of
+        [] -> no_member(Results);
+        Fits -> {fits, Fits}
     end.
 
 %% For a map: the stored fields that the member drops, and its own fields that are missing.
@@ -128,16 +147,13 @@ discriminator(_Members) ->
 
 atoms(Field, Members) -> [Atom || #{Field := {enum, Atoms}} <- Members, Atom <- Atoms].
 
-named(Members, #{'__struct__' := Module}, Fields) -> Fields#{name_field(Members) => name(Module)}.
+named(Members, #{'__struct__' := Module}, Fields) -> Fields#{name_field(Members) => hstreamdb_elixir:name(Module)}.
 
 name_field(Members) ->
     case lists:any(fun(Member) -> is_map(Member) andalso (is_map_key(type, Member) orelse is_map_key(<<"type">>, Member)) end, Members) of
         true -> '$type';
         false -> type
     end.
-
-%% `Shop.Created' has the name `Created', like a class in the other languages.
-name(Module) -> lists:last(binary:split(atom_to_binary(Module), <<".">>, [global])).
 
 module(#{'__struct__' := Module}) -> Module;
 module(_Term) -> none.

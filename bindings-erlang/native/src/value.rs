@@ -16,6 +16,7 @@ use rustler::{
     Atom, Binary, Encoder, Env, ListIterator, MapIterator, Term, TermType, types::tuple::get_tuple,
 };
 use serde_json::Value as Json;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 mod atoms {
     rustler::atoms! { undefined, null, nil, record_id }
@@ -168,6 +169,9 @@ fn map_value<const LABELS: bool>(map: Term<'_>, depth: usize) -> Result<Value, R
             Value::Null => atom_text(key)?,
             key => key,
         };
+        if LABELS {
+            warn_of_decimal(&key, value);
+        }
         match nested::<LABELS>(value, depth + 1) {
             Ok(value) => pairs.push((key, value)),
             Err((path, reason)) => {
@@ -177,6 +181,19 @@ fn map_value<const LABELS: bool>(map: Term<'_>, depth: usize) -> Result<Value, R
         }
     }
     Ok(Value::Map(pairs))
+}
+
+/// Logs the first field of a plain record that has a `Decimal`.
+fn warn_of_decimal(name: &Value, value: Term<'_>) {
+    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+    if !HAS_WARNED.load(Relaxed) && elixir::holds_decimal(value) && !HAS_WARNED.swap(true, Relaxed) {
+        let name = Json::from(name.clone());
+        tracing::warn!(
+            target: "hstreamdb::record",
+            "field {name} has a Decimal, which is stored as a string without a codec, so SQL does not read it as a \
+             number; append with the codec structured, or convert it to a string first"
+        );
+    }
 }
 
 fn atom_value(term: Term<'_>) -> Result<Value, Refusal> {
