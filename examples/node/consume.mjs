@@ -14,7 +14,7 @@ await client.createSubscription(subscription, stream, { offset: 'earliest' })
 const consumer = await client.consumer(subscription)
 // The consumer acknowledges each record when the handler returns.
 await consumer.runRecords(async (record) => {
-  const order = record.json()
+  const order = record.row({ native: true })
   console.log(`billing ${record.key} for ${order.quantity} ${order.item}`)
   if (order.number === lastOrder) await consumer.stop()
 })

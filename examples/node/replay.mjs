@@ -9,7 +9,7 @@ const totals = new Map()
 // A reader needs no subscription. Without `until`, it would wait for new records.
 for await (const batch of await client.streamReader(stream, { from: 'earliest', until: 'latest' })) {
   for (const record of batch) {
-    totals.set(record.key, (totals.get(record.key) ?? 0) + record.json().quantity)
+    totals.set(record.key, (totals.get(record.key) ?? 0) + record.row({ native: true }).quantity)
   }
 }
 await client.close()

@@ -18,7 +18,7 @@ with hstreamdb.sync.connect(URL) as client:
     with client.consumer(SUBSCRIPTION) as consumer:
 
         def bill(record: hstreamdb.ReceivedRecord) -> None:
-            order = record.json()
+            order = record.value(native=True)
             print(f"billing {record.key} for {order['quantity']} {order['item']}")
             if order["number"] == LAST_ORDER:
                 consumer.stop()

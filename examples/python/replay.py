@@ -14,7 +14,7 @@ with hstreamdb.sync.connect(URL) as client:
     with client.stream_reader(STREAM, from_="earliest", until="latest") as reader:
         for batch in reader:
             for record in batch:
-                totals[record.key] += record.json()["quantity"]
+                totals[record.key] += record.value(native=True)["quantity"]
 
 for customer, total in sorted(totals.items()):
     print(f"{customer} ordered {total} items")
