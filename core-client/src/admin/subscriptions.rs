@@ -10,7 +10,7 @@ use crate::{
     cluster::{Capabilities, Target, unary},
     error::{Error, ErrorKind, Result},
     named_enum::named_enum,
-    options::{OptionScope, OptionValue, Setting},
+    options::{OptionScope, OptionValue, Setting, snake_case},
     retry::{Effect, Operation},
     value::{described, words},
 };
@@ -177,6 +177,11 @@ impl SubscriptionOptions {
     /// # Errors
     /// `InvalidArgument` if the name is unknown (the message lists the valid names) or the value is invalid.
     pub fn set(mut self, name: &str, value: impl Into<OptionValue>) -> Result<Self> {
+        let value = value.into();
+        // Programs copy a subscription by passing its policy as options.
+        if snake_case(name) == "job_queue" && value == OptionValue::Bool(false) {
+            return Ok(self);
+        }
         let setting = Setting::new(OptionScope::Subscription, name, value)?;
         match setting.name() {
             "ack_timeout_secs" => self.chosen.ack_timeout_secs = Some(setting.integer()?),

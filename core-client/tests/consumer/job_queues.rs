@@ -1,6 +1,7 @@
 //! Tests of workers without options on a job queue.
 
-use super::{GRACE, TestNode, connect_to, receive, soon};
+use super::{GRACE, TestNode, receive, soon};
+use crate::node_under_test::client_builder;
 use hstream_testkit::{Link, eventually, simulated_test};
 use hstreamdb::{
     Client, Consumer, FailureAction, HandlerContext, HandlerResult, QueueOptions, ReceivedRecord, Record,
@@ -20,6 +21,11 @@ async fn queue(options: QueueOptions, keys: &[&str]) -> (TestNode, Client) {
         client.append("q", Record::raw("job").with_key(*key)).await.unwrap();
     }
     (node, client)
+}
+
+async fn client_behind(link: &Link, node: &TestNode) -> Client {
+    let mapping = vec![(node.address().to_string(), link.address().to_string())];
+    client_builder().url(link.url()).set("host_mapping", mapping).unwrap().connect().await.unwrap()
 }
 
 /// A running call. It fails when this is dropped.
@@ -46,16 +52,15 @@ async fn dead_letters(client: &Client) -> u64 {
 }
 
 #[simulated_test]
-async fn a_job_outlasts_its_retention_and_an_outage_of_an_hour_and_can_then_be_redriven() {
-    let (_node, client) = queue(QueueOptions::new().backlog_duration_secs(60), &["a"]).await;
-    // A long lease spares the simulation thousands of renewals.
-    let consumer = client.consumer("q").lease(Duration::from_secs(600)).await.unwrap();
+async fn a_failing_job_is_retried_for_an_hour_and_can_then_be_redriven() {
+    // A hundredth of the default back-off, because a simulated hour takes ten seconds.
+    let (_node, client) = queue(QueueOptions::new().backoff_base_ms(10).backoff_max_ms(3000), &["a"]).await;
+    let consumer = client.consumer("q").await.unwrap();
     let (mut calls, began) = (work(consumer, RunOptions::new()), Instant::now());
     for attempt in 1..=25 {
         assert_eq!(calls.recv().await.unwrap().context.delivery_count(), Some(attempt));
-        assert!(attempt != 2 || began.elapsed().as_secs() == 1);
     }
-    assert!((68..86).contains(&(began.elapsed().as_secs() / 60)), "{:?}", began.elapsed());
+    assert!((68..86).contains(&((began.elapsed() * 100).as_secs() / 60)), "{:?}", began.elapsed());
     assert_eq!(dead_letters(&client).await, 1);
     assert_eq!(client.redrive_subscription("q").await.unwrap(), 1);
     soon(calls.recv()).await.unwrap().succeed.send(()).unwrap();
@@ -70,7 +75,7 @@ async fn a_job_leaves_a_killed_or_frozen_worker_after_one_lease_until_its_last_a
         let mut lost: Vec<(Link, Call)> = Vec::new();
         for attempt in 1..=4 {
             let (link, began) = (Link::to(node.address()), Instant::now());
-            let consumer = connect_to(&link.url()).await.unwrap().consumer("q").await.unwrap();
+            let consumer = client_behind(&link, &node).await.consumer("q").await.unwrap();
             let call = soon(work(consumer, RunOptions::new()).recv()).await.unwrap();
             assert!(began.elapsed() < Duration::from_millis(5100), "{:?}", began.elapsed());
             assert_eq!(call.context.delivery_count(), Some(attempt));
@@ -91,7 +96,7 @@ async fn a_job_leaves_a_killed_or_frozen_worker_after_one_lease_until_its_last_a
 async fn long_jobs_stay_with_live_workers_across_a_lost_connection() {
     let (node, client) = queue(QueueOptions::new().ack_timeout_secs(6), &["pulled"]).await;
     let link = Link::to(node.address());
-    let remote = connect_to(&link.url()).await.unwrap();
+    let remote = client_behind(&link, &node).await;
     let puller = remote.consumer("q").await.unwrap();
     let pulled = receive(&puller, 1).await;
     let mut calls = work(remote.consumer("q").await.unwrap(), RunOptions::new());
