@@ -403,6 +403,25 @@ tests:
         eval_time: 40m
         exp_alerts: []
 
+  - name: an alert precedes the refusal of idempotency keys
+    interval: 1m
+    input_series:
+      - series: hstream_idempotency_bytes{job="hstream",instance="a",stream="s"}
+        values: "700x10 900x10"
+      - series: hstream_idempotency_limit_bytes{job="hstream",instance="a",stream="s"}
+        values: "1000x20"
+    alert_rule_test:
+      - alertname: HStreamIdempotencyMemoryLow
+        eval_time: 9m
+        exp_alerts: []
+      - alertname: HStreamIdempotencyMemoryLow
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: hstream, instance: a, stream: s }
+            exp_annotations:
+              summary: "The idempotency keys of stream s are near their memory limit on a"
+              description: "At the limit, the node refuses new keys. Shorten the stream's idempotency window, or raise the memory limit."
+
   - name: an alert precedes the expiry of unread records
     interval: 1m
     input_series:

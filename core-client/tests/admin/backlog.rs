@@ -177,6 +177,12 @@ async fn admin_command_replaces_an_rpc_that_a_server_or_a_proxy_refuses() {
         proxy.answer("GetSubscriptionLag", code as i32, "not on the allow-list");
         let lag = client.subscription_lag("sub").await.unwrap();
         assert_eq!((lag.records, &lag), (6 - first as u64, &direct.subscription_lag("sub").await.unwrap()));
+        proxy.answer("AlterStream", code as i32, "");
+        let window = hstreamdb::AlterStreamOptions::new().idempotency_window_secs(first as u32);
+        assert_eq!(
+            client.alter_stream("s", window).await.unwrap().idempotency_window_secs,
+            Some(first as u32)
+        );
         proxy.answer("GetStreamStorage", code as i32, "");
         assert_eq!(client.stream_storage("s").await.unwrap(), direct.stream_storage("s").await.unwrap());
     }

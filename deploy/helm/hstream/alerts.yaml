@@ -105,6 +105,14 @@ groups:
           summary: "Held records exceed the size limit of stream {{ $labels.stream }} by {{ $value | humanize1024 }}B"
           description: "`hstream stream describe {{ $labels.stream }}` names the holders. Resume or speed them up, or end their holds, before the disk is full."
 
+      - alert: HStreamIdempotencyMemoryLow
+        expr: hstream_idempotency_bytes > 0.8 * hstream_idempotency_limit_bytes
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The idempotency keys of stream {{ $labels.stream }} are near their memory limit on {{ $labels.instance }}"
+          description: "At the limit, the node refuses new keys. Shorten the stream's idempotency window, or raise the memory limit."
+
       - alert: HStreamSubscriptionLagGrows
         # Also fires if a backlog has no consumers and no new records arrive.
         expr: hstream_subscription_lag_seconds > 600 and deriv(hstream_subscription_lag_seconds[15m]) > 0

@@ -116,7 +116,8 @@ calls! {
         |call| Command::new("stream alter")
             .name(&*call.stream_name)?
             .flag("--backlog-duration", call.backlog_duration_secs)
-            .flag("--retention-bytes", call.retention_bytes),
+            .flag("--retention-bytes", call.retention_bytes)
+            .flag("--idempotency-window", call.idempotency_window_secs),
         |rows| retention(Row::only(rows)?)?,
     }
     GetStreamStorage(GetStreamStorageRequest) -> StreamStorage {
@@ -254,7 +255,7 @@ fn retention(row: &Row) -> Result<StreamRetention> {
         retention_bytes: row.get("Retention Bytes")?,
         new_records_only: row.get("New Records Only")?,
         notice: row.optional("Notice")?,
-        idempotency_window_secs: None,
+        idempotency_window_secs: row.optional("Idempotency Window")?,
     })
 }
 
@@ -264,6 +265,7 @@ fn storage(row: &Row) -> Result<StreamStorage> {
         records: row.get("Records")?,
         is_estimate: row.get("Estimate")?,
         retention_bytes: row.get("Retention Bytes")?,
+        idempotency_window_secs: row.optional("Idempotency Window")?,
         ..StreamStorage::default()
     })
 }

@@ -39,6 +39,9 @@ pub(super) enum Stream {
         /// Size in bytes above which the oldest records are deleted; 0 is unlimited
         #[arg(long, allow_negative_numbers = true)]
         retention_bytes: Option<u64>,
+        /// Seconds for which the stream remembers an idempotency key
+        #[arg(long, allow_negative_numbers = true)]
+        idempotency_window: Option<u32>,
     },
     /// Show the size of a stream and its size limit
     Storage {
@@ -96,12 +99,12 @@ impl Stream {
                 };
                 calls::create_limited(node, request).await.map(|_| CommandOutput::ok())
             }
-            Stream::Alter { name, backlog_duration, retention_bytes } => {
+            Stream::Alter { name, backlog_duration, retention_bytes, idempotency_window } => {
                 let request = management::AlterStreamRequest {
                     stream_name: name.clone(),
                     backlog_duration_secs: backlog_duration,
                     retention_bytes,
-                    idempotency_window_secs: None,
+                    idempotency_window_secs: idempotency_window,
                 };
                 let altered = streams::alter(node, request).await?;
                 let row = [
@@ -110,9 +113,16 @@ impl Stream {
                     altered.retention_bytes.to_string(),
                     altered.new_records_only.to_string(),
                     altered.notice.unwrap_or_default(),
+                    altered.idempotency_window_secs.unwrap_or_default().to_string(),
                 ];
-                let headers =
-                    ["Stream Name", "Backlog Duration", "Retention Bytes", "New Records Only", "Notice"];
+                let headers = [
+                    "Stream Name",
+                    "Backlog Duration",
+                    "Retention Bytes",
+                    "New Records Only",
+                    "Notice",
+                    "Idempotency Window",
+                ];
                 Ok(CommandOutput::table(headers, [row]))
             }
             Stream::Storage { name } => {
@@ -120,10 +130,12 @@ impl Stream {
                 let found = storage::of_stream(node, request).await?;
                 let [bytes, records, limit] =
                     [found.bytes, found.records, found.retention_bytes].map(|count| count.to_string());
-                let headers = ["Stream Name", "Bytes", "Records", "Estimate", "Retention Bytes"];
+                let headers =
+                    ["Stream Name", "Bytes", "Records", "Estimate", "Retention Bytes", "Idempotency Window"];
+                let window = found.idempotency_window_secs().to_string();
                 Ok(CommandOutput::table(
                     headers,
-                    [[name, bytes, records, found.is_estimate.to_string(), limit]],
+                    [[name, bytes, records, found.is_estimate.to_string(), limit, window]],
                 ))
             }
             Stream::RaiseReplicas { name, replication_factor } => {

@@ -248,10 +248,10 @@ async fn keys_outlive_trims_size_limits_and_crashes() {
     node.alter("s", RetentionChange { backlog_secs: None, retention_bytes: Some(200) }, || Ok(()))
         .await
         .unwrap();
-    let restarted = World::on(world.disk.crash()).await;
-    for node in [&behind, &restarted.node().await] {
-        assert_eq!(append(node, &numbers(0..=60)).await, "60");
-    }
+    assert_eq!(append(&behind, &numbers(0..=60)).await, "60");
+    let world = World::on(world.disk.crash()).await;
+    let node = world.node().await;
+    assert_eq!(append(&node, &numbers(0..=61)).await, "61");
     node.delete("s", false, |_| async { Ok(false) }.boxed()).await.unwrap();
     node.maintain_keys(u64::MAX).await;
     assert!(world.store.log().shards().is_empty() && node.keys.shards.lock().is_empty());
