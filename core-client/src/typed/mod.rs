@@ -3,6 +3,7 @@
 mod codec;
 mod consumer;
 mod failing_field;
+mod guess_log;
 pub mod interval;
 mod parameters;
 mod producer;

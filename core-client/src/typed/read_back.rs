@@ -5,7 +5,7 @@
 //! derived and well-known implementations only, treats all values of one shape alike, so each thread checks each of its
 //! shapes once.
 
-use super::failing_field;
+use super::{failing_field, guess_log};
 use crate::record::{
     PayloadKind,
     structured::{self, EXACT_DECIMAL, EXACT_SOME, EXACT_TYPE, Refused, Style, exceeds_decimal},
@@ -69,6 +69,9 @@ pub(super) fn decode<T: Serialize + DeserializeOwned>(
         && let Some(refused) = find_rounded(&json_of(kind, payload), &json_of(PayloadKind::HRecord, &decoded))
     {
         return Err(refused);
+    }
+    if let Some(guess) = findings.guess {
+        guess_log::warn_once(guess);
     }
     Ok(value)
 }

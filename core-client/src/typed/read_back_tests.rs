@@ -1,7 +1,14 @@
 //! Tests that `Serde` reads back what it accepts, and converts other writers' values without loss.
 
 use super::{Codec, Serde, StrictSerde, interval};
-use crate::{allocations, push_query::Parameters, record::Record};
+use crate::{
+    allocations,
+    push_query::Parameters,
+    record::{
+        PayloadKind, Record,
+        structured::{self, Guess},
+    },
+};
 use chrono::{DateTime, NaiveDate, NaiveDateTime, TimeDelta, Utc};
 use hstreamdb_proto::label::SqlValue;
 use proptest::prelude::*;
@@ -446,5 +453,34 @@ proptest! {
         append_everywhere(&BTreeMap::from([(unsigned, true)]), true);
         append_everywhere(&map, true);
         append_everywhere(&variant, false);
+    }
+}
+
+#[test]
+fn only_untagged_objects_and_names_of_other_classes_are_guesses() {
+    fn guess<T: Model>(record: &Json) -> Option<Guess> {
+        structured::decode_labelled::<T>(PayloadKind::Raw, record.to_string().as_bytes(), false)
+            .unwrap()
+            .1
+            .guess
+    }
+    let nested = json!({"id": 1, "type": "Paid", "v": {"id": 1, "type": "Other"}});
+    assert_eq!(guess::<Created>(&nested), Some(Guess::OtherClass("Created")));
+    assert!(matches!(guess::<Untagged>(&nested), Some(Guess::FirstVariant(_))));
+    assert!(matches!(
+        guess::<Field<Vec<Untagged>>>(&json!({"v": [1, {"id": 1}]})),
+        Some(Guess::FirstVariant(_))
+    ));
+    for certain in [
+        guess::<Tagged<Created>>(&nested),
+        guess::<Within<Field<Created>>>(&nested),
+        guess::<Json>(&nested),
+        guess::<Adjacent<Created>>(&json!({"data": {"id": 1}, "kind": "One"})),
+        guess::<Field<Created>>(&json!({"v": nested})),
+        guess::<Field<Untagged>>(&json!({"v": {"$numberLong": "1"}})),
+        guess::<Created>(&json!({"id": 1, "type": "Created"})),
+        guess::<Created>(&json!({"id": 1, "type": "card"})),
+    ] {
+        assert_eq!(certain, None);
     }
 }

@@ -190,3 +190,31 @@ fn text_of(bytes: &[u8]) -> Option<&str> {
     }
     std::str::from_utf8(bytes).ok()
 }
+
+/// Returns the tokens that follow the first value.
+pub(super) fn after_value<'a>(mut tokens: &'a [Token<'a>]) -> &'a [Token<'a>] {
+    let mut left = 1;
+    while left > 0
+        && let Some(token) = tokens.split_off_first()
+    {
+        left += match token {
+            Token::Object(fields) => 2 * fields,
+            Token::List(items) => *items,
+            _ => 0,
+        };
+        left -= 1;
+    }
+    tokens
+}
+
+/// Returns a field of an object, if it is a string.
+pub(super) fn text_field<'a>(object: &'a [Token<'a>], wanted: &str) -> Option<&'a str> {
+    let mut fields = object.get(1..)?;
+    loop {
+        match fields {
+            [Token::Name(name), Token::Text(text), ..] if *name == wanted => return Some(text),
+            [Token::Name(_), rest @ ..] => fields = after_value(rest),
+            _ => return None,
+        }
+    }
+}

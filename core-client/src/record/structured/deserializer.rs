@@ -1,7 +1,8 @@
 //! Deserialises the application's types from the tokens of a payload.
 
-use super::decoder::Token;
+use super::decoder::{Token, after_value, text_field};
 use super::findings::Findings;
+use super::guess::GuessWatch;
 use super::labels::split_label;
 use super::lenient::{date_of, duration_of, exceeds_decimal};
 use super::refused::Refused;
@@ -18,7 +19,7 @@ type Read<T> = Result<T, Refused>;
 
 /// Returns `None` if the value does not match `T`, or needs a conversion such as that of integer keys.
 pub(super) fn deserialize<T: DeserializeOwned>(tokens: &[Token<'_>]) -> Option<T> {
-    let mut values = Values::<false> { tokens, has_failed: false, findings: Findings::new(false) };
+    let mut values = Values::<false>::new(tokens, false);
     T::deserialize(&mut values).ok().filter(|_| !values.has_failed)
 }
 
@@ -27,9 +28,11 @@ pub(super) fn deserialize_labelled<T: DeserializeOwned>(
     tokens: &[Token<'_>],
     examines_types: bool,
 ) -> Read<(T, Findings)> {
-    let mut values = Values::<true> { tokens, has_failed: false, findings: Findings::new(examines_types) };
-    values.findings.expect(type_name::<T>());
-    T::deserialize(&mut values).map(|value| (value, values.findings))
+    let mut values = Values::<true>::new(tokens, examines_types);
+    values.note_next::<T>();
+    let value = T::deserialize(&mut values)?;
+    values.findings.guess = values.watch.finish(tokens.len(), |name| text_field(tokens, name));
+    Ok((value, values.findings))
 }
 
 struct Values<'a, const LABELS: bool> {
@@ -37,9 +40,20 @@ struct Values<'a, const LABELS: bool> {
     /// A type may ignore an error, after which the position in `tokens` is wrong.
     has_failed: bool,
     findings: Findings,
+    watch: GuessWatch,
 }
 
 impl<'a, const LABELS: bool> Values<'a, LABELS> {
+    #[inline]
+    fn new(tokens: &'a [Token<'a>], examines_types: bool) -> Self {
+        Values {
+            tokens,
+            has_failed: false,
+            findings: Findings::new(examines_types),
+            watch: GuessWatch::default(),
+        }
+    }
+
     #[inline]
     fn take<T>(&mut self, visit: impl FnOnce(Token<'a>, &mut Self) -> Read<T>) -> Read<T> {
         let token = self.tokens.split_off_first().ok_or_else(|| Refused::new("a value is missing"));
@@ -147,6 +161,14 @@ impl<'a, const LABELS: bool> Values<'a, LABELS> {
     }
 
     #[inline]
+    fn note_next<T>(&mut self) {
+        if LABELS {
+            self.findings.expect(type_name::<T>());
+            self.watch.reading = type_name::<T>();
+        }
+    }
+
+    #[inline]
     fn note_fields<T>(&mut self, fields: &'static [&'static str]) {
         if LABELS {
             self.findings.note_fields(type_name::<T>(), fields);
@@ -230,22 +252,6 @@ fn visit_digits<'de, V: Visitor<'de>>(text: &str, visitor: V) -> Read<V::Value> 
     }
 }
 
-/// Returns the tokens that follow the first value.
-fn after_value<'a>(mut tokens: &'a [Token<'a>]) -> &'a [Token<'a>] {
-    let mut left = 1;
-    while left > 0
-        && let Some(token) = tokens.split_off_first()
-    {
-        left += match token {
-            Token::Object(fields) => 2 * fields,
-            Token::List(items) => *items,
-            _ => 0,
-        };
-        left -= 1;
-    }
-    tokens
-}
-
 macro_rules! wanted {
     ($($wanted:ident: $($method:ident)*;)*) => {$($(
         #[inline]
@@ -259,12 +265,19 @@ impl<'de, const LABELS: bool> de::Deserializer<'de> for &mut Values<'_, LABELS> 
     type Error = Refused;
 
     wanted! {
-        Any: deserialize_any;
         Integer: deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128;
         Integer: deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128;
         Float: deserialize_f32 deserialize_f64;
         Text: deserialize_str deserialize_string;
         Bytes: deserialize_bytes deserialize_byte_buf;
+    }
+
+    #[inline]
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+        if LABELS {
+            self.watch.note_any(type_name::<V::Value>(), self.tokens);
+        }
+        self.value(Wanted::Any, visitor)
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
@@ -275,12 +288,13 @@ impl<'de, const LABELS: bool> de::Deserializer<'de> for &mut Values<'_, LABELS> 
     #[inline]
     fn deserialize_struct<V: Visitor<'de>>(
         self,
-        _: &str,
+        name: &'static str,
         fields: &'static [&'static str],
         visitor: V,
     ) -> Read<V::Value> {
         self.note::<V>();
         self.note_fields::<V::Value>(fields);
+        self.watch.first_struct.get_or_insert((self.tokens.len(), name, fields));
         if LABELS
             && type_name::<V::Value>() == type_name::<Duration>()
             && let Some(parts) = self.take_duration()
@@ -304,6 +318,7 @@ impl<'de, const LABELS: bool> de::Deserializer<'de> for &mut Values<'_, LABELS> 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
         // The type reads a default instead of this field, which only some values equal.
         self.findings.is_rigid = false;
+        self.watch.has_unknown_field = true;
         self.plain(visitor)
     }
 
@@ -387,9 +402,7 @@ impl<const LABELS: bool> Children<'_, '_, LABELS> {
     #[inline]
     fn next<'de, S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<S::Value> {
         let before = self.values.tokens;
-        if LABELS {
-            self.values.findings.expect(type_name::<S::Value>());
-        }
+        self.values.note_next::<S::Value>();
         let value = seed.deserialize(&mut *self.values);
         self.values.has_failed |= value.is_err() || self.values.tokens.len() == before.len();
         if LABELS && self.values.has_failed {

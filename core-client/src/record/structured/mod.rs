@@ -7,6 +7,7 @@ mod decoder;
 mod deserializer;
 mod encoder;
 mod findings;
+mod guess;
 mod json;
 mod labels;
 mod lenient;
@@ -20,6 +21,7 @@ mod tree;
 
 pub use decoder::{StructDecoder, Token};
 pub use encoder::StructEncoder;
+pub(crate) use guess::Guess;
 pub use labels::split_label;
 pub(crate) use lenient::{duration_of, exceeds_decimal};
 pub(crate) use output::{EXACT_DECIMAL, EXACT_SOME, EXACT_TYPE, Style};
