@@ -16,6 +16,7 @@ use hstreamdb::{
 };
 use pyo3::{
     exceptions::{PyException, PyTypeError},
+    intern,
     prelude::*,
     sync::PyOnceLock,
     types::{PyByteArray, PyBytes, PyDict},
@@ -46,6 +47,8 @@ struct Functions {
     plan_reads: bool,
     /// Takes the fields of a raw record and its JSON text, and returns the fields with the digits that floats have lost.
     with_digits: Option<Py<PyAny>>,
+    /// The library's validator. For fields that name no class, it gives the result of `decode` or fails.
+    validate: Option<Py<PyAny>>,
 }
 
 impl Codec {
@@ -55,8 +58,8 @@ impl Codec {
         let Some(option) = option else { return Ok(None) };
         let _staying = gate::stay(option.py());
         let adapter = ADAPT.import(option.py(), "hstreamdb._codecs", "adapt")?.call1((option,))?;
-        let (encode, decode, needs_fields, verify, plan, plan_reads, with_digits) =
-            adapter.extract::<(_, _, _, _, Option<Bound<'_, PyAny>>, _, _)>()?;
+        let (encode, decode, needs_fields, verify, plan, plan_reads, with_digits, validate) =
+            adapter.extract::<(_, _, _, _, Option<Bound<'_, PyAny>>, _, _, _)>()?;
         let (option, plan) = (option.clone().unbind(), plan.as_ref().map(Plan::of).transpose()?);
         Ok(Some(Codec(Arc::new(Functions {
             option,
@@ -67,6 +70,7 @@ impl Codec {
             plan,
             plan_reads,
             with_digits,
+            validate,
         }))))
     }
 
@@ -179,8 +183,23 @@ impl Codec {
                 None => fields,
             }
         };
-        let value = payload.and_then(|payload| self.0.decode.bind(py).call1((payload,)));
+        let value = payload.and_then(|payload| self.value_of(&payload));
         value.map_err(|cause| caused(py, invalid(), cause))
+    }
+
+    /// Builds the value from the bytes or the fields of a record.
+    fn value_of<'py>(&self, payload: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        let py = payload.py();
+        if let Some(validate) = &self.0.validate
+            && !payload.contains(intern!(py, "type"))?
+            && !payload.contains(intern!(py, "$type"))?
+        {
+            match validate.bind(py).call1((payload,)) {
+                Err(error) if error.is_instance_of::<PyException>(py) => {}
+                outcome => return outcome,
+            }
+        }
+        self.0.decode.bind(py).call1((payload,))
     }
 }
 

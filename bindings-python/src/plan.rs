@@ -6,6 +6,7 @@
 use crate::{
     dict_decoder::Objects,
     labels::{self, Tokens},
+    limit::Limit,
     row_values,
     typed_encoder::{self, ExactDoubles, Refusal, check_depth, uuid_class},
     utf8,
@@ -43,6 +44,8 @@ pub enum Plan {
     Choice(Vec<(Py<PyAny>, Py<PyAny>)>),
     /// `None`, or a value.
     Optional(Box<Plan>),
+    /// A value within these limits.
+    Limited(Box<Plan>, Vec<Limit>),
     /// A `list`.
     List(Box<Plan>),
     /// A `dict` with strings as keys.
@@ -84,6 +87,10 @@ fn require(condition: bool) -> Result<(), Refusal> {
     if condition { Ok(()) } else { Err(declined()) }
 }
 
+fn require_within(limits: &[Limit], value: &Bound<'_, PyAny>) -> Result<(), Refusal> {
+    limits.iter().try_for_each(|limit| require(limit.allows(value)?))
+}
+
 impl Plan {
     /// Reads a description of `hstreamdb._plans`.
     pub fn of(description: &Bound<'_, PyAny>) -> PyResult<Plan> {
@@ -98,6 +105,11 @@ impl Plan {
             "scalar" => Plan::Scalar(detail.cast::<PyType>()?.clone().unbind()),
             "choice" => Plan::Choice(detail.extract()?),
             "optional" => Plan::Optional(inner()?),
+            "limited" => {
+                let (plan, limits): (Bound<'_, PyAny>, Vec<Bound<'_, PyAny>>) = detail.extract()?;
+                let limits = limits.iter().map(Limit::of).collect::<PyResult<_>>()?;
+                Plan::Limited(Box::new(Plan::of(&plan)?), limits)
+            }
             "list" => Plan::List(inner()?),
             "dict" => Plan::Dict(inner()?),
             "models" => {
@@ -136,6 +148,10 @@ impl Plan {
             }
             Plan::Optional(_) if value.is_none() => encoder.null(),
             Plan::Optional(plan) => plan.write(encoder, value)?,
+            Plan::Limited(plan, limits) => {
+                plan.write(encoder, value)?;
+                require_within(limits, value)?;
+            }
             Plan::List(item) => item.write_list(encoder, value)?,
             Plan::Dict(field) => field.write_dict(encoder, value)?,
             Plan::Models(models) => {
@@ -202,6 +218,12 @@ impl Plan {
             (Plan::Optional(plan), _) => {
                 *tokens = start;
                 plan.read(py, objects, tokens)?
+            }
+            (Plan::Limited(plan, limits), _) => {
+                *tokens = start;
+                let value = plan.read(py, objects, tokens)?;
+                require_within(limits, &value)?;
+                value
             }
             (Plan::Json, _) => {
                 *tokens = start;

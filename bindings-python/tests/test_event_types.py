@@ -1,7 +1,10 @@
 """Tests that a record is not silently read as another class when the codecs of its writer and its reader differ."""
 
+import contextlib
+import logging
+import unittest
 from dataclasses import make_dataclass
-from typing import Generic, Union
+from typing import Any, Dict, Generic, Iterator, List, Optional, Tuple, Union
 
 import hstreamdb
 from hstreamdb import ReceivedRecord
@@ -15,6 +18,17 @@ def kind_of(name):
 
 def passed(value, writer, reader):
     return read(ReceivedRecord(value, codec=writer).json(), reader)
+
+
+@contextlib.contextmanager
+def warnings_of(case: unittest.TestCase, *patterns: str) -> Iterator[None]:
+    """Checks that the block logs exactly these warnings."""
+    with case.assertLogs("hstreamdb", "WARNING") as logs:
+        yield
+        logging.getLogger("hstreamdb").warning("end")
+    case.assertEqual(len(logs.output) - 1, len(patterns), logs.output)
+    for line, pattern in zip(logs.output, patterns):
+        case.assertRegex(line, pattern)
 
 
 class DifferentCodecs(ModelCase):
@@ -79,3 +93,68 @@ class DifferentCodecs(ModelCase):
 
         for codec in Envelope[Closed], Union[Envelope[Created], Envelope[Closed]]:
             self.assertEqual(passed(Envelope(data=Closed(1)), codec, codec), Envelope[Closed](data=Closed(1)))
+
+
+class ChangedDataclasses(ModelCase):
+    """`tests/values/changes` has the changes that every language can make."""
+
+    def define(self, name: str, *fields: Any) -> Any:
+        return make_dataclass(name, fields)
+
+    def codec(self, hint: Any) -> Any:
+        return hint
+
+    def passed(self, value: Any, writer: Any, reader: Any, *warnings: str) -> Any:
+        with warnings_of(self):
+            record = ReceivedRecord(value, codec=self.codec(writer))
+        with warnings_of(self, *warnings):
+            return [ReceivedRecord(record, codec=self.codec(reader)).value() for _ in range(2)][1]
+
+    def test_the_best_fit_warns_only_if_another_member_fits(self) -> None:
+        old, cancelled = self.define("Created", ("id", int)), self.define("Cancelled", ("id", int))
+        new = self.define("Created", ("id", int), ("coupon", str, ""))
+        self.assertEqual(
+            self.passed(old(id=1), old, Union[new, cancelled], "several.*Created.*Cancelled"), cancelled(id=1)
+        )
+        others = self.define("Paid", ("id", int), ("cents", int)), self.define("Named", ("id", List[int]))
+        self.assertEqual(self.passed(old(id=1), old, Union[(old, *others)]), old(id=1))
+
+    def test_an_unknown_member_within_a_record_warns(self) -> None:
+        card, cash = self.define("Card", ("number", str)), self.define("Cash", ("note", str, ""))
+        gift = self.define("Gift", ("code", str))
+        for hint, place in [
+            (lambda each: Optional[each], lambda each: each),
+            (lambda each: Dict[str, List[each]], lambda each: {"a": [each]}),
+            (lambda each: Tuple[int, each], lambda each: (1, each)),
+        ]:
+            old, new = (
+                self.define("Order", ("x", hint(each))) for each in (Union[card, cash], Union[card, cash, gift])
+            )
+            self.passed(new(x=place(card(number="1"))), new, old)
+            self.assertEqual(self.passed(new(x=place(gift(code="G"))), new, old, "has fields.*Cash").x, place(cash()))
+
+    def test_a_new_field_named_type_warns_of_the_stored_name(self) -> None:
+        old, cancelled = self.define("Created", ("id", int)), self.define("Cancelled", ("id", int))
+        new, constant = (self.define("Created", ("id", int), ("type", str, each)) for each in ("standard", "Created"))
+        for reader in new, Union[cancelled, new]:
+            self.passed(new(id=1), reader, reader)
+            self.assertIs(type(self.passed(old(id=1), Union[old, cancelled], reader, "name of its class")), new)
+        self.passed(old(id=1), Union[old, cancelled], constant)
+
+    def test_a_class_that_forbids_unknown_fields_takes_its_own_name(self) -> None:
+        define = optional("pydantic").create_model
+        created, closed = (
+            define(name, __config__={"extra": "forbid"}, id=(int, ...)) for name in ("Created", "Closed")
+        )
+        self.assertEqual(self.passed(created(id=1), Union[created, closed], created), created(id=1))
+        self.assertRaises(hstreamdb.CodecError, self.passed, closed(id=1), Union[created, closed], created)
+
+
+class ChangedPydanticModels(ChangedDataclasses):
+    def define(self, name: str, *fields: Any) -> Any:
+        return optional("pydantic").create_model(name, **{field: (*rest, ...)[:2] for field, *rest in fields})
+
+
+class ChangedJson(ChangedPydanticModels):
+    def codec(self, hint: Any) -> Any:
+        return hstreamdb.JsonCodec(hint)

@@ -265,7 +265,9 @@ class Pydantic(ModelCase):
                 return "***"
 
         with self.assertLogs("hstreamdb", "WARNING") as logs:
-            self.assertEqual(self.stored(Card(number="123"))["number"], "123")
+            for _ in range(2):
+                self.assertEqual(self.stored(Card(number="123"))["number"], "123")
+        self.assertEqual(len(logs.output), 1)
         self.assertRegex(logs.output[0], r"\([^ ]*Card.masked\)")
 
     def test_code_may_convert_or_omit_a_value_but_not_convert_it_twice(self):

@@ -9,7 +9,21 @@ import typing
 from typing import Any, Callable, Dict, List, Optional, Tuple, Union
 
 from ._scalars import FORMS
-from ._shapes import Anything, Choice, Entries, Field, Items, Model, Row, Scalar, Shape, either, empty_model, unwrapped
+from ._shapes import (
+    Anything,
+    Choice,
+    Entries,
+    Field,
+    Items,
+    Model,
+    Recursion,
+    Row,
+    Scalar,
+    Shape,
+    either,
+    empty_model,
+    unwrapped,
+)
 
 #: The classes that are built from a list, by the origin of their annotation.
 _COLLECTIONS: Dict[Any, type] = {
@@ -22,6 +36,7 @@ _COLLECTIONS: Dict[Any, type] = {
 }
 #: These forms say nothing about the value.
 _QUALIFIERS = ("Final", "NotRequired", "ReadOnly", "Required")
+_MAX_NESTED_ALIASES = 32
 
 #: The type that each type variable stands for.
 Bindings = Dict[Any, Any]
@@ -54,17 +69,46 @@ def is_union(hint: Any) -> bool:
 
 def bare(hint: Any) -> Any:
     """Removes `Annotated`, `NewType`, type aliases and qualifiers."""
+    for _ in range(_MAX_NESTED_ALIASES):
+        hint = _unqualified(hint)
+        if not _is_type_alias(hint):
+            return hint
+        hint = _definition(hint)
+    raise _endless(hint)
+
+
+def _unqualified(hint: Any) -> Any:
     while True:
         if hasattr(hint, "__metadata__"):
             hint = hint.__origin__
         elif hasattr(hint, "__supertype__"):
             hint = hint.__supertype__
-        elif type(hint).__name__ == "TypeAliasType":
-            hint = hint.__value__
         elif getattr(getattr(hint, "__origin__", None), "_name", None) in _QUALIFIERS:
             hint = hint.__args__[0]
         else:
             return hint
+
+
+def _is_type_alias(hint: Any) -> bool:
+    """Whether this is the result of a `type` statement, with or without arguments."""
+    return type(class_of(hint)).__name__ == "TypeAliasType"
+
+
+def _definition(hint: Any) -> Any:
+    """Returns the value of a type alias, with its arguments and forward references resolved."""
+    alias = class_of(hint)
+    names = {each.__name__: each for each in (alias, *alias.__type_params__)}
+    try:
+        holder = type("Alias", (), {"__annotations__": {"value": alias.__value__}})
+        module = getattr(sys.modules.get(alias.__module__), "__dict__", {})
+        value = typing.get_type_hints(holder, module, names)["value"]
+    except NameError as error:
+        raise TypeError("cannot resolve the type alias %s: %s" % (alias.__name__, error)) from None
+    return value if hint is alias else _substituted(value, dict(zip(alias.__type_params__, hint.__args__)))
+
+
+def _endless(hint: Any) -> TypeError:
+    return TypeError("the type alias %r expands without end" % (class_of(hint),))
 
 
 def _is_alias(hint: Any) -> bool:
@@ -72,10 +116,12 @@ def _is_alias(hint: Any) -> bool:
     return type(hint).__name__ == "GenericAlias"
 
 
-def _name(hint: Any) -> str:
+def _name(hint: Any, enclosing: Tuple[Any, ...] = ()) -> str:
     """Returns an annotation as text, without modules."""
-    hint = bare(hint)
-    arguments = [_name(each) for each in getattr(hint, "__args__", None) or ()]
+    hint = _unqualified(hint)
+    if _is_type_alias(hint) and hint not in enclosing and len(enclosing) < _MAX_NESTED_ALIASES:
+        return _name(_definition(hint), (*enclosing, hint))
+    arguments = [_name(each, enclosing) for each in getattr(hint, "__args__", None) or ()]
     if is_union(hint):
         return " | ".join(sorted(arguments))
     cls = class_of(hint)
@@ -132,9 +178,13 @@ class _Reader:
         self._foreign = foreign
         #: Lets a class refer to itself. An annotation need not be hashable.
         self._known: List[Tuple[Any, Model]] = []
+        #: The type aliases that are being read within the current class.
+        self._aliases: List[Tuple[Any, Recursion]] = []
 
     def shape(self, hint: Any) -> Shape:
-        hint = bare(hint)
+        hint = _unqualified(hint)
+        if _is_type_alias(hint):
+            return next((shape for each, shape in self._aliases if each == hint), None) or self._alias(hint)
         origin = class_of(hint)
         # A bare `List` has type variables before Python 3.9.
         arguments = [each for each in getattr(hint, "__args__", None) or () if not isinstance(each, typing.TypeVar)]
@@ -156,6 +206,17 @@ class _Reader:
             raise TypeError("the type %r is not supported" % (hint,))
         return shape
 
+    def _alias(self, hint: Any) -> Shape:
+        if len(self._aliases) == _MAX_NESTED_ALIASES:
+            raise _endless(hint)
+        recursion = Recursion()
+        self._aliases.append((hint, recursion))
+        shape = recursion.target = self.shape(_definition(hint))
+        self._aliases.pop()
+        if recursion in (shape, *getattr(shape, "members", ())):
+            raise _endless(hint)
+        return shape
+
     def _of_class(self, cls: Any, hint: Any) -> Optional[Shape]:
         if cls in FORMS:
             return Scalar(cls)
@@ -173,6 +234,7 @@ class _Reader:
         model = empty_model(cls)
         self._known.append((hint, model))
         hints = _field_hints(hint)
+        aliases, self._aliases = self._aliases, []
         for name, is_required in _required(cls, hints).items():
             each = hints.get(name, Any)
             is_init_only = each is dataclasses.InitVar or isinstance(each, dataclasses.InitVar)
@@ -180,8 +242,16 @@ class _Reader:
                 shape = Anything() if is_init_only else self.shape(each)
             except TypeError as error:
                 raise TypeError("%s.%s: %s" % (cls.__name__, name, error)) from None
-            (model.init_only if is_init_only else model.fields).append(Field(name, name, shape, is_required))
+            field = Field(name, name, shape, is_required, default=_default(cls, name))
+            (model.init_only if is_init_only else model.fields).append(field)
+        self._aliases = aliases
         return model
+
+
+def _default(cls: Any, name: str) -> Any:
+    if dataclasses.is_dataclass(cls):
+        return cls.__dataclass_fields__[name].default
+    return getattr(cls, "_field_defaults", {}).get(name)
 
 
 def _required(cls: Any, hints: Dict[str, Any]) -> Dict[str, bool]:

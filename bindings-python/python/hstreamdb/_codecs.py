@@ -10,42 +10,31 @@ import json
 import sys
 import uuid
 from collections.abc import Mapping
-from typing import Any, Callable, Dict, NamedTuple, Optional
+from typing import Any, Callable, NamedTuple, Optional
 
-from . import _annotations, _msgspec_shapes, _pydantic_shapes
+from . import _annotations
 from ._annotations import bare, class_of, is_named_tuple, is_typed_dict, is_union
-from ._event_types import naming_twins, union_encoder, warning_of_others
-from ._json_serializers import warn_of_skipped
+from ._event_types import event_union, naming_twins, union_encoder
+from ._guesses import Guesses
+from ._json_codec import json_functions
+from ._libraries import (
+    Converter,
+    Unconverted,
+    checking,
+    foreign,
+    is_instance,
+    is_library_model,
+    is_subclass,
+    of_library,
+    of_pydantic,
+)
 from ._numbers import digit_restorer
 from ._plans import Plan, can_build, plan_of
-from ._restoring import needs_restoring, restorer
 from ._round_trip import RoundTrip
-from ._shapes import Choice, Convert, Either, Foreign, Items, Opaque, Row, Scalar, Shape, generic_origin
+from ._shapes import Convert
 from ._unions import Members
 from ._validation import validator
-from .codec import StrictCodec
-
-
-class _Unconverted:
-    """Carries a value that msgspec does not know through its encoder."""
-
-    def __init__(self, value: Any) -> None:
-        self.value = value
-
-
-#: The types that msgspec leaves to the extension.
-_NATIVE = (
-    bytes,
-    bytearray,
-    memoryview,
-    datetime.datetime,
-    datetime.date,
-    datetime.time,
-    datetime.timedelta,
-    decimal.Decimal,
-    uuid.UUID,
-    _Unconverted,
-)
+from .codec import JsonCodec, StrictCodec
 
 
 class Adapter(NamedTuple):
@@ -62,24 +51,22 @@ class Adapter(NamedTuple):
     plan_reads: bool = False
     #: Takes the fields of a raw record and its JSON text, and restores the digits that floats have lost.
     with_digits: Optional[Callable[[Any, bytes], Any]] = None
-
-
-class _Converter(NamedTuple):
-    """A type with the functions of its library."""
-
-    shape: Shape
-    encode: Convert
-    decode: Convert
+    #: For fields that name no class, this gives the result of `decode` or fails, without any Python code.
+    validate: Optional[Convert] = None
 
 
 def adapt(codec: Any) -> Adapter:
     """Raises `TypeError` for an unsupported codec, or a dataclass with an unsupported field."""
+    if isinstance(codec, JsonCodec):
+        return Adapter(*json_functions(codec, is_strict=False), False)
+    if isinstance(codec, StrictCodec) and isinstance(codec.model, JsonCodec):
+        return Adapter(*json_functions(codec.model, is_strict=True), False)
     if isinstance(codec, StrictCodec):
         adapter = adapt(codec.model)
         if adapter.verify is None:
             raise TypeError("StrictCodec: expected a model with declared fields; got %r" % (codec.model,))
         return adapter._replace(verify=functools.partial(adapter.verify, is_strict=True))
-    if _is_instance(codec, "pydantic.type_adapter", "TypeAdapter"):
+    if is_instance(codec, "pydantic.type_adapter", "TypeAdapter"):
         return _of_type_adapter(codec)
     hint = bare(codec)
     cls = class_of(hint)
@@ -88,8 +75,8 @@ def adapt(codec: Any) -> Adapter:
     if is_union(hint):
         # Unions are equal in any order, but the order decides between members that fit equally well.
         return _of_union(hint, hint.__args__)
-    if _is_subclass(cls, "google.protobuf.message", "Message"):
-        encode = _checking(cls, lambda message: message.SerializeToString())
+    if is_subclass(cls, "google.protobuf.message", "Message"):
+        encode = checking(cls, lambda message: message.SerializeToString())
         return Adapter(encode, functools.partial(_parse_message, cls), False)
     if _is_model(cls) or is_typed_dict(cls) or is_named_tuple(cls):
         return _of_class(hint)
@@ -104,32 +91,32 @@ def adapt(codec: Any) -> Adapter:
 def model_of(value: Any) -> Optional[type]:
     """Returns the class of a value, if the value needs no other codec."""
     cls = type(value)
-    return cls if _is_model(cls) or _is_subclass(cls, "google.protobuf.message", "Message") else None
+    return cls if _is_model(cls) or is_subclass(cls, "google.protobuf.message", "Message") else None
 
 
 def simplify(value: Any) -> Any:
     """Converts a value that the extension cannot store to one that is closer to JSON. Raises `TypeError` otherwise."""
     cls: type = type(value)
-    if isinstance(value, (enum.Enum, _Unconverted)):
+    if isinstance(value, (enum.Enum, Unconverted)):
         return value.value
-    if _is_library_model(cls):
-        return _of_library(cls).encode(value)
+    if is_library_model(cls):
+        return of_library(cls).encode(value)
     if dataclasses.is_dataclass(cls):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(cls)}
     if isinstance(value, Mapping):
         return dict(value)
     if isinstance(value, collections.deque):
         return list(value)
-    if _is_instance(value, "numpy", "generic") or _is_instance(value, "numpy", "ndarray"):
+    if is_instance(value, "numpy", "generic") or is_instance(value, "numpy", "ndarray"):
         return _from_numpy(sys.modules["numpy"], value)
     if value is getattr(sys.modules.get("pandas"), "NA", None):
         return None
     if hasattr(value, "__index__"):
         return int(value)
-    if _is_instance(value, "zoneinfo", "ZoneInfo") and value.key is not None:
+    if is_instance(value, "zoneinfo", "ZoneInfo") and value.key is not None:
         return value.key
     if hasattr(value, "get_secret_value"):
-        remedy = 'give the field a serializer that reveals it, without when_used="json"'
+        remedy = 'give the field a serializer that reveals it; one with when_used="json" needs hstreamdb.JsonCodec'
         raise TypeError("a %s is not stored by itself; %s" % (cls.__name__, remedy))
     if cls.__module__.startswith(("pydantic", "ipaddress", "pathlib")):
         return str(value)
@@ -170,38 +157,15 @@ def _from_numpy(numpy: Any, value: Any) -> Any:
     return str(value)
 
 
-def _is_instance(value: Any, module: str, name: str) -> bool:
-    return isinstance(value, getattr(sys.modules.get(module), name, ()))
-
-
-def _is_subclass(cls: Any, module: str, name: str) -> bool:
-    return isinstance(cls, type) and issubclass(cls, getattr(sys.modules.get(module), name, ()))
-
-
-def _is_library_model(cls: Any) -> bool:
-    return isinstance(cls, type) and (hasattr(cls, "__pydantic_validator__") or _is_subclass(cls, "msgspec", "Struct"))
-
-
 def _is_model(cls: Any) -> bool:
-    return _is_library_model(cls) or (isinstance(cls, type) and dataclasses.is_dataclass(cls))
+    return is_library_model(cls) or (isinstance(cls, type) and dataclasses.is_dataclass(cls))
 
 
-def _checking(cls: type, encode: Convert) -> Convert:
-    origin = generic_origin(cls)
-
-    def encode_instance(value: Any) -> Any:
-        if not isinstance(value, cls) and type(value) is not origin:
-            raise TypeError("expected %s, got %s" % (cls.__name__, type(value).__name__))
-        return encode(value)
-
-    return encode_instance
+_dict = checking(dict, lambda fields: fields)
 
 
-_dict = _checking(dict, lambda fields: fields)
-
-
-def _adapter(converter: _Converter) -> Adapter:
-    shape, encode, decode = converter
+def _adapter(converter: Converter) -> Adapter:
+    shape, encode, decode, _ = converter
 
     def encode_fields(value: Any) -> Any:
         fields = encode(value)
@@ -211,114 +175,47 @@ def _adapter(converter: _Converter) -> Adapter:
         return fields
 
     verify = RoundTrip(shape, encode_fields, decode, simplify, field_name).verify
-    read = decode if isinstance(shape, Either) and shape.is_codec else warning_of_others(shape, decode)
-    return Adapter(encode_fields, read, True, verify, plan_of(shape), can_build(shape), digit_restorer(shape))
+    guesses, plan = Guesses(shape), plan_of(shape)
+    # A model with a plan runs no code of the application, so a failed attempt has no effects.
+    validate = converter.validate if plan and not guesses.unions else None
+    read = guesses.watching(decode)
+    return Adapter(encode_fields, read, True, verify, plan, can_build(shape), digit_restorer(shape), validate)
 
 
 def _encoder(cls: Any) -> Convert:
     """Returns the function for the fields of a record of this class."""
-    if _is_library_model(cls):
-        return _checking(cls, _of_library(cls).encode)
+    if is_library_model(cls):
+        return checking(cls, of_library(cls).encode)
     if is_typed_dict(cls):
         return _dict
     if is_named_tuple(cls):
-        return _checking(cls, lambda value: dict(zip(cls._fields, value)))
+        return checking(cls, lambda value: dict(zip(cls._fields, value)))
     names = [field.name for field in dataclasses.fields(cls)]
-    return _checking(cls, lambda value: {name: getattr(value, name) for name in names})
+    return checking(cls, lambda value: {name: getattr(value, name) for name in names})
 
 
 @functools.lru_cache(maxsize=1024)
 def _of_class(hint: Any) -> Adapter:
     cls = class_of(hint)
-    if _is_library_model(cls):
-        converter = _of_library(hint)
-        return _adapter(converter._replace(encode=_checking(cls, converter.encode)))
-    shape = _annotations.shape_of(hint, _foreign)
-    return _adapter(_Converter(shape, _encoder(cls), validator(shape)))
+    if is_library_model(cls):
+        converter = of_library(hint)
+        return _adapter(converter._replace(encode=checking(cls, converter.encode)))
+    shape = _annotations.shape_of(hint, foreign)
+    return _adapter(Converter(shape, _encoder(cls), validator(shape)))
 
 
 @functools.lru_cache(maxsize=1024)
 def _of_union(hint: Any, _order: Any) -> Adapter:
-    shape = _annotations.shape_of(hint, _foreign)
-    union = Either(shape.members if isinstance(shape, Either) else (shape,), is_codec=True)
+    union = event_union(hint, _annotations.shape_of(hint, foreign))
     members = Members(union)
-    if len(members.models) < len(union.members):
-        raise TypeError("codec: every member of %r must be a class with named fields" % (hint,))
     encoders = {model.cls: _encoder(model.cls) for model in members.models.values()}
-    return _adapter(_Converter(union, union_encoder(members, encoders), validator(union)))
+    return _adapter(Converter(union, union_encoder(members, encoders), validator(union)))
 
 
 @functools.lru_cache(maxsize=1024)
 def _of_type_adapter(model: Any) -> Adapter:
-    converter = _of_pydantic(model)
+    converter = of_pydantic(model)
     return _adapter(converter._replace(encode=naming_twins(converter.shape, converter.encode)))
-
-
-def _foreign(hint: Any) -> Optional[Shape]:
-    if not _is_library_model(class_of(hint)):
-        return None
-    converter = _of_library(hint)
-    return Foreign(converter.shape, converter.decode)
-
-
-@functools.lru_cache(maxsize=1024)
-def _of_library(hint: Any) -> _Converter:
-    """pydantic takes every class that is not a `Struct`."""
-    if _is_subclass(class_of(hint), "msgspec", "Struct"):
-        return _of_msgspec(sys.modules["msgspec"], hint)
-    return _of_pydantic(sys.modules["pydantic"].TypeAdapter(hint))
-
-
-def _member_decoder(cls: type) -> Convert:
-    return _of_library(cls).decode
-
-
-def _of_pydantic(model: Any) -> _Converter:
-    core = sys.modules["pydantic_core"]
-    try:
-        # This builds a deferred schema.
-        shape = _pydantic_shapes.shape_of(dict(model.core_schema))
-        warn_of_skipped(dict(model.core_schema))
-    except sys.modules["pydantic"].PydanticUserError:
-        # The model refers to a class that is not defined yet.
-        shape = Opaque()
-    rename = restorer(shape, _member_decoder, ()) if needs_restoring(shape) else None
-    restore = restorer(shape, _member_decoder, (Scalar, Choice, Items, Row))
-    validate = model.validator.validate_python
-
-    def decode(fields: Dict[str, Any]) -> Any:
-        try:
-            return validate(fields if rename is None else rename(fields))
-        except core.ValidationError:
-            restored = restore(fields)
-        try:
-            return validate(restored)
-        except core.ValidationError as error:
-            # A strict model builds a dataclass, and the types that only pydantic knows, only from JSON.
-            try:
-                return model.validate_json(core.to_json(restored, by_alias=True))
-            except (ValueError, core.PydanticSerializationError):
-                raise error from None
-
-    # A value of the wrong type is an error when it is read back, so it needs no warning.
-    return _Converter(
-        shape, functools.partial(model.dump_python, by_alias=True, round_trip=True, warnings=False), decode
-    )
-
-
-def _of_msgspec(msgspec: Any, hint: Any) -> _Converter:
-    shape = _msgspec_shapes.shape_of(hint)
-    restore = restorer(shape, _member_decoder, (Scalar,))
-
-    def decode(fields: Dict[str, Any]) -> Any:
-        try:
-            return msgspec.convert(fields, hint, str_keys=True)
-        except msgspec.ValidationError:
-            restored = restore(fields)
-        return msgspec.convert(restored, hint, str_keys=True)
-
-    encode = functools.partial(msgspec.to_builtins, builtin_types=_NATIVE, str_keys=True, enc_hook=_Unconverted)
-    return _Converter(shape, encode, decode)
 
 
 def _parse_message(cls: Any, payload: Any) -> Any:

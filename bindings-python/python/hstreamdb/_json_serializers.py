@@ -1,17 +1,27 @@
-"""Warns about the serializers of a pydantic type that run only for JSON, which a codec does not write."""
+"""Warns about the serializers of a pydantic type that run only for JSON, and so not for a structured record."""
 
 import logging
 from typing import Any, Dict, Iterator
 
+from ._shapes import Convert
 
-def warn_of_skipped(schema: Dict[str, Any]) -> None:
+
+def warning_of_skipped(schema: Dict[str, Any], encode: Convert) -> Convert:
+    """Extends an encoder. It logs at its first call, so a reader stays silent."""
     names = sorted(set(_skipped(schema)))
-    if names:
-        logging.getLogger("hstreamdb").warning(
-            'records are stored without the pydantic serializers that have when_used="json" (%s); '
-            "remove when_used if they must mask or convert the stored value",
-            ", ".join(names),
-        )
+
+    def encode_warning(value: Any) -> Any:
+        nonlocal names
+        skipped, names = names, []
+        if skipped:
+            logging.getLogger("hstreamdb").warning(
+                'records are stored without the pydantic serializers that have when_used="json" (%s); '
+                "if they must mask or convert the stored value, wrap the codec in hstreamdb.JsonCodec",
+                ", ".join(skipped),
+            )
+        return encode(value)
+
+    return encode_warning if names else encode
 
 
 def _skipped(schema: Dict[str, Any]) -> Iterator[str]:

@@ -4,6 +4,7 @@ import dataclasses
 import datetime
 import decimal
 import importlib
+import re
 import uuid
 from typing import Any, Dict
 
@@ -21,6 +22,7 @@ from ._shapes import (
     Shape,
     either,
     empty_model,
+    is_plain_limit,
 )
 
 _SCALARS: Dict[str, type] = {
@@ -65,7 +67,7 @@ def _shape(described: Any, known: Dict[int, Model]) -> Shape:
     if kind == "Metadata":
         return _shape(described.type, known)
     if kind == "UnionType":
-        return either([_shape(each, known) for each in described.types])
+        return either([_shape(each, known) for each in described.types], is_tagged=True)
     if kind == "LiteralType":
         return Choice(tuple(described.values))
     if kind == "EnumType":
@@ -78,8 +80,14 @@ def _shape(described: Any, known: Dict[int, Model]) -> Shape:
 
 
 def _constrained(described: Any, shape: Shape) -> Shape:
-    limits = [getattr(described, name) for name in described.__struct_fields__ if name not in _STRUCTURE]
-    return shape if all(limit is None for limit in limits) else Checked(shape)
+    given = {name: getattr(described, name) for name in described.__struct_fields__ if name not in _STRUCTURE}
+    limits = tuple(
+        ("test", re.compile(bound).search) if name == "pattern" else (name, bound)
+        for name, bound in given.items()
+        if bound is not None
+    )
+    are_known = all(name == "test" or is_plain_limit(shape, name, bound) for name, bound in limits)
+    return Checked(shape, limits if are_known else None) if limits else shape
 
 
 def _model(described: Any, known: Dict[int, Model]) -> Model:
@@ -89,9 +97,11 @@ def _model(described: Any, known: Dict[int, Model]) -> Model:
         config = cls.__struct_config__
         model.is_plain = not (config.omit_defaults or config.array_like or hasattr(cls, "__post_init__"))
         model.is_positional = cls.__match_args__ == cls.__struct_fields__
+        model.extra = "forbid" if config.forbid_unknown_fields else "ignore"
         model.tag = None if described.tag_field is None else (described.tag_field, described.tag)
     for field in described.fields:
-        model.fields.append(Field(field.name, field.encode_name, _shape(field.type, known), field.required))
+        shape = _shape(field.type, known)
+        model.fields.append(Field(field.name, field.encode_name, shape, field.required, default=field.default))
     if dataclasses.is_dataclass(cls):
         # msgspec lists the required fields first.
         order = [field.name for field in dataclasses.fields(cls)]

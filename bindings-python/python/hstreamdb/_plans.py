@@ -6,6 +6,7 @@ from typing import Any, List, Optional, Tuple
 from ._shapes import (
     NULL,
     Anything,
+    Checked,
     Choice,
     Either,
     Entries,
@@ -19,7 +20,7 @@ from ._shapes import (
     unwrapped,
     within,
 )
-from ._unions import Members
+from ._unions import TYPE, Members, may_take_name
 
 #: A kind and its detail.
 Plan = Tuple[str, Any]
@@ -58,6 +59,8 @@ def _constant(value: Any) -> Any:
 def _plan(shape: Shape, enclosing: Tuple[Model, ...]) -> Plan:
     if isinstance(shape, Foreign):
         return _plan(shape.inner, enclosing)
+    if isinstance(shape, Checked) and shape.limits is not None:
+        return "limited", (_plan(shape.inner, enclosing), shape.limits)
     if isinstance(shape, Anything):
         return "json", None
     if isinstance(shape, Scalar):
@@ -97,10 +100,13 @@ def _model(model: Model, enclosing: Tuple[Model, ...]) -> Tuple[type, List[Any]]
     _require(model.is_plain and model not in enclosing)
     # The only field of an object could make it a type label.
     _require(len(model.fields) != 1 or not model.fields[0].name.startswith("$"))
-    fields: List[Any] = [
-        (field.name, sys.intern(field.attribute), position, _plan(field.shape, (*enclosing, model)))
-        for position, field in enumerate(model.fields)
-    ]
+    fields: List[Any] = []
+    for position, field in enumerate(model.fields):
+        plan = _plan(field.shape, (*enclosing, model))
+        if field.name == TYPE and not enclosing and may_take_name(model):
+            # The general path warns of this value.
+            plan = "limited", (plan, [("ne", model.cls.__name__)])
+        fields.append((field.name, sys.intern(field.attribute), position, plan))
     if model.tag is not None:
         fields.append((model.tag[0], None, 0, _constant(model.tag[1])))
     return model.cls, fields

@@ -6,6 +6,7 @@ A schema with an unknown key counts as `Checked`, so a feature of a later pydant
 import datetime
 import decimal
 import enum
+import sys
 import uuid
 from typing import Any, Dict, Optional, Tuple
 
@@ -17,12 +18,15 @@ from ._shapes import (
     Entries,
     Field,
     Items,
+    Limit,
     Model,
     Opaque,
+    Recursion,
     Row,
     Scalar,
     Shape,
     either,
+    is_plain_limit,
 )
 
 Schema = Dict[str, Any]
@@ -61,6 +65,10 @@ _HARMLESS = frozenset(
 )
 #: The keys that are harmless while they are false or empty.
 _SWITCHES = frozenset("strict custom_init root_model post_init computed_fields collect_init_only init_only".split())
+#: The keys that can refuse a scalar, but do not change it.
+_CONSTRAINTS = frozenset(
+    "gt ge lt le multiple_of allow_inf_nan max_digits decimal_places pattern version tz_constraint now_op".split()
+)
 
 
 def shape_of(schema: Schema) -> Shape:
@@ -76,6 +84,30 @@ def _is_harmless(schema: Schema) -> bool:
     )
 
 
+def _limits(schema: Schema, shape: Shape) -> Optional[Tuple[Limit, ...]]:
+    """Returns `Checked.limits`."""
+    kind = schema["type"]
+    if kind not in (*_SCALARS, "list", "dict"):
+        return None
+    others = {key: value for key, value in schema.items() if not _is_harmless({key: value})}
+    if kind in ("bool", "int", "float", "str"):
+        others.pop("strict", None)
+    limits = tuple((key, others.pop(key)) for key in list(others) if is_plain_limit(shape, key, others[key]))
+    if not others:
+        return limits
+    # A stored time loses its offset.
+    if kind not in _SCALARS or not _CONSTRAINTS.issuperset(others) or type(others.get("tz_constraint")) is int:
+        return None
+    if kind == "datetime" and any(getattr(bound, "tzinfo", True) is None for bound in others.values()):
+        return None
+    core = sys.modules["pydantic_core"]
+    try:
+        return (*limits, ("test", core.SchemaValidator({"type": kind, **others}).isinstance_python))
+    except core.SchemaError:
+        # The pattern needs the model's `regex_engine`.
+        return None
+
+
 def _sources(attribute: str, alias: Any, config: Schema) -> Tuple[Tuple[Any, ...], ...]:
     """An alias is a name, a path, or a list of paths."""
     if alias is None or not config.get("validate_by_alias", True):
@@ -88,19 +120,19 @@ def _sources(attribute: str, alias: Any, config: Schema) -> Tuple[Tuple[Any, ...
 class _Reader:
     def __init__(self) -> None:
         self._definitions: Dict[str, Schema] = {}
-        #: By reference. A type alias is opaque within itself.
+        #: By reference.
         self._known: Dict[str, Shape] = {}
 
     def shape(self, schema: Optional[Schema]) -> Shape:
         if schema is None:
             return Anything()
-        reference = schema.get("ref")
+        reference, recursion = schema.get("ref"), Recursion()
         if reference is not None:
-            self._known[reference] = Opaque()
+            self._known[reference] = recursion
         shape = self._unchecked(schema)
-        shape = shape if _is_harmless(schema) else Checked(shape)
+        shape = shape if _is_harmless(schema) else Checked(shape, _limits(schema, shape))
         if reference is not None:
-            self._known[reference] = shape
+            self._known[reference] = recursion.target = shape
         return shape
 
     def _unchecked(self, schema: Schema) -> Shape:
@@ -128,7 +160,7 @@ class _Reader:
         if kind in ("union", "tagged-union"):
             choices = schema["choices"].values() if kind == "tagged-union" else schema["choices"]
             schemas = [each[0] if isinstance(each, tuple) else each for each in choices]
-            union = either([self.shape(each) for each in schemas if isinstance(each, dict)])
+            union = either([self.shape(each) for each in schemas if isinstance(each, dict)], kind == "tagged-union")
             return Checked(union) if callable(schema.get("discriminator")) else union
         if kind == "literal":
             return Choice(tuple(schema["expected"]))
@@ -152,6 +184,10 @@ class _Reader:
         while "fields" not in content and "schema" in content:
             content = content["schema"]
         model = Model(schema.get("cls", dict))
+        model.extra = content.get("extra_behavior") or config.get("extra_fields_behavior") or "ignore"
+        model.computed = tuple(
+            each.get("alias") or each["property_name"] for each in content.get("computed_fields", ())
+        )
         if "ref" in schema:
             self._known[schema["ref"]] = model
         fields = content.get("fields", {})
@@ -163,6 +199,7 @@ class _Reader:
             is_plain = is_plain and _is_harmless(field) and sources[0] == (name,)
             is_required = field.get("required", True) and field["schema"]["type"] != "default"
             shape = self.shape(field["schema"])
-            model.fields.append(Field(attribute, name, shape, is_required, () if (name,) in sources else sources))
+            sources = () if (name,) in sources else sources
+            model.fields.append(Field(attribute, name, shape, is_required, sources, field["schema"].get("default")))
         model.is_plain = is_plain and len({field.name for field in model.fields}) == len(model.fields)
         return model

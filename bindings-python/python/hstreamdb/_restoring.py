@@ -4,7 +4,7 @@ Nothing is refused here. A value that does not fit its shape stays as it is, and
 """
 
 import decimal
-from typing import Any, Callable, Dict, List, Sequence, Tuple
+from typing import Any, Callable, Dict, List, Optional, Sequence, Tuple
 
 from ._shapes import Choice, Convert, Either, Entries, Field, Items, Model, Row, Scalar, Shape, unwrapped, within
 from ._unions import Members, without
@@ -20,7 +20,7 @@ def needs_restoring(shape: Shape) -> bool:
     )
 
 
-def restorer(shape: Shape, decoder_of: Callable[[type], Convert], converted: Tuple[type, ...]) -> Convert:
+def restorer(shape: Shape, decoder_of: Optional[Callable[[type], Convert]], converted: Tuple[type, ...]) -> Convert:
     """Returns a function that moves fields to their validation aliases, and builds named union members.
 
     It also gives the values of the `converted` kinds of shapes their declared types. `decoder_of` builds a member.
@@ -63,7 +63,7 @@ def _put(fields: Dict[Any, Any], path: Sequence[Any], value: Any) -> None:
 
 
 class _Compiler:
-    def __init__(self, decoder_of: Callable[[type], Convert], converted: Tuple[type, ...]) -> None:
+    def __init__(self, decoder_of: Optional[Callable[[type], Convert]], converted: Tuple[type, ...]) -> None:
         self._decoder_of = decoder_of
         self._converted = converted
         #: Lets a class refer to itself.
@@ -107,6 +107,7 @@ class _Compiler:
     def _union(self, union: Either) -> Convert:
         members, restorers = Members(union), [self.compile(member) for member in union.members]
         scalars = [shape.cls for shape in members.shapes if isinstance(shape, Scalar)]
+        only_names = all(each is _same for each in restorers)
 
         def restore(value: Any) -> Any:
             if type(value) in scalars:
@@ -114,9 +115,11 @@ class _Compiler:
             if type(value) is not dict or not members.objects:
                 return next((each for each in (member(value) for member in restorers) if each is not value), value)
             field, named = members.named(value)
-            if named:
+            if named and self._decoder_of is not None:
                 fields = without(value, field)
                 return self._decoder_of(members.models[members.by_fit(fields, named)[0]].cls)(fields)
+            if only_names:
+                return value
             selected = members.objects[0] if len(members.objects) == 1 else members.discriminated(value)
             return restorers[members.by_fit(value, members.objects)[0] if selected is None else selected](value)
 
@@ -144,5 +147,6 @@ class _Compiler:
             return restored
 
         self._known[model] = restore
-        fields.extend((field, self.compile(field.shape)) for field in model.fields)
+        compiled = ((field, self.compile(field.shape)) for field in model.fields)
+        fields.extend((field, each) for field, each in compiled if field.sources or each is not _same)
         return restore

@@ -1,12 +1,16 @@
 """Describes the declared types of a model, in one form for dataclasses, pydantic and msgspec."""
 
 import dataclasses
+import decimal
 import enum
+import sys
 import types
 from dataclasses import dataclass
 from typing import Any, Callable, Dict, Iterator, List, Optional, Set, Tuple
 
 Convert = Callable[[Any], Any]
+#: A constraint for the extension: a comparison such as `("gt", 0)`, a length, or `("test", function)`.
+Limit = Tuple[str, Any]
 
 
 class Shape:
@@ -78,6 +82,8 @@ class Either(Shape):
     members: Tuple[Shape, ...]
     #: Whether this is the codec itself. A record then always says which member it is.
     is_codec: bool = False
+    #: Whether the library selects the member by a discriminator, and refuses an object without it.
+    is_tagged: bool = False
 
     def parts(self) -> Tuple[Shape, ...]:
         return self.members
@@ -88,6 +94,8 @@ class Checked(Shape):
     """A type with a constraint, a validator or a serializer, which can refuse or change a value."""
 
     inner: Shape
+    #: If set, a value within these limits is neither refused nor changed.
+    limits: Optional[Tuple[Limit, ...]] = None
 
     def parts(self) -> Tuple[Shape, ...]:
         return (self.inner,)
@@ -104,6 +112,13 @@ class Foreign(Shape):
         return (self.inner,)
 
 
+@dataclass(eq=False)
+class Recursion(Shape):
+    """A type alias within its own definition. `target` encloses it, and so is not one of its parts."""
+
+    target: Shape = dataclasses.field(default=Opaque(), repr=False)
+
+
 @dataclass(frozen=True)
 class Field:
     attribute: str
@@ -113,6 +128,8 @@ class Field:
     is_required: bool = True
     #: The paths at which pydantic looks for the value, if `name` is not one of them.
     sources: Tuple[Tuple[Any, ...], ...] = ()
+    #: The default, if it is a constant.
+    default: Any = dataclasses.field(default=None, compare=False)
 
     @property
     def paths(self) -> Tuple[Tuple[Any, ...], ...]:
@@ -136,6 +153,10 @@ class Model(Shape):
     generic_name: Optional[str] = None
     #: The `InitVar`s of a dataclass, which are not stored.
     init_only: List[Field] = dataclasses.field(default_factory=list, repr=False)
+    #: The names of pydantic's computed fields, which only its JSON has.
+    computed: Tuple[str, ...] = ()
+    #: What a reader does with an unknown field: "ignore", "forbid" or "allow".
+    extra: str = "ignore"
 
     def parts(self) -> Tuple[Shape, ...]:
         return tuple(field.shape for field in self.fields)
@@ -162,12 +183,24 @@ def within(shape: Shape) -> Iterator[Shape]:
             yield each
 
 
-def either(members: List[Shape]) -> Shape:
+def either(members: List[Shape], is_tagged: bool = False) -> Shape:
     """Returns the union of the members, with nested unions flattened."""
     flat: Dict[Shape, None] = {}
     for member in members:
         flat.update(dict.fromkeys(member.members if isinstance(member, Either) else [member]))
-    return Either(tuple(flat)) if len(flat) > 1 else members[0]
+    if len(members) == 2 and NULL in members:
+        is_tagged = is_tagged or any(isinstance(member, Either) and member.is_tagged for member in members)
+    return Either(tuple(flat), is_tagged=is_tagged) if len(flat) > 1 else members[0]
+
+
+def is_plain_limit(shape: Shape, kind: str, bound: Any) -> bool:
+    """Whether Python's `len` or comparison decides a constraint exactly as its library does."""
+    if kind in ("min_length", "max_length"):
+        return type(bound) is int and 0 <= bound <= sys.maxsize
+    if kind not in ("gt", "ge", "lt", "le") or not isinstance(shape, Scalar):
+        return False
+    is_exact = type(bound) is shape.cls or (type(bound) is int and abs(bound) <= 2**53)
+    return is_exact and shape.cls in (int, float, decimal.Decimal)
 
 
 def stored_choice(value: Any) -> Any:

@@ -2,7 +2,7 @@
 
 from typing import Any, Dict, List, Optional, Sequence, Set, Tuple
 
-from ._shapes import Anything, Choice, Either, Entries, Items, Model, Row, Shape, stored_choice, unwrapped
+from ._shapes import Anything, Choice, Either, Entries, Items, Model, Row, Shape, stored_choice, unwrapped, within
 
 #: The field with the name of the class, and its replacement if a member has a field `type`.
 TYPE, ESCAPED_TYPE = "type", "$type"
@@ -35,7 +35,7 @@ class Members:
                 return field, self._with_name(fields[field])
         if self._is_codec and TYPE in fields:
             # The writer's union may have lacked the member that has a field `type` of its own.
-            dropped = [_misfit(shape, fields)[0] for shape in self.shapes]
+            dropped = [misfit(shape, fields)[0] for shape in self.shapes]
             named = [each for each in self._with_name(fields[TYPE]) if TYPE not in field_names(self.models[each])]
             named = [each for each in named if dropped[each] == min(dropped)]
             if named:
@@ -61,7 +61,7 @@ class Members:
         """
         marks = {name for index in indices for name in _constants(self.models[index]) if name in fields}
         indices = [index for index in indices if marks <= field_names(self.models[index])] or indices
-        misfits = {index: _misfit(self.shapes[index], fields) for index in indices}
+        misfits = {index: misfit(self.shapes[index], fields) for index in indices}
         levels = sorted(set(misfits.values()))
         return [[each for each in indices if misfits[each] == level] for level in levels if level[0] == levels[0][0]]
 
@@ -74,7 +74,7 @@ class Members:
 
     def by_fit(self, value: Any, indices: Sequence[int]) -> List[int]:
         """Orders members by the number of fields that they would drop, and then by the number that the record lacks."""
-        return sorted(indices, key=lambda index: _misfit(self.shapes[index], value))
+        return sorted(indices, key=lambda index: misfit(self.shapes[index], value))
 
 
 def without(fields: Dict[str, Any], name: Optional[str]) -> Dict[str, Any]:
@@ -83,6 +83,17 @@ def without(fields: Dict[str, Any], name: Optional[str]) -> Dict[str, Any]:
 
 def field_names(model: Model) -> Set[str]:
     return {field.name for field in model.fields} | ({model.tag[0]} if model.tag else set())
+
+
+def may_take_name(model: Model) -> bool:
+    """Whether the class has a field `type` that could be newer than a record in which `type` names the class."""
+    return any(
+        field.name == TYPE
+        and not field.is_required
+        and not (isinstance(field.default, str) and field.default == model.cls.__name__)
+        and not any(isinstance(each, Choice) for each in within(field.shape))
+        for field in model.fields
+    )
 
 
 def _constants(model: Model) -> Dict[str, List[Any]]:
@@ -105,23 +116,23 @@ def _discriminator(models: Dict[int, Model]) -> Optional[Tuple[str, Dict[Any, in
     return None
 
 
-def _misfit(shape: Shape, value: Any) -> Tuple[int, int]:
+def misfit(shape: Shape, value: Any) -> Tuple[int, int]:
     """Counts the fields that only the value has, and those that only the shape has."""
     shape = unwrapped(shape)
     parts: List[Tuple[int, int]] = []
     if isinstance(shape, Either):
         containers = (Model, Entries, Anything) if type(value) is dict else (Items, Row, Anything)
         members = [member for member in shape.members if isinstance(unwrapped(member), containers)]
-        return min((_misfit(member, value) for member in members), default=(0, 0))
+        return min((misfit(member, value) for member in members), default=(0, 0))
     if isinstance(shape, Model) and type(value) is dict:
         names = field_names(shape)
-        parts = [_misfit(field.shape, value[field.name]) for field in shape.fields if field.name in value]
+        parts = [misfit(field.shape, value[field.name]) for field in shape.fields if field.name in value]
         parts.append((len(value.keys() - names - {TYPE, ESCAPED_TYPE}), len(names - value.keys())))
         parts.append((int(TYPE in value and TYPE not in names and value[TYPE] != shape.cls.__name__), 0))
     elif isinstance(shape, Entries) and type(value) is dict:
-        parts = [_misfit(shape.value, each) for each in value.values()]
+        parts = [misfit(shape.value, each) for each in value.values()]
     elif isinstance(shape, Items) and type(value) is list:
-        parts = [_misfit(shape.item, each) for each in value]
+        parts = [misfit(shape.item, each) for each in value]
     elif isinstance(shape, Row) and type(value) is list:
-        parts = [_misfit(*pair) for pair in zip(shape.items, value)]
+        parts = [misfit(*pair) for pair in zip(shape.items, value)]
     return sum(unknown for unknown, _ in parts), sum(missing for _, missing in parts)

@@ -16,6 +16,7 @@ from ._shapes import (
     Foreign,
     Items,
     Model,
+    Recursion,
     Row,
     Scalar,
     Shape,
@@ -257,8 +258,8 @@ class _Compiler:
     """Turns shapes into functions, so that no annotation is inspected per record."""
 
     def __init__(self) -> None:
-        #: Lets a class refer to itself.
-        self._known: Dict[Model, Convert] = {}
+        #: Lets a class or a type alias refer to itself.
+        self._known: Dict[Shape, Convert] = {}
 
     def compile(self, shape: Shape) -> Convert:
         if isinstance(shape, Scalar):
@@ -278,7 +279,14 @@ class _Compiler:
             return _constructed(model.cls.__name__ if isinstance(model, Model) else "value", shape.decode)
         if isinstance(shape, Model):
             return self._known.get(shape) or self._model(shape)
+        if isinstance(shape, Recursion):
+            return self._known.get(shape) or self._recursion(shape)
         return lambda value: value
+
+    def _recursion(self, shape: Recursion) -> Convert:
+        self._known[shape] = lambda value: convert(value)
+        convert: Convert = self.compile(shape.target)
+        return convert
 
     def _member(self, shape: Shape) -> Convert:
         return _scalar(shape.cls, FORMS[shape.cls]) if isinstance(shape, Scalar) else self.compile(shape)

@@ -116,4 +116,5 @@ def main(url: str, count: str) -> None:
     report(**clocks)
 
 
-main(*sys.argv[1:])
+if __name__ == "__main__":
+    main(*sys.argv[1:])
