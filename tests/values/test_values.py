@@ -12,6 +12,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Callable
 
+import changes
 import hstreamdb.sync
 from hstreamdb.testing import Server
 from model import BUILD, Sample
@@ -117,6 +118,7 @@ def main() -> int:
                 for way in ("codec",) if reader == "arrow" else ("codec", "plain", "insert"):
                     route = f"{writer} {reader} {way}"
                     test(route, check_stored, client, "relayed", route)
+        changes.run_tests(test, server.url, client)
     print(f"values: {outcomes.count(True)} passed, {outcomes.count(False)} failed")
     return outcomes.count(False)
 

@@ -1,5 +1,7 @@
 //! Writes and relays the vectors with serde. `tests/values/README.md` describes the steps.
 
+mod changes;
+
 use anyhow::{Context as _, Result, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime, Utc};
@@ -70,19 +72,30 @@ impl Case {
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let cases = io::stdin().lines().map(|line| Case::parse(&line?)).collect::<Result<Vec<_>>>()?;
     let client = Client::connect(&env::var("HSTREAM_URL")?).await?;
-    if env::args().nth(1).as_deref() == Some("write") {
+    let arguments: Vec<String> = env::args().skip(1).collect();
+    let (step, readings) = arguments.split_first().context("expected a step")?;
+    match step.as_str() {
+        "changes" if readings.is_empty() => changes::write(&client).await?,
+        "changes" => changes::read(&client, readings).await?,
+        step => pass_vectors(&client, step).await?,
+    }
+    Ok(client.close(Duration::from_secs(10)).await?)
+}
+
+async fn pass_vectors(client: &Client, step: &str) -> Result<()> {
+    let cases = io::stdin().lines().map(|line| Case::parse(&line?)).collect::<Result<Vec<_>>>()?;
+    if step == "write" {
         for sample in cases.iter().filter_map(|case| case.sample.as_ref()) {
             client.append("written", encode(sample)?).await?;
         }
     } else {
-        relay(&client, &cases).await?;
+        relay(client, &cases).await?;
         for (n, case) in cases.iter().enumerate() {
-            find(&client, n, case).await.with_context(|| format!("case {n}"))?;
+            find(client, n, case).await.with_context(|| format!("case {n}"))?;
         }
     }
-    Ok(client.close(Duration::from_secs(10)).await?)
+    Ok(())
 }
 
 fn encode(sample: &Sample) -> Result<Record> {
