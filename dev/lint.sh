@@ -24,7 +24,7 @@ bindings-python/types.sh
     cd bindings-node
     ./lint.sh
     node_modules/.bin/prettier --check --log-level=warn --config .prettierrc.json \
-        ts test test-package npm build.mjs native-library.mjs 'examples/*.mts' '../dev/benches/node/*.mjs' ../tests/conformance/adapters/node.mjs ../tests/values/node.mjs '../examples/**/*.{mjs,mts}' \
+        ts test test-package npm build.mjs native-library.mjs 'examples/*.mts' '../dev/benches/node/*.mjs' ../tests/conformance/adapters/node.mjs '../tests/values/**/*.mjs' '../examples/**/*.{mjs,mts}' \
         '../server-sim/src/http/console/page/*.{js,css,html,ts}' '../server-sim/tests/http/browser/*.mjs' ../server-sim/packages '../dev/site/*.{mjs,css}' ../docs/site.js
     # The console page is plain JavaScript with types in comments.
     node node_modules/typescript/bin/tsc -p ../server-sim/src/http/console/page
