@@ -14,7 +14,7 @@ pub const CLASSES: &[(&str, &str)] = &[
     ("ProducerName", "ProducerName"),
     ("SubscriptionPolicy", "SubscriptionPolicy"),
     ("SubscriptionInfo", "Subscription"),
-    ("QueueInfo", "Queue"),
+    ("QueueInfo", "QueueInfo"),
     ("SubscriptionSettings", "SubscriptionSettings"),
     ("BlockingRecord", "BlockingRecord"),
     ("SubscriptionStatus", "SubscriptionStatus"),

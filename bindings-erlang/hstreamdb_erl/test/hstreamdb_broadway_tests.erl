@@ -15,6 +15,7 @@ broadway_test_() ->
         hstreamdb_queue:suite([
             {"messages follow the demand, and are settled by their status", fun settled/1},
             {"a record that the codec refuses takes no demand", fun invalid/1},
+            {"a job queue gets an invalid record as a dead letter at once", fun invalid_job/1},
             {"handle_failed decides about an invalid record on request", fun invalid_handled/1},
             {"the records of a killed stage return, and only a running one uses an attempt", fun lost/1},
             {"a stop acknowledges finished messages, and waiting ones use no attempt", fun stopped/1},
@@ -92,6 +93,15 @@ invalid(Url) ->
     {Messages, State} = take(1, start(Queue, [{on_failure, reject}, {options, [{codec, #{n => integer}}]}], 1)),
     ?assertEqual([#{n => 1}], data(Messages)),
     ?assertMatch([{_, <<"decode value: field \"n\"", _/binary>>}], dead_letters(Queue, 1)),
+    stop(Queue, State).
+
+invalid_job(Url) ->
+    {{ok, Client}, Name} = {hstreamdb:connect(Url), list_to_binary(hstreamdb_server:unique("jobs"))},
+    {ok, #{dead_letter_stream := Dead}} = hstreamdb:create_queue(Client, Name),
+    Queue = #{client => Client, name => Name, dead => Dead},
+    append(Queue, [<<"raw">>, #{n => 1}]),
+    {[_], State} = take(1, start(Queue, [{options, [{codec, #{n => integer}}]}], 1)),
+    ?assertMatch([{<<"raw">>, _}], dead_letters(Queue, 1)),
     stop(Queue, State).
 
 handle_failed([#{status := {failed, #{kind := codec}}} = Message], Context) -> [failed(Message, {failed, Context}, reject)].

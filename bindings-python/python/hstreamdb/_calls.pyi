@@ -351,7 +351,7 @@ class ClientCalls:
         replication_factor: Optional[int] = None,
         offset: Optional[Literal["earliest", "latest"]] = None,
         timeout: Optional[Seconds] = None,
-    ) -> Future[resources.Queue]:
+    ) -> Future[resources.QueueInfo]:
         """Creates a job queue unless it exists: a stream and a subscription of this name, and a dead-letter
         stream. It keeps each job until it is done, and its consumers need no options to retry failures for
         more than an hour. With `order_by_key`, a job waits for the earlier jobs of its key. If the stream
@@ -360,7 +360,7 @@ class ClientCalls:
 
         `offset`: `"earliest"`, `"latest"`.
 
-        Result: `Queue`.
+        Result: `QueueInfo`.
 
         Raises `FailedPreconditionError` if an existing stream, subscription or queue of this name does not
         fit; `InvalidArgumentError`; `UnimplementedError` unless all nodes run 0.8 or later; or, like every
@@ -1469,7 +1469,7 @@ class SyncClientCalls:
         replication_factor: Optional[int] = None,
         offset: Optional[Literal["earliest", "latest"]] = None,
         timeout: Optional[Seconds] = None,
-    ) -> resources.Queue:
+    ) -> resources.QueueInfo:
         """Creates a job queue unless it exists: a stream and a subscription of this name, and a dead-letter
         stream. It keeps each job until it is done, and its consumers need no options to retry failures for
         more than an hour. With `order_by_key`, a job waits for the earlier jobs of its key. If the stream
@@ -1478,7 +1478,7 @@ class SyncClientCalls:
 
         `offset`: `"earliest"`, `"latest"`.
 
-        Result: `Queue`.
+        Result: `QueueInfo`.
 
         Raises `FailedPreconditionError` if an existing stream, subscription or queue of this name does not
         fit; `InvalidArgumentError`; `UnimplementedError` unless all nodes run 0.8 or later; or, like every

@@ -245,7 +245,7 @@ class SubscriptionPolicy(_SubscriptionPolicy):
         return _repr_with_attributes(self)
 
 
-class Queue(NamedTuple):
+class QueueInfo(NamedTuple):
     """The current settings of a job queue."""
 
     #: Name of the queue, of its stream and of its subscription.
@@ -677,7 +677,7 @@ __all__ = [
     "NodeStats",
     "ProducerName",
     "Query",
-    "Queue",
+    "QueueInfo",
     "ReaderLoss",
     "RetentionReport",
     "Schema",

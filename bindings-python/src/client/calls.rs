@@ -431,7 +431,7 @@ impl ClientBase {
     ///
     /// `offset`: `"earliest"`, `"latest"`.
     ///
-    /// Result: `Queue`.
+    /// Result: `QueueInfo`.
     ///
     /// Raises `FailedPreconditionError` if an existing stream, subscription or queue of this name does not
     /// fit; `InvalidArgumentError`; `UnimplementedError` unless all nodes run 0.8 or later; or, like every

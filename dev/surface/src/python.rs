@@ -499,6 +499,8 @@ fn class(spec: &StructSpec) -> &'static str {
     match spec.name {
         "ClusterDescription" => "Cluster",
         "ConsumerInfo" => "ConsumerInfo",
+        // After `from hstreamdb import *`, the short name would hide that of the standard library.
+        "QueueInfo" => "QueueInfo",
         name => name.strip_suffix("Info").unwrap_or(name),
     }
 }
