@@ -62,18 +62,20 @@ test('with a listener for errors, promises that nothing awaits may reject', asyn
   await producer.close()
 })
 
-test('an append that waits for capacity can be aborted', async () => {
+test('an append that waits for a connection or for capacity can be aborted', async () => {
   const doomed = await startServer()
   const other = await connect(doomed.url)
   await other.createStream('revoked')
   const producer = await other.producer('revoked', { flowControlRecords: 1, deliveryTimeoutMs: NEVER_MS })
   await producer.append('first')
+  const disconnected = new Promise((resolve) => other.on('disconnected', (event) => event.connections || resolve()))
   await doomed.stop()
+  await disconnected
   const abort = new AbortController()
-  const sent = producer.append('sent', { signal: abort.signal })
+  const unsent = producer.append('unsent', { signal: abort.signal })
   const waiting = producer.append('waiting', { signal: abort.signal })
   abort.abort(new Error('no more time'))
-  await assert.rejects(sent, { name: 'CancelledError', mayHaveBeenApplied: true })
+  await assert.rejects(unsent, { name: 'CancelledError', mayHaveBeenApplied: false })
   await assert.rejects(waiting, (error) => {
     assert.deepEqual([error.kind, error.mayHaveBeenApplied, error.cause.message], ['cancelled', false, 'no more time'])
     return true
@@ -84,9 +86,8 @@ test('an append that waits for capacity can be aborted', async () => {
   await assert.rejects(producer.append('late', { timeoutMs: 1 }), late)
   await assert.rejects(producer.appendMany(['late', 'late'], 'k', { timeoutMs: 1 }), late)
   await assert.rejects(producer.append('x', { timeoutMs: Number.NaN }), /timeoutMs: NaN/)
-  assert.equal(producer.pending.records, 1)
-  const report = await producer.close({ timeoutMs: 100 })
-  assert.equal(report.unresolved, 1)
+  const report = await producer.close({ timeoutMs: HANG_MS })
+  assert.deepEqual([report.acknowledged, report.unresolved], [1, 0])
   await other.close({ timeoutMs: 1_000 }).catch(() => undefined)
 })
 

@@ -17,7 +17,7 @@ call(Started) -> call(Started, 0).
 %% @doc Waits for a call that ends after `BoundMs' or the client's own timeouts.
 -spec call(reference() | {error, hstreamdb:error()}, non_neg_integer()) -> term().
 call(Reference, BoundMs) when is_reference(Reference) ->
-    wait(Reference, min(BoundMs + ?SPARE_MS, ?MAX_TIMEOUT_MS), fun timed_out/0);
+    answer(wait(Reference, min(BoundMs + ?SPARE_MS, ?MAX_TIMEOUT_MS)), fun timed_out/0);
 call({error, _} = Error, _BoundMs) ->
     Error.
 
@@ -45,7 +45,7 @@ await(Reference, TimeoutMs, TimedOut) ->
         {hstreamdb, Reference, Answer} -> Answer
     after 0 ->
         case hstreamdb_nif:wait_again(Reference) of
-            ok -> wait(Reference, TimeoutMs, TimedOut);
+            ok -> answer(wait(Reference, TimeoutMs), TimedOut);
             delivered -> taken(Reference);
             {error, _} = Error -> Error
         end
@@ -71,13 +71,16 @@ ignore({error, _}) ->
 
 timed_out() -> failed(timeout, <<"no reply in time; the call may still be applied">>, true).
 
-wait(Reference, TimeoutMs, TimedOut) ->
+answer({?MODULE, timeout}, TimedOut) -> TimedOut();
+answer(Answer, _TimedOut) -> Answer.
+
+wait(Reference, TimeoutMs) ->
     receive
         {hstreamdb, Reference, Answer} -> Answer
     after TimeoutMs ->
         case hstreamdb_nif:stop_waiting(Reference) of
             true ->
-                TimedOut();
+                {?MODULE, timeout};
             false ->
                 %% The reply is already being sent.
                 receive
