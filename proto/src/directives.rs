@@ -46,7 +46,7 @@ pub enum Directive {
     Reject,
     /// From the consumer: the application is still processing the records, so their ack timeout starts again.
     Extend,
-    /// From the server, with a batch: the number of this attempt. It is omitted for the first.
+    /// From the server, with a batch: the number of this attempt. It is omitted for the first, except for scheduled records.
     Deliveries(u32),
 }
 

@@ -54,6 +54,10 @@ described! {
         pub removed_unread_records: u64 as Count,
         /// Whether more records than that may have been removed.
         pub is_removed_unread_lower_bound: bool,
+        /// Number of scheduled records that are not due yet. The lag does not include them.
+        pub scheduled_records: u64 as Count,
+        /// When the first of them is due, in milliseconds since the Unix epoch.
+        pub next_scheduled_ms: Option<i64>,
     }
 }
 
@@ -115,6 +119,8 @@ impl Client {
             is_estimate: status.is_estimate,
             removed_unread_records: status.removed_unread_records,
             is_removed_unread_lower_bound: status.is_removed_unread_lower_bound,
+            scheduled_records: status.scheduled_records,
+            next_scheduled_ms: status.next_scheduled_ms,
         })
     }
 }

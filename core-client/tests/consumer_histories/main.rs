@@ -23,8 +23,10 @@ use plan::{FIRST_SCHEDULE_SEED, FIRST_WORKLOAD_SEED};
 use std::collections::BTreeSet;
 
 /// Seeds that have found a fault.
-const KEPT_SEEDS: &[u64] =
-    &[1696, 2576, 10_039, 10_062, 10_121, 10_228, 10_241, 10_311, 10_360, 10_506, 10_559, 10_566];
+const KEPT_SEEDS: &[u64] = &[
+    1696, 2576, 10_022, 10_039, 10_062, 10_121, 10_228, 10_241, 10_311, 10_360, 10_506, 10_559, 10_566,
+    110_005, 110_059,
+];
 
 #[test]
 fn simulated_histories_hold() {

@@ -203,8 +203,12 @@ impl Deliveries {
                 Some(self.admit_records(batch, positions, now))
             })
             .collect();
-        let batch = ReceivedBatch::merge(sources)?;
-        batch.set_delivery_number(self.released.deliver(batch.ids()));
+        let batch = if self.has_scheduled {
+            ReceivedBatch::merge_as_delivered(sources)
+        } else {
+            ReceivedBatch::merge(sources)
+        }?;
+        batch.set_delivery_number(self.released.deliver_merged(batch.ids()));
         let lane = match order {
             Order::Shard => self.buffer.occupy_shards(batch.last_ids().map(|id| id.shard_id)),
             _ => Lane::None,

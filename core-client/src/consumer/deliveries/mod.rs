@@ -117,6 +117,8 @@ pub(super) struct Deliveries {
     pub identity: Identity,
     /// Batches delivered in any session.
     seen: RedeliveryTracker,
+    /// Whether a scheduled record has arrived, so that ids do not tell the order of a shard.
+    has_scheduled: bool,
     /// The records that the application has received since earlier deliveries became void, if they ever did.
     handed: Option<RedeliveryTracker>,
     /// The delivered batch that was appended last. A store that has gone back lacks it, if it lacks any.
@@ -164,6 +166,7 @@ impl Deliveries {
             window: u64::MAX,
             identity: Identity::default(),
             seen: RedeliveryTracker::default(),
+            has_scheduled: false,
             handed: None,
             newest: None,
             lost_at: None,

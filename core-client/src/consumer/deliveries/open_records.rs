@@ -4,6 +4,7 @@ use super::pending_acks::runs_of;
 use super::ranges::Ranges;
 use crate::record::RecordId;
 use hstreamdb_proto::id_runs::Run;
+use std::borrow::Cow;
 
 /// The ids of a shard and of a stored batch.
 pub(super) type BatchKey = (u64, u64);
@@ -47,10 +48,15 @@ pub(super) struct OpenRecords {
 }
 
 impl OpenRecords {
-    /// Takes ids that are ordered by shard and batch.
+    /// Takes ids that are ordered by shard.
     pub fn new(ids: &[RecordId]) -> Self {
         if ids.len() == 1 {
             return OpenRecords { first: OfBatch::new(ids), further: Box::default(), total: 1 };
+        }
+        // Scheduled records are not in id order. The job's key names the first batch, so that stays first.
+        let (named, mut ids) = (ids.first().map(batch_of), Cow::Borrowed(ids));
+        if !ids.is_sorted_by_key(batch_of) {
+            ids.to_mut().sort_unstable_by_key(|id| (Some(batch_of(id)) != named, *id));
         }
         let mut batches = ids.chunk_by(|one, next| batch_of(one) == batch_of(next)).map(OfBatch::new);
         let first = batches.next().unwrap_or_default();

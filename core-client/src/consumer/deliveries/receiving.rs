@@ -321,6 +321,7 @@ impl Deliveries {
         call.records.count(ids.len() as u64);
         let (is_behind, is_behind_in_call, terms) =
             (self.seen.note(ids), call.seen.note(ids), call.terms.unwrap_or_default());
+        self.has_scheduled |= arrival.is_counted && arrival.delivery_count == Some(1);
         self.newest = self.newest.max(NewestBatch::of(&batch));
         let acked = match self.pending_acks.delivered(ids) {
             Delivery::Fresh => 0,

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Maximum number of remembered records, about 8 MB. Beyond it, the older half is forgotten.
 const MAX_RELEASED_RECORDS: usize = 100_000;
 
-/// The number of the last delivery. All consumers share it, because one may settle a batch of another.
+/// The number of the last delivery, rounded up to an even one. All consumers share it, because one may settle a batch of another.
 static LAST_DELIVERY: AtomicU64 = AtomicU64::new(0);
 
 /// One delivery of a batch to the application.
@@ -28,7 +28,10 @@ impl DeliveryId {
     /// Identifies the delivery `number` of the batch that holds `ids`. Returns `None` for 0, which is no delivery.
     pub fn new(number: u64, ids: &[RecordId]) -> Option<Self> {
         let (first, last) = (batch_of(ids.first()?), batch_of(ids.last()?));
-        (number > 0).then_some(DeliveryId { number, batch: (first == last).then_some(first) })
+        (number > 0).then_some(DeliveryId {
+            number,
+            batch: (first == last && number.is_multiple_of(2)).then_some(first),
+        })
     }
 
     pub fn of(batch: &ReceivedBatch) -> Option<Self> {
@@ -68,7 +71,13 @@ impl ReleasedRecords {
                 self.records.entry(*id).and_modify(|release| release.stage = Stage::Redelivered);
             }
         }
-        LAST_DELIVERY.fetch_add(1, Ordering::Relaxed) + 1
+        LAST_DELIVERY.fetch_add(2, Ordering::Relaxed) + 2
+    }
+
+    /// Like [`deliver`](Self::deliver), for a merged batch. With scheduled records, other batches can lie between two
+    /// parts of one. The number is then odd, because bindings keep only the number and the ids.
+    pub fn deliver_merged(&mut self, ids: &[RecordId]) -> u64 {
+        self.deliver(ids) - u64::from(!ids.is_sorted_by_key(batch_of))
     }
 
     /// Whether a batch of `ids` has released records. Costs one look-up per batch, and none while the map is empty.

@@ -26,8 +26,14 @@ impl ReceivedBatch {
     ///
     /// The batches must have the same delivery count and warning, and fit a [`BatchSpace`](crate::record::BatchSpace).
     pub(crate) fn merge(mut sources: Vec<(ReceivedBatch, Range<usize>)>) -> Option<Self> {
-        sources.retain(|(_, positions)| !positions.is_empty());
         sources.sort_by_key(|(batch, positions)| batch.ids().get(positions.start).copied());
+        Self::merge_as_delivered(sources)
+    }
+
+    /// Like [`ReceivedBatch::merge`], but keeps the order of each shard's sources.
+    pub(crate) fn merge_as_delivered(mut sources: Vec<(ReceivedBatch, Range<usize>)>) -> Option<Self> {
+        sources.retain(|(_, positions)| !positions.is_empty());
+        sources.sort_by_key(|(batch, _)| batch.shard_id());
         let mut merged = Inner { encoded_bytes: 0, ..sources.first()?.0.derive() };
         merged.ids.reserve(sources.iter().map(|(_, positions)| positions.len()).sum());
         merged.parts.reserve(sources.len());

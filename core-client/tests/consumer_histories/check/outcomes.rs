@@ -13,7 +13,8 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
     for (run, before) in timeline.starts() {
         let mut earlier = before.iter().rev().filter(|other| other.record == run.record);
         let Some(previous) = earlier.next().filter(|previous| previous.end <= run.start) else { continue };
-        let between = Period(previous.session, run.start);
+        // A stalled link can still bring a record from the session before a seek.
+        let between = Period(previous.session.min(run.session), run.start);
         if timeline.server_crashed_in(between) || timeline.sought_in(run.record, between) {
             continue;
         }

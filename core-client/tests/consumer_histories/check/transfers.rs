@@ -100,7 +100,7 @@ fn is_occupied(timeline: &Timeline<'_>, record: usize, first: Arrival, next: Arr
     let mut running = timeline.runs.iter().filter(|run| {
         run.worker == first.worker
             && (run.start..run.end).contains(&next.at)
-            && (run.record < record
+            && (timeline.precedes(run.record, record)
                 || timeline.arrivals[run.record].iter().any(|arrival| arrival.at <= first.at))
     });
     let key = |record: usize| timeline.records[record].key;

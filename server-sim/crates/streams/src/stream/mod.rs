@@ -10,7 +10,10 @@ mod name;
 mod size_limit;
 mod stored;
 
+#[doc(hidden)]
+pub use catalog::ScheduleRefusal;
 pub use catalog::{AlteredStream, NewStream, RetentionChange, StreamReaders, StreamStorage, Streams};
+pub(crate) use catalog::{MAX_SCHEDULE_MS, due_ms};
 pub use missing_replicas::{ReplicaWarning, replica_warnings};
 pub use name::is_hidden;
 pub use name::{check_lookup_id, check_name};

@@ -161,7 +161,7 @@ async fn an_interrupted_change_of_the_retention_is_completed() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::open(dir.path()).await;
     let stream = fixture.streams().await.create(NewStream { backlog_secs: 60, ..new("s", 2) }).await.unwrap();
-    let altered = Some(super::super::index::Altered { revision: 1, retention_bytes: 0, held: None });
+    let altered = Some(super::super::index::Altered { revision: 1, ..Default::default() });
     let entry = Entry {
         stream: Stream { backlog_secs: 600, ..(*stream).clone() },
         stage: Stage::Stays,
