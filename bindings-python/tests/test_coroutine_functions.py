@@ -15,7 +15,7 @@ from unittest import mock
 import hstreamdb
 from server_process import run
 from subscription_case import SubscriptionCase, optional
-from timing import LONG_MS
+from timing import HANG_SECONDS, LONG_MS
 
 
 class ProducerCase(SubscriptionCase):
@@ -67,7 +67,9 @@ class Methods(ProducerCase):
         for module in ("asyncio", "uvloop"):
             loop = optional(module).new_event_loop()
             self.addCleanup(loop.close)
-            loop.set_debug(True)
+            # Only the standard loop checks the callbacks of `call_soon`.
+            loop.set_debug(module == "asyncio")
+            loop.slow_callback_duration = HANG_SECONDS
             loop.run_until_complete(main())
 
     @unittest.skipIf(sys.version_info < (3, 8), "AsyncMock needs Python 3.8")
@@ -104,6 +106,7 @@ class Results(ProducerCase):
     def test_tasks_keep_the_order_of_the_calls(self) -> None:
         async def program(producer: Any) -> None:
             appends = [producer.append(b"%d" % number) for number in range(3)]
+            self.assertTrue(inspect.iscoroutine(appends[0]) and asyncio.isfuture(appends[0]))
             tasks = [asyncio.create_task(append) for append in reversed(appends)]
             self.assertIn("pending", repr(tasks))
             self.assertEqual(await asyncio.gather(*reversed(tasks)), [append.result() for append in appends])

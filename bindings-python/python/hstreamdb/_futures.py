@@ -5,6 +5,8 @@ docs/decisions/0028-python-two-apis-one-package.md gives the reasons.
 
 import asyncio
 import inspect
+import sys
+from types import CoroutineType
 from typing import TYPE_CHECKING, Any, Callable, Coroutine, Generator, Optional, TypeVar
 
 _T = TypeVar("_T")
@@ -91,6 +93,7 @@ if TYPE_CHECKING:
         def close(self) -> None: ...
 
 else:
+    _set_class = vars(object)["__class__"].__set__
 
     class Future(_PlainFuture):
         """The result of a call that is already running."""
@@ -100,9 +103,15 @@ else:
         def close(self) -> None:
             self._abandon()
 
+        @property
+        def __class__(self) -> type:
+            # Some versions of anyio 4 ask `inspect.iscoroutine`. `asyncio.isfuture` needs the real class.
+            caller = sys._getframe().f_back
+            return CoroutineType if caller is not None and caller.f_code is inspect.iscoroutine.__code__ else Future
+
         def __hash__(self) -> int:
             # `asyncio.wait` refuses coroutines by their class, after it has put its arguments into a set.
-            self.__class__ = _PlainFuture
+            _set_class(self, _PlainFuture)
             return hash(self)
 
     # asyncio's messages show the name.

@@ -46,7 +46,7 @@ def check_result(noun: str, result: Any, blocking: bool) -> Any:
     if inspect.isawaitable(result):
         if not blocking:
             return result
-        if inspect.iscoroutine(result):
+        if isinstance(result, types.CoroutineType):
             result.close()
         raise UnusableHandler(_not_plain(noun))
     if type(result) is map:

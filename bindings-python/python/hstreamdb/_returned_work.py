@@ -9,6 +9,7 @@ import logging
 import time
 from collections import deque
 from collections.abc import ItemsView, KeysView, ValuesView
+from types import CoroutineType
 from typing import Any, Dict, Iterator, List, Optional
 
 from ._handler_checks import check_result
@@ -119,7 +120,7 @@ def _work_in(results: List[Any], blocking: bool) -> Iterator[Any]:
                 continue
             if _is_thread_work(part):
                 yield seen.setdefault(id(part), part)
-            elif inspect.isawaitable(part) and not (inspect.iscoroutine(part) and part.cr_frame is None):
+            elif inspect.isawaitable(part) and not (isinstance(part, CoroutineType) and part.cr_frame is None):
                 yield seen.setdefault(id(part), check_result("a handler", part, blocking))
 
 

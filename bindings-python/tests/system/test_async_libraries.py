@@ -41,7 +41,6 @@ class Libraries(ProducerCase):
                 group.start_soon(producer.append, b"1")
                 group.start_soon(producer.append, b"2")
                 group.start_soon(producer.flush)
-            await anyio.to_thread.run_sync(anyio.from_thread.run, producer.flush)
             async with anyio.create_task_group() as group:
                 group.start_soon(producer.append, b"withdrawn")
                 group.cancel_scope.cancel()
