@@ -137,19 +137,19 @@ fn lines_that_do_not_fit_the_declaration_are_reported_or_refused() {
 }
 
 #[test]
-fn csv_and_json_are_converted_to_the_same_record() {
-    let cluster = Cluster::start(&[]);
-    cluster.printed(&["sql", "-e", PARTS]);
-    cluster.file("f.csv", "ID;size;qty;day;price\n1;1.50;;2026/01/05;12.345.678.901.234.567,891\n");
+fn csv_and_json_are_converted_to_the_same_record_with_only_the_right_to_write() {
+    let cluster = Cluster::start_with(&["--token", "admin", "--token", "writer write:parts"], &[]);
+    cluster.printed(&["sql", "-e", PARTS, "--token", "admin"]);
+    cluster.file("f.csv", "ID;size;qty;day;price;\n1;1.50;;2026/01/05;12.345.678.901.234.567,891;\n");
     cluster.file(
         "f.jsonl",
         r#"{"id":"1","size":"1.50","qty":null,"day":"2026-01-05","price":12345678901234567.891}"#,
     );
-    cluster.printed(&["append", "parts", "f.csv", "f.jsonl", "--convert"]);
+    cluster.printed(&["append", "parts", "f.csv", "f.jsonl", "--convert", "--token", "writer"]);
     let price = json!({"$numberDecimal": "12345678901234567.89"});
     let expected =
         json!({"id": 1, "size": "1.50", "qty": null, "day": {"$date": "2026-01-05"}, "price": price});
-    let records = cluster.printed(&["read", "parts", "-o", "json"]);
+    let records = cluster.printed(&["read", "parts", "-o", "json", "--token", "admin"]);
     let values = records.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["value"].take());
     assert_eq!(values.collect::<Vec<_>>(), [expected.clone(), expected]);
 }

@@ -20,6 +20,8 @@ pub(super) struct Columns {
     /// Line number of the header.
     line: u64,
     columns: Vec<Column>,
+    /// Empty cells from this index on are left out. Spreadsheets add such columns without a name.
+    padding: usize,
     /// Index of the key column.
     key: Option<usize>,
     delimiter: u8,
@@ -67,11 +69,14 @@ impl Columns {
         for (name, _) in &recipe.typing.named {
             index_of(name).map_err(|reason| format!("--types: {reason}"))?;
         }
+        let unnamed = row.iter().rev().take_while(|name| name.trim_ascii().is_empty()).count();
+        let has_padding = recipe.typing.converts() && recipe.names.is_none();
+        let padding = row.len() - if has_padding { unnamed } else { 0 };
         if let Some(declared) = &recipe.typing.declared {
-            declared.check_header(line, &names)?;
+            declared.check_header(line, names.get(..padding).unwrap_or_default())?;
         }
         let columns = names.into_iter().map(|name| Column::new(name, &recipe.typing)).collect();
-        Ok(Columns { line, columns, key, delimiter, decoded, observed_rows: 0 })
+        Ok(Columns { line, columns, padding, key, delimiter, decoded, observed_rows: 0 })
     }
 
     /// Adds a row to the column profiles. Invalid rows are ignored.
@@ -124,6 +129,9 @@ impl Columns {
         };
         for (at, (column, text)) in self.columns.iter_mut().zip(cells(row, self.decoded)).enumerate() {
             let text = &*text?;
+            if at >= self.padding && text.is_empty() {
+                continue;
+            }
             let value = column.value(line, text, outbox.notes())?;
             misfits.extend(column.changed_text(text, &value));
             if self.key == Some(at) {

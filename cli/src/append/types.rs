@@ -72,7 +72,7 @@ impl Typing {
         self.infers || (self.mark.is_none() && has_numbers)
     }
 
-    fn converts(&self) -> bool {
+    pub fn converts(&self) -> bool {
         self.declared.as_ref().is_some_and(|declared| declared.options.converts)
     }
 }
