@@ -60,7 +60,7 @@ class Fitting(TableCase):
         for source in [self.reader(), pl.DataFrame(self.select()), pd.DataFrame.from_arrow(self.reader())]:
             self.declare("j JSON")
             self.append(source, convert=True)
-            self.assertEqual([record.value() for record in self.records()], rows)
+            self.assertEqual([record.json() for record in self.records()], rows)
         with self.assertLogs("hstreamdb", "WARNING") as logs:
             self.append(pa.table(self.reader()))
         self.assertIn("row 0: column j: JSON text is stored as a string", logs.output[0])
@@ -87,4 +87,4 @@ class Fitting(TableCase):
                     await arrow.append(producer, pa.table({"day": ["2026-01-06", "soon"]}), convert=True)
 
         asyncio.run(convert())
-        self.assertEqual([record.value()["day"] for record in self.records()], ["soon", {"$date": "2026-01-05"}])
+        self.assertEqual([record.json()["day"] for record in self.records()], ["soon", {"$date": "2026-01-05"}])

@@ -180,7 +180,7 @@ fn a_copied_member_has_the_encoding_of_a_nested_one() {
 
 #[test]
 fn labels_match_the_shared_vectors() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/conformance/vectors/labels.json");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/conformance/vectors/labels.json");
     let vectors: serde_json::Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
     for case in vectors["cases"].as_array().unwrap() {
         let stored = case["stored"].to_string();
