@@ -86,12 +86,14 @@ impl StartedRecords {
     /// Returns a narrow range of keys that includes all jobs with records of a batch.
     fn keys_of(&self, batch: BatchKey) -> RangeInclusive<JobKey> {
         let own = JobKey::of_batch(batch.0, batch.1);
-        // The key of a merged job precedes its further batches.
-        let mut merged = self.merged.range((batch, JobKey::default())..=(batch, *own.start()));
+        let max = *JobKey::of_batch(u64::MAX, u64::MAX).end();
+        let mut merged = self.merged.range((batch, JobKey::default())..=(batch, max));
         let Some(&(_, first)) = merged.next() else { return own };
+        let last = merged.next_back().map_or(first, |(_, last)| *last);
         match self.handled.range(own.clone()).chain(self.pulled.range(own.clone())).next() {
-            Some(_) => first..=*own.end(),
-            None => first..=merged.next_back().map_or(first, |(_, last)| *last),
+            // With scheduled records, the key of a merged job can follow its further batches.
+            Some(_) => first.min(*own.start())..=last.max(*own.end()),
+            None => first..=last,
         }
     }
 
