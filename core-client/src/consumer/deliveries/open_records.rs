@@ -20,18 +20,26 @@ struct OfBatch {
     open: Ranges,
     /// The lowest and the highest index that the job began with.
     span: (u32, u32),
+    /// The indexes that it began with, if they have gaps. The records between them can arrive later.
+    scattered: Option<Box<Ranges>>,
 }
 
 impl OfBatch {
     fn new(ids: &[RecordId]) -> Self {
         if let [id] = ids {
             let index = id.batch_index;
-            return OfBatch { batch: batch_of(id), open: Ranges::of(index), span: (index, index) };
+            return OfBatch {
+                batch: batch_of(id),
+                open: Ranges::of(index),
+                span: (index, index),
+                scattered: None,
+            };
         }
         let mut open = Ranges::default();
         runs_of(ids).into_iter().for_each(|run| _ = open.insert(run.first, run.last));
         let span = open.iter().reduce(|(first, _), (_, last)| (first, last)).unwrap_or_default();
-        OfBatch { batch: ids.first().map(batch_of).unwrap_or_default(), open, span }
+        let scattered = (open.count() > 1).then(|| Box::new(open.clone()));
+        OfBatch { batch: ids.first().map(batch_of).unwrap_or_default(), open, span, scattered }
     }
 
     fn run(&self, (first, last): (u32, u32)) -> Run {
@@ -109,9 +117,12 @@ impl OpenRecords {
         self.part(batch_of(id)).is_some_and(|part| part.open.contains(id.batch_index))
     }
 
-    /// Whether a record lies among those that the job began with.
+    /// Whether a record is one of those that the job began with.
     pub fn spans(&self, id: &RecordId) -> bool {
-        self.part(batch_of(id)).is_some_and(|part| (part.span.0..=part.span.1).contains(&id.batch_index))
+        self.part(batch_of(id)).is_some_and(|part| match &part.scattered {
+            Some(indexes) => indexes.contains(id.batch_index),
+            None => (part.span.0..=part.span.1).contains(&id.batch_index),
+        })
     }
 
     /// Whether the job began with records of this batch.
