@@ -130,6 +130,7 @@ fn of_field(field: &FieldSpec, value: &Value) -> String {
     match value {
         Value::Integer(0) if field.name == "backlog_duration_secs" => "without limit".to_owned(),
         Value::Integer(seconds) if field.name.ends_with("_secs") => format!("{seconds} seconds"),
+        Value::Integer(ms) if field.name.starts_with("backoff_") => format!("{ms} ms"),
         Value::Integer(ms) if field.name.ends_with("_ms") => DateTime::<Utc>::from_timestamp_millis(*ms)
             .map_or_else(|| ms.to_string(), |time| time.to_rfc3339_opts(SecondsFormat::Secs, true)),
         Value::Struct(spec, values) if spec.name == POLICY => {

@@ -89,6 +89,7 @@ async fn a_job_leaves_a_killed_or_frozen_worker_after_one_lease_until_its_last_a
             lost.push((link, call));
         }
         let _idle = client.consumer("q").await.unwrap();
+        sleep(Duration::from_secs(5)).await;
         assert_eq!(dead_letters(&client).await, 1);
     }
 }
