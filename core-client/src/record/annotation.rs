@@ -38,6 +38,7 @@ pub(crate) struct Annotation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mistake {
     KeyLength,
+    DuplicateId,
     TimeAndDelay,
     NotMilliseconds,
     NoRecord,
@@ -75,6 +76,10 @@ impl Annotation {
             Some(Mistake::NotMilliseconds) => {
                 "a delivery time or delay must be whole milliseconds, and a delay cannot be negative"
             }
+            Some(Mistake::DuplicateId) => {
+                "the id of a duplicate cannot be an idempotency key, because all duplicates of a shard have the same; \
+                 use the idempotency key of that append"
+            }
             Some(Mistake::NoRecord) => "push a record before setting its idempotency key or delivery time",
         };
         Err(Error::new(ErrorKind::InvalidArgument, "append").with_message(message))
@@ -82,6 +87,7 @@ impl Annotation {
 
     pub fn set_idempotency_key(&mut self, key: &str, idempotency_key: &str) {
         match annotations::check_key(idempotency_key) {
+            Ok(()) if is_id_of_duplicate(idempotency_key) => self.mistake = Some(Mistake::DuplicateId),
             Ok(()) => self.digest = annotations::digest(key, idempotency_key),
             Err(_) => self.mistake = Some(Mistake::KeyLength),
         }
@@ -118,5 +124,28 @@ impl Annotation {
             wire.due_ms = records.iter().map(|record| record.due_ms).collect();
         }
         wire
+    }
+}
+
+/// Shard ids are large, so an application's own key, such as `7-0-0`, is not taken for one.
+fn is_id_of_duplicate(text: &str) -> bool {
+    text.strip_suffix("-0-0")
+        .and_then(|shard| shard.parse::<u64>().ok())
+        .is_some_and(|shard| shard >= 1 << 56)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_id_of_a_duplicate_is_no_idempotency_key() {
+        for (key, is_refused) in
+            [("1887436800007793487-0-0", true), ("1887436800007793487-1-0", false), ("7-0-0", false)]
+        {
+            let mut annotation = Annotation::default();
+            annotation.set_idempotency_key("", key);
+            assert_eq!(annotation.with_attributes("", &[]).is_err(), is_refused, "{key}");
+        }
     }
 }
