@@ -15,6 +15,9 @@ use tokio::time::Instant;
 const RESOLUTION: Duration = Duration::from_millis(50);
 /// The server moves no record that waits for less than this.
 const SHORT_WAIT: Duration = Duration::from_millis(200);
+/// The least time that jobs count until one has ended. Otherwise a new worker would seem quick, and attract the records
+/// of all others.
+const FIRST_JOB_TIME: Duration = Duration::from_secs(1);
 /// The mean time of a job covers about this many jobs per handler.
 const AVERAGED_JOBS: f64 = 8.0;
 /// After a recall, a consumer with long jobs runs one per handler before it prefetches again. If the next recall follows
@@ -32,6 +35,7 @@ pub(super) struct Outlook {
     /// Decaying sums: the time of recent jobs, and their number.
     busy_seconds: f64,
     jobs: f64,
+    has_ended_job: bool,
     /// Since when the oldest call has been waiting for its thread, as of the last tick.
     queued_since: Option<Instant>,
     /// When the first piece of the next batch arrived, and how long the last batch took from then.
@@ -54,7 +58,8 @@ impl Outlook {
     }
 
     fn job_time(&self) -> Duration {
-        Duration::try_from_secs_f64(self.busy_seconds / self.jobs).unwrap_or_default()
+        let mean = Duration::try_from_secs_f64(self.busy_seconds / self.jobs).unwrap_or_default();
+        if self.jobs > 0.0 && !self.has_ended_job { mean.max(FIRST_JOB_TIME) } else { mean }
     }
 }
 
@@ -85,6 +90,7 @@ impl Deliveries {
         let Some(Call { outlook, .. }) = &mut self.call else { return };
         if let Some((since, ran)) = outlook.asked.replace((now, running)) {
             outlook.busy_seconds += now.saturating_duration_since(since).as_secs_f64() * ran as f64;
+            outlook.has_ended_job |= running < ran + usize::from(has_job);
         }
         if has_job {
             let decay = 1.0 - 1.0 / (AVERAGED_JOBS * self.waits.handlers as f64);

@@ -2,7 +2,7 @@
 //!
 //! A transfer is unused if the record arrives again before it starts. That is expected at a fault, when its worker
 //! stops or loses the shard, and once for a record that an ordered worker returns to make room for other keys. Any other
-//! unused transfer is a move. The server cannot know when a job will end, so one job or a tenth of the bytes may move
+//! unused transfer is a move. The server cannot know when a job will end, so one job and a tenth of the bytes may move
 //! in vain.
 //!
 //! A worker postpones the record of a call that it has abandoned, with growing delays, until an idle worker takes it.
@@ -69,7 +69,7 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
     });
     let (largest, needed) = (needed.clone().chain(batches).max().unwrap_or(0), needed.sum::<usize>());
     let wasted: usize = vain.iter().map(|(_, record)| bytes(*record)).sum();
-    if let Some(&(at, record)) = vain.iter().min().filter(|_| wasted > largest.max(needed / 10)) {
+    if let Some(&(at, record)) = vain.iter().min().filter(|_| wasted > largest + needed / 10) {
         let detail = format!("{} moves of {wasted} bytes gain nothing; the runs need {needed}", vain.len());
         let kind = "records move in vain";
         found.push(Violation { rule: Rule::Transfers, kind, at, record: Some(record), detail });

@@ -106,6 +106,7 @@ impl State {
     pub(super) fn push(&mut self, to: ConsumerId, outgoing: Outgoing, now: Instant) -> Option<Delivery> {
         let consumer = self.consumers.get_mut(&to)?;
         consumer.fill_ends_at = None;
+        consumer.outlook.iter_mut().for_each(|outlook| outlook.is_supplied = true);
         let message = consumer.outbox.push(outgoing.message, outgoing.bytes)?;
         self.turns.spend(outgoing.bytes);
         self.last_served = to;

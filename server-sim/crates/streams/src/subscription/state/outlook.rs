@@ -17,6 +17,8 @@ const MIN_GAIN: Duration = Duration::from_millis(200);
 /// A shorter wait counts after this time plus the lead time. Until then, the consumer's next records may be on their
 /// way to it.
 const SETTLING_TIME: Duration = Duration::from_millis(100);
+/// That time is longer if records were sent, because they may queue on a shared link.
+const SUPPLIED_FACTOR: u32 = 3;
 /// Maximum wait for the effect of one recall before the next.
 const MAX_RECALL_PAUSE: Duration = Duration::from_secs(2);
 /// Minimum interval between two comparisons of the consumers.
@@ -31,8 +33,12 @@ pub(super) struct Outlook {
     lead_time: Duration,
     /// How long its oldest unstarted record has waited.
     waited: Duration,
-    /// A longer `handler_wait` that it had reported before, and until when that counts.
+    /// A longer `handler_wait` that it had reported before, and when that ended.
     settling: Option<(Duration, Instant)>,
+    /// Whether it was sent records since then.
+    pub(super) is_supplied: bool,
+    /// Until when it gets no records, because they could be those that it returns despite an idle handler.
+    returns_until: Option<Instant>,
 }
 
 impl Outlook {
@@ -43,15 +49,21 @@ impl Outlook {
 
     fn set_handler_wait(&mut self, wait: Duration, now: Instant) {
         let earlier = std::mem::replace(&mut self.handler_wait, wait);
-        let running = self.settling.filter(|(_, until)| now < *until);
-        let settling = running.unwrap_or((earlier, now + SETTLING_TIME + self.lead_time));
-        self.settling = (wait < earlier).then_some(settling);
+        // The wait is repeated with each other time, such as the growing lead time of a slow transfer.
+        if wait != earlier {
+            self.is_supplied &= self.settling_at(now).is_some();
+            self.settling = (wait < earlier).then(|| self.settling_at(now).unwrap_or((earlier, now)));
+        }
+    }
+
+    fn settling_at(self, now: Instant) -> Option<(Duration, Instant)> {
+        let factor = if self.is_supplied { SUPPLIED_FACTOR } else { 1 };
+        self.settling.filter(|(_, since)| now < *since + factor * (SETTLING_TIME + self.lead_time))
     }
 
     /// Returns the time in which the consumer would start a record that is sent now.
     fn start_delay(self, now: Instant) -> Duration {
-        let settling = self.settling.filter(|(_, until)| now < *until);
-        self.lead_time + settling.map_or(self.handler_wait, |(wait, _)| wait)
+        self.lead_time + self.settling_at(now).map_or(self.handler_wait, |(wait, _)| wait)
     }
 
     /// Returns whether a record should rather go to a consumer with the start delay `elsewhere` than `wait` in this one.
@@ -97,7 +109,10 @@ impl State {
     /// Returns whether a further record would wait too long in this consumer.
     pub(super) fn is_outrun(&self, id: ConsumerId) -> bool {
         let outlook = self.consumers.get(&id).and_then(|consumer| consumer.outlook);
-        outlook.is_some_and(|outlook| outlook.is_too_long(outlook.handler_wait, self.comparison.soonest))
+        outlook.is_some_and(|outlook| {
+            outlook.returns_until.is_some()
+                || outlook.is_too_long(outlook.handler_wait, self.comparison.soonest)
+        })
     }
 
     /// Returns the shortest start delay among the selected consumers that accept records.
@@ -122,8 +137,10 @@ impl State {
         let (mut is_outdated, mut holders, mut receivers) = (false, Vec::new(), 0);
         for Attached { outlook, outbox, .. } in self.consumers.values_mut() {
             let Some(outlook) = outlook else { continue };
-            is_outdated |=
-                outlook.waited > MIN_GAIN || outlook.settling.is_some_and(|(_, until)| now < until);
+            outlook.returns_until.take_if(|until| *until <= now);
+            is_outdated |= outlook.waited > MIN_GAIN
+                || outlook.settling_at(now).is_some()
+                || outlook.returns_until.is_some();
             let is_outrun = outlook.is_too_long(outlook.handler_wait, soonest);
             if outlook.is_too_long(outlook.waited, if is_outrun { soonest } else { without_records }) {
                 holders.push((outlook, outbox));
@@ -139,6 +156,7 @@ impl State {
                 outlook.waited = Duration::ZERO;
                 outbox.recall();
                 recalls_at = soonest.map(|delay| now + (SETTLING_TIME + 2 * delay).min(MAX_RECALL_PAUSE));
+                outlook.returns_until = recalls_at.filter(|_| outlook.handler_wait < MIN_GAIN);
             }
         }
         self.comparison =
