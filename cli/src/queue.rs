@@ -11,6 +11,9 @@ use std::process::ExitCode;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Queue {
     /// Create a job queue unless it exists: a stream, a subscription and a dead-letter stream
+    #[command(
+        after_help = "To set the idempotency window: hstream stream alter NAME --idempotency-window 1h"
+    )]
     Create(Create),
     /// Delete a job queue with its stream and its dead letters
     Delete {

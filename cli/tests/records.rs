@@ -54,7 +54,16 @@ fn a_repeated_input_is_stored_once_and_can_be_scheduled() {
         let (code, _, said) = cluster.with_input(&["append", "s", flag, value], input.as_bytes());
         assert!(code == Some(1) && said.contains(reason), "{said}");
     }
+    for date in ["20270105", "202701051300"] {
+        let (code, _, said) = cluster.with_input(&["append", "s", "--deliver-at", date], b"");
+        assert!(code != Some(0) && said.contains("without separators"), "{said}");
+    }
     assert_eq!(run("read s").lines().count(), 6);
+    assert_eq!(cluster.with_input(&["queue", "create", "s", "--offset", "earliest"], b"").0, Some(0));
+    for command in [["read", "s", "-o", "json"], ["copy", "s", "t", "--create"]] {
+        let (code, _, said) = cluster.with_input(&command, b"");
+        assert!(code == Some(0) && said.contains("no due time"), "{said}");
+    }
 }
 
 #[test]

@@ -68,6 +68,7 @@ impl Copy {
         checkpoint.begin(reader.position());
         let producer = target.producer(&self.to_stream).flow_control_bytes(IN_FLIGHT_BYTES);
         let producer = producer.build().await?;
+        read::warn_if_scheduled(client, &self.from_stream).await;
         let progress = Progress::new(None, false);
         let (copied, outcome) = copy(&reader, &producer, &mut checkpoint, &progress).await;
         progress.clear();

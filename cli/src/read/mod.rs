@@ -3,6 +3,7 @@
 mod newest;
 mod position;
 pub(crate) mod printer;
+mod scheduled;
 mod source;
 
 use crate::interrupt::Interrupt;
@@ -14,6 +15,7 @@ use clap::Args;
 use hstreamdb::{Client, Offset, ReadFrom, Reader};
 pub(crate) use position::{from, offset};
 pub(crate) use printer::{Output, Printer};
+pub(crate) use scheduled::warn_if_scheduled;
 use source::{Selection, Source};
 use std::pin::pin;
 use std::process::ExitCode;
@@ -60,7 +62,11 @@ impl Read {
         let source = self.selection.source(client, [offset_of(&self.from), self.until]).await?;
         let until = self.until.or((!self.follow).then_some(Offset::Latest));
         let reader = source.open(client, self.from.clone(), until).await?;
-        print(&reader, &source, Printer::new(&self.output, show), self.count).await
+        let printer = Printer::new(&self.output, show);
+        if printer.is_dump() {
+            warn_if_scheduled(client, &source.stream).await;
+        }
+        print(&reader, &source, printer, self.count).await
     }
 }
 

@@ -110,6 +110,11 @@ impl Printer {
         let style = if show.json { Style::Json } else { output.output };
         Printer::to(std::io::stdout(), std::io::stdout().is_terminal(), style, output)
     }
+
+    /// Whether the output can become the input of `append --format records`.
+    pub(super) fn is_dump(&self) -> bool {
+        self.style == Style::Json && !self.is_terminal
+    }
 }
 
 impl<W: Write> Printer<W> {

@@ -19,7 +19,7 @@ pub(crate) struct Selection {
 /// A resolved selection from which readers can be opened.
 #[derive(Debug, Default)]
 pub(super) struct Source {
-    stream: String,
+    pub stream: String,
     shard: Option<u64>,
     key: Option<String>,
 }
