@@ -183,6 +183,12 @@ impl ConsumerBase {
         Ok(self.core(py)?.state().name())
     }
 
+    /// Whether the server has announced the subscription as a job queue.
+    fn _is_job_queue(&self, py: Python<'_>) -> bool {
+        let Ok(consumer) = self.core(py) else { return false };
+        gate::detach(py, || hstreamdb::bindings::handlers::is_job_queue(&consumer))
+    }
+
     /// The consumer's counters, as `ConsumerStats`.
     #[getter]
     fn stats(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {

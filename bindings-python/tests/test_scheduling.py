@@ -106,6 +106,24 @@ class EventLoop(SubscriptionCase):
         run(main())
         self.assertEqual((seen, len(tasks)), ([("caller", str(number)) for number in range(6)], 3))
 
+    def test_a_job_whose_handler_was_cancelled_returns_after_the_backoff(self) -> None:
+        name = self.unique()
+        self.client.create_queue(name, backoff_base_ms=1, ack_timeout_secs=3600)
+        self.client.append(name, b"job")
+
+        async def main() -> None:
+            async def handle(record: hstreamdb.ReceivedRecord) -> None:
+                if record.delivery_count == 1:
+                    asyncio.current_task().cancel()
+                await asyncio.sleep(0)
+                await consumer.stop()
+
+            async with self.connect() as client, client.consumer(name) as consumer:
+                await consumer.run_records(handle)
+
+        with self.assertLogs("hstreamdb.handler"):
+            run(main())
+
     def test_the_run_continues_after_a_handler_was_cancelled(self) -> None:
         name, seen = self.subscribe(numbers(2)), []
 

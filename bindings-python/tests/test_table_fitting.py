@@ -88,3 +88,15 @@ class Fitting(TableCase):
 
         asyncio.run(convert())
         self.assertEqual([record.json()["day"] for record in self.records()], ["soon", {"$date": "2026-01-05"}])
+
+    def test_plain_rows_convert_bytes_and_refuse_infinities_like_tables(self):
+        pd, frames, _ = library("pandas"), library("hstreamdb.frames"), library("pyarrow")
+        self.declare("a DOUBLE, b BYTEA")
+        frame = pd.DataFrame({"a": [1.5, float("inf")], "b": [b"\xff", b""]})
+        with self.client.producer(self.stream) as producer:
+            with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, 'row 1: column "a".*infinity'):
+                frames.append(producer, frame, convert=True)
+            frames.append(producer, frame[:1], convert=True)
+        self.append(frame[:1], convert=True)
+        plain, typed = self.records()
+        self.assertEqual(plain.json(), typed.json())

@@ -5,7 +5,9 @@ handlers that wait never share a task.
 """
 
 import asyncio
+import contextlib
 import contextvars
+import sys
 import time
 import types
 from typing import Any, Coroutine, Dict
@@ -73,7 +75,10 @@ class _HandlerTasks:
         # If this wait is cancelled too, the handlers still keep their records until they end.
         ended = asyncio.gather(*tasks, return_exceptions=True)
         ended.add_done_callback(lambda _: self._run.close())
-        await asyncio.shield(ended)
+        # A cancel scope of anyio repeats its cancellation at every wait.
+        scope = getattr(sys.modules.get("anyio"), "CancelScope", None)
+        with contextlib.nullcontext() if scope is None else scope(shield=True):
+            await asyncio.shield(ended)
 
     async def _serve(self, call: Any) -> None:
         task: Any = asyncio.current_task()

@@ -39,6 +39,7 @@ class Handling:
         concurrency: int,
     ) -> None:
         self._subscription = consumer.subscription
+        self._consumer = consumer
         self._origin = consumer._origin
         self._tracer = consumer._tracer
         self._handler = handler
@@ -87,7 +88,8 @@ class Handling:
         except asyncio.CancelledError as error:
             if not call.is_interrupted_by(error):
                 self._log(call, "the handler was cancelled", error)
-            call.fail(error, "skip" if was_cancelled(task) else None)
+            action = "nack" if self._consumer._is_job_queue() else "skip"
+            call.fail(error, action if was_cancelled(task) else None)
 
     def handle_now(self, call: Any, signals: Optional[SignalBarrier] = None) -> None:
         """Makes the call in a copy of the thread's context."""

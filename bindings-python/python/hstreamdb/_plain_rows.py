@@ -5,6 +5,7 @@ import json
 from typing import Any, Dict, List, Literal, Optional
 
 from ._native import Producer, SyncProducer
+from .errors import InvalidArgumentError
 
 OnMisfit = Optional[Literal["warn", "refuse", "ignore"]]
 
@@ -12,15 +13,18 @@ OnMisfit = Optional[Literal["warn", "refuse", "ignore"]]
 def append_rows(producer: Any, rows: List[Dict[str, Any]], keys: Any, convert: bool, on_misfit: OnMisfit) -> Any:
     """Returns the result of `producer.append_many`."""
     is_asyncio, is_blocking = type(producer) is Producer, type(producer) is SyncProducer
+    checks_first = convert or on_misfit is not None
+    encoder = json.JSONEncoder(skipkeys=not convert, allow_nan=not checks_first)
 
     def fitted() -> List[Any]:
-        converted = producer._fit_request(convert, on_misfit).run(json.dumps(row, skipkeys=not convert) for row in rows)
+        texts = (_encode(encoder, index, row) for index, row in enumerate(rows))
+        converted = producer._fit_request(convert, on_misfit).run(texts)
         return [json.loads(row) for row in converted] if convert else rows
 
     async def append_fitted() -> Any:
         return await producer.append_many(await asyncio.get_running_loop().run_in_executor(None, fitted), keys)
 
-    if convert or on_misfit is not None:
+    if checks_first:
         return asyncio.ensure_future(append_fitted()) if is_asyncio else producer.append_many(fitted(), keys)
     # By default the check follows the append, which thus keeps its place among the caller's other appends.
     result = producer.append_many(rows, keys)
@@ -31,3 +35,21 @@ def append_rows(producer: Any, rows: List[Dict[str, Any]], keys: Any, convert: b
     elif is_blocking:
         fitted()
     return result
+
+
+def _encode(encoder: json.JSONEncoder, index: int, row: Dict[str, Any]) -> str:
+    """Returns a row as JSON. The error for NaN or an infinity names its column."""
+    try:
+        return encoder.encode(row)
+    except ValueError:
+        for name, value in row.items():
+            try:
+                encoder.encode(value)
+            except ValueError as error:
+                refusal = InvalidArgumentError(
+                    'row %d: column "%s": a record cannot store NaN or an infinity as a number; '
+                    'use append_table with nan="keep" or nan="null"' % (index, name)
+                )
+                refusal.message = str(refusal)
+                raise refusal from error
+        raise

@@ -97,7 +97,10 @@ def append(
     for name, column in zip(names, table.columns):
         for chunk in getattr(column, "chunks", [column]):
             _check_times(name, chunk)
-    columns = [values_of(name, column.to_pylist(), nan_is_missing=False) for name, column in zip(names, table.columns)]
+    columns = [
+        values_of(name, column.to_pylist(), nan_is_missing=False, labels_bytes=convert and name != key)
+        for name, column in zip(names, table.columns)
+    ]
     rows = [dict(zip(names, row)) for row in zip(*columns)]
     keys = None if key is None else [None if row[key] is None else key_of(key, row[key]) for row in rows]
     return append_rows(producer, rows, keys, convert, on_misfit)

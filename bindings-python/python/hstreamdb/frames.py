@@ -75,7 +75,8 @@ def append(
     """
     names = names_of(frame.columns)
     columns = {
-        name: values_of(name, _cells(frame[column]), nan_is_missing=True) for name, column in zip(names, frame.columns)
+        name: values_of(name, _cells(frame[column]), nan_is_missing=True, labels_bytes=convert and column != key)
+        for name, column in zip(names, frame.columns)
     }
     keys = None if key is None else [None if cell is None else key_of(key, cell) for cell in _cells(frame[key])]
     rows = [dict(zip(columns, row)) for row in zip(*columns.values())]

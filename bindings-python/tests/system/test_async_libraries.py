@@ -47,3 +47,25 @@ class Libraries(ProducerCase):
 
         stored = self.stored_by(program, batch_max_age_ms=LONG_MS, delivery_timeout_ms=2 * LONG_MS)
         self.assertEqual(stored, [b"1", b"2"])
+
+    def test_a_cancel_scope_of_anyio_waits_for_the_handlers(self) -> None:
+        name, events = self.unique(), []
+        self.client.create_queue(name)
+        self.client.append(name, b"job")
+
+        async def main() -> None:
+            async def handle(record: Any) -> None:
+                scope.cancel()
+                try:
+                    await anyio.sleep_forever()
+                finally:
+                    await client.echo("cleanup")
+                    events.append("handler")
+
+            async with self.connect() as client, client.consumer(name) as consumer:
+                with anyio.CancelScope() as scope:
+                    await consumer.run_records(handle)
+                events.append("run")
+
+        run(main())
+        self.assertEqual(events, ["handler", "run"])
