@@ -30,7 +30,7 @@ pub async fn run(url: &str) -> Result<()> {
 }
 
 async fn bill(record: ReceivedRecord, consumer: Consumer) -> Result<()> {
-    println!("received {} {}", record.key, record.to_json()?);
+    println!("received {} {}", record.key, record.to_plain()?["item"]);
     // A worker would keep running.
     consumer.stop(Duration::from_secs(10)).await?;
     Ok(())

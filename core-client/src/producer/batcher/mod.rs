@@ -56,6 +56,7 @@ pub(super) struct NewShardQueue {
 
 /// The next action of a pipeline.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "it is only returned, and a box would allocate for each batch")]
 pub(super) enum Next {
     /// Send this batch.
     Batch(Batch),
