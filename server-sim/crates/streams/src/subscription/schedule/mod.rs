@@ -31,8 +31,8 @@ use std::ops::Range;
 const RECORD_BYTES: usize = 160;
 /// If the clock is this far behind the last released record, new records do not wait for that record's time.
 const MAX_CLOCK_STEP_MS: u64 = 500;
-/// The search for the next records of a batch passes at most this many others for each one.
-const MAX_SEARCHED_PER_RECORD: usize = 64;
+/// The horizon moves this many times while the records before it are released.
+const HORIZON_UPDATES: usize = 8;
 
 /// Returns the due time of each record of a batch, with 0 for those that were due when they were appended. The result
 /// is empty if all of them were. The batch is not unpacked.
@@ -80,6 +80,9 @@ pub(super) struct Schedule {
     now_ms: u64,
     /// The number of records that are due at `now_ms`.
     due: usize,
+    /// The first record that is not due soon, and the number of records that were added or removed since it was chosen.
+    horizon: Option<Rank>,
+    horizon_age: usize,
 }
 
 impl Schedule {
@@ -88,6 +91,7 @@ impl Schedule {
             records: records.iter().map(|one| (one.rank.record, (one.rank.due_ms, one.key))).collect(),
             ranks: records.iter().map(|one| one.rank).collect(),
             released,
+            horizon_age: records.len(),
             ..Schedule::default()
         }
     }
@@ -168,10 +172,17 @@ impl Schedule {
         }
     }
 
-    /// Returns the indexes of a batch's records that are among the next `count` to be released.
-    pub(super) fn soon_due(&self, lsn: Lsn, count: usize) -> impl Iterator<Item = u32> {
-        let count = count.min(self.among(lsn, WHOLE_BATCH).take(count).count() * MAX_SEARCHED_PER_RECORD);
-        self.ranks.iter().take(count).filter(move |rank| rank.record.lsn == lsn).map(|rank| rank.record.first)
+    /// Makes about the next `count` records count as due soon.
+    pub(super) fn look_ahead(&mut self, count: usize) {
+        if self.horizon_age >= count / HORIZON_UPDATES {
+            (self.horizon, self.horizon_age) = (self.ranks.iter().nth(count).copied(), 0);
+        }
+    }
+
+    /// Returns the indexes of a batch's records that are due soon.
+    pub(super) fn soon_due(&self, lsn: Lsn) -> impl Iterator<Item = u32> {
+        let is_soon = |rank: &Rank| self.horizon.is_none_or(|horizon| *rank < horizon);
+        self.among(lsn, WHOLE_BATCH).filter(is_soon).map(|rank| rank.record.first)
     }
 
     /// Adds a record, which must follow all earlier ones in the shard.
@@ -179,6 +190,7 @@ impl Schedule {
         let due_ms = due_ms.max(self.released.due_ms);
         self.records.insert(record, (due_ms, key));
         self.ranks.insert(Rank { due_ms, record });
+        self.horizon_age += 1;
         self.due += usize::from(due_ms < self.now_ms);
     }
 
@@ -205,6 +217,7 @@ impl Schedule {
 
     fn remove(&mut self, rank: Rank) -> Option<(ScheduledRecord, bool)> {
         self.ranks.remove(&rank);
+        self.horizon_age += 1;
         self.due -= usize::from(rank.due_ms < self.now_ms);
         let (_, key) = self.records.remove(&rank.record)?;
         Some((ScheduledRecord { rank, key }, self.acked.remove(&rank.record)))

@@ -19,8 +19,8 @@ const MAX_SILENCE: Duration = Duration::from_millis(500);
 /// One read for redeliveries covers at most this many batches, and is planned from at most this many parts.
 const MAX_READ_AHEAD_BATCHES: u64 = 256;
 const MAX_READ_AHEAD_PARTS: usize = 1024;
-/// The cache keeps a scheduled record of a batch that was read if it is among this many next ones of its subscription.
-const MAX_CACHED_SCHEDULED: usize = 32_768;
+/// Scheduled records with scattered times are in fewer nearby batches than this, and the ones between are not needed.
+const MIN_SCHEDULED_BATCHES: usize = 4;
 
 /// Waiting records of one batch to send to a consumer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -179,7 +179,8 @@ impl State {
         let mut batches: Vec<Lsn> = waiting.take_while(|lsn| near.contains(lsn)).collect();
         batches.sort_unstable();
         batches.dedup();
-        batches.truncate(room.messages);
+        let is_scattered = queue == Queue::Joined && batches.len() < MIN_SCHEDULED_BATCHES;
+        batches.truncate(if is_scattered { 0 } else { room.messages });
         batches
     }
 
@@ -188,7 +189,7 @@ impl State {
         let window =
             self.shards.get(&id).map(|shard| &shard.window).filter(|window| window.position() >= lsn);
         let Some(window) = window else { return Vec::new() };
-        let scheduled = window.schedule.soon_due(lsn, MAX_CACHED_SCHEDULED / self.shards.len());
+        let scheduled = window.schedule.soon_due(lsn);
         let mut needed: Vec<_> = window.among(lsn, WHOLE_BATCH).map(|(indexes, _)| indexes).collect();
         needed.extend(scheduled.map(|index| index..index + 1));
         needed.sort_unstable_by_key(|indexes| indexes.start);

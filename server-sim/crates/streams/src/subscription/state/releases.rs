@@ -8,6 +8,8 @@ use tokio::time::Instant;
 
 /// At the memory limit, due records join a window until it has this fraction of the size of its schedule.
 const WINDOW_FRACTION: usize = 16;
+/// The cache keeps a scheduled record of a batch that was read if it is among this many next ones of its subscription.
+const MAX_CACHED_SCHEDULED: usize = 32_768;
 
 impl State {
     /// Follows the system's clock, which can step while records wait for days.
@@ -55,7 +57,9 @@ impl State {
             true => self.may_admit(id, to).then_some(MAX_ADMITTED.into())?,
             false => room.records.min(MAX_ADMITTED.into()),
         };
+        let cached = MAX_CACHED_SCHEDULED / self.shards.len();
         let shard = self.shards.get_mut(&id)?;
+        shard.window.schedule.look_ahead(cached);
         let before = shard.first_new();
         for _ in 0..count {
             match shard.window.schedule.release(time_ms) {
