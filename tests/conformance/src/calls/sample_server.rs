@@ -124,6 +124,7 @@ impl Shared {
             metadata::CAPABILITY_WORK_QUEUES,
             metadata::CAPABILITY_SESSION_LEASES,
             metadata::CAPABILITY_HOLDS,
+            metadata::CAPABILITY_ANNOTATED_APPENDS,
         ];
         let capabilities = capabilities.join(",").parse();
         response
