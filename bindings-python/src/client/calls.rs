@@ -97,12 +97,7 @@ impl ClientBase {
         let backlog_duration_secs = integer("backlog_duration_secs", backlog_duration_secs)?;
         let retention_bytes = integer("retention_bytes", retention_bytes)?;
         let idempotency_window_secs = integer("idempotency_window_secs", idempotency_window_secs)?;
-        let values = named_values![
-            name,
-            backlog_duration_secs,
-            retention_bytes,
-            idempotency_window_secs
-        ];
+        let values = named_values![name, backlog_duration_secs, retention_bytes, idempotency_window_secs];
         self.call(py, "alter_stream", timeout, values)
     }
 

@@ -178,10 +178,12 @@ fn methods() -> String {
             names.join(", ")
         );
         if 8 + body.len() > RUST_WIDTH {
-            let (names, name) = (names.join(",\n            "), call.name);
-            body = format!(
-                "let values = named_values![\n            {names}\n        ];\n        self.call(py, {name:?}, timeout, values)"
-            );
+            let mut values = format!("let values = named_values![{}];", names.join(", "));
+            if 8 + values.len() > RUST_WIDTH {
+                let names = names.join(",\n            ");
+                values = format!("let values = named_values![\n            {names}\n        ];");
+            }
+            body = format!("{values}\n        self.call(py, {:?}, timeout, values)", call.name);
         }
         let _ = writeln!(file, "        {body}\n    }}");
     }
