@@ -18,7 +18,7 @@ import grpc
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.struct_pb2 import Struct
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
-from hstream.extension import append_pb2, connector_pb2, push_query_pb2, read_pb2, select_pb2
+from hstream.extension import annotated_pb2, append_pb2, connector_pb2, push_query_pb2, read_pb2, select_pb2
 from hstream.extension import service_pb2 as service
 from hstream.extension.service_pb2_grpc import ExtensionsStub
 from hstream.management import queue_pb2 as queues
@@ -201,6 +201,14 @@ class Stubs(unittest.TestCase):
         self.assertEqual(list(self.stub.LowerReplicas(streams.LowerReplicasRequest(stream_name="s")).streams), [])
         self.assertEqual(list(self.stub.CheckStreams(streams.CheckStreamsRequest()).notices), [])
         self.assertEqual(list(self.stub.CheckRetention(streams.CheckRetentionRequest()).holds), [])
+
+    def test_a_repeated_idempotency_key_names_its_original(self) -> None:
+        records = batch(n=4) + annotated_pb2.BatchAnnotations(key_digests=b"k" * 16).SerializeToString()
+        keyed = annotated_pb2.AnnotatedBatch(batch=append_pb2.ShardBatch(shard_id=self.shard, records=records))
+        request = annotated_pb2.AppendAnnotatedRequest(batches=[keyed])
+        first, second = (next(self.stub.AppendAnnotated(request)).outcomes[0] for _ in range(2))
+        self.assertEqual((first.outcome.code, first.outcome.records), (0, 1), first.outcome.message)
+        self.assertEqual(list(second.duplicates), [annotated_pb2.DuplicateRecord(batch_id=first.outcome.batch_id)])
 
     def test_queues(self) -> None:
         created = self.stub.CreateQueue(queues.CreateQueueRequest(name="jobs", order_by_key=True))
