@@ -25,7 +25,15 @@ fn generated(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
     ];
     ours().compile_fds(protox::compile(management, ["."])?)?;
     // The stubs are hidden, because each new RPC would break implementations of the server trait.
-    let internal = ["ExecuteWithParametersRequest", "BatchAnnotations", "AnnotatedBatch", "AnnotatedOutcome"];
+    let internal = [
+        "ExecuteWithParametersRequest",
+        "BatchAnnotations",
+        "AnnotatedBatch",
+        "AnnotatedOutcome",
+        "AppendAnnotatedRequest",
+        "AppendAnnotatedResponse",
+        "DuplicateRecord",
+    ];
     internal
         .iter()
         .fold(ours(), |ours, name| {

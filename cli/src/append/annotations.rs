@@ -34,12 +34,7 @@ fn key(text: &str) -> Result<String, String> {
 }
 
 fn time(text: &str) -> Result<i64, String> {
-    let (ms, text) = (parse_delivery_time(text, Zone::Local)?, text.trim());
-    // As milliseconds, 20270105, 202701051300 and 20270105130000 are in 1970, 1976 and 2612.
-    if text.starts_with("20") && matches!(text.len(), 8 | 12 | 14) && text.parse::<u64>().is_ok() {
-        return Err(format!("{text} looks like a date without separators; write it like 2026-01-31T13:00"));
-    }
-    Ok(ms)
+    parse_delivery_time(text, Zone::Local)
 }
 
 impl Annotations {

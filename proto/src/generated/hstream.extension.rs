@@ -89,6 +89,7 @@ pub struct BatchAnnotations {
     #[prost(sint64, repeated, tag = "1001")]
     pub due_ms: ::prost::alloc::vec::Vec<i64>,
 }
+#[doc(hidden)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendAnnotatedRequest {
     #[prost(message, repeated, tag = "1")]
@@ -105,6 +106,7 @@ pub struct AnnotatedBatch {
     pub skipped_sequences: u32,
 }
 /// Each batch has one outcome in the whole response.
+#[doc(hidden)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendAnnotatedResponse {
     #[prost(message, repeated, tag = "1")]
@@ -122,6 +124,7 @@ pub struct AnnotatedOutcome {
     #[prost(uint32, repeated, tag = "3")]
     pub refused: ::prost::alloc::vec::Vec<u32>,
 }
+#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DuplicateRecord {
     /// Position of the duplicate in the batch, from 0.

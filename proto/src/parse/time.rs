@@ -81,7 +81,12 @@ pub fn parse_absolute(text: &str, zone: Zone) -> Option<Result<i64, String>> {
 /// A message that says why the time is invalid.
 #[doc(hidden)]
 pub fn parse_delivery_time(text: &str, zone: Zone) -> Result<i64, String> {
-    parse_absolute(text.trim(), zone).unwrap_or_else(|| {
+    let text = text.trim();
+    // As milliseconds, 20270105, 202701051300 and 20270105130000 are in 1970, 1976 and 2612.
+    if text.starts_with("20") && matches!(text.len(), 8 | 12 | 14) && text.parse::<u64>().is_ok() {
+        return Err(format!("{text} looks like a date without separators; write it like 2026-01-31T13:00"));
+    }
+    parse_absolute(text, zone).unwrap_or_else(|| {
         Err(format!(
             "{} is not a time such as 2026-01-31T13:00:00Z, or milliseconds since 1970",
             quoted(text)
