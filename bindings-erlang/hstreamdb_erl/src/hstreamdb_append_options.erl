@@ -53,7 +53,7 @@ deadline(None) when None =:= undefined; None =:= infinity -> #{};
 deadline(Ms) when is_integer(Ms), Ms >= 0, Ms < 1 bsl 32 -> #{deadline => erlang:monotonic_time(millisecond) + Ms};
 deadline(_) -> error({wrong_option, timeout_ms}).
 
-%% @doc Returns the milliseconds until the deadline, or `Default' if there is none.
+%% @doc Returns the milliseconds until the deadline, or `Default' without a deadline.
 -spec time_left(t(), Default) -> non_neg_integer() | Default.
 time_left(#{deadline := Deadline}, _Default) -> max(0, Deadline - erlang:monotonic_time(millisecond));
 time_left(_Call, Default) -> Default.

@@ -79,7 +79,7 @@ impl TargetLookup {
     /// Returns `None` if there is nothing to check.
     ///
     /// # Errors
-    /// `FailedPrecondition` if the options need a declaration and there is none; `Unavailable`, `Timeout`, `Closed`. A writer that
+    /// `FailedPrecondition` if the options need a declaration that the stream lacks; `Unavailable`, `Timeout`, `Closed`. A writer that
     /// does not [need](FitOptions::needs_declaration) one reports the error and continues.
     pub async fn find(&self, options: FitOptions) -> Result<Option<Arc<Target>>> {
         if options.needs_declaration() {

@@ -61,7 +61,7 @@ impl StreamShare {
         self.used.load(Relaxed) + bytes <= self.limit(NEW_KEYS_FACTOR)
     }
 
-    /// Reserves memory for stored keys. Returns false if there is none.
+    /// Reserves memory for stored keys. Returns false if too little is free.
     pub(super) fn reserve(&self, bytes: usize) -> bool {
         let fits = self.used.load(Relaxed) + bytes <= self.limit(STORED_KEYS_FACTOR);
         if fits {

@@ -127,7 +127,7 @@ impl Shard {
         self.window.schedule.has_due_before(u64::MAX)
     }
 
-    /// Returns a lower bound of the append time of the next batch, or the maximum if there is none.
+    /// Returns a lower bound of the append time of the next batch, or the maximum at the tail.
     pub(super) fn next_append_ms(&self) -> u64 {
         match (&self.rest, self.ahead.front()) {
             (Some(_), _) => self.rest_time_ms,

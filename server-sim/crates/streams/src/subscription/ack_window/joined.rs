@@ -55,7 +55,7 @@ impl JoinedRecords {
         }
     }
 
-    /// Returns the place of a record, if it precedes the unscheduled record `other` or there is none.
+    /// Returns the place of a record, if it precedes the unscheduled record `other`, or if `other` is absent.
     fn ahead_of(&self, record: Part, other: Option<Part>) -> Option<Joined> {
         self.places.get(&record).copied().filter(|place| other.is_none_or(|other| place.before <= other))
     }
