@@ -82,7 +82,7 @@ impl Binder<'_> {
                 .map_err(|why| self.bind_error(at, &why));
         }
         let (key, fields) = self.declared_row(at, stream, schema, columns, values)?;
-        record::of_members(&key.unwrap_or_default(), &fields)
+        record::of_fields(&key.unwrap_or_default(), &fields)
             .map_err(|error| self.error(at, &error.to_string()))
     }
 
@@ -127,7 +127,7 @@ impl Binder<'_> {
                 None => key = record::key_of(&value),
             }
         }
-        record::of_members(&key, &fields).map_err(|error| self.error(at, &error.to_string()))
+        record::of_fields(&key, &fields).map_err(|error| self.error(at, &error.to_string()))
     }
 
     fn miscounted(&self, at: usize, columns: usize, values: &[Located]) -> SqlError {

@@ -272,7 +272,7 @@ impl Binder<'_> {
                 .zip(&cells)
                 .map(|(name, column)| (name.clone(), column[row].0.borrowed()))
                 .collect();
-            record::of_members("", &fields)
+            record::of_fields("", &fields)
                 .map(|row| row.record)
                 .map_err(|error| self.error(*at, &error.to_string()))
         });

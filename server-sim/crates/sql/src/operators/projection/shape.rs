@@ -191,7 +191,7 @@ impl Shape {
 
     fn copy(&self, out: &mut Vec<u8>, name: &str, value: &[u8]) -> Result<(), Refusal> {
         if self.encoding == Encoding::Labelled {
-            return write_field(out, name, &record::read_member(name, value).map_err(|why| (NO_ROW, why))?);
+            return write_field(out, name, &record::read_field(name, value).map_err(|why| (NO_ROW, why))?);
         }
         struct_codec::copy_member(out, name, value);
         Ok(())

@@ -2,7 +2,7 @@
 
 use crate::state::key_set::KeySet;
 use crate::state::state_codec;
-use crate::values::record::{HIDDEN, read_member};
+use crate::values::record::{HIDDEN, read_field};
 use crate::values::struct_codec::{members, write_varint};
 
 /// The distinct rows so far. The order of fields does not matter, and a missing field equals NULL.
@@ -29,7 +29,7 @@ impl Distinct {
         // If a name occurs twice, the last value wins.
         for (number, name, value) in numbered.chunk_by(|one, other| one.0 == other.0).filter_map(<[_]>::last)
         {
-            let value = read_member(name, value)?;
+            let value = read_field(name, value)?;
             if !value.is_null() {
                 write_varint(&mut self.row, *number as u64);
                 state_codec::write(&mut self.row, &value);

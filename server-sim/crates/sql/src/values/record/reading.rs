@@ -1,65 +1,16 @@
-//! Decodes stored records into rows, and encodes results as records.
+//! Reads the rows of stored batches, and the columns of each row.
 
+use super::column::Column;
+use super::header::{fields_of, header_fields, header_key, is_json, take_apart};
 use crate::values::declared::DeclaredColumn;
-use crate::values::struct_codec::{self, Field, FieldIndex, FieldOrder, Name};
+use crate::values::struct_codec::{self, FieldIndex, FieldOrder, Name};
 use crate::values::{Value, quoted};
 use chrono::DateTime;
-use hstream_query::engine::{Output, Rows};
+use hstream_query::engine::Rows;
 use hstreamdb_proto::api::RecordId;
 use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
-
-/// A column that an expression can reference. Unquoted field names cannot start with `@`.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) enum Column {
-    Field(String),
-    /// A field of a declared stream. Reading it converts the value to the column's type.
-    Declared(Arc<DeclaredColumn>),
-    /// A field that one operator of a query adds for the next, and that `*` leaves out. See [`hidden_field`].
-    Hidden(String),
-    /// Whether the row has this field, even as NULL.
-    Presence(String),
-    /// `@key`: the partition key, as a string.
-    Key,
-    /// `@id`: the record id, as a string.
-    Id,
-    /// `@time`: when the record was appended.
-    Time,
-    /// `@attributes`: an object with string values.
-    Attributes,
-}
-
-impl Column {
-    pub(crate) fn name(&self) -> &str {
-        match self {
-            Column::Field(name) | Column::Hidden(name) | Column::Presence(name) => name,
-            Column::Declared(column) => &column.name,
-            Column::Key => "@key",
-            Column::Id => "@id",
-            Column::Time => "@time",
-            Column::Attributes => "@attributes",
-        }
-    }
-
-    /// The name of the field that holds the column. Metadata has none.
-    pub(crate) fn field(&self) -> Option<String> {
-        match self {
-            Column::Field(name) => Some(name.clone()),
-            Column::Declared(column) => Some(column.name.clone()),
-            Column::Hidden(name) => Some(hidden_field(name)),
-            Column::Presence(_) | Column::Key | Column::Id | Column::Time | Column::Attributes => None,
-        }
-    }
-}
-
-/// The first character of the name of a hidden field.
-pub(crate) const HIDDEN: char = '\0';
-
-/// The name of the field that holds a [`Column::Hidden`].
-pub(crate) fn hidden_field(name: &str) -> String {
-    format!("{HIDDEN}{name}")
-}
 
 /// Shard, batch and index of a record.
 pub(crate) type RecordPosition = (u64, u64, u32);
@@ -86,11 +37,11 @@ struct Row<'a> {
     batch: &'a Rows<'a>,
     index: u32,
     header: &'a [u8],
-    members: Members<'a>,
+    fields: Fields<'a>,
 }
 
 #[derive(Debug)]
-enum Members<'a> {
+enum Fields<'a> {
     Stored(&'a [u8]),
     Converted(Range<usize>),
     /// Converted from a text with a number that may have lost digits.
@@ -110,8 +61,8 @@ impl<'a> Records<'a> {
         let is_wanted = |name: &[u8]| wanted.is_none_or(|columns| columns.needs(name));
         for batch in batches {
             for (index, record) in (batch.first..).zip(batch.records) {
-                match members_of(record, &mut records.converted, &is_wanted) {
-                    Ok((header, members)) => records.rows.push(Row { batch, index, header, members }),
+                match header_and_fields(record, &mut records.converted, &is_wanted) {
+                    Ok((header, fields)) => records.rows.push(Row { batch, index, header, fields }),
                     Err(error) => left_out((batch.shard, batch.lsn, index), error),
                 }
             }
@@ -149,9 +100,9 @@ impl<'a> Records<'a> {
     /// A row as a Struct. Two Structs with different field names merge by concatenation.
     #[inline]
     pub(crate) fn fields(&self, row: usize) -> &[u8] {
-        match &self.rows[row].members {
-            Members::Stored(members) => members,
-            Members::Converted(range) | Members::Rounded(range) => &self.converted[range.clone()],
+        match &self.rows[row].fields {
+            Fields::Stored(fields) => fields,
+            Fields::Converted(range) | Fields::Rounded(range) => &self.converted[range.clone()],
         }
     }
 
@@ -163,8 +114,8 @@ impl<'a> Records<'a> {
         columns: impl Iterator<Item = &'c DeclaredColumn> + Clone,
         parts: &[&str],
     ) -> Cow<'_, [u8]> {
-        let (Row { batch, index, members, .. }, mut exact) = (&self.rows[row], Vec::new());
-        if let Members::Rounded(_) = members {
+        let (Row { batch, index, fields, .. }, mut exact) = (&self.rows[row], Vec::new());
+        if let Fields::Rounded(_) = fields {
             let json = fields_of(&batch.records[(index - batch.first) as usize]);
             let is_exact = |name: &[u8]| {
                 columns.clone().any(|column| column.keeps_digits() && column.accepts_name(name))
@@ -218,7 +169,7 @@ impl<'a> Records<'a> {
     /// Gives the values of declared columns their types.
     #[inline(always)]
     fn convert<'v>(&'v self, row: usize, columns: &Columns, values: &mut [Value<'v>]) -> Result<(), Refusal> {
-        if !columns.declared.is_empty() && matches!(self.rows[row].members, Members::Rounded(_)) {
+        if !columns.declared.is_empty() && matches!(self.rows[row].fields, Fields::Rounded(_)) {
             self.restore_digits(row, columns, values)?;
         }
         for (column, index) in &columns.declared {
@@ -269,8 +220,8 @@ impl<'a> Records<'a> {
         columns: &Columns,
         values: &mut [Value<'v>],
     ) -> Result<(), String> {
-        for member in struct_codec::entries(fields) {
-            let (name, value) = member.ok_or(DAMAGED)?;
+        for field in struct_codec::entries(fields) {
+            let (name, value) = field.ok_or(DAMAGED)?;
             let name = Name::new(name);
             match columns.fields.find(name) {
                 Some(index) => struct_codec::read_into(value, &mut values[index])
@@ -355,7 +306,7 @@ impl Columns {
 
 /// Decodes the value of a field.
 #[inline(always)]
-pub(crate) fn read_member<'a>(name: &str, value: &'a [u8]) -> Result<Value<'a>, String> {
+pub(crate) fn read_field<'a>(name: &str, value: &'a [u8]) -> Result<Value<'a>, String> {
     struct_codec::read(value).ok_or_else(|| damaged(name))
 }
 
@@ -366,147 +317,19 @@ fn damaged(field: &str) -> String {
 
 /// Returns a record's header, and its fields if it is an object. Converts the wanted fields of a JSON text payload.
 #[inline(always)]
-fn members_of<'a>(
+fn header_and_fields<'a>(
     record: &'a [u8],
     converted: &mut Vec<u8>,
     is_wanted: &impl Fn(&[u8]) -> bool,
-) -> Result<(&'a [u8], Members<'a>), String> {
+) -> Result<(&'a [u8], Fields<'a>), String> {
     let (header, payload) = take_apart(record).ok_or(DAMAGED)?;
     // A Struct begins with this byte. Some clients write text under the JSON flag.
     if is_json(header) && payload.first().is_none_or(|first| *first == 0x0a) {
-        return Ok((header, Members::Stored(payload)));
+        return Ok((header, Fields::Stored(payload)));
     }
     let start = converted.len();
     let is_rounded =
         struct_codec::write_wanted(converted, payload, is_wanted).map_err(|error| error.to_string())?;
     let range = start..converted.len();
-    Ok((header, if is_rounded { Members::Rounded(range) } else { Members::Converted(range) }))
-}
-
-/// The key and the fields of a record that [`write`] has written.
-pub(crate) fn key_and_fields(record: &[u8]) -> (&str, &[u8]) {
-    let (header, fields) = take_apart(record).unwrap_or_default();
-    (header_key(header), fields)
-}
-
-/// Like [`key_and_fields`], without the key.
-pub(crate) fn fields_of(record: &[u8]) -> &[u8] {
-    take_apart(record).unwrap_or_default().1
-}
-
-fn header_key(header: &[u8]) -> &str {
-    let any_key = || header_fields(header).filter(|(number, _)| *number == 3).last().map(|(_, key)| key);
-    only_key(header).or_else(any_key).and_then(|key| std::str::from_utf8(key).ok()).unwrap_or_default()
-}
-
-/// Fast path for a header that has nothing but a short key.
-#[inline(always)]
-fn only_key(header: &[u8]) -> Option<&[u8]> {
-    match header {
-        [0x1a, length @ ..=0x7f, key @ ..] if key.len() == usize::from(*length) => Some(key),
-        _ => None,
-    }
-}
-
-/// Header and payload of a record.
-#[inline(always)]
-fn take_apart(record: &[u8]) -> Option<(&[u8], &[u8])> {
-    // A record has the same fields as an entry of a map.
-    struct_codec::entry(record)
-}
-
-#[inline(always)]
-fn is_json(mut header: &[u8]) -> bool {
-    if only_key(header).is_some() {
-        return true;
-    }
-    let mut is_json = true;
-    while let Some((number, field)) = struct_codec::field(&mut header) {
-        if let (1, Field::Number(flag)) = (number, field) {
-            is_json = flag == 0;
-        }
-    }
-    is_json
-}
-
-/// Attributes and key of a header.
-fn header_fields(mut header: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
-    std::iter::from_fn(move || {
-        while let Some((number, field)) = struct_codec::field(&mut header) {
-            if let Field::Bytes(bytes) = field {
-                return Some((number, bytes));
-            }
-        }
-        None
-    })
-}
-
-/// A value as the key of a record.
-pub(crate) fn key_of(value: &Value<'_>) -> String {
-    match value {
-        Value::Null => String::new(),
-        value => value.to_text().into_owned(),
-    }
-}
-
-/// Writes a record with the JSON flag. `write` adds the fields.
-pub(crate) fn write<R>(out: &mut Vec<u8>, key: &str, write: impl FnOnce(&mut Vec<u8>) -> R) -> R {
-    struct_codec::nested(out, 1, |out| {
-        if !key.is_empty() {
-            struct_codec::text(out, 3, key);
-        }
-    });
-    struct_codec::nested(out, 2, write)
-}
-
-/// Writes a copy of a record with another key.
-pub(crate) fn write_with_key(out: &mut Vec<u8>, record: &[u8], key: &str) {
-    let (mut header, payload) = take_apart(record).unwrap_or_default();
-    struct_codec::nested(out, 1, |out| {
-        let mut rest = header;
-        while let Some((number, _)) = struct_codec::field(&mut rest) {
-            if number != 3 {
-                out.extend_from_slice(&header[..header.len() - rest.len()]);
-            }
-            header = rest;
-        }
-        struct_codec::text(out, 3, key);
-    });
-    struct_codec::nested(out, 2, |out| out.extend_from_slice(payload));
-}
-
-/// Builds a record with the JSON flag from fields.
-///
-/// # Errors
-/// A value is nested too deep.
-pub(crate) fn of_members(key: &str, members: &[(String, Value<'_>)]) -> Result<Output, serde_json::Error> {
-    let mut record = Vec::new();
-    write(&mut record, key, |out| {
-        members.iter().try_for_each(|(name, value)| struct_codec::write_field(out, name, value))
-    })?;
-    Ok(Output { key: key.to_owned(), record: record.into() })
-}
-
-/// Builds a record with the JSON flag from a JSON object.
-///
-/// # Errors
-/// It is nested too deep.
-pub(crate) fn of_object(json: &str) -> Result<Output, serde_json::Error> {
-    let mut record = Vec::new();
-    write(&mut record, "", |out| struct_codec::write_object_of_text(out, json.as_bytes()))?;
-    Ok(Output { key: String::new(), record: record.into() })
-}
-
-/// The encoded Struct payload of a record with the JSON flag.
-#[cfg(test)]
-pub(crate) fn payload(record: &bytes::Bytes) -> bytes::Bytes {
-    take_apart(record).map(|(_, payload)| record.slice_ref(payload)).unwrap_or_default()
-}
-
-/// Builds a record with the RAW flag.
-pub(crate) fn raw(payload: &[u8]) -> Output {
-    let mut record = Vec::new();
-    struct_codec::nested(&mut record, 1, |out| out.extend_from_slice(&[1 << 3, 1]));
-    struct_codec::nested(&mut record, 2, |out| out.extend_from_slice(payload));
-    Output { key: String::new(), record: record.into() }
+    Ok((header, if is_rounded { Fields::Rounded(range) } else { Fields::Converted(range) }))
 }
