@@ -4,8 +4,8 @@ use crate::{
     catalog::{CHANGE, DELETE, DELETED_AT, RECORD_ID, TRUNCATE},
     json,
     key_value::{Unwrapping, Wrapper},
-    label::KeyLabel,
     schema::ColumnKind,
+    standalone::label::KeyLabel,
 };
 use std::{borrow::Cow, collections::HashMap};
 

@@ -4,9 +4,9 @@ use crate::{
     catalog::Catalog,
     destination::Destination,
     input::TimedStdin,
-    json_lines::{self, JsonLines},
     policy::{EXTRA_FIELDS, Options},
     postgres, spec, sqlite,
+    standalone::json_lines::{self, JsonLines},
     write::{self, Store},
 };
 use hstream_airbyte::{

@@ -17,9 +17,7 @@ mod files;
 mod http;
 mod input;
 mod json;
-mod json_lines;
 mod key_value;
-mod label;
 mod message;
 mod name;
 mod notices;
@@ -30,6 +28,7 @@ mod rejected;
 mod schema;
 mod spec;
 mod sqlite;
+mod standalone;
 mod write;
 
 use catalog::Catalog;

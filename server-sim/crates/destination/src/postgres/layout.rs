@@ -12,12 +12,12 @@ use super::{
 use crate::{
     catalog::{RECORD_ID, Stream},
     columns::{Absence, Field},
-    label,
     name::{fit_to_limit, quoted, with_checksum},
     plan::Plan,
     policy::{CREATED, Options, Origin, Policy},
     rejected::RejectionPolicy,
     schema::ColumnKind,
+    standalone::label,
 };
 use hstream_airbyte::{
     failure::{Failure, Result},
