@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_passing_queue_for_another_node_is_not_taken_for_the_round_trip() {
+    fn round_trip_ignores_brief_queueing_to_another_node() {
         let mut link = LinkEstimate::new(ms(20));
         assert!(link.probe_waits(BATCH, ms(6000)));
         assert_eq!(link.max_batch_bytes(), Some(MIN_WINDOW / 4));
