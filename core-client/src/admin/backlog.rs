@@ -61,8 +61,6 @@ fn shard_lag(lag: wire::ShardLag) -> ShardLag {
 impl Client {
     /// Returns the number and the age of the records that a subscription has not acknowledged yet.
     ///
-    /// Nodes before release `ecff041c` do not report `oldest_ms`, and their lag counts as an estimate.
-    ///
     /// # Errors
     /// `NotFound`, `InvalidArgument` for a malformed id, `Unimplemented` on an upstream server.
     pub async fn subscription_lag(&self, id: &str) -> Result<SubscriptionLag> {
@@ -109,7 +107,7 @@ impl Client {
     /// - `NotFound` if the subscription or its dead-letter stream does not exist.
     /// - `FailedPrecondition` if the subscription has no dead-letter stream.
     /// - `PermissionDenied` unless the token may read both streams and write to the subscription's stream.
-    /// - `Unimplemented` if the subscription's node is an upstream server or runs a release before `ecff041c`.
+    /// - `Unimplemented` if the server lacks the call.
     /// - `InvalidArgument`, `OutcomeUnknown` as for [`seek_subscription`](Client::seek_subscription).
     pub async fn redrive_subscription(&self, id: &str) -> Result<u64> {
         let operation = Operation::once("redrive subscription").with_min_timeout(REDRIVE_TIMEOUT);

@@ -120,7 +120,7 @@ impl Client {
     /// subscription.
     ///
     /// # Errors
-    /// `NotFound`, `InvalidArgument` for a malformed id, `Unimplemented` on an upstream server or a release before `ecff041c`.
+    /// `NotFound`, `InvalidArgument` for a malformed id, `Unimplemented` if the server lacks the call.
     pub async fn subscription_policy(&self, id: &str) -> Result<SubscriptionPolicy> {
         self.policies(Selection::One(id)).await?.remove(id).ok_or_else(|| {
             Error::new(ErrorKind::Unimplemented, "get subscription policy")

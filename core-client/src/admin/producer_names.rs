@@ -27,7 +27,7 @@ impl Client {
     /// Lists the names of a stream's [named producers](crate::ProducerBuilder::name), in order.
     ///
     /// # Errors
-    /// `NotFound`, `InvalidArgument` for a malformed name, `Unimplemented` on an upstream server or a release before 0.7.
+    /// `NotFound`, `InvalidArgument` for a malformed name, `Unimplemented` if the server lacks the call.
     pub async fn list_producer_names(&self, stream: &str) -> Result<Vec<ProducerName>> {
         let operation = Operation::read("list producer names").with_min_timeout(TIMEOUT);
         let request = wire::ListProducerNamesRequest { stream_name: stream.to_owned() };
@@ -49,7 +49,7 @@ impl Client {
     /// - `NotFound` if the stream or the name does not exist.
     /// - `InvalidArgument` for a malformed name.
     /// - `PermissionDenied` unless the token may manage the stream.
-    /// - `Unimplemented` on an upstream server or a release before 0.7.
+    /// - `Unimplemented` if the server lacks the call.
     /// - `OutcomeUnknown` if the connection broke after the request was sent. Repeat the call to complete it.
     pub async fn delete_producer_name(&self, stream: &str, name: &str) -> Result<()> {
         let operation = Operation::once("delete producer name").with_min_timeout(TIMEOUT);

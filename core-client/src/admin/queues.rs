@@ -117,7 +117,7 @@ impl Client {
     /// - `FailedPrecondition` if a subscription of this name is not a queue, if the given order or number of shards differs,
     ///   or if the stream already has records and no [`offset`](QueueOptions::offset) is given.
     /// - `InvalidArgument`.
-    /// - `Unimplemented` unless all nodes run release 0.8 or later.
+    /// - `Unimplemented` unless all nodes support queues.
     pub async fn create_queue(&self, name: &str, options: QueueOptions) -> Result<QueueInfo> {
         let request = CreateQueueRequest {
             name: name.to_owned(),
@@ -150,7 +150,7 @@ impl Client {
     /// Deletes a job queue with its stream and its dead letters.
     ///
     /// # Errors
-    /// - `NotFound`, `Unimplemented` before release 0.8.
+    /// - `NotFound`, `Unimplemented` if the server lacks the call.
     /// - `FailedPrecondition` if the subscription is not a queue. Without `force`, also if the queue has unfinished jobs, dead
     ///   letters, workers or other subscriptions.
     /// - `OutcomeUnknown` if the connection broke after the request was sent. Another call completes the deletion.

@@ -103,7 +103,7 @@ impl Client {
     /// Returns the size of a stream, its size limit and its holders.
     ///
     /// # Errors
-    /// `NotFound`, `InvalidArgument` for a malformed name, `Unimplemented` on an upstream server or a release before `ecff041c`.
+    /// `NotFound`, `InvalidArgument` for a malformed name, `Unimplemented` if the server lacks the call.
     pub async fn stream_storage(&self, name: &str) -> Result<StreamStorage> {
         let request = wire::GetStreamStorageRequest { stream_name: name.to_owned() };
         let (node, mut storage) = self
@@ -140,7 +140,7 @@ impl Client {
     /// streams whose holds need attention.
     ///
     /// # Errors
-    /// `Unimplemented` on an upstream server or a release before 0.8.
+    /// `Unimplemented` if the server lacks the call.
     pub async fn check_retention(&self) -> Result<RetentionReport> {
         let request = wire::CheckRetentionRequest {};
         let report = self.manage(Operation::read("check retention"), None, Target::Any, request).await?;

@@ -109,8 +109,7 @@ impl Client {
     /// # Errors
     /// - `NotFound` if the stream does not exist.
     /// - `InvalidArgument` for a malformed name, or if no limit is set or one is too large.
-    /// - `Unimplemented` on an upstream server or a release before `ecff041c`, and for a longer time while such a node is in the
-    ///   cluster. Also for an idempotency window, until all nodes run 0.8.
+    /// - `Unimplemented` if the server lacks the call or one of the settings.
     /// - `OutcomeUnknown` if the connection broke after the request was sent. The call can be repeated.
     pub async fn alter_stream(&self, name: &str, options: AlterStreamOptions) -> Result<StreamRetention> {
         let AlterStreamOptions { backlog_duration_secs, retention_bytes, idempotency_window_secs } = options;
@@ -158,7 +157,7 @@ impl Client {
     /// - `InvalidArgument` if the store cannot keep that many replicas.
     /// - `FailedPrecondition` if the replicas do not fit into the store. Nothing was changed.
     /// - `PermissionDenied` unless the token may manage all streams.
-    /// - `Unimplemented` on an upstream server or a release before `ecff041c`.
+    /// - `Unimplemented` if the server lacks the call.
     /// - `OutcomeUnknown` as for [`alter_stream`](Client::alter_stream).
     pub async fn raise_replicas(
         &self,
@@ -180,7 +179,7 @@ impl Client {
     /// - `NotFound` if the stream does not exist.
     /// - `InvalidArgument` if the store cannot keep that many replicas, or the named stream was created with more.
     /// - `PermissionDenied` unless the token may manage all streams.
-    /// - `Unimplemented` on an upstream server or a release before 0.7.
+    /// - `Unimplemented` if the server lacks the call.
     /// - `OutcomeUnknown` as for [`alter_stream`](Client::alter_stream).
     pub async fn lower_replicas(
         &self,

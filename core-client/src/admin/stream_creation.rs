@@ -40,10 +40,9 @@ impl Client {
     /// - `AlreadyExists`, unless `if_not_exists` is set.
     /// - `FailedPrecondition` if `if_not_exists` is set and the stream has another number of shards than was given.
     /// - `InvalidArgument` if the server rejects the name or an option.
-    /// - `Unimplemented` for a size limit on an upstream server or a release before `ecff041c`, and for an idempotency
-    ///   window until all nodes run 0.8. Nothing was created.
+    /// - `Unimplemented` if the server does not support one of the options. Nothing was created.
     /// - `OutcomeUnknown` if the connection broke after the request was sent. Only with `if_not_exists` does the client
-    ///   retry instead. Also if a node before 0.7 may have created the stream without its size limit.
+    ///   retry instead. Also if the server may have created the stream without its size limit.
     pub async fn create_stream(&self, name: &str, options: StreamOptions) -> Result<StreamInfo> {
         let request = options.request(name);
         let created = if options.if_not_exists {

@@ -68,7 +68,7 @@ impl AlterSubscriptionOptions {
     }
 
     /// Sets the dead-letter stream, which must already exist. Without a delivery limit, only rejected records move
-    /// there; that needs a server of release 0.7.
+    /// there.
     pub fn dead_letter_stream(mut self, stream: impl Into<String>) -> Self {
         self.dead_letter_stream = Some(stream.into());
         self
@@ -89,7 +89,7 @@ impl AlterSubscriptionOptions {
     }
 
     /// Sets whether the stream keeps its records until the subscription has acknowledged them. Ending a hold deletes
-    /// the records that only the hold has kept. Requires a server of release 0.8.
+    /// the records that only the hold has kept.
     pub fn hold_records(mut self, holds: bool) -> Self {
         self.hold_records = Some(holds);
         self
@@ -120,8 +120,7 @@ impl Client {
     /// - `PermissionDenied` unless the token may read the stream. With a dead-letter stream, a change of the ack
     ///   timeout, the back-off or the delivery limit also needs the right to write to that stream. A hold needs the
     ///   right to manage the stream.
-    /// - `Unimplemented` if the subscription's node is an upstream server or runs a release before 0.7, or before 0.8
-    ///   for `hold_records`.
+    /// - `Unimplemented` if the server lacks the call or one of the settings.
     /// - `OutcomeUnknown` if the connection broke after the request was sent. The call can be repeated.
     pub async fn alter_subscription(
         &self,

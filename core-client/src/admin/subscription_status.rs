@@ -50,7 +50,7 @@ described! {
         /// Whether one of the numbers is an estimate.
         pub is_estimate: bool,
         /// Number of records that retention or a trim has removed before their delivery, since the subscription was
-        /// created. A server before 0.8 reports 0.
+        /// created.
         pub removed_unread_records: u64 as Count,
         /// Whether more records than that may have been removed.
         pub is_removed_unread_lower_bound: bool,
@@ -94,7 +94,7 @@ impl Client {
     /// Says why a subscription is stuck: the blocking record and its key, delayed records, a full window, dead letters.
     ///
     /// # Errors
-    /// `NotFound`, `InvalidArgument` for a malformed id, `Unimplemented` on an upstream server or a release before 0.7.
+    /// `NotFound`, `InvalidArgument` for a malformed id, `Unimplemented` if the server lacks the call.
     pub async fn subscription_status(&self, id: &str) -> Result<SubscriptionStatus> {
         let request = wire::GetSubscriptionStatusRequest { subscription_id: id.to_owned() };
         // Any node asks the owner, and falls back to the stored state if the owner is down.

@@ -119,7 +119,7 @@ impl SubscriptionOptions {
     /// Sets a dead-letter stream, which must already exist. Requires server support.
     ///
     /// A record that is still unacknowledged after `max_deliveries` deliveries moves to that stream and counts as
-    /// acknowledged. With 0 there is no limit, and only rejected records move there; that needs a server of release 0.7.
+    /// acknowledged. With 0 there is no limit, and only rejected records move there.
     pub fn dead_letter(mut self, stream: impl Into<String>, max_deliveries: u32) -> Self {
         self.chosen.dead_letter_stream = Some(stream.into());
         self.chosen.max_deliveries = Some(max_deliveries);
@@ -156,7 +156,7 @@ impl SubscriptionOptions {
     }
 
     /// Sets whether the stream keeps its records until the subscription has acknowledged them, beyond its retention time
-    /// and its size limit. Default: false. Requires a server of release 0.8, and the right to manage the stream.
+    /// and its size limit. Default: false. Requires the right to manage the stream.
     pub fn hold_records(mut self, holds: bool) -> Self {
         self.chosen.hold_records = Some(holds);
         self

@@ -242,7 +242,7 @@ calls! {
         [
             AlreadyExists, FailedPrecondition "if the stream may exist and has another number of shards",
             InvalidArgument "if the server rejects the name or an option",
-            Unimplemented "for a size limit on an upstream server or before `ecff041c`", OutcomeUnknown
+            Unimplemented "if the server does not support one of the options", OutcomeUnknown
         ],
         |client| client.create_stream(&name, options);
 
@@ -268,7 +268,7 @@ calls! {
         ) -> StreamRetention,
         [
             NotFound, InvalidArgument "if no limit is given or one is too large",
-            Unimplemented "on an upstream server or before `ecff041c`", OutcomeUnknown
+            Unimplemented, OutcomeUnknown
         ],
         |client| client.alter_stream(
             &name,
@@ -279,13 +279,13 @@ calls! {
 
         /// Returns the size of a stream, its size limit, and the readers that hold its records.
         stream_storage(name: String) -> StreamStorage,
-        [NotFound, InvalidArgument, Unimplemented "on an upstream server or before `ecff041c`"],
+        [NotFound, InvalidArgument, Unimplemented],
         |client| client.stream_storage(&name);
 
         /// Lists the subscriptions, tables, views, queries and sinks that have lost records to retention or a trim, and
         /// the streams whose holds exceed the size limit or do not protect all records.
         check_retention() -> RetentionReport,
-        [Unimplemented "on an upstream server or before 0.8"],
+        [Unimplemented],
         |client| client.check_retention();
 
         /// Adds replicas to `stream`, or to all streams, up to `replication_factor` or the server's default. Returns
@@ -295,7 +295,7 @@ calls! {
         [
             NotFound, InvalidArgument "if the store cannot keep that many replicas",
             FailedPrecondition "if the replicas do not fit into the store",
-            Unimplemented "on an upstream server or before `ecff041c`", OutcomeUnknown
+            Unimplemented, OutcomeUnknown
         ],
         |client| client.raise_replicas(stream.as_deref(), replication_factor);
 
@@ -305,7 +305,7 @@ calls! {
         lower_replicas(; stream: Option<String>, replication_factor: Option<u32>) -> Vec<StreamReplicas>,
         [
             NotFound, InvalidArgument "if the store or the named stream cannot have that many replicas",
-            Unimplemented "on an upstream server or before 0.7", OutcomeUnknown
+            Unimplemented, OutcomeUnknown
         ],
         |client| client.lower_replicas(stream.as_deref(), replication_factor);
 
@@ -370,7 +370,7 @@ calls! {
 
         /// Lists the names of a stream's named producers, each with its highest sequence number and its last use.
         list_producer_names(stream: String) -> Vec<ProducerName>,
-        [NotFound, InvalidArgument, Unimplemented "on an upstream server or before 0.7"],
+        [NotFound, InvalidArgument, Unimplemented],
         |client| client.list_producer_names(&stream);
 
         /// Deletes a producer name with its sequence numbers, and fences a running instance. Its records stay. The next
@@ -378,7 +378,7 @@ calls! {
         delete_producer_name(stream: String, name: String) -> (),
         [
             NotFound "if the stream or the name does not exist", InvalidArgument,
-            Unimplemented "on an upstream server or before 0.7", OutcomeUnknown
+            Unimplemented, OutcomeUnknown
         ],
         |client| client.delete_producer_name(&stream, &name);
     }
@@ -412,7 +412,7 @@ calls! {
         ) -> QueueInfo,
         [
             FailedPrecondition "if an existing stream, subscription or queue of this name does not fit",
-            InvalidArgument, Unimplemented "unless all nodes run 0.8 or later"
+            InvalidArgument, Unimplemented
         ],
         |client| client.create_queue(
             &name,
@@ -427,7 +427,7 @@ calls! {
         delete_queue(name: String; force: bool = false) -> (),
         [
             NotFound, FailedPrecondition "if the subscription is not a queue, or is in use and `force` is not set",
-            Unimplemented "on an upstream server or before 0.8", OutcomeUnknown
+            Unimplemented, OutcomeUnknown
         ],
         |client| client.delete_queue(&name, force);
 
@@ -449,7 +449,7 @@ calls! {
         [
             NotFound "also if the dead-letter stream does not exist",
             InvalidArgument "if no setting is given or one is invalid",
-            Unimplemented "on an upstream server, before 0.7, or before 0.8 for `hold_records`", OutcomeUnknown
+            Unimplemented, OutcomeUnknown
         ],
         |client| client.alter_subscription(
             &subscription,
@@ -462,7 +462,7 @@ calls! {
         /// Says why a subscription is stuck: the blocking record and its key, delayed records, a full window, dead
         /// letters.
         subscription_status(subscription: String) -> SubscriptionStatus,
-        [NotFound, InvalidArgument, Unimplemented "on an upstream server or before 0.7"],
+        [NotFound, InvalidArgument, Unimplemented],
         |client| client.subscription_status(&subscription);
 
         /// Returns the position of a subscription: for each shard, the last batch up to which all records are
@@ -474,7 +474,7 @@ calls! {
         /// Returns the number and the age of the records that a subscription has not acknowledged yet, in total and
         /// for each shard.
         subscription_lag(subscription: String) -> SubscriptionLag,
-        [NotFound, InvalidArgument, Unimplemented "on an upstream server"],
+        [NotFound, InvalidArgument, Unimplemented],
         |client| client.subscription_lag(&subscription);
 
         /// Moves a subscription to another position and discards its acknowledgements. A record id moves only its own
@@ -484,7 +484,7 @@ calls! {
         [
             NotFound, InvalidArgument "if the record is in another stream",
             FailedPrecondition "if consumers are attached and `force` is not set",
-            Unimplemented "on an upstream server", OutcomeUnknown
+            Unimplemented, OutcomeUnknown
         ],
         |client| client.seek_subscription(&subscription, to, force);
 
@@ -494,7 +494,7 @@ calls! {
         [
             NotFound "also if the dead-letter stream was deleted", InvalidArgument,
             FailedPrecondition "if the subscription has no dead-letter stream",
-            Unimplemented "on an upstream server or before `ecff041c`", OutcomeUnknown
+            Unimplemented, OutcomeUnknown
         ],
         |client| async { client.redrive_subscription(&subscription).await.map(Count::from) };
 

@@ -31,7 +31,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`execute_query`](Self::execute_query). `InvalidArgument` if the values do not match the placeholders.
-    /// `Unimplemented` from a node before 0.7.
+    /// `Unimplemented` if the server does not support parameters.
     pub async fn execute_query_with(&self, sql: &str, parameters: &Parameters) -> Result<Vec<Row>> {
         if parameters.is_empty() {
             return self.execute_query(sql).await;

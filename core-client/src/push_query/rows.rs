@@ -35,8 +35,8 @@ impl Client {
     /// ```
     ///
     /// The client needs only permission to read the source streams. The server stops the query when the rows are
-    /// closed or dropped, or within five minutes if the process is killed. For a push query on upstream servers and
-    /// releases before `ecff041c`, the client creates a query, a stream and a subscription whose names start with `cli_`.
+    /// closed or dropped, or within five minutes if the process is killed. For a push query on upstream servers,
+    /// the client creates a query, a stream and a subscription whose names start with `cli_`.
     ///
     /// # Errors
     /// `InvalidArgument` if the statement is not a `SELECT`, or if the server rejects it (code 402, with the
@@ -82,7 +82,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`query_with`](Self::query_with). `InvalidArgument` if the statement has `EMIT CHANGES`. Upstream servers
-    /// and releases before `ecff041c` read only views, and report a stream as `NotFound`.
+    /// read only views, and report a stream as `NotFound`.
     pub async fn select(&self, sql: &str, parameters: &Parameters) -> Result<Rows> {
         PushQuery::open(self, sql, parameters, Streams::Scan).await.map(Rows::new)
     }
@@ -198,7 +198,7 @@ impl Rows {
 
     /// Returns the column names in order.
     ///
-    /// The vector is empty if they are unknown: for a push query with `*`, and on upstream servers and releases before `ecff041c`.
+    /// The vector is empty if they are unknown: for a push query with `*`, and on upstream servers.
     /// For `*` over stored records, it grows as rows with further fields arrive.
     pub fn columns(&self) -> Vec<String> {
         self.query.columns()

@@ -14,7 +14,7 @@ use std::cmp::Ordering;
 pub const MAX_DIGITS: u32 = 38;
 /// The last position after the point that can have a digit.
 pub const MAX_SCALE: u32 = 76;
-/// The digits of a DECIMAL in release `ecff041c`, and its largest scale. See [`Decimal::is_narrow`].
+/// The digits of a narrow DECIMAL, and its largest scale. See [`Decimal::is_narrow`].
 pub const NARROW_DIGITS: u32 = 28;
 
 /// The number `mantissa / 10^scale`. Equal numbers with different scales compare as equal.
@@ -42,7 +42,8 @@ impl Decimal {
         self.scale
     }
 
-    /// Whether release `ecff041c` can hold the number with its scale. Such numbers keep that release's results and stored forms.
+    /// Whether the number fits a 96-bit mantissa with up to 28 places. Such numbers have their own stored forms and rounding,
+    /// on which the states of existing queries depend.
     pub fn is_narrow(self) -> bool {
         self.mantissa.unsigned_abs() < 1 << 96 && self.scale <= NARROW_DIGITS
     }
