@@ -6,7 +6,7 @@ use super::forwarded_identity::is_forwarded;
 use super::origin::Origin;
 use super::peer::{Peer, PeerCalls};
 use crate::error::{Class, ServerError};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use hstream_connectors::Subject;
 use hstream_streams::status::status;
 use hstreamdb_proto::extension::{

@@ -1,7 +1,7 @@
 //! Runs changes that must finish even if the caller disconnects.
 
 use crate::error::{Result, ServerError};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::store::background;
 use std::future::Future;
 use tonic::Code;

@@ -10,7 +10,7 @@ use super::select::select;
 use super::service::Api;
 use super::{audit, connector, connector_inspection, statement, stream, streaming_read};
 use crate::cluster::ownership::Kind;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use futures::stream::BoxStream;
 use hstream_streams::status::status;
 use hstreamdb_proto::api::{CommandQueryResponse, ReadStreamResponse, Stream};

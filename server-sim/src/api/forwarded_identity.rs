@@ -11,7 +11,7 @@ use crate::auth::Principal;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::{CallKey, SIGNATURE};
 use crate::error::{Class, ServerError};
-use crate::node::context::NodeContext;
+use crate::node_state::context::NodeContext;
 use hstream_query::engine::Dialect;
 use hstream_streams::status::status;
 use std::net::SocketAddr;

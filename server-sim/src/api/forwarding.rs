@@ -11,7 +11,7 @@ use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, ServerError};
 use crate::limits::charge_response;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use hstream_streams::status::status;
 use hstreamdb_proto::api::ErrorCode;
 use hstreamdb_proto::error_body::ErrorBody;

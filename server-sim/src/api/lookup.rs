@@ -8,8 +8,8 @@ use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::listener::ListenerKey;
-use crate::node::access::Access;
-use crate::node::context::NodeContext;
+use crate::node_state::access::Access;
+use crate::node_state::context::NodeContext;
 use crate::stream::check_lookup_id;
 use hstreamdb_proto::api::{self as wire, ResourceType};
 

@@ -2,8 +2,8 @@
 
 use super::capabilities::with_capabilities;
 use crate::error::Result;
-use crate::node::access::Access;
-use crate::node::named_producer;
+use crate::node_state::access::Access;
+use crate::node_state::named_producer;
 use hstreamdb_proto::extension::{OpenProducerRequest, OpenProducerResponse, ShardSequence};
 use tonic::{Request, Response};
 

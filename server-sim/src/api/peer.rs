@@ -4,7 +4,7 @@ use super::forwarded_identity::attach_identity;
 use super::origin::Origin;
 use crate::cluster::{Member, Members, NodeId};
 use crate::error::ServerError;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use hstream_streams::status::status;
 use hstreamdb_proto::api::EchoRequest;
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;

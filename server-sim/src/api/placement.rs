@@ -3,7 +3,7 @@
 use crate::cluster::ownership::{ClaimError, Kind};
 use crate::cluster::{Members, NodeId, Phase};
 use crate::error::{Class, Result, ServerError};
-use crate::node::context::NodeContext;
+use crate::node_state::context::NodeContext;
 use std::time::Duration;
 
 /// Maximum time a call waits for this node to start. Upstream clients either give up sooner or never.

@@ -6,7 +6,7 @@ use super::streaming_read::{BUFFERED_RESPONSES, Responses, asks, begin, with_ids
 use super::subscription::first_of;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::{PushId, PushResults};
 use crate::reader::{self, ReadPlan, run};
 use crate::store::background;

@@ -7,7 +7,7 @@ use super::placement;
 use super::query_progress::live_query;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::{Definition, NewQuery, Queries, QueryDetails};
 use crate::store::now_ms;
 use crate::stream::check_name;

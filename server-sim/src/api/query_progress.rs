@@ -7,7 +7,7 @@ use super::origin::Origin;
 use super::peer::{Peer, api_client};
 use crate::cluster::NodeId;
 use crate::error::Result;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::{QueryDetails, Report};
 use crate::store::Lag;
 use crate::task::DesiredState;

@@ -9,7 +9,7 @@ use super::extensions::ExtensionApi;
 use super::response_encoder::with_encoded_body;
 use super::service::Api;
 use super::{statement, view};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
 use hstream_streams::status::status;
 use hstreamdb_proto::api::h_stream_api_server::{self, HStreamApiServer};

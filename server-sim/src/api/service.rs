@@ -8,8 +8,8 @@ use super::{
 };
 use crate::cluster::ownership::Kind;
 use crate::error::Result;
-use crate::node::access::Access;
-use crate::node::context::NodeContext;
+use crate::node_state::access::Access;
+use crate::node_state::context::NodeContext;
 use futures::stream::BoxStream;
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;

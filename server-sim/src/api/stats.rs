@@ -3,8 +3,8 @@
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::io::ConnectorCounters;
-use crate::node::access::Access;
-use crate::node::resources::Resources;
+use crate::node_state::access::Access;
+use crate::node_state::resources::Resources;
 use crate::query::QueryDetails;
 use crate::stats::{Counter, MAX_INTERVAL, StreamStats, SubscriptionStats};
 use hstreamdb_proto::api::{self as wire, stat_type::Stat};

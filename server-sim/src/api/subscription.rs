@@ -5,8 +5,8 @@ use super::placement;
 use crate::auth::{Principal, Right};
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
-use crate::node::resources::Resources;
+use crate::node_state::access::Access;
+use crate::node_state::resources::Resources;
 use crate::stream::check_name;
 use crate::subscription::{
     Caller, Definition, Fetch, NewSubscription, PolicyChange, QueueSettings, Subscriptions,

@@ -4,7 +4,7 @@ use super::detached::run_detached;
 use super::query::queries;
 use super::view;
 use crate::error::{Class, Result};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::TableChange;
 
 /// Alters a table that this node serves. Returns the warnings.

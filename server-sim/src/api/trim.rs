@@ -3,8 +3,8 @@
 use super::detached::run_detached;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
-use crate::node::resources::Resources;
+use crate::node_state::access::Access;
+use crate::node_state::resources::Resources;
 use crate::reader::Offset;
 use crate::store::{LogStore, Lsn, ShardId, concurrently};
 use crate::stream::{Stream, check_name};

@@ -9,7 +9,7 @@ use super::query::{queries, state};
 use super::select::{ReadOrigin, Selection, Streams, whole_result};
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::{QueryDetails, SqlText};
 use crate::stream::check_name;
 use hstream_query::engine::{Command, Statement};

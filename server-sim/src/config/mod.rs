@@ -17,7 +17,7 @@ use crate::auth::{Token, Tokens};
 use crate::backup::{BackupFlags, Command};
 use crate::cluster::ClusterConfig;
 use crate::listener::{ExtraListener, apply_protocols, parse_listeners, without_certificates};
-use crate::node::NodeConfig;
+use crate::node_state::config::NodeConfig;
 use crate::tls::TlsFiles;
 use file::File;
 use flags::Subcommand;

@@ -164,7 +164,7 @@ fn cross_origin() -> Problem {
 mod tests {
     use super::*;
     use crate::listener::{Address, Advertised};
-    use crate::node::NodeConfig;
+    use crate::node_state::config::NodeConfig;
     use axum::body::Body;
 
     const JSON: (&str, &str) = ("content-type", "application/json");

@@ -14,7 +14,7 @@
 
 use crate::cluster::Seed;
 use crate::listener::Advertised;
-use crate::node::config::NodeConfig;
+use crate::node_state::config::NodeConfig;
 use std::collections::BTreeSet;
 
 /// Suffixes that do not exist in public DNS: RFC 2606, 6761, 6762 (including appendix G), 8375, and ICANN for

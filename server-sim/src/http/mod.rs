@@ -41,4 +41,4 @@ pub(crate) use loopback::Loopback;
 pub(crate) use memory::ResponseMemory;
 pub(crate) use port::{HttpPort, HttpSocket};
 
-pub use crate::node::config::HttpListen;
+pub use crate::node_state::config::HttpListen;

@@ -1,6 +1,5 @@
 //! The gRPC server on the internal port, for other nodes.
 
-use super::context::NodeContext;
 use super::listeners::ACCEPT_QUEUE_LEN;
 use super::startup_gate::MAX_REQUEST_BYTES;
 use crate::api::forwarded_identity::VerifyForwarded;
@@ -11,6 +10,7 @@ use crate::cluster::{KEEPALIVE, KEEPALIVE_TIMEOUT};
 use crate::connection::{Acceptor, ListenSocket};
 use crate::limits::{CallLimits, Limits};
 use crate::net::Listener;
+use crate::node_state::context::NodeContext;
 use crate::store::background;
 use hstream_streams::transport::{self, Keepalive, Services, Serving};
 use hstreamdb_proto::internal::statistics_server::StatisticsServer;

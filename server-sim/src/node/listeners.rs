@@ -1,12 +1,12 @@
 //! Binds a node's sockets, the first step of start-up.
 
-use super::config::{HttpListen, NodeConfig};
 use super::credential_reload::CredentialReload;
 use super::start_error::StartError;
 use crate::connection::ListenSocket;
 use crate::http::HttpSocket;
 use crate::listener::{Address, Advertised, check_ports};
 use crate::net::{Datagrams, Listener, Net};
+use crate::node_state::config::{HttpListen, NodeConfig};
 use crate::tls::{self, CertificateExpiry, Certificates};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;

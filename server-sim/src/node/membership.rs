@@ -1,7 +1,5 @@
 //! A node's cluster membership: its lease, the member list and its phase.
 
-use super::config::NodeConfig;
-use super::context::NodeContext;
 use super::health::Health;
 use super::internal::InternalServer;
 use super::lease_expiry;
@@ -14,6 +12,8 @@ use crate::cluster::ownership::{Ownership, Session, SessionStart, renewed_by_oth
 use crate::cluster::{Member, MemberState, Members, NodeId, Phase, Seed};
 use crate::listener::{Address, Advertised};
 use crate::net::{Listener, Net};
+use crate::node_state::config::NodeConfig;
+use crate::node_state::context::NodeContext;
 use crate::store::{MetaStore, StoreId, background};
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

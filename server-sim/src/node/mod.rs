@@ -1,40 +1,27 @@
 //! A server node: start-up, its stores, services and listeners, and graceful shutdown.
 
-pub(crate) mod access;
-pub(crate) mod append;
-pub(crate) mod call_counts;
-pub(crate) mod config;
-pub(crate) mod context;
 mod credential_reload;
-pub(crate) mod dead_letter_users;
 mod grpc_only;
 mod health;
 mod identity;
 mod in_memory;
-mod included;
 mod internal;
 mod lease_expiry;
 mod listeners;
 mod membership;
-pub(crate) mod named_producer;
-pub(crate) mod problems;
 pub(crate) mod progress;
 mod reflection;
-pub(crate) mod resources;
-pub(crate) mod shard_tail;
 mod start_error;
 mod startup_gate;
 mod stores;
 
-pub use config::{HttpListen, NodeConfig};
+pub use crate::node_state::config::{HttpListen, NodeConfig};
 pub use start_error::StartError;
 pub use stores::Stores;
 
-use context::NodeContext;
 use internal::InternalServer;
 pub(crate) use listeners::NodeSockets;
 use membership::{Membership, MembershipStart};
-use resources::Resources;
 use startup_gate::ClientServer;
 use stores::open_embedded;
 pub(crate) use stores::{OwnStore, location_of, open_own};
@@ -47,6 +34,8 @@ use crate::io::{Connectors, ConnectorsStart};
 use crate::limits::Budget;
 use crate::listener::Advertised;
 use crate::net::Net;
+use crate::node_state::context::NodeContext;
+use crate::node_state::resources::Resources;
 use crate::query::{Queries, QueryContext, QueryReaders, Scans};
 use crate::reader::PolledReaders;
 use crate::stats::{CountedLog, Stats};

@@ -3,8 +3,6 @@
 //! During start-up, calls wait for a limited time and then fail with the current start-up step. Health probes
 //! get an immediate response.
 
-use super::call_counts::{CallCounts, CountedCalls};
-use super::config::NodeConfig;
 use super::grpc_only::GrpcOnly;
 use super::health::Health;
 use super::identity::{ClusterCheck, Identity};
@@ -17,7 +15,9 @@ use crate::connection::{Acceptor, Connection};
 use crate::error::{Class, ServerError};
 use crate::http::{Hosts, HttpContext, HttpPort, Loopback, ResponseMemory};
 use crate::limits::{CallLimits, PermitPool};
-use crate::node::context::NodeContext;
+use crate::node_state::call_counts::{CallCounts, CountedCalls};
+use crate::node_state::config::NodeConfig;
+use crate::node_state::context::NodeContext;
 use crate::store::background;
 use futures::future::{BoxFuture, Either};
 use hstream_streams::status::status;

@@ -1,8 +1,8 @@
 //! Opens the log store and the metadata store of a node.
 
-use super::config::NodeConfig;
 use super::start_error::StartError;
 use crate::cluster::ownership::end_sessions;
+use crate::node_state::config::NodeConfig;
 use crate::store::disk::{Disk, LocalDisk};
 use crate::store::embedded::{EmbeddedOptions, EmbeddedStore};
 use crate::store::jetstream::{JetStreamOptions, JetStreamStore};

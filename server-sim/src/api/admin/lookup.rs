@@ -4,7 +4,7 @@ use super::super::lookup;
 use super::output::CommandOutput;
 use crate::error::Result;
 use crate::listener::ListenerKey;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use clap::{Args, ValueEnum};
 use hstreamdb_proto::api::{LookupResourceRequest, ResourceType};
 

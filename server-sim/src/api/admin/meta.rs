@@ -7,7 +7,7 @@ use crate::auth::Right;
 use crate::cluster::ownership::Kind as Owned;
 use crate::error::{Class, Result};
 use crate::io::{ConnectorInfo, ConnectorStatus as _};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::QueryDetails;
 use crate::subscription::Definition;
 use clap::{Args, Subcommand, ValueEnum};

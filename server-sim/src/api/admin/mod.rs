@@ -29,7 +29,7 @@ use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Result, ServerError};
 use crate::listener::ListenerKey;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;

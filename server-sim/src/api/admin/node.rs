@@ -6,8 +6,8 @@ use crate::auth::Right;
 use crate::cluster::bootstrap::BootstrapError;
 use crate::cluster::{MemberState, NodeId};
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
-use crate::node::problems::problems;
+use crate::node_state::access::Access;
+use crate::node_state::problems::problems;
 use hstreamdb_proto::api::NodeState;
 use tonic::Code;
 

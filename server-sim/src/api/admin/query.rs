@@ -5,7 +5,7 @@ use super::output::CommandOutput;
 use crate::api::query::{self, state};
 use crate::api::query_progress::as_text;
 use crate::error::{Class, Result};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::QueryDetails;
 use clap::Subcommand;
 use hstreamdb_proto::api::{ResumeQueryRequest, TaskStatusPb};

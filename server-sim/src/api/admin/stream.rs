@@ -7,7 +7,7 @@ use super::super::{
 use super::output::CommandOutput;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use clap::Subcommand;
 use hstreamdb_proto::{api as wire, management};
 

@@ -4,7 +4,7 @@ use super::output::CommandOutput;
 use crate::api::management::subscriptions;
 use crate::auth::Right;
 use crate::error::Result;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use clap::Subcommand;
 use hstreamdb_proto::api::{RecordId, SpecialOffset};
 use hstreamdb_proto::management::{self as wire, seek_subscription_request::To};

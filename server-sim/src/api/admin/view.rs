@@ -2,7 +2,7 @@
 
 use super::output::CommandOutput;
 use crate::api::view::to_wire;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use clap::Subcommand;
 use hstreamdb_proto::api::TaskStatusPb;
 

@@ -2,7 +2,7 @@
 
 use super::change::Change;
 use crate::api::forwarded_identity::is_forwarded;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use hstreamdb_proto::api::ErrorCode;
 use hstreamdb_proto::error_body::ErrorBody;
 use tonic::metadata::{MetadataMap, MetadataValue};

@@ -4,7 +4,7 @@ use super::change::Change;
 use super::entry::Entry;
 use crate::api::append;
 use crate::error::Result;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::reader::Offset;
 use hstreamdb_proto::api as wire;
 use hstreamdb_proto::management::seek_subscription_request::To;

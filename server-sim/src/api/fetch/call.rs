@@ -4,7 +4,7 @@ use crate::api::capabilities::with_capabilities;
 use crate::api::origin::Origin;
 use crate::api::subscription;
 use crate::error::{Class, ServerError};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::subscription::{Caller, Serving};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;

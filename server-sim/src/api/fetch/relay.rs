@@ -8,7 +8,7 @@ use super::super::peer::Peer;
 use super::call::{Call, Requests, Responses, unavailable};
 use crate::cluster::NodeId;
 use crate::limits::{Charge, hand_over};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::store::background;
 use futures::StreamExt as _;
 use hstreamdb_proto::api::{StreamingFetchRequest, StreamingFetchResponse};

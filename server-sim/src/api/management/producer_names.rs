@@ -2,8 +2,8 @@
 
 use crate::api::detached::run_detached;
 use crate::error::{Class, Result};
-use crate::node::access::Access;
-use crate::node::named_producer;
+use crate::node_state::access::Access;
+use crate::node_state::named_producer;
 use crate::stream::check_name;
 use hstreamdb_proto::management as wire;
 

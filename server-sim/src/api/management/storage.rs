@@ -2,7 +2,7 @@
 
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::stream::holds::{Holder, StreamHolds};
 use crate::stream::{Stream, StreamStorage, check_name};
 use futures::StreamExt as _;

@@ -4,8 +4,8 @@ use crate::api::detached::run_detached;
 use crate::api::stream::check_size_limit;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
-use crate::node::resources::Resources;
+use crate::node_state::access::Access;
+use crate::node_state::resources::Resources;
 use crate::stream::{RetentionChange, check_name};
 use hstreamdb_proto::management as wire;
 

@@ -7,7 +7,7 @@ use crate::api::peer::untyped_client;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::stream::check_name;
 use crate::subscription::{
     Definition, MeasuredLag, Policy, PolicyChange, Position, QueueSettings, SettingsChange, ShardLag,

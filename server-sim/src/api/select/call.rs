@@ -8,7 +8,7 @@ use crate::api::query::queries;
 use crate::api::subscription::first_of;
 use crate::error::{Class, Result, ServerError};
 use crate::limits::{Charge, hand_over};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::SqlText;
 use crate::store::background;
 use futures::StreamExt as _;

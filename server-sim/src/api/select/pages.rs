@@ -3,7 +3,7 @@
 use super::remote::RemoteResult;
 use super::snapshot::Snapshot;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::RunningScan;
 use futures::future::BoxFuture;
 use hstream_streams::status::status;

@@ -10,7 +10,7 @@ use crate::api::query::queries;
 use crate::api::{placement, response};
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::{Definition, SqlText};
 use hstream_query::engine::{Context, Dialect, Query};
 use hstream_streams::status::status;

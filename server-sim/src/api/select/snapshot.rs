@@ -2,7 +2,7 @@
 
 use crate::error::Result;
 use crate::limits::Charge;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::{Definition, Tails, warnings};
 use bytes::Bytes;
 use hstream_query::engine::{Context, Query, RowSet};

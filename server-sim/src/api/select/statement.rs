@@ -6,7 +6,7 @@ use super::views::{ViewRead, open_all};
 use crate::api::query::queries;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::{RunningScan, ScanSource};
 use hstream_streams::status::status;
 use tokio::time::timeout_at;

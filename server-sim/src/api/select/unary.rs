@@ -4,7 +4,7 @@ use super::selection::{Opened, ReadOrigin};
 use crate::api::encoded_rows::EncodedRows;
 use crate::error::{Class, ServerError};
 use crate::limits::charge_response;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use bytes::Bytes;
 use hstream_streams::status::status;
 use tokio::time::Instant;

@@ -7,7 +7,7 @@ use super::selection::{Opened, ReadOrigin, Selection};
 use super::snapshot::Snapshot;
 use crate::api::query::queries;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::{Definition, HeldViews, SqlText, Tails, ViewPages};
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};

@@ -6,7 +6,7 @@ use crate::api::query::{self, queries};
 use crate::api::query_progress::{live_queries, live_query};
 use crate::api::{connector, stream, view};
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::{Definition, QueryDetails, invalid_sql};
 use hstream_query::engine::{Context, Kind, Query};
 use hstream_query::internal::SchemaKind;

@@ -5,7 +5,7 @@ use crate::api::query::queries;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::io::ConnectorKind;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::stream::check_name;
 use hstream_query::internal::{ColumnChange, Schema, SchemaKind, changed_schema};
 use parking_lot::Mutex;

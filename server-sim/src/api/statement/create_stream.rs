@@ -6,7 +6,7 @@ use crate::api::query::queries;
 use crate::api::stream;
 use crate::auth::Right;
 use crate::error::{Class, Result};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use hstream_query::engine::Options;
 use hstream_query::internal::Schema;
 use hstreamdb_proto::management::{ChosenStreamSettings, Comparison, CreateLimitedStreamRequest};

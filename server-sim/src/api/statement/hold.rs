@@ -3,7 +3,7 @@
 use crate::api::detached::run_detached;
 use crate::api::query::queries;
 use crate::error::Result;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use hstream_query::engine::Kind;
 
 /// Changes a query, a view or a table that this node serves. Returns the name of its query, and the warnings.

@@ -3,8 +3,8 @@
 use crate::api::query::queries;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::{Access, no_shard};
-use crate::node::append::append;
+use crate::node_state::access::{Access, no_shard};
+use crate::node_state::append::append;
 use crate::records::encoder::{Batch, added_len};
 use crate::store::ShardId;
 use futures::StreamExt as _;

@@ -24,7 +24,7 @@ use super::structure::structure;
 use super::{connector, management, placement, query, stream};
 use crate::cluster::ownership::Kind as Owned;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::{NewQuery, SqlText, TableChange};
 use bytes::Bytes;
 use catalog::is_missing;

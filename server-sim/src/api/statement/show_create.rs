@@ -3,7 +3,7 @@
 use crate::api::query::queries;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::Definition;
 use crate::stream::check_name;
 use hstream_query::engine::Kind;

@@ -8,7 +8,7 @@ use super::view::View;
 use crate::api::node_stats;
 use crate::http::problem::Problem;
 use crate::io::ConnectorInfo;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use axum::Json;
 use axum::extract::{Path, Query};
 use hstreamdb_proto::internal::ConnectorFigures;

@@ -8,7 +8,7 @@ use super::view::View;
 use crate::api::query_progress::{live_queries, live_query};
 use crate::auth::Right;
 use crate::http::problem::Problem;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::QueryDetails;
 use axum::Json;
 use axum::extract::{Path, Query};

@@ -5,7 +5,7 @@ use super::samples::{INTERVAL, NodeSample, Sample, Samples};
 use crate::auth::{Principal, Rights};
 use crate::http::caller::Caller;
 use crate::http::context::HttpContext;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::store::{background, now_ms};
 use crate::subscription::Definition;
 use hstreamdb_proto::internal::StreamFigures;

@@ -4,7 +4,7 @@ use super::error::{problem, with_store_timeout};
 use super::state::Console;
 use super::view::Viewer;
 use crate::http::problem::Problem;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::store::StorePeer;
 use axum::Json;
 use serde::Serialize;

@@ -12,7 +12,7 @@ use crate::cluster::ownership::Kind;
 use crate::http::caller::Caller;
 use crate::http::problem::Problem;
 use crate::http::rest::calls::Calls;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::subscription::Definition;
 use axum::Json;
 use axum::extract::{Path, Query};

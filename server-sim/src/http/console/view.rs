@@ -8,7 +8,7 @@ use crate::error::{Class, ServerError};
 use crate::http::caller::Caller;
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::stream::Stream;
 use crate::subscription::Definition;
 use axum::Extension;

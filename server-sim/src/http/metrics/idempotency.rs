@@ -1,7 +1,7 @@
 //! Metrics for the idempotency keys of streams.
 
 use super::page::Page;
-use crate::node::context::NodeContext;
+use crate::node_state::context::NodeContext;
 use std::fmt;
 
 pub(super) fn write(node: &NodeContext, page: &mut Page<'_>) -> fmt::Result {

@@ -2,7 +2,7 @@
 
 use super::page::Page;
 use super::snapshot::Snapshot;
-use crate::node::context::NodeContext;
+use crate::node_state::context::NodeContext;
 use crate::stream::holds::{ReaderId, ReaderKind};
 use std::fmt;
 

@@ -1,7 +1,7 @@
 //! Metrics for the size, the holds and the replicas of streams.
 
 use super::page::Page;
-use crate::node::context::NodeContext;
+use crate::node_state::context::NodeContext;
 use crate::stream::holds::StreamHolds;
 use crate::stream::{Stream, StreamStorage};
 use futures::StreamExt as _;

@@ -3,7 +3,7 @@
 use super::page::Page;
 use super::snapshot::{Snapshot, is_reported};
 use crate::io::ConnectorInfo;
-use crate::node::context::NodeContext;
+use crate::node_state::context::NodeContext;
 use crate::stream::replica_warnings;
 use crate::task::Activity;
 use std::collections::BTreeSet;

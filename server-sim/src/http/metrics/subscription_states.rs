@@ -1,7 +1,7 @@
 //! Metrics that say why a subscription is stuck.
 
 use super::page::Page;
-use crate::node::context::NodeContext;
+use crate::node_state::context::NodeContext;
 use crate::subscription::WindowCounts;
 use std::fmt;
 

@@ -6,7 +6,7 @@ use crate::http::caller::Caller;
 use crate::http::context::HttpContext;
 use crate::http::loopback::Loopback;
 use crate::http::problem::Problem;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;

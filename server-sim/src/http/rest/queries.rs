@@ -9,7 +9,7 @@ use crate::api::query_progress::{live_queries, live_query};
 use crate::error::{Class, ServerError};
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::QueryDetails;
 use crate::records::decoder::timestamp;
 use crate::stream::check_name;

@@ -6,8 +6,8 @@ use crate::api::management::subscriptions;
 use crate::api::stream;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
-use crate::node::access::Access;
-use crate::node::resources::Resources;
+use crate::node_state::access::Access;
+use crate::node_state::resources::Resources;
 use crate::stream::Stream;
 use crate::subscription::Definition;
 use hstreamdb_proto::management::{

@@ -1,7 +1,7 @@
 //! The parts of a job queue, and their settings.
 
 use crate::error::{Class, Result, ServerError};
-use crate::node::resources::Resources;
+use crate::node_state::resources::Resources;
 use crate::stream::check_name;
 use crate::subscription::{Definition, NewSubscription, PolicyChange, QueueSettings};
 use hstreamdb_proto::api::SpecialOffset;

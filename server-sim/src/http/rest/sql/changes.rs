@@ -8,7 +8,7 @@ use crate::http::problem::Problem;
 use crate::http::rest::grpc_status::status_to_problem;
 use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use crate::query::Transient;
 use crate::query::warnings::about_transient;
 use axum::body::Body;

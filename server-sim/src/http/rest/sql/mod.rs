@@ -11,7 +11,7 @@ use super::row::Object;
 use crate::api::{ReadOrigin, Selection, run_statement, runs_with_parameters};
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Request, State};

@@ -5,7 +5,7 @@ use crate::http::problem::Problem;
 use crate::http::rest::grpc_status::status_to_problem;
 use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
-use crate::node::access::Access;
+use crate::node_state::access::Access;
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, StatusCode};

@@ -1,0 +1,12 @@
+//! The configuration and the services of a running node, and the operations on them that all protocols share.
+
+pub(crate) mod access;
+pub(crate) mod append;
+pub(crate) mod call_counts;
+pub(crate) mod config;
+pub(crate) mod context;
+pub(crate) mod dead_letter_users;
+mod included;
+pub(crate) mod named_producer;
+pub(crate) mod problems;
+pub(crate) mod resources;

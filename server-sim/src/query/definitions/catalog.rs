@@ -1,0 +1,312 @@
+//! An in-memory mirror of all stored queries, regardless of their owner.
+
+use super::definition::{DEFINITIONS, Definition, is_push};
+use super::pending_holds::{PENDING_HOLDS, PendingHold};
+use super::release::StoredRelease;
+use super::report::Report;
+use crate::cluster::NodeId;
+use crate::cluster::ownership::{Candidate, Fitness};
+use crate::error::Result;
+use crate::store::{MetaMirror, Mirror, StoreError, Versioned, now_ms};
+use crate::stream::{StreamId, StreamReaders};
+use crate::task::{DesiredState, TaskCatalog};
+use async_trait::async_trait;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Key prefix of the status reports that query owners write.
+const REPORTS: &str = "query/status/";
+/// Key prefix of the nodes' SQL capabilities.
+const NODES: &str = "query/node/";
+/// Key prefix of the last-use times of temporary and push queries, in milliseconds since 1970.
+const USES: &str = "query/used/";
+/// Prefix of the markers of closed push queries. Any node writes a marker; the owner of the query then deletes the query.
+const CLOSED: &str = "query/closed/";
+/// The key prefixes that the catalog mirrors. A definition must appear before its pending hold disappears.
+pub(crate) const PREFIXES: [&str; 6] = [DEFINITIONS, REPORTS, NODES, USES, CLOSED, PENDING_HOLDS];
+/// Interval at which a node records that a temporary or push query is in use, in milliseconds.
+const RENEW_USE_MS: u64 = 60_000;
+/// Such a query expires this long after its last recorded use, so that all of it is gone within five minutes.
+const EXPIRES_AFTER_MS: u64 = 240_000;
+
+pub(crate) fn closed_key(id: &str) -> String {
+    format!("{CLOSED}{id}")
+}
+
+pub(crate) fn report_key(id: &str) -> String {
+    format!("{REPORTS}{id}")
+}
+
+pub(crate) fn use_key(id: &str) -> String {
+    format!("{USES}{id}")
+}
+
+/// The capabilities that a node with query support publishes. Nodes of earlier releases publish none, and
+/// would let clients trim journals.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SqlCapability {
+    /// The node's session. Entries of earlier sessions are ignored.
+    pub session: u64,
+    /// Whether the node has a SQL engine.
+    pub sql: bool,
+    /// Whether the node's release supports push queries.
+    #[serde(default)]
+    pub push: bool,
+    /// The latest dialect whose statements and state the node can read.
+    #[serde(default = "first_version")]
+    pub dialect: u32,
+    /// The highest format of definitions that the node can read.
+    #[serde(default = "first_version")]
+    pub format: u32,
+    /// The release whose functions the node has. Release 0.6 publishes none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<StoredRelease>,
+    /// Whether the node's release has shared subscriptions.
+    #[serde(default)]
+    pub shared_subscriptions: bool,
+    /// Whether the node's release respects the holds of readers.
+    #[serde(default)]
+    pub holds: bool,
+    /// Whether the node's release has idempotency keys and scheduled delivery.
+    #[serde(default)]
+    pub annotations: bool,
+}
+
+fn first_version() -> u32 {
+    1
+}
+
+impl SqlCapability {
+    pub fn key(node: NodeId) -> String {
+        format!("{NODES}{node}")
+    }
+
+    pub fn encode(self) -> Result<Bytes, StoreError> {
+        let text = serde_json::to_vec(&self);
+        text.map(Bytes::from).map_err(|error| StoreError::Io(format!("what this node can run: {error}")))
+    }
+}
+
+/// Definitions and reports by query name, and the capabilities of the nodes.
+#[derive(Debug, Default)]
+pub struct Catalog {
+    definitions: BTreeMap<String, Arc<Definition>>,
+    reports: BTreeMap<String, Arc<Report>>,
+    nodes: BTreeMap<NodeId, SqlCapability>,
+    uses: BTreeMap<String, u64>,
+    closed: BTreeSet<String>,
+    pending_holds: BTreeMap<String, PendingHold>,
+}
+
+impl Mirror for Catalog {
+    type Error = StoreError;
+
+    /// Skips a definition that this release cannot read, so that the other queries still run.
+    fn apply(&mut self, key: &str, value: Option<&Versioned>) -> Result<(), StoreError> {
+        if let Some(id) = key.strip_prefix(REPORTS) {
+            match value {
+                Some(found) => self.reports.insert(id.to_owned(), Arc::new(Report::decode(&found.value))),
+                None => self.reports.remove(id),
+            };
+        } else if let Some(id) = key.strip_prefix(USES) {
+            match value.and_then(|found| std::str::from_utf8(&found.value).ok()?.parse().ok()) {
+                Some(time_ms) => self.uses.insert(id.to_owned(), time_ms),
+                None => self.uses.remove(id),
+            };
+        } else if let Some(id) = key.strip_prefix(CLOSED) {
+            match value {
+                Some(_) => self.closed.insert(id.to_owned()),
+                None => self.closed.remove(id),
+            };
+        } else if let Some(id) = key.strip_prefix(PENDING_HOLDS) {
+            match value.and_then(|found| serde_json::from_slice(&found.value).ok()) {
+                Some(hold) => self.pending_holds.insert(id.to_owned(), hold),
+                None => self.pending_holds.remove(id),
+            };
+        } else if let Some(node) = key.strip_prefix(NODES) {
+            let Ok(node) = node.parse().map(NodeId) else { return Ok(()) };
+            match value.and_then(|found| serde_json::from_slice(&found.value).ok()) {
+                Some(capability) => self.nodes.insert(node, capability),
+                None => self.nodes.remove(&node),
+            };
+        } else if let Some(id) = key.strip_prefix(DEFINITIONS) {
+            match value.map(|found| Definition::decode(key, &found.value)) {
+                Some(Ok(definition)) => {
+                    self.definitions.insert(id.to_owned(), Arc::new(definition));
+                }
+                Some(Err(error)) => {
+                    tracing::error!(query = id, %error, "a query cannot be run here");
+                    self.definitions.remove(id);
+                }
+                None => {
+                    self.definitions.remove(id);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl TaskCatalog for Catalog {
+    type Definition = Definition;
+
+    fn by_name(&self) -> &BTreeMap<String, Arc<Definition>> {
+        &self.definitions
+    }
+}
+
+impl Catalog {
+    /// Returns a definition, even if its query is being deleted.
+    pub fn definition(&self, id: &str) -> Option<&Arc<Definition>> {
+        self.definitions.get(id)
+    }
+
+    /// All definitions, in name order.
+    pub fn definitions(&self) -> impl Iterator<Item = &Arc<Definition>> {
+        self.definitions.values()
+    }
+
+    /// Returns the query that maintains this view.
+    pub fn view(&self, name: &str) -> Option<&Arc<Definition>> {
+        self.views(name).next()
+    }
+
+    /// Returns all queries that maintain this view. There are several only during concurrent creation.
+    pub(in crate::query) fn views(&self, name: &str) -> impl Iterator<Item = &Arc<Definition>> {
+        self.definitions().filter(move |one| {
+            one.is_view && one.result.name == name && one.intent.wanted != DesiredState::Deleted
+        })
+    }
+
+    /// Returns the last report that the query's owner wrote.
+    pub fn report(&self, id: &str) -> Option<&Arc<Report>> {
+        self.reports.get(id)
+    }
+
+    /// Milliseconds since the last recorded use of a temporary or push query.
+    fn unused_ms(&self, definition: &Definition) -> u64 {
+        now_ms()
+            .saturating_sub(self.uses.get(&definition.id).copied().unwrap_or(0).max(definition.created_ms))
+    }
+
+    /// Whether the use of a temporary or push query has to be recorded again.
+    pub(in crate::query) fn is_renewal_due(&self, definition: &Definition) -> bool {
+        self.unused_ms(definition) >= RENEW_USE_MS
+    }
+
+    /// Whether a temporary or push query was closed or has expired.
+    pub(in crate::query) fn is_over(&self, definition: &Definition) -> bool {
+        self.closed.contains(&definition.id) || self.unused_ms(definition) >= EXPIRES_AFTER_MS
+    }
+
+    /// The holds of the queries that are being created or replaced, by query name.
+    pub(in crate::query) fn pending_holds(&self) -> &BTreeMap<String, PendingHold> {
+        &self.pending_holds
+    }
+
+    /// Keys of uses and markers whose query is gone. A node may write them while the owner deletes the query.
+    /// Also those of expired pending holds.
+    pub(in crate::query) fn orphaned_keys(&self) -> Vec<String> {
+        let is_orphan = |id: &&String| !self.definitions.contains_key(*id);
+        let uses = self.uses.keys().filter(is_orphan).map(|id| use_key(id));
+        let expired = self
+            .pending_holds
+            .iter()
+            .filter(|(_, hold)| hold.is_expired())
+            .map(|(id, _)| PendingHold::key(id));
+        uses.chain(expired).chain(self.closed.iter().filter(is_orphan).map(|id| closed_key(id))).collect()
+    }
+
+    /// Returns the capabilities that a node published in its latest session.
+    pub(in crate::query) fn capability(
+        &self,
+        Candidate { node, session }: Candidate,
+    ) -> Option<SqlCapability> {
+        self.nodes.get(&node).copied().filter(|capability| Some(capability.session) >= session)
+    }
+
+    /// Returns whether a node can run a query, only answer calls about it, or neither.
+    pub(in crate::query) fn fitness(&self, id: &str, node: Candidate) -> Fitness {
+        let is_too_new = |capability: SqlCapability, query: &Arc<Definition>| {
+            query.dialect().0 > capability.dialect
+                || query.format() > capability.format
+                || query.release > capability.release
+        };
+        match self.capability(node) {
+            None => Fitness::Useless,
+            Some(capability) if self.definition(id).is_some_and(|query| is_too_new(capability, query)) => {
+                Fitness::Useless
+            }
+            Some(SqlCapability { push: false, .. }) if is_push(id) => Fitness::Useless,
+            Some(SqlCapability { sql: false, .. }) => Fitness::Answers,
+            Some(SqlCapability { sql: true, .. }) => Fitness::Serves,
+        }
+    }
+
+    /// Returns a query that keeps a stream from being deleted. A terminated query has released its sources.
+    fn reader_of(&self, stream: StreamId) -> Option<&Arc<Definition>> {
+        self.readers_of(stream).next()
+    }
+
+    /// Returns the queries that keep a source stream from being deleted without force.
+    pub fn readers_of(&self, stream: StreamId) -> impl Iterator<Item = &Arc<Definition>> {
+        self.definitions()
+            .filter(move |one| !one.terminated && one.sources.iter().any(|from| from.stream == stream))
+    }
+
+    /// Returns the queries that have this dead-letter stream, except terminated ones, in name order.
+    pub fn with_dead_letter_stream(&self, stream: StreamId) -> Vec<Arc<Definition>> {
+        let running =
+            self.definitions().filter(|one| !one.terminated && one.intent.wanted != DesiredState::Deleted);
+        running
+            .filter(|one| one.dead_letters.as_ref().is_some_and(|to| to.stream == stream))
+            .cloned()
+            .collect()
+    }
+
+    /// Returns a query through which writes to `written` flow back to one of `sources`, if there is one.
+    pub(in crate::query) fn cycle(&self, written: Vec<StreamId>, sources: &[StreamId]) -> Option<&str> {
+        let (mut reached, mut next) = (BTreeSet::from_iter(written.iter().copied()), written);
+        while let Some(stream) = next.pop() {
+            let readers =
+                self.definitions().filter(|one| one.sources.iter().any(|from| from.stream == stream));
+            for reader in readers {
+                for written in reader.written() {
+                    if sources.contains(&written) {
+                        return Some(&reader.id);
+                    }
+                    if reached.insert(written) {
+                        next.push(written);
+                    }
+                }
+            }
+        }
+        None
+    }
+}
+
+/// Tells the stream catalog which streams a query reads.
+#[derive(Debug)]
+pub struct QueryReaders(pub Arc<MetaMirror<Catalog>>);
+
+#[async_trait]
+impl StreamReaders for QueryReaders {
+    async fn reader_of(&self, stream: StreamId) -> Result<Option<String>> {
+        self.0.catch_up().await?;
+        let name = |definition: &Arc<Definition>| match definition.is_push() {
+            true => "an open push query".to_owned(),
+            false => format!("query {}", definition.id),
+        };
+        Ok(self.0.read().reader_of(stream).map(name))
+    }
+
+    fn advice(&self, stream: StreamId) -> Option<String> {
+        self.0.read().reader_of(stream).map(|definition| match definition.is_push() {
+            true => "close it first, or delete the stream with force".to_owned(),
+            false if definition.is_table => format!("run DROP TABLE {} first", definition.result.name),
+            false => format!("run TERMINATE QUERY {} first, or use DROP STREAM … CASCADE", definition.id),
+        })
+    }
+}

@@ -1,0 +1,239 @@
+//! The stored meaning of the names after `FROM` and `JOIN`: streams, and views of which the query keeps its own copy.
+
+use crate::store::{Lsn, ShardId};
+use hstream_query::engine::{Command, Context, Dialect, Options, Query, Source, SqlError, Statement};
+use hstream_query::internal::Schema;
+use hstream_query::{Engine, Positions};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The columns of streams, tables and views, by name.
+pub(crate) type Schemas = BTreeMap<String, Arc<Schema>>;
+
+/// Marks a query that may use the operators and the meanings which release `ecff041c` lacks.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct SecondPlan {
+    /// The columns that its sources had when it was created, as in [`Context::schemas`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub schemas: Schemas,
+}
+
+impl SecondPlan {
+    /// Gives a context this plan, or else the first.
+    pub fn applied_to(plan: Option<&SecondPlan>, mut context: Context) -> Context {
+        context.needs_first_plan = plan.is_none();
+        context.schemas = plan.map(|plan| plan.schemas.clone()).unwrap_or_default();
+        context
+    }
+}
+
+/// A stream or a view that a statement names.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Input {
+    Stream(StreamInput),
+    View(ViewCopy),
+}
+
+/// One use of a stream. A query reads a stream once, even if it and its views use the stream from different positions.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct StreamInput {
+    pub name: String,
+    /// For each shard, the LSN and the batch index of the first record to process.
+    pub start: Vec<(ShardId, Lsn, u32)>,
+}
+
+/// The definition of a view at the time when a query copied it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ViewCopy {
+    pub name: String,
+    /// The id of the view's state. A view that is rebuilt or created again has another one.
+    pub task: String,
+    pub sql: String,
+    pub dialect: u32,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub parameters: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub chose_first_dialect: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second_plan: Option<SecondPlan>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_table: bool,
+    pub generation: u16,
+    /// The streams start at the positions that belong to the copied state.
+    pub inputs: Vec<Input>,
+}
+
+impl StreamInput {
+    /// Moves the start of each shard forward to its position, if it has one.
+    pub fn advance(&mut self, positions: &Positions) {
+        for (shard, batch, offset) in &mut self.start {
+            (*batch, *offset) = positions.get(shard).copied().unwrap_or_default().max((*batch, *offset));
+        }
+    }
+}
+
+impl Input {
+    pub fn as_stream(&self) -> Option<&StreamInput> {
+        match self {
+            Input::Stream(stream) => Some(stream),
+            Input::View(_) => None,
+        }
+    }
+
+    pub fn as_view(&self) -> Option<&ViewCopy> {
+        match self {
+            Input::Stream(_) => None,
+            Input::View(view) => Some(view),
+        }
+    }
+
+    /// Whether this is a table, or a view that reads only tables.
+    pub fn is_of_tables(&self) -> bool {
+        self.as_view().is_some_and(|view| view.is_table || view.inputs.iter().all(Input::is_of_tables))
+    }
+
+    /// Applies [`StreamInput::advance`] to this stream, or to the streams behind this view.
+    pub fn advance(&mut self, positions: &Positions) {
+        match self {
+            Input::Stream(stream) => stream.advance(positions),
+            Input::View(view) => view.inputs.iter_mut().for_each(|input| input.advance(positions)),
+        }
+    }
+
+    /// Whether both are the same stream. Start positions do not count, and a stream that was created again has other shards.
+    pub fn is_same_stream(&self, other: &Input) -> bool {
+        let (Input::Stream(one), Input::Stream(other)) = (self, other) else { return false };
+        one.start.iter().map(|start| start.0).eq(other.start.iter().map(|start| start.0))
+    }
+
+    /// Whether both are the same stream, or the same definition of a view.
+    pub fn is_same(&self, other: &Input, engine: &dyn Engine) -> bool {
+        match (self, other) {
+            (Input::View(one), Input::View(other)) => one.is_same(other, engine),
+            _ => self.is_same_stream(other),
+        }
+    }
+}
+
+impl ViewCopy {
+    /// Whether both have the same `SELECT`, sources and origin of their state.
+    pub fn is_same(&self, other: &ViewCopy, engine: &dyn Engine) -> bool {
+        let has_same_select = || {
+            let [one, other] = [self, other].map(|view| parse_stored(engine, &view.sql, &view.context()));
+            one.is_ok_and(|(one, _)| other.is_ok_and(|(other, _)| is_same_select(&one, &other)))
+        };
+        (&self.task, self.generation, self.dialect, &self.parameters)
+            == (&other.task, other.generation, other.dialect, &other.parameters)
+            && self.second_plan.is_some() == other.second_plan.is_some()
+            && (self.sql == other.sql || has_same_select())
+            && self.inputs.len() == other.inputs.len()
+            && self.inputs.iter().zip(&other.inputs).all(|(one, other)| one.is_same(other, engine))
+    }
+
+    fn context(&self) -> Context {
+        let mut context = Context::new(Dialect(self.dialect)).with_parameters(&self.parameters);
+        context.chose_first_dialect = self.chose_first_dialect;
+        SecondPlan::applied_to(self.second_plan.as_ref(), context)
+    }
+
+    fn to_source(&self, engine: &dyn Engine, streams: &[&str]) -> Result<Source, SqlError> {
+        let mut context = self.context();
+        let (query, _) = parse_stored(engine, &self.sql, &context)?;
+        (context.generation, context.sources) = (self.generation, to_sources(engine, &self.inputs, streams)?);
+        Ok(Source::View { query, context })
+    }
+}
+
+/// Lists the inputs and, after each view, the inputs behind it.
+pub(crate) fn flatten(inputs: &[Input]) -> Vec<&Input> {
+    let mut all = Vec::new();
+    for input in inputs {
+        all.push(input);
+        all.extend(input.as_view().into_iter().flat_map(|view| flatten(&view.inputs)));
+    }
+    all
+}
+
+/// Lists the names of the distinct streams, including those behind views. This order gives each stream its index.
+pub(crate) fn stream_names(inputs: &[Input]) -> Vec<&str> {
+    let mut names = Vec::new();
+    for stream in flatten(inputs).into_iter().filter_map(Input::as_stream) {
+        if !names.contains(&stream.name.as_str()) {
+            names.push(stream.name.as_str());
+        }
+    }
+    names
+}
+
+/// Lists the streams and tables whose rights give access to the rows of these inputs. A table hides the stream that it follows.
+pub(crate) fn protected_names(inputs: &[Input]) -> Vec<&str> {
+    let names = inputs.iter().flat_map(|input| match input {
+        Input::Stream(stream) => vec![stream.name.as_str()],
+        Input::View(table) if table.is_table => vec![table.name.as_str()],
+        Input::View(view) => protected_names(&view.inputs),
+    });
+    names.collect()
+}
+
+/// Returns the earliest record that any use needs from each shard.
+pub(crate) fn earliest_starts(inputs: &[Input]) -> Positions {
+    let mut earliest = Positions::new();
+    for stream in flatten(inputs).into_iter().filter_map(Input::as_stream) {
+        for &(shard, batch, offset) in &stream.start {
+            let start = earliest.entry(shard).or_insert((batch, offset));
+            *start = (*start).min((batch, offset));
+        }
+    }
+    earliest
+}
+
+/// Returns the value of [`Context::sources`] for the inputs of a query.
+///
+/// # Errors
+/// The statement of a view cannot be parsed.
+pub(crate) fn context_sources(engine: &dyn Engine, inputs: &[Input]) -> Result<Vec<Source>, SqlError> {
+    match inputs.iter().any(|input| input.as_view().is_some()) {
+        true => to_sources(engine, inputs, &stream_names(inputs)),
+        false => Ok(Vec::new()),
+    }
+}
+
+fn to_sources(engine: &dyn Engine, inputs: &[Input], streams: &[&str]) -> Result<Vec<Source>, SqlError> {
+    let source = |input: &Input| match input {
+        Input::Stream(StreamInput { name, start }) => {
+            let index = streams.iter().position(|stream| stream == name).unwrap_or_default();
+            Ok(Source::Stream { index, start: start.clone() })
+        }
+        Input::View(view) => view.to_source(engine, streams),
+    };
+    inputs.iter().map(source).collect()
+}
+
+/// Parses the stored statement of a query, and returns its `SELECT` and options. Names lack the query's namespace.
+pub(crate) fn parse_stored(
+    engine: &dyn Engine,
+    sql: &str,
+    context: &Context,
+) -> Result<(Query, Options), SqlError> {
+    let refused = |text: &str| Err(SqlError { class: "Codegen", at: None, text: text.to_owned() });
+    if context.dialect > engine.dialect() {
+        return refused("the query needs a later release than this node has");
+    }
+    if let Command::Statement(statement) | Command::IfNotExists(statement) = engine.parse(sql, context)?
+        && let Statement::CreateStreamAs { query, options, .. }
+        | Statement::InsertSelect { query, options, .. }
+        | Statement::CreateView { query, options, .. }
+        | Statement::Select { query, options, emits: true } = statement
+    {
+        return Ok((query, options));
+    }
+    refused("the stored statement is not a query")
+}
+
+/// Whether two queries have the same text, apart from the final semicolon.
+pub(crate) fn is_same_select(one: &Query, other: &Query) -> bool {
+    let is_ending = |last: char| last == ';' || last.is_whitespace();
+    one.text.trim_end_matches(is_ending) == other.text.trim_end_matches(is_ending)
+}

@@ -1,0 +1,10 @@
+//! The stored form of queries: definitions, status reports and their catalog.
+
+pub(super) mod catalog;
+pub(super) mod definition;
+pub(super) mod inputs;
+pub(super) mod pending_holds;
+pub(super) mod release;
+pub(super) mod report;
+pub(super) mod rights;
+pub(super) mod statement;

@@ -1,0 +1,191 @@
+//! The status report of a query, which its owner stores for other nodes to read.
+
+use crate::store::{Lsn, ShardId, StoreError, now_ms};
+use crate::stream::holds::RemovedUnread;
+use crate::task::{Activity, DesiredState, Intent, Status};
+use bytes::Bytes;
+use hstream_query as engine;
+use hstreamdb_proto::api::TaskStatusPb;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The reason for records that were removed before a query read them.
+pub(crate) const GONE: &str = "gone";
+
+/// The status, counters and positions of a query.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// The task status.
+    pub task: Status,
+    /// Rows read, across all runs.
+    pub read: u64,
+    /// Results written.
+    pub written: u64,
+    /// Dropped rows, by reason.
+    pub dropped: BTreeMap<String, Dropped>,
+    /// The next batch to read in each shard.
+    pub positions: Vec<(ShardId, Lsn)>,
+    /// Size of the query's state in bytes.
+    pub held_bytes: u64,
+    /// The warnings about the statement, such as a field that no record has had.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
+    /// The reason why results wait although the query has read all records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub holdup: Option<Holdup>,
+    /// Results written when the query first had no work left, which include those for the rows of the views that it reads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub initial_results: Option<u64>,
+    /// The records that were removed before the query read them, after [`Report::count_removed`].
+    #[serde(skip)]
+    pub removed_unread: RemovedUnread,
+}
+
+/// A warning that is not about particular rows.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Warning {
+    /// A short, stable category.
+    pub reason: String,
+    /// A sentence for the user.
+    pub message: String,
+}
+
+/// A wait for the event-time watermark.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Holdup {
+    /// The cause, as a clause.
+    pub cause: String,
+    /// When the wait ends without further rows, in milliseconds since the Unix epoch.
+    pub until_ms: Option<u64>,
+}
+
+impl Holdup {
+    /// Returns `None` if the wait has ended.
+    fn describe(&self, now_ms: u64) -> Option<String> {
+        let time = match self.until_ms {
+            Some(until) => format!(" for up to {} s more", until.checked_sub(now_ms)?.div_ceil(1000)),
+            None => String::new(),
+        };
+        Some(format!("waits{time}: {}; WITH (IDLE_TIMEOUT = INTERVAL …) shortens the wait", self.cause))
+    }
+}
+
+/// Converts the warnings of a run to their stored form.
+pub fn warnings(stats: &engine::QueryStats) -> Vec<Warning> {
+    let warnings = stats.warnings().into_iter();
+    warnings.map(|warning| Warning { reason: warning.reason.to_owned(), message: warning.message }).collect()
+}
+
+/// Rows that were dropped for one reason.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Dropped {
+    /// The number of rows.
+    pub rows: u64,
+    /// The id of the last dropped row, if it was a single record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last: Option<String>,
+    /// The error of the last dropped row.
+    pub why: String,
+}
+
+/// Converts the dropped rows of a run to their stored form.
+pub fn dropped_rows(status: &engine::Status) -> BTreeMap<String, Dropped> {
+    let dropped = status.dropped.iter().map(|(reason, dropped)| {
+        let last = dropped.last.map(|(shard, batch, index)| format!("{shard}-{batch}-{index}"));
+        (reason.clone(), Dropped { rows: dropped.rows, last, why: dropped.why.clone() })
+    });
+    dropped.collect()
+}
+
+impl Report {
+    /// Builds the report of a running query.
+    pub fn now(task: Status, stats: &engine::QueryStats) -> Report {
+        let now = stats.now();
+        let dropped = dropped_rows(&now);
+        let waits_for = now.waits.map(|why| (why, None));
+        Report {
+            task: Status { waits_for, ..task },
+            read: now.read,
+            written: now.written,
+            dropped,
+            positions: now.positions.into_iter().collect(),
+            held_bytes: now.held_bytes as u64,
+            warnings: warnings(stats),
+            holdup: stats.holdup().map(|holdup| Holdup { cause: holdup.cause, until_ms: holdup.until_ms }),
+            initial_results: stats.initial_results(),
+            removed_unread: RemovedUnread::default(),
+        }
+    }
+
+    /// Enters the number of removed records. A run counts only its gaps, which are a lower bound.
+    pub(in crate::query) fn count_removed(&mut self, counted: RemovedUnread) {
+        let gaps = self.dropped.get(GONE).map_or(0, |gone| gone.rows);
+        let removed = if gaps > counted.records {
+            RemovedUnread { records: gaps, is_lower_bound: true }
+        } else {
+            counted
+        };
+        self.removed_unread = removed;
+        if removed.records > 0 {
+            let gone = self.dropped.entry(GONE.to_owned()).or_default();
+            (gone.rows, gone.why) =
+                (removed.records, format!("{removed} that retention or a trim removed unread"));
+        }
+    }
+
+    /// Whether two reports differ in more than their numbers: in the status, the warnings, or the reasons for dropped rows.
+    pub fn differs_in_state(&self, other: &Report) -> bool {
+        self.task != other.task
+            || self.warnings != other.warnings
+            || !self.dropped.keys().eq(other.dropped.keys())
+    }
+
+    pub fn encode(&self) -> Result<Bytes, StoreError> {
+        let text = serde_json::to_vec(self);
+        text.map(Bytes::from).map_err(|error| StoreError::Io(format!("the status of a query: {error}")))
+    }
+
+    /// Decodes a report. An unreadable report is treated as empty.
+    pub fn decode(value: &[u8]) -> Report {
+        serde_json::from_slice(value).unwrap_or_default()
+    }
+
+    /// Returns the state in the form that the protocol uses.
+    pub fn state(&self, intent: Intent, terminated: bool) -> TaskStatusPb {
+        match (intent.wanted, self.task.activity) {
+            (DesiredState::Paused, _) if terminated => TaskStatusPb::TaskTerminated,
+            (DesiredState::Deleted, _) => TaskStatusPb::TaskTerminated,
+            (DesiredState::Paused, _) => TaskStatusPb::TaskPaused,
+            // The owner of a new query has not written its first report yet.
+            (DesiredState::Running, Activity::New) if intent == Intent::NEW => TaskStatusPb::TaskRunning,
+            (DesiredState::Running, _) if self.task.revision != intent.revision => TaskStatusPb::TaskResuming,
+            (DesiredState::Running, Activity::Completed) => TaskStatusPb::TaskTerminated,
+            (DesiredState::Running, Activity::Failed) if self.task.is_final() => TaskStatusPb::TaskAborted,
+            (DesiredState::Running, Activity::Failed | Activity::Stranded) => TaskStatusPb::TaskResuming,
+            (DesiredState::Running, _) => TaskStatusPb::TaskRunning,
+        }
+    }
+
+    /// Like [`Report::trouble`], and also explains why a healthy query emits no results yet.
+    pub fn trouble_or_wait(&self, intent: Intent) -> Option<String> {
+        let is_running = self.state(intent, false) == TaskStatusPb::TaskRunning;
+        self.trouble().or_else(|| self.holdup.as_ref().filter(|_| is_running)?.describe(now_ms()))
+    }
+
+    /// Returns the messages of the warnings.
+    pub fn warning_messages(&self) -> Vec<String> {
+        self.warnings.iter().map(|warning| warning.message.clone()).collect()
+    }
+
+    /// Returns the reason why the query is stalled or has failed, as a clause, or `None` if it is healthy.
+    pub fn trouble(&self) -> Option<String> {
+        if let Some((what, _)) = &self.task.waits_for {
+            return Some(format!("waits: {what}"));
+        }
+        self.task.why.clone().filter(|_| matches!(self.task.activity, Activity::Failed | Activity::Stranded))
+    }
+}

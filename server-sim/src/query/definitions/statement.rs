@@ -1,0 +1,166 @@
+//! Statements that create a query.
+
+use super::definition::Definition;
+use super::inputs::is_same_select;
+use crate::error::{Class, ServerError};
+use crate::stream::StreamId;
+use hstream_query::Engine;
+use hstream_query::engine::{Command, Context, Dialect, Options, Query, SqlError, Statement};
+use std::time::Duration;
+
+/// Default retention of a stream that is created for a query.
+const DEFAULT_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// A request to create a query.
+#[derive(Debug, Clone)]
+pub struct NewQuery {
+    /// Name of the query, already validated.
+    pub id: String,
+    /// `CREATE STREAM … AS SELECT …`, `CREATE VIEW …` or `INSERT INTO … SELECT …`. For a push query, its `SELECT`.
+    pub sql: String,
+    /// Prefix for the stream names in the statement.
+    pub namespace: String,
+    /// The values of the statement's parameters, as in [`Context::parameters`].
+    pub parameters: String,
+    /// The default dialect of the node that the client called. `None` is the latest.
+    pub default_dialect: Option<Dialect>,
+}
+
+/// A parsed statement that creates a query, with the namespace applied to its names.
+pub(crate) struct NewStatement {
+    /// The text to store.
+    pub sql: String,
+    pub context: Context,
+    pub query: Query,
+    /// The name of the result stream or view.
+    pub result: String,
+    pub into: QueryTarget,
+    pub options: Options,
+    /// The option `HOLD_RECORDS`, which the text lacks.
+    pub holds_records: Option<bool>,
+    /// The prefix that the names have here, and lack in the text.
+    pub namespace: String,
+    or_replace: bool,
+}
+
+/// The kind of output of a query.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum QueryTarget {
+    /// An existing stream.
+    Stream,
+    /// A stream that is created for the query.
+    NewStream,
+    /// A view.
+    View,
+}
+
+/// Converts the error of an invalid or unsupported statement for the client.
+pub(crate) fn invalid_sql(error: &SqlError) -> ServerError {
+    ServerError::new(Class::InvalidQuerySql, error.to_string())
+}
+
+/// Refuses a valid statement for a reason that the engine cannot see.
+pub(crate) fn refused(text: String) -> ServerError {
+    invalid_sql(&SqlError { class: "Codegen", at: None, text })
+}
+
+/// Refuses a view or a table with the name of this one.
+pub(crate) fn name_taken(view: &Definition) -> ServerError {
+    let name = &view.result.name;
+    match view.is_table {
+        true => ServerError::new(
+            Class::ViewExists,
+            format!("{name} is a table; change it with ALTER TABLE, or drop it first"),
+        ),
+        false => ServerError::new(Class::ViewExists, name.as_str()),
+    }
+}
+
+/// Returns the replication factor, retention in seconds and shard count of a new result stream.
+pub(crate) fn made_as(options: &Options) -> (Option<u32>, u32, u32) {
+    let kept = options.duration.unwrap_or(DEFAULT_RETENTION);
+    // Zero means unlimited, so a fraction of a second is rounded up.
+    let kept = u32::try_from(kept.as_secs().max(u64::from(!kept.is_zero()))).unwrap_or(u32::MAX);
+    (options.replicate, kept, options.shards.unwrap_or(1))
+}
+
+impl Definition {
+    /// Returns the stream that the statement has created, if any, and the retention in seconds that it gave that stream.
+    pub fn created_stream(&self, engine: &dyn Engine) -> Option<(StreamId, u32)> {
+        match self.own_stream() {
+            Some(own) => Some((own.stream, made_as(&self.parse(engine).ok()?.1).1)),
+            None => Some((self.result.stream, self.result.made?.1)),
+        }
+    }
+}
+
+impl NewStatement {
+    /// Returns `None` for a statement that creates no query. The caller handles `IF NOT EXISTS`.
+    pub fn of(command: Command, sql: &str, context: &Context, namespace: &str) -> Option<NewStatement> {
+        let (Command::Statement(statement) | Command::IfNotExists(statement)) = command else { return None };
+        let (mut query, mut result, into, mut options, or_replace) = match statement {
+            Statement::CreateStreamAs { name, query, options, or_replace } => {
+                (query, name, QueryTarget::NewStream, options, or_replace)
+            }
+            Statement::InsertSelect { stream, query, options } => {
+                (query, stream, QueryTarget::Stream, options, false)
+            }
+            Statement::CreateView { name, query, options, or_replace } => {
+                (query, name, QueryTarget::View, options, or_replace)
+            }
+            _ => return None,
+        };
+        for name in query.sources.iter_mut().chain([&mut result]).chain(&mut options.dead_letters) {
+            name.insert_str(0, namespace);
+        }
+        let (sql, context, namespace) = (sql.to_owned(), context.clone(), namespace.to_owned());
+        Some(NewStatement {
+            sql,
+            context,
+            query,
+            result,
+            into,
+            options,
+            holds_records: None,
+            namespace,
+            or_replace,
+        })
+    }
+
+    /// The statement of a push query. Its result stream gets a hidden name later.
+    pub fn of_push(query: Query, options: Options, sql: &str, context: Context) -> NewStatement {
+        let (sql, result, into) = (sql.to_owned(), String::new(), QueryTarget::NewStream);
+        NewStatement {
+            sql,
+            context,
+            query,
+            result,
+            into,
+            options,
+            holds_records: None,
+            namespace: String::new(),
+            or_replace: false,
+        }
+    }
+
+    /// Sets the option `HOLD_RECORDS`.
+    pub fn holding(self, holds_records: Option<bool>) -> NewStatement {
+        NewStatement { holds_records, ..self }
+    }
+
+    /// Returns whether this statement replaces that of `existing`.
+    pub fn replaces(&self, existing: &Definition) -> bool {
+        let is_same = match self.into {
+            QueryTarget::Stream => false,
+            QueryTarget::NewStream => existing.result.made.is_some(),
+            QueryTarget::View => existing.is_view && !existing.is_table,
+        };
+        self.or_replace && is_same && existing.result.name == self.result
+    }
+
+    /// Returns whether `stored` has the same `SELECT`, dialect and parameters.
+    pub fn repeats(&self, engine: &dyn Engine, stored: &Definition) -> bool {
+        (self.context.dialect, &self.context.parameters) == (stored.dialect(), &stored.context().parameters)
+            && stored.parse(engine).is_ok_and(|(query, _)| is_same_select(&query, &self.query))
+    }
+}

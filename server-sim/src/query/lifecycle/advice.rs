@@ -1,0 +1,166 @@
+//! The warnings of `CREATE`: the ways in which a query differs from its `SELECT` over stored records, and names that
+//! are already in use.
+
+use crate::auth::{Principal, Right};
+use crate::error::{Result, ServerError};
+use crate::query::definitions::definition::Definition;
+use crate::query::definitions::inputs::Input;
+use crate::query::running::manager::Queries;
+use hstream_query::engine::{Context, Dialect, Statement};
+use hstream_query::internal::{Release, quoted_name};
+use std::collections::BTreeSet;
+use tonic::Code;
+
+/// The keywords with which a query over streams can withdraw a result.
+const WITHDRAWING_WORDS: [&str; 3] = ["HAVING", "QUALIFY", "EXCEPT"];
+
+fn shared_name(name: &str) -> String {
+    format!(
+        "{name} is both a stream and a view: a continuous query reads the stream, and a SELECT that ends reads the view; \
+         give one of them another name"
+    )
+}
+
+impl Queries {
+    /// Returns the warnings for a query that was just created or replaced.
+    pub async fn advice(&self, query: &Definition) -> Vec<String> {
+        let mut warnings = Vec::from_iter(query.notice.clone());
+        warnings.extend(self.prepare_holds(query).await.unwrap_or_default());
+        warnings.extend(self.unpartitioned_results(query));
+        if query.dialect() == Dialect::FIRST {
+            return warnings;
+        }
+        if query.is_view && query.notice.is_none() {
+            warnings.extend(self.skipped_records(&query.inputs()));
+        }
+        if let (Ok(engine), Ok((select, context))) = (self.context.engine(), self.stored(query)) {
+            warnings.extend(engine.warnings(&select, &context));
+        }
+        warnings.extend(self.context.outdated_copies(query).map(|warning| warning.message));
+        warnings.extend(self.shared_names(query));
+        warnings.extend(self.kept_deletions(query));
+        warnings.extend(self.sampled_warnings(query).await);
+        warnings
+    }
+
+    /// Returns a warning for each name in a statement that both a stream and a view have.
+    fn shared_names(&self, query: &Definition) -> Vec<String> {
+        let inputs = query.inputs();
+        let streams = inputs.iter().filter_map(Input::as_stream).map(|stream| stream.name.as_str());
+        let is_new = query.is_view || query.result.made.is_some();
+        let names: BTreeSet<&str> = streams.chain(is_new.then_some(query.result.name.as_str())).collect();
+        let is_shared = |name: &&str| {
+            let is_view = self.context.catalog.read().view(name).is_some_and(|view| !view.is_table);
+            is_view && self.context.streams.by_name(name).is_some()
+        };
+        names.into_iter().filter(is_shared).map(shared_name).collect()
+    }
+
+    /// Checks the name of a new stream. Returns a warning if a view has it.
+    ///
+    /// # Errors
+    /// `ALREADY_EXISTS` if a table that follows another stream has it.
+    pub fn check_stream_name(&self, caller: &Principal, name: &str) -> Result<Option<String>> {
+        let view = self.context.catalog.read().view(name).cloned();
+        // The creation reports a missing right.
+        let Some(view) = view.filter(|_| caller.check(Right::Manage, name).is_ok()) else { return Ok(None) };
+        if view.is_table && view.own_stream().is_none() {
+            let text =
+                format!("{name} is a table, which would hide the stream; give the stream another name");
+            return Err(ServerError::plain(Code::AlreadyExists, text));
+        }
+        Ok((!view.is_table).then(|| shared_name(name)))
+    }
+
+    /// Returns the warning for a query that fills a table, if it may withdraw results and cannot tell the table.
+    fn kept_deletions(&self, query: &Definition) -> Option<String> {
+        let name = &query.result.name;
+        self.context.filled_table(query)?;
+        let (inputs, words) = (query.inputs(), self.context.engine().ok()?.words(&query.sql));
+        let may_withdraw = inputs.iter().all(|input| input.as_view().is_some())
+            || WITHDRAWING_WORDS.iter().any(|word| words.has(word));
+        let has_column = self.columns_of(query).ok()?.iter().any(|(_, source)| source == "CHANGE_COLUMN");
+        (may_withdraw && !has_column).then(|| {
+            format!(
+                "a row that leaves the result of the SELECT stays in table {name}; to delete it there, give both the table \
+                 and the SELECT the option WITH (CHANGE_COLUMN = 'op')"
+            )
+        })
+    }
+
+    /// Returns the warning for `CREATE TABLE IF NOT EXISTS`, if the name has other columns, another key or is a view.
+    pub fn other_table(
+        &self,
+        caller: &Principal,
+        statement: &Statement,
+        context: &Context,
+    ) -> Option<String> {
+        let Statement::CreateView { name, query, .. } = statement else { return None };
+        let wanted = self.context.engine().ok()?.table(query, context)?.schema;
+        let existing = self.context.catalog.read().view(name).cloned()?;
+        existing.check_see(caller).ok()?;
+        if !existing.is_table {
+            return Some(format!("{name} already exists as a view, so no table was created"));
+        }
+        (*self.schema_of(&existing).ok()?? != wanted).then(|| {
+            format!(
+                "table {name} already exists with other columns or another key; SHOW CREATE TABLE has them"
+            )
+        })
+    }
+
+    /// Returns the warning for a query that fills a table with several shards, while a node would not partition its results.
+    fn unpartitioned_results(&self, query: &Definition) -> Option<String> {
+        let table = self.context.filled_table(query)?;
+        table.own_stream().filter(|own| own.start.len() > 1)?;
+        Some(format!(
+            "node {} runs an earlier release, which can reorder the changes of a row of {}; upgrade it, or select the primary key AS @key",
+            self.nodes_before(Release::new(0, 8)).first()?,
+            table.reader_id()
+        ))
+    }
+
+    /// Returns the warning for a paused or terminated query that suspends the retention of a stream, or for a table that does not.
+    pub fn stop_warning(&self, id: &str) -> Option<String> {
+        let (query, streams) = (self.manager.definition(id)?, &self.context.streams);
+        let has_retention = |stream| {
+            streams
+                .by_id(stream)
+                .is_some_and(|stream| stream.backlog_secs > 0 || streams.retention_bytes(&stream) > 0)
+        };
+        let (subject, held) = (query.reader_id(), self.context.held_streams(&query));
+        if self.node_without_holds().is_none() && held.iter().copied().any(has_retention) {
+            return Some(format!(
+                "{subject} holds its unread records beyond their retention, until it is resumed or dropped"
+            ));
+        }
+        let remedy = match held.is_empty() {
+            true => format!(
+                "ALTER TABLE {} SET (HOLD_RECORDS = TRUE) keeps them",
+                quoted_name(&query.result.name)
+            ),
+            false => "its hold begins once all nodes run release 0.8".to_owned(),
+        };
+        (query.is_table && has_retention(query.sources.first()?.stream)).then(|| {
+            format!("{subject} loses the changes that the retention of its stream removes before RESUME QUERY {id}; {remedy}")
+        })
+    }
+
+    /// Returns the warning for a view that starts after stored records of the streams that it names.
+    pub(in crate::query) fn skipped_records(&self, inputs: &[Input]) -> Option<String> {
+        let log = &self.context.records;
+        let skipping = inputs.iter().filter_map(Input::as_stream).filter(|stream| {
+            stream
+                .start
+                .iter()
+                .any(|(shard, start, _)| log.trim_point(*shard).is_ok_and(|first| first < *start))
+        });
+        let names: Vec<&str> = skipping.map(|stream| stream.name.as_str()).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "the view ignores the records that were already in {}; to include them, drop the view and create it WITH (START = EARLIEST)",
+                names.join(" and ")
+            )
+        })
+    }
+}

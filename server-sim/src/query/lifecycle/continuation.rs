@@ -1,0 +1,221 @@
+//! Decides what becomes of the state of a query whose statement is replaced.
+
+use crate::error::Result;
+use crate::query::definitions::definition::{Definition, start_positions};
+use crate::query::definitions::inputs::{Input, StreamInput};
+use crate::query::definitions::report::GONE;
+use crate::query::definitions::statement::{NewStatement, refused};
+use crate::query::running::manager::Queries;
+use hstream_query::Engine;
+use hstream_query::engine::Dialect;
+use hstream_query::internal::Replacement;
+
+const GROUPS_DISCARDED: &str = "the new statement groups rows differently, so the query has discarded its groups and counts only new records";
+const GROUPS_KEPT: &str = "the source no longer has all records that the view has counted, so the view keeps its groups \
+                           instead of reading the source again";
+const RECORDS_MISSING: &str = "the view was rebuilt, but its source no longer has all records that the view had counted, so it \
+                               counts only the remaining ones";
+const STATE_DISCARDED: &str = "the statement or one of its views has changed, so the query has discarded its state; it starts \
+                               from the current rows of its views and from the unread records of its streams";
+const TYPES_CHANGED: &str = "the declared columns of a source have changed, so the query has discarded its state and counts only \
+                             new records";
+const FIRST_PLAN_KEPT: &str = "the query keeps its state, and with it the plan of an earlier release; to get the current plan, \
+                               drop the query and create it again";
+
+/// The effect of a replacement on the state of its query.
+#[derive(Debug, Clone)]
+pub(crate) enum Continuation {
+    /// The query keeps its position. The notice says what it does not keep, or not do.
+    Resume { notice: Option<String> },
+    /// The query keeps its position in the streams that it names, discards its state, and copies its views again.
+    Reset { notice: Option<String> },
+    /// The view starts again with empty state: where it once began, or else at the oldest records of its sources. The notice says
+    /// what it can no longer count.
+    Rebuild { keeps_start: bool, notice: Option<String> },
+}
+
+impl Queries {
+    /// `after` has the new statement and its sources. It gets the first plan if only the second would cost the query its state.
+    pub(super) async fn continuation(
+        &self,
+        before: &Definition,
+        after: &mut Definition,
+        new: &NewStatement,
+    ) -> Result<Continuation> {
+        let chosen = self.continuation_as(before, after, new).await;
+        if before.has_first_plan()
+            && !after.has_first_plan()
+            && !matches!(chosen, Ok(Continuation::Resume { .. }))
+            && let Some(first) = self.with_first_plan(after)
+            && let Ok(Continuation::Resume { notice: None }) = self.continuation_as(before, &first, new).await
+        {
+            if self.can_rebuild(before, after).await? {
+                return Ok(Continuation::Rebuild { keeps_start: true, notice: None });
+            }
+            *after = first;
+            return Ok(Continuation::Resume { notice: Some(FIRST_PLAN_KEPT.to_owned()) });
+        }
+        chosen
+    }
+
+    async fn continuation_as(
+        &self,
+        before: &Definition,
+        after: &Definition,
+        new: &NewStatement,
+    ) -> Result<Continuation> {
+        let engine = &**self.context.engine()?;
+        let (old_inputs, new_inputs) = (before.inputs(), after.inputs());
+        let has_same_views = have_same_views(engine, &old_inputs, &new_inputs);
+        let (select, context) = self.stored(after)?;
+        let stored = before.parse(engine).and_then(|old| Ok((old, before.plan_context(engine)?))).ok();
+        let old = stored.as_ref().map(|((query, _), context)| (query, context));
+        let compared = old.filter(|_| after.dialect() > Dialect::FIRST);
+        let changes = compared.map(|old| engine.replacement(old, (&select, &context))).unwrap_or_default();
+        let repeats = has_same_views && new.repeats(engine, before);
+        // Such a view is computed from the current rows of its tables, so a rebuild loses nothing.
+        let is_complete =
+            after.is_view && !after.has_first_plan() && new_inputs.iter().all(Input::is_of_tables);
+        if is_complete && has_same_views && self.has_lost_changes(before).await? {
+            return Ok(Continuation::Rebuild { keeps_start: false, notice: None });
+        }
+        if repeats && !changes.changes_types && before.has_first_plan() == after.has_first_plan() {
+            return Ok(Continuation::Resume { notice: None });
+        }
+        // A statement that an earlier release accepted by mistake no longer parses, and its state is wrong.
+        let was_pipeline = old.is_none_or(|(query, context)| engine.is_pipeline(query, context));
+        let was_grouped = old.is_some_and(|(query, _)| query.is_grouped);
+        let has_pipeline = was_pipeline || engine.is_pipeline(&select, &context);
+        let has_same_groups = has_same_views
+            && (!(was_grouped || has_pipeline)
+                || old.is_some_and(|old| engine.keeps_groups(old, (&select, &context))));
+        let changes_types = changes.changes_types && (was_grouped || has_pipeline);
+        let keeps_groups = has_same_groups && !changes_types;
+        let known = known_streams(&old_inputs, &new_inputs);
+        if !new.options.from_earliest || known.is_empty() {
+            let would_be_false =
+                if keeps_groups { changes.mixes_ages } else { changes_types && (repeats || has_same_groups) };
+            if would_be_false && self.can_rebuild(before, after).await? {
+                return Ok(Continuation::Rebuild { keeps_start: true, notice: None });
+            }
+            return Ok(match keeps_groups {
+                true => Continuation::Resume { notice: partial_counts(&changes, before.is_view) },
+                // A reset would keep the counts of dropped rows. It also knows which dead letters were written.
+                false if is_complete && after.dead_letters.is_none() => {
+                    Continuation::Rebuild { keeps_start: false, notice: None }
+                }
+                false if changes_types => Continuation::Reset { notice: Some(TYPES_CHANGED.to_owned()) },
+                false if has_pipeline || !has_same_views => Continuation::Reset {
+                    notice: ((was_pipeline || was_grouped) && !is_complete)
+                        .then(|| STATE_DISCARDED.to_owned()),
+                },
+                false => Continuation::Resume { notice: Some(GROUPS_DISCARDED.to_owned()) },
+            });
+        }
+        if repeats && keeps_groups {
+            return Ok(Continuation::Resume { notice: None });
+        }
+        if before.is_view {
+            let has_all_records = self.is_untrimmed(&known).await?;
+            if has_all_records || !keeps_groups {
+                let notice = (!has_all_records).then(|| RECORDS_MISSING.to_owned());
+                return Ok(Continuation::Rebuild { keeps_start: false, notice });
+            }
+        }
+        let streams = new_inputs.iter().filter_map(Input::as_stream).count();
+        let was_from_earliest = stored.as_ref().is_some_and(|((_, options), _)| options.from_earliest);
+        if keeps_groups && (was_from_earliest || known.len() < streams) {
+            let notices = before
+                .is_view
+                .then(|| GROUPS_KEPT.to_owned())
+                .into_iter()
+                .chain(partial_counts(&changes, false));
+            return Ok(Continuation::Resume {
+                notice: notices.reduce(|first, second| format!("{first}; {second}")),
+            });
+        }
+        let (id, name) = (&before.id, &before.result.name);
+        Err(refused(match before.is_view {
+            true => format!(
+                "START = EARLIEST would rebuild view {name}, but its source no longer has all records that the view has \
+                 counted; omit the option to keep the groups, or run DROP VIEW {name} first"
+            ),
+            false => format!(
+                "START = EARLIEST would write results to {name} a second time; omit the option to continue from the current \
+                 position, or run TERMINATE QUERY {id} and DROP STREAM {name} first"
+            ),
+        }))
+    }
+
+    /// Whether a view can count the same records again, without another effect. A join with a view would find other rows now.
+    async fn can_rebuild(&self, before: &Definition, after: &Definition) -> Result<bool> {
+        let (old_inputs, new_inputs) = (before.inputs(), after.inputs());
+        let known = known_streams(&old_inputs, &new_inputs);
+        let has_same_streams = known.len() == old_inputs.len() && known.len() == new_inputs.len();
+        Ok(before.is_view
+            && after.dead_letters.is_none()
+            && has_same_streams
+            && self.is_untrimmed(&known).await?)
+    }
+
+    /// Whether a query has skipped removed records, or will when it continues.
+    async fn has_lost_changes(&self, query: &Definition) -> Result<bool> {
+        // The live report is empty while the query restores its state.
+        let stored = self.context.catalog.read().report(&query.id).map(|report| (**report).clone());
+        let reports = [self.report_of(&query.id), stored.unwrap_or_default()];
+        let (log, starts) = (&self.context.records, start_positions(&query.sources));
+        log.catch_up(&Vec::from_iter(starts.keys().copied())).await?;
+        let is_behind = starts.iter().any(|(shard, (start, _))| {
+            let positions = reports.iter().flat_map(|report| &report.positions);
+            let next = positions.filter(|one| one.0 == *shard).fold(*start, |next, one| next.max(one.1));
+            log.trim_point(*shard).is_ok_and(|first| first > next)
+        });
+        Ok(is_behind || reports.iter().any(|report| report.dropped.contains_key(GONE)))
+    }
+
+    /// Whether the sources still have every record from the query's start positions on.
+    async fn is_untrimmed(&self, streams: &[&StreamInput]) -> Result<bool> {
+        let log = &self.context.records;
+        let starts = || streams.iter().flat_map(|stream| &stream.start);
+        log.catch_up(&Vec::from_iter(starts().map(|(shard, ..)| *shard))).await?;
+        Ok(starts().all(|(shard, start, _)| log.trim_point(*shard).is_ok_and(|first| first <= *start)))
+    }
+}
+
+/// Returns the warning for groups whose columns do not count the same records.
+fn partial_counts(changes: &Replacement, offers_rebuild: bool) -> Option<String> {
+    let columns = changes.new_columns.join(", ");
+    let effect = match changes {
+        Replacement { mixes_ages: true, .. } => format!(
+            "new aggregates count only new records and are combined with older ones, so the existing groups have false values in {columns}"
+        ),
+        _ if !columns.is_empty() => format!("new aggregates count only new records, which affects {columns}"),
+        Replacement { changes_condition: true, .. } => {
+            "the new WHERE applies only to new records, and the groups keep their earlier counts".to_owned()
+        }
+        _ => return None,
+    };
+    Some(match offers_rebuild {
+        true => format!(
+            "{effect}; to count the stored records again, drop the view and create it WITH (START = EARLIEST)"
+        ),
+        false => effect,
+    })
+}
+
+/// Lists the streams that both statements name.
+fn known_streams<'a>(old: &'a [Input], new: &[Input]) -> Vec<&'a StreamInput> {
+    old.iter()
+        .filter(|old| new.iter().any(|new| new.is_same_stream(old)))
+        .filter_map(Input::as_stream)
+        .collect()
+}
+
+/// Whether two statements name the same definitions of views, at the same indices.
+fn have_same_views(engine: &dyn Engine, old: &[Input], new: &[Input]) -> bool {
+    let are_in = |inputs: &[Input], others: &[Input]| {
+        let mut views = inputs.iter().enumerate().filter(|(_, input)| input.as_view().is_some());
+        views.all(|(index, view)| others.get(index).is_some_and(|other| other.is_same(view, engine)))
+    };
+    are_in(old, new) && are_in(new, old)
+}

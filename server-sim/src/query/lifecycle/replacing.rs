@@ -1,0 +1,171 @@
+//! Replaces the statement of a query.
+//!
+//! The query usually continues from its journal. It gets a copy of that journal when it moves to a later dialect or plan, a copy without
+//! state when a pipeline changes, and an empty journal when a view is rebuilt.
+
+use super::continuation::Continuation;
+use super::seeding::{copy_journal, copy_journal_without_state, seed_of, write_seed};
+use crate::auth::Principal;
+use crate::cluster::ownership::Claim;
+use crate::error::Result;
+use crate::query::definitions::definition::{Definition, Source};
+use crate::query::definitions::inputs::Input;
+use crate::query::definitions::statement::NewStatement;
+use crate::query::planning::resolving::Resolved;
+use crate::query::running::handle::QueryHandle;
+use crate::query::running::manager::{FLUSH_TIMEOUT, Queries, STOP_GRACE};
+use crate::query::running::run_loop::flush_results;
+use crate::task::{DesiredState, TaskHandle as _, checkpoint, new_task};
+use hstream_query::ViewState;
+use hstream_query::engine::{Dialect, SqlError};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::time::timeout;
+
+impl Queries {
+    /// Replaces the statement of a query. New sources start where the statement says.
+    pub(in crate::query) async fn replace(
+        &self,
+        caller: &Principal,
+        statement: NewStatement,
+        query: &Arc<QueryHandle>,
+        claim: Claim,
+    ) -> Result<()> {
+        let before = self.manager.find(query.name()).await?;
+        // A query that keeps its dialect makes no new demands on the nodes.
+        let is_upgrade = statement.context.dialect > before.dialect();
+        self.check_nodes(if is_upgrade { statement.context.dialect } else { Dialect::FIRST })?;
+        if statement.context.dialect < before.dialect() {
+            let (id, from, to) = (&before.id, before.dialect().0, statement.context.dialect.0);
+            let text =
+                format!("query {id} has SQL dialect {from}, and gets dialect {to} only if you drop it first");
+            return Err(self.sql_error(&SqlError { class: SqlError::DIALECT, at: None, text }));
+        }
+        before.check_create(caller)?;
+        let mut after = (*before).clone();
+        after.set_statement(statement.sql.clone(), &statement.context);
+        let mut resolved = self.resolve(caller, &statement.query, statement.context.dialect).await?;
+        resolved.store_in(&mut after);
+        let plan_notice = self.choose_plan(&mut after, resolved.schemas(&statement.namespace))?;
+        after.dead_letters = self.dead_letters(caller, &statement).await?;
+        after.check_create(caller)?;
+        after.set_hold(caller, statement.holds_records, Some(&before))?;
+        after.belongs_to(caller);
+        after.terminated = false;
+        let continuation = self.continuation(&before, &mut after, &statement).await?;
+        self.renew_targets(&mut after).await?;
+        self.check_cycle(&after)?;
+        self.begin_pending_hold(&after).await?;
+        let (mut kept, mut views) = (before.inputs(), BTreeMap::new());
+        let notice = match continuation {
+            Continuation::Resume { notice } => {
+                let copies = resolved.inputs.iter_mut().zip(&kept).filter(|(_, old)| old.as_view().is_some());
+                copies.for_each(|(new, old)| new.clone_from(old));
+                notice
+            }
+            Continuation::Reset { notice } => {
+                (after.generation, views) =
+                    (before.generation.wrapping_add(1), self.load_views(&mut resolved).await?);
+                notice
+            }
+            Continuation::Rebuild { keeps_start, notice } => {
+                (after.task, views) = (new_task(), self.load_views(&mut resolved).await?);
+                kept.retain(|_| keeps_start);
+                notice
+            }
+        };
+        self.start_streams(&mut resolved, statement.options.from_earliest, &kept).await?;
+        resolved.store_in(&mut after);
+        self.context.catalog.catch_up().await?;
+        let notices = notice.into_iter().chain(plan_notice).chain(self.outdated_readers(caller, &after));
+        after.notice = notices.reduce(|first, second| format!("{first}; {second}"));
+        // Once the run has ended, the journal has its final position. If a later step fails, the supervisor restarts the query.
+        query.end(STOP_GRACE).await;
+        self.stopped_views.evict(&before.id);
+        if let Err(error) = self.prepare_journal(&before, &mut after, &claim, resolved, views).await {
+            self.remove_replaced(&after, &before).await;
+            return Err(error);
+        }
+        let store = |wanted, definition: Definition| {
+            query.change(&claim, move |stored| {
+                let intent = stored.intent;
+                *stored = definition;
+                stored.intent = intent;
+                stored.intent.want(wanted);
+                Ok(())
+            })
+        };
+        let after = store(DesiredState::Running, after).await?;
+        if let Err(error) = self.confirm(&after).await {
+            store(before.intent.wanted, (*before).clone()).await?;
+            self.remove_replaced(&after, &before).await;
+            return Err(error);
+        }
+        let earlier = self.report_of(&after.id).task;
+        self.manager.start(query, claim, earlier, after.intent.revision);
+        tracing::info!(query = after.id, notice = after.notice, "the statement of a query was replaced");
+        self.remove_replaced(&before, &after).await;
+        self.redeclare_result(&before, &after).await
+    }
+
+    /// Gives `after` a journal of its own, if it cannot use that of `before`. `views` has the state of its new copies.
+    async fn prepare_journal(
+        &self,
+        before: &Definition,
+        after: &mut Definition,
+        claim: &Claim,
+        mut resolved: Resolved,
+        views: BTreeMap<u8, ViewState>,
+    ) -> Result<()> {
+        let context = &*self.context;
+        if after.task != before.task {
+            if before.dead_letters.is_some() {
+                let _ = timeout(FLUSH_TIMEOUT, flush_results(context, claim, before)).await;
+            }
+            self.create_journal(after).await?;
+            if !views.is_empty() {
+                write_seed(context, claim, after, seed_of(&resolved, views)).await?;
+            }
+        } else if after.generation != before.generation {
+            self.create_journal(after).await?;
+            let mut positions = copy_journal_without_state(context, claim, before, after).await?;
+            let old_inputs = before.inputs();
+            for input in &mut resolved.inputs {
+                let is_known = old_inputs.iter().any(|old| old.is_same_stream(input));
+                match input {
+                    Input::Stream(stream) if is_known => stream.advance(&positions),
+                    // The previous statement read this stream at most for a view, and perhaps from a later start.
+                    Input::Stream(stream) => {
+                        stream.start.iter().for_each(|(shard, ..)| _ = positions.remove(shard))
+                    }
+                    Input::View(_) => {}
+                }
+            }
+            resolved.store_in(after);
+            let mut seed = seed_of(&resolved, views);
+            seed.reported = positions;
+            write_seed(context, claim, after, seed).await?;
+        } else if after.needs_protected_journal() {
+            self.create_journal(after).await?;
+            copy_journal(context, claim, before, after).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the data that `replaced` needs and `current` does not. A failure does not affect the query.
+    async fn remove_replaced(&self, replaced: &Definition, current: &Definition) {
+        let removed = async {
+            if replaced.journal != current.journal {
+                self.drop_stream(&replaced.journal_name()).await?;
+            }
+            if replaced.task != current.task {
+                checkpoint::forget(&*self.context.meta, &replaced.saved()).await?;
+            }
+            let is_read = |source: &&Source| current.sources.iter().any(|one| one.stream == source.stream);
+            self.release(replaced.sources.iter().filter(|source| !is_read(source))).await
+        };
+        if let Err(error) = removed.await {
+            tracing::warn!(query = current.id, %error, "data of a replaced statement may remain until the next start");
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Starts the queries that this node owns, and removes orphaned query data.
+
+use super::temporary;
+use crate::cluster::ownership::{Kind, Ownership};
+use crate::error::Result;
+use crate::query::definitions::definition::{Definition, JOURNAL_PREFIXES, PUSH_RESULT_PREFIXES};
+use crate::query::running::context::QueryContext;
+use crate::query::running::manager::Queries;
+use crate::query::running::quiesce;
+use crate::store::{Expect, background, now_ms};
+use crate::task::{DesiredState, TaskHandle as _, Tasks};
+use async_trait::async_trait;
+use hstream_store::concurrently;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A journal of this age without a query is the remains of an interrupted creation.
+const ORPHAN_AGE: Duration = Duration::from_secs(600);
+/// Interval at which a node republishes its capabilities.
+const PUBLISH_INTERVAL: Duration = Duration::from_secs(10);
+
+impl Queries {
+    /// Starts running the queries that this node owns, until the manager is closed.
+    pub fn start(self: &Arc<Self>) {
+        let closed = self.manager.closed();
+        background::spawn(self.manager.supervise(Arc::downgrade(self)));
+        background::spawn(temporary::sweep(Arc::downgrade(self), closed.clone()));
+        let QueryContext { meta, quiesce, .. } = &*self.context;
+        background::spawn(quiesce::follow(meta.watch(quiesce::REQUEST), quiesce.clone(), closed.clone()));
+        let queries = Arc::downgrade(self);
+        background::spawn(async move {
+            let Some(mut terms) = queries.upgrade().map(|own| own.context.ownership.session().terms()) else {
+                return;
+            };
+            if let Some(queries) = queries.upgrade()
+                && let Err(error) = queries.clean().await
+            {
+                tracing::warn!(%error, "cannot remove orphaned query data; it remains until the next start");
+            }
+            loop {
+                terms.mark_unchanged();
+                let Some(queries) = queries.upgrade() else { return };
+                if let Err(error) = queries.publish_capabilities().await {
+                    tracing::debug!(%error, "cannot publish this node's SQL capabilities, retrying");
+                }
+                drop(queries);
+                tokio::select! {
+                    () = closed.cancelled() => return,
+                    Ok(()) = terms.changed() => {}
+                    () = tokio::time::sleep(PUBLISH_INTERVAL) => {}
+                }
+            }
+        });
+    }
+
+    /// Removes hidden streams whose query was never created, and keys whose query is gone.
+    async fn clean(&self) -> Result<()> {
+        let QueryContext { streams, catalog, .. } = &*self.context;
+        let old = now_ms().saturating_sub(u64::try_from(ORPHAN_AGE.as_millis()).unwrap_or(u64::MAX));
+        let hidden = JOURNAL_PREFIXES
+            .into_iter()
+            .chain(PUSH_RESULT_PREFIXES)
+            .flat_map(|prefix| streams.with_prefix(prefix));
+        let hidden: Vec<String> =
+            hidden.filter(|one| one.created_ms < old).map(|one| one.name.clone()).collect();
+        catalog.catch_up().await?;
+        for stream in hidden {
+            let is_used = catalog.read().definitions().any(|one| one.owns(&stream));
+            if !is_used {
+                self.drop_stream(&stream).await?;
+            }
+        }
+        let orphans = catalog.read().orphaned_keys();
+        concurrently::try_all(orphans.iter().map(|key| catalog.delete(key, Expect::Any))).await?;
+        Ok(())
+    }
+
+    /// Whether a query is a push query that was closed or has expired.
+    fn is_finished_push(&self, definition: &Definition) -> bool {
+        definition.is_push() && self.context.catalog.read().is_over(definition)
+    }
+
+    /// Returns whether the query's owner must start or delete it.
+    fn is_to_do(&self, definition: &Definition) -> bool {
+        let is_active = self.manager.known(&definition.id).is_some_and(|query| query.is_active());
+        self.is_finished_push(definition)
+            || (!is_active && self.report_of(&definition.id).task.leaves_to_do(definition.intent))
+    }
+}
+
+#[async_trait]
+impl Tasks for Queries {
+    const KIND: Kind = Kind::Query;
+
+    fn ownership(&self) -> &Ownership {
+        &self.context.ownership
+    }
+
+    fn to_do(&self) -> Vec<String> {
+        if self.context.engine.is_none() {
+            return Vec::new();
+        }
+        let definitions = self.manager.definitions();
+        definitions.iter().filter(|one| self.is_to_do(one)).map(|one| one.id.clone()).collect()
+    }
+
+    async fn take(&self, id: &str) -> Result<()> {
+        let query = self.manager.entry(id);
+        // Another call is changing the query.
+        let Ok(turn) = query.turn.try_lock() else { return Ok(()) };
+        let claim = self.manager.take_over(id).await?;
+        let Some(mut definition) = self.manager.definition(id).filter(|one| self.is_to_do(one)) else {
+            return Ok(());
+        };
+        if self.is_finished_push(&definition) {
+            let delete = |definition: &mut Definition| {
+                definition.intent.want(DesiredState::Deleted);
+                Ok(())
+            };
+            definition = query.change(&claim, delete).await?;
+        }
+        // A run that lost its claim may still be ending.
+        query.end(Duration::ZERO).await;
+        if definition.intent.wanted == DesiredState::Deleted {
+            self.remove(&query, &definition, &claim).await?;
+            self.context.ownership.forget(&claim).await?;
+            drop(turn);
+            self.manager.forget(&query);
+            return Ok(());
+        }
+        if self.paused_start.applies_to(&definition) {
+            let pause = |definition: &mut Definition| {
+                definition.intent.want(DesiredState::Paused);
+                Ok(())
+            };
+            query.change(&claim, pause).await?;
+            tracing::warn!(query = id, "--pause-queries has paused a query; RESUME QUERY continues it");
+            return Ok(());
+        }
+        self.manager.start_when_due(&query, claim, self.report_of(id).task, definition.intent.revision);
+        Ok(())
+    }
+
+    /// Queries keep no files on the node's disk.
+    async fn tidy(&self) {}
+}

@@ -1,0 +1,248 @@
+//! Creates, alters and drops tables. A table is a view, with a stream of changes of the same name unless it follows another one.
+//!
+//! Its own stream is created first and deleted before its definition. The stream has a [mark](SchemaKind::Table), so that after a
+//! crash `CREATE TABLE` can adopt it and `DROP TABLE` can remove it.
+
+use crate::auth::{Principal, Right};
+use crate::error::{Class, Result, ServerError};
+use crate::query::definitions::definition::Definition;
+use crate::query::definitions::statement::{NewStatement, made_as, name_taken, refused};
+use crate::query::planning::dialects::SqlText;
+use crate::query::planning::resolving::Resolved;
+use crate::query::running::manager::{Queries, STOP_GRACE};
+use crate::stream::{NewStream, Stream, check_name, check_shard_count};
+use crate::task::TaskHandle as _;
+use futures::FutureExt as _;
+use hstream_query::engine::{Command, Statement};
+use hstream_query::internal::{SchemaKind, TableInfo, quoted_name};
+use std::sync::Arc;
+use tonic::Code;
+
+/// Memory for the read that waits for a table to catch up. It returns no rows.
+const PROBE_BYTES: usize = 1 << 20;
+
+impl Queries {
+    /// Returns the table that a statement creates, if it creates one.
+    pub(super) fn table_of(&self, read: &NewStatement) -> Option<TableInfo> {
+        self.context.engine().ok()?.table(&read.query, &read.context)
+    }
+
+    /// Checks the name of a new table, and gives it its own stream. Returns whether this call has created that stream.
+    pub(super) async fn prepare_table(
+        &self,
+        caller: &Principal,
+        read: &NewStatement,
+        table: TableInfo,
+    ) -> Result<bool> {
+        let (name, streams) = (&read.result, &self.context.streams);
+        check_name(Class::InvalidViewId, name)?;
+        caller.check(Right::Manage, name)?;
+        self.check_nodes(read.context.dialect)?;
+        self.check_schema_nodes("a table")?;
+        self.context.catalog.catch_up().await?;
+        if let Some(view) = self.context.catalog.read().view(name) {
+            return Err(name_taken(view));
+        }
+        match streams.find(name).await? {
+            Some(stream) if table.follows.is_none() && self.is_marked(&stream) => Ok(false),
+            Some(_) => {
+                let text = format!(
+                    "{name} is a stream; give the table another name, and add FROM {name} if it is to follow that stream"
+                );
+                // `IF NOT EXISTS` would ignore the class of an existing stream.
+                Err(ServerError::plain(Code::AlreadyExists, text))
+            }
+            None if table.follows.is_some() => Ok(false),
+            None => {
+                let (replication_factor, backlog_secs, shard_count) = made_as(&read.options);
+                check_shard_count(shard_count)?;
+                let new = NewStream { name: name.clone(), replication_factor, backlog_secs, shard_count };
+                streams.create_held(new, 0, Some(Arc::new(table.schema))).await.map(|_| true)
+            }
+        }
+    }
+
+    /// Resolves the stream of changes of a new table.
+    pub(super) async fn resolve_changes(
+        &self,
+        caller: &Principal,
+        read: &NewStatement,
+        table: &TableInfo,
+    ) -> Result<Resolved> {
+        let mut resolved = Resolved::default();
+        for name in &read.query.sources {
+            if table.follows.is_some() {
+                caller.check(Right::Read, name)?;
+                if self.view_as_source(name).is_some() {
+                    return Err(refused(format!(
+                        "a table follows a stream, and {name} is a table or a view; use CREATE VIEW to derive rows from it"
+                    )));
+                }
+            }
+            let stream = self.context.streams.find(name).await?;
+            resolved
+                .push_stream(&*stream.ok_or_else(|| ServerError::new(Class::StreamNotFound, name.as_str()))?);
+        }
+        Ok(resolved)
+    }
+
+    fn is_marked(&self, stream: &Stream) -> bool {
+        self.context.streams.schema(stream).is_some_and(|schema| schema.kind == SchemaKind::Table)
+    }
+
+    /// Deletes the stream of a table whose creation has failed or was interrupted. Returns whether there was one.
+    ///
+    /// # Errors
+    /// [`Class::PermissionDenied`]; store errors.
+    pub async fn drop_unfinished_table(&self, caller: &Principal, name: &str) -> Result<bool> {
+        self.context.catalog.catch_up().await?;
+        let stream = self.context.streams.find(name).await?;
+        let is_unfinished = stream.is_some_and(|stream| self.is_marked(&stream))
+            && self.context.catalog.read().view(name).is_none();
+        if !is_unfinished || caller.check(Right::Describe, name).is_err() {
+            return Ok(false);
+        }
+        caller.check(Right::Manage, name)?;
+        self.delete_changes(name, false).await.map(|()| true)
+    }
+
+    /// Refuses to delete the stream or the view of a table on its own.
+    ///
+    /// # Errors
+    /// `FAILED_PRECONDITION`.
+    pub fn check_not_table(&self, caller: &Principal, name: &str) -> Result<()> {
+        let table = self.context.catalog.read().view(name).filter(|view| view.is_table).cloned();
+        let Some(table) = table else { return Ok(()) };
+        table.check_change(caller)?;
+        Err(ServerError::plain(
+            Code::FailedPrecondition,
+            format!("{name} is a table; run DROP TABLE {}", quoted_name(name)),
+        ))
+    }
+
+    /// Like [`Queries::check_not_table`], for the name of a stream.
+    ///
+    /// # Errors
+    /// `FAILED_PRECONDITION`; store errors.
+    pub async fn check_not_table_stream(&self, caller: &Principal, name: &str) -> Result<()> {
+        if !self.context.streams.find(name).await?.is_some_and(|stream| self.is_marked(&stream)) {
+            return Ok(());
+        }
+        self.context.catalog.catch_up().await?;
+        self.check_not_table(caller, name)
+    }
+
+    /// Refuses to drop a table while a subscription reads its own stream.
+    pub(super) async fn check_unsubscribed(&self, table: &Definition) -> Result<()> {
+        match table.own_stream() {
+            Some(own) if self.context.subscriptions.is_read(own.stream).await? => {
+                let text = format!("a subscription reads the changes of table {}; delete it first", own.name);
+                Err(ServerError::new(Class::FoundSubscription, text))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Deletes the own stream of a dropped table, if it still exists.
+    pub(in crate::query) async fn drop_own_stream(&self, table: &Definition) -> Result<()> {
+        let Some(own) = table.own_stream().filter(|_| table.is_deleted()) else { return Ok(()) };
+        if self.context.streams.is_named(&own.name, own.stream).await? {
+            self.delete_changes(&own.name, true).await?;
+        }
+        Ok(())
+    }
+
+    async fn delete_changes(&self, name: &str, force: bool) -> Result<()> {
+        let is_read = |stream| self.context.subscriptions.is_read(stream).boxed();
+        match self.context.streams.delete(name, force, is_read).await {
+            Err(error) if error.class() == Some(Class::StreamNotFound) => Ok(()),
+            deleted => deleted.map(drop),
+        }
+    }
+
+    /// Gives a table that this node serves the columns of a new `CREATE TABLE` statement, and keeps its rows. Returns warnings.
+    ///
+    /// # Errors
+    /// [`Class::ViewNotFound`], [`Class::PermissionDenied`]; `FAILED_PRECONDITION` if the table does not run, or if a query
+    /// depends on a dropped column; store errors.
+    pub async fn alter_table(&self, caller: &Principal, change: TableChange) -> Result<Vec<String>> {
+        let TableChange { name, statement, previous, dropped } = change;
+        let table = self.view(&name).await?;
+        table.check_change(caller)?;
+        // After a restart or a move, the supervisor needs the turn to start the table.
+        self.catch_up_with_changes(caller, &table).await?;
+        let query = self.manager.entry(&table.id);
+        let _turn = query.turn.lock().await;
+        let claim = self.manager.claim(&table.id).await?;
+        let before = self.manager.find(&table.id).await?;
+        if !before.is_table || before.sql != previous {
+            let text = format!("table {name} was changed by another statement at the same time; try again");
+            return Err(ServerError::new(Class::ServerNotAvailable, text));
+        }
+        let mut after = (*before).clone();
+        after.sql = statement;
+        self.check_plan(&mut after)?;
+        // A new column publishes a further field of the followed stream.
+        if before.own_stream().is_none() && self.adds_columns(&before, &after)? {
+            before.check_read_records(caller)?;
+        }
+        self.context.catalog.catch_up().await?;
+        if let Some(column) = dropped.first() {
+            self.check_uncopied(caller, &name, column)?;
+        }
+        if query.view_reads().is_none() {
+            let text = format!("table {name} has stopped while it was being altered; try again");
+            return Err(ServerError::new(Class::ServerNotAvailable, text));
+        }
+        self.catch_up_with_changes(caller, &before).await?;
+        query.end(STOP_GRACE).await;
+        self.stopped_views.evict(&before.id);
+        // If this write fails, the supervisor restarts the table with the statement that is stored.
+        let change = query.change(&claim, |stored| {
+            (stored.sql, stored.release) = (after.sql, after.release);
+            stored.intent.want(stored.intent.wanted);
+            Ok(())
+        });
+        let after = change.await?;
+        self.manager.start(&query, claim, self.report_of(&after.id).task, after.intent.revision);
+        tracing::info!(table = name, "the columns of a table were changed");
+        Ok(Vec::from_iter(self.outdated_readers(caller, &after)))
+    }
+
+    /// Whether a new definition of a table has a column that the previous one lacks.
+    fn adds_columns(&self, before: &Definition, after: &Definition) -> Result<bool> {
+        let (Some(old), Some(new)) = (self.schema_of(before)?, self.schema_of(after)?) else {
+            return Ok(true);
+        };
+        Ok(new.columns.iter().any(|column| old.position(&column.name, true).is_none()))
+    }
+
+    /// Waits until a table has applied all earlier changes, so that none of them is read with other columns.
+    async fn catch_up_with_changes(&self, caller: &Principal, table: &Definition) -> Result<()> {
+        let (name, id) = (&table.result.name, &table.id);
+        let text = format!("SELECT * FROM {} LIMIT 0;", quoted_name(name));
+        let (Command::Statement(Statement::Select { query, .. }), context) =
+            self.parse_cached(caller, SqlText::new(&text, None))?
+        else {
+            return Err(ServerError::new(Class::ViewNotFound, name.as_str()));
+        };
+        if self.read_view(name, &query, &context, PROBE_BYTES, None).await?.state.is_none() {
+            return Ok(());
+        }
+        let text = format!(
+            "table {name} is not applying changes, so it cannot be altered; run RESUME QUERY {id} first"
+        );
+        Err(ServerError::plain(Code::FailedPrecondition, text))
+    }
+}
+
+/// An `ALTER TABLE` statement.
+#[derive(Debug)]
+pub struct TableChange {
+    pub name: String,
+    /// The new `CREATE TABLE` statement, and the stored one from which it was derived.
+    pub statement: String,
+    pub previous: String,
+    /// The columns that it removes.
+    pub dropped: Vec<String>,
+}

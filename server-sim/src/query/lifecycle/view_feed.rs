@@ -1,0 +1,120 @@
+//! The queries that write the changes of a view to a stream for a sink.
+
+use crate::auth::Principal;
+use crate::error::{Class, Result};
+use crate::query::definitions::definition::Definition;
+use crate::query::definitions::inputs::ViewCopy;
+use crate::query::definitions::statement::{NewQuery, refused};
+use crate::query::running::manager::Queries;
+use crate::task::{Activity, DesiredState};
+use hstream_connectors::view_feed::CHANGE_COLUMN;
+
+/// The constant key of a view that has only one row.
+const SINGLE_ROW_KEY: &str = "_hstream_row";
+
+impl Definition {
+    /// Returns the query's copy of a view, if the query is a feed of that view.
+    fn fed_view(&self, view: &str) -> Option<&ViewCopy> {
+        let is_feed = !self.is_view && self.result.name == self.id && self.sql.contains(CHANGE_COLUMN);
+        self.copies().find(|copy| is_feed && copy.name == view)
+    }
+}
+
+impl Queries {
+    /// Returns the columns that identify a row in a feed of the view, or `None` if the view does not select a key.
+    ///
+    /// # Errors
+    /// [`Class::ViewNotFound`], [`Class::PermissionDenied`]; [`Class::InvalidQuerySql`] if a stream hides the view or a
+    /// node runs an earlier release; store errors.
+    pub async fn feed_key(&self, caller: &Principal, view: &str) -> Result<Option<Vec<String>>> {
+        let engine = &**self.context.engine()?;
+        self.context.catalog.catch_up().await?;
+        let definition = self.view(view).await?;
+        definition.check_read(caller)?;
+        if !definition.is_table && self.context.streams.find(view).await?.is_some() {
+            return Err(refused(format!(
+                "a stream is also named {view}, so no query can read the view; rename the view"
+            )));
+        }
+        if let Some(node) = self.earlier_node() {
+            return Err(refused(format!(
+                "node {node} runs an earlier release, which cannot export a view; upgrade it first"
+            )));
+        }
+        let key = definition
+            .parse(engine)
+            .and_then(|(query, _)| engine.key_columns(&query, &definition.plan_context(engine)?))
+            .map_err(|error| self.sql_error(&error))?;
+        Ok(key.map(|key| if key.is_empty() { vec![SINGLE_ROW_KEY.to_owned()] } else { key }))
+    }
+
+    /// Returns the query of a new feed. Both names must be valid, so that they need no escapes.
+    ///
+    /// # Errors
+    /// As [`Queries::feed_key`].
+    pub async fn new_feed(&self, caller: &Principal, feed: &str, view: &str) -> Result<NewQuery> {
+        let is_single = self.feed_key(caller, view).await?.is_some_and(|key| key == [SINGLE_ROW_KEY]);
+        let constant = if is_single { format!(", 1 AS {SINGLE_ROW_KEY}") } else { String::new() };
+        let sql = format!(
+            "CREATE STREAM `{feed}` AS SELECT *{constant} FROM `{view}` WITH (CHANGE_COLUMN = {CHANGE_COLUMN});"
+        );
+        // The statement needs the latest dialect, whatever the node's default is.
+        let (namespace, parameters, default_dialect) = (String::new(), String::new(), None);
+        Ok(NewQuery { id: feed.to_owned(), sql, namespace, parameters, default_dialect })
+    }
+
+    /// Explains why a feed does not follow the view. Returns `None` if it does, or if the store fails.
+    pub async fn feed_warning(&self, feed: &str, view: &str) -> Option<String> {
+        let query = match self.manager.find(feed).await {
+            Err(error) if error.class() == Some(Class::QueryNotFound) => None,
+            found => Some(found.ok()?),
+        };
+        let Some((query, copy)) = query.as_ref().and_then(|query| Some((query, query.fed_view(view)?)))
+        else {
+            return Some(format!(
+                "query {feed} was dropped or replaced, so the view is not exported; drop any query and stream of \
+                 that name, and reset the sink"
+            ));
+        };
+        if let Some(change) = self.context.change_of(copy) {
+            return Some(format!(
+                "view {view} was {change}, and the sink has its previous definition; reset the sink"
+            ));
+        }
+        if query.intent.wanted != DesiredState::Running {
+            return Some(format!("query {feed} is stopped, so no changes arrive; run RESUME QUERY {feed}"));
+        }
+        if self.report_of(feed).task.activity == Activity::Failed {
+            return Some(format!(
+                "query {feed} has failed, so no changes arrive; SHOW QUERIES has the reason"
+            ));
+        }
+        let removed = self.context.streams.known_removed_unread(&query.reader_id());
+        (removed.records > 0).then(|| {
+            format!(
+                "retention or a trim has removed {removed} that query {feed} had not read, so the export may differ \
+                 from the view; reset the sink"
+            )
+        })
+    }
+
+    /// Deletes the stream of a feed. Returns `false` and does nothing if no query of this name is a feed of the view.
+    /// The caller deletes the query last, because only the query identifies the stream after a crash.
+    ///
+    /// # Errors
+    /// Store errors.
+    pub async fn drop_feed_stream(&self, feed: &str, view: &str) -> Result<bool> {
+        self.context.catalog.catch_up().await?;
+        let query = match self.manager.find(feed).await {
+            Err(error) if error.class() == Some(Class::QueryNotFound) => return Ok(false),
+            found => found?,
+        };
+        if query.fed_view(view).is_none() {
+            return Ok(false);
+        }
+        if self.context.streams.find(feed).await?.is_some_and(|stream| stream.id == query.result.stream) {
+            self.drop_stream(feed).await?;
+        }
+        Ok(true)
+    }
+}

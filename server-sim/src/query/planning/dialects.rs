@@ -1,0 +1,321 @@
+//! Chooses the dialect in which a statement is parsed. `docs/decisions/0052-sql-dialects.md` gives the reasons.
+//!
+//! | The statement | Its dialect |
+//! | --- | --- |
+//! | has the option `DIALECT` | that of the option |
+//! | is a `CREATE OR REPLACE` that repeats a stored `SELECT` | that of the stored query |
+//! | computes no rows, and needs a later dialect than the default | the latest that all nodes have |
+//! | any other | the default of the node that the client called, or the latest that all nodes have if that is earlier |
+
+use super::schemas::KnownNames;
+use crate::auth::Principal;
+use crate::cluster::NodeId;
+use crate::error::{Class, Result, ServerError};
+use crate::query::definitions::definition::Definition;
+use crate::query::definitions::rights::check_changed_name;
+use crate::query::definitions::statement::{NewQuery, NewStatement, invalid_sql};
+use crate::query::running::manager::Queries;
+use hstream_query::engine::{Command, Context, Dialect, Query, SqlError, Statement};
+use hstream_query::internal::Release;
+use std::borrow::Cow;
+use std::sync::Arc;
+
+/// The first release that has the option `DIALECT`, and that reads a forwarded statement in the dialect of its sender.
+const CHOICE_RELEASE: Release = Release::new(0, 7);
+
+/// A statement as a client sent it.
+#[derive(Debug, Clone, Copy)]
+pub struct SqlText<'a> {
+    pub text: &'a str,
+    /// As in [`Context::parameters`].
+    pub parameters: &'a str,
+    /// Prefix for the stream names in the statement.
+    pub namespace: &'a str,
+    /// The default dialect of the node that the client called. `None` is the latest.
+    pub default_dialect: Option<Dialect>,
+}
+
+impl<'a> SqlText<'a> {
+    /// A statement without parameters and without a namespace.
+    pub fn new(text: &'a str, default_dialect: Option<Dialect>) -> SqlText<'a> {
+        SqlText { text, parameters: "", namespace: "", default_dialect }
+    }
+
+    /// The statement for which [`Queries::parse`] has returned this context. It gets that context again.
+    pub fn parsed_as(text: &'a str, context: &'a Context) -> SqlText<'a> {
+        let default_dialect = context.chose_first_dialect.then_some(Dialect::FIRST);
+        SqlText { parameters: &context.parameters, ..SqlText::new(text, default_dialect) }
+    }
+}
+
+impl NewQuery {
+    /// Returns the statement of the query.
+    pub fn text(&self) -> SqlText<'_> {
+        let NewQuery { sql, namespace, parameters, default_dialect, .. } = self;
+        SqlText { text: sql, parameters, namespace, default_dialect: *default_dialect }
+    }
+}
+
+/// A statement without its options `DIALECT` and `HOLD_RECORDS`, and the context that the former or the default gives it.
+pub(crate) struct Choice<'a> {
+    pub text: Cow<'a, str>,
+    pub context: Context,
+    pub holds_records: Option<bool>,
+    has_option: bool,
+}
+
+impl Queries {
+    /// Returns the dialect that this node's configuration gives to statements. `None` is the latest.
+    pub fn default_dialect(&self) -> Option<Dialect> {
+        let engine = self.context.engine.as_ref()?;
+        Some(engine.default_dialect()).filter(|default| *default < engine.dialect())
+    }
+
+    /// Converts an error of the engine for the client. If the statement needs a later dialect, it says how to get that.
+    pub fn sql_error(&self, error: &SqlError) -> ServerError {
+        let latest = self.context.dialect();
+        if error.class != SqlError::DIALECT || latest == Dialect::FIRST {
+            return invalid_sql(error);
+        }
+        let advice = match self.nodes_where(|dialect| dialect.is_some_and(|known| known < latest)) {
+            Some(nodes) => format!("upgrade these nodes, which run an earlier release: {nodes}"),
+            None => format!("to use dialect {0}, end the statement with WITH (DIALECT = {0})", latest.0),
+        };
+        ServerError::new(Class::InvalidQuerySql, format!("{error}; {advice}"))
+    }
+
+    /// Parses a statement that a client has sent to this node.
+    ///
+    /// # Errors
+    /// [`Class::InvalidQuerySql`], [`Class::PermissionDenied`]; `UNIMPLEMENTED` if the node has no engine.
+    pub async fn parse(
+        &self,
+        caller: &Principal,
+        text: &str,
+        parameters: &str,
+    ) -> Result<(Command, Context)> {
+        self.parse_text(caller, SqlText { parameters, ..SqlText::new(text, self.default_dialect()) }).await
+    }
+
+    /// Like [`Queries::parse`], for a statement that another node may have forwarded.
+    ///
+    /// # Errors
+    /// As [`Queries::parse`].
+    pub async fn parse_text(&self, caller: &Principal, sql: SqlText<'_>) -> Result<(Command, Context)> {
+        let words = self.context.engine()?.words(sql.text);
+        let known = self.known_names(caller, &words, sql.namespace);
+        let mut parsed = self.parse_with(sql, &known);
+        if parsed
+            .as_ref()
+            .map_or(true, |(command, choice)| self.needs_current_schemas(command, &choice.context, sql))
+        {
+            self.refresh_names().await;
+            let current = self.known_names(caller, &words, sql.namespace);
+            if current != known {
+                parsed = self.parse_with(sql, &current);
+            }
+        }
+        if parsed.is_err() {
+            // The parser does not know a table that the caller may not see, so its error would mislead.
+            check_changed_name(caller, sql.text, sql.namespace)?;
+        }
+        parsed.map(|(command, choice)| (command, choice.context))
+    }
+
+    /// Like [`Queries::parse_text`], without a call to the store. It may miss a change that another node has just made.
+    ///
+    /// # Errors
+    /// As [`Queries::parse`].
+    pub fn parse_cached(&self, caller: &Principal, sql: SqlText<'_>) -> Result<(Command, Context)> {
+        self.parse_chosen(caller, sql).map(|(command, choice)| (command, choice.context))
+    }
+
+    /// Whether a change of columns on another node can alter the meaning of a statement. A view read is exempt: the view's owner
+    /// parses it, and has made every change to the view itself.
+    fn needs_current_schemas(&self, command: &Command, context: &Context, sql: SqlText<'_>) -> bool {
+        let is_view =
+            |name: &str| self.context.catalog.read().view(&format!("{}{name}", sql.namespace)).is_some();
+        match command {
+            _ if context.dialect == Dialect::FIRST => false,
+            Command::Statement(Statement::Select { query, emits: false, .. }) => match &query.sources[..] {
+                [] => false,
+                [name] if is_view(name) => {
+                    !self.context.engine().is_ok_and(|engine| engine.is_view_read(query, context))
+                }
+                _ => true,
+            },
+            Command::Catalog(_) => true,
+            command => computes_rows(command),
+        }
+    }
+
+    /// Applies the option `DIALECT` of a statement, or else its default.
+    pub(super) fn choose<'a>(&self, sql: SqlText<'a>, known: &KnownNames) -> Result<Choice<'a>> {
+        let option = self.context.engine()?.take_dialect(sql.text).map_err(|error| invalid_sql(&error))?;
+        let (latest, has_option) = (self.dialect(), option.is_some());
+        let (wanted, text): (_, Cow<'a, str>) = match option {
+            Some((dialect, _)) if dialect > latest => {
+                let text = format!("some nodes lack SQL dialect {}", dialect.0);
+                return Err(self.sql_error(&SqlError { class: SqlError::DIALECT, at: None, text }));
+            }
+            Some((dialect, text)) => (Some(dialect), text.into()),
+            None => (sql.default_dialect, sql.text.into()),
+        };
+        let mut context = new_context(wanted.map_or(latest, |wanted| wanted.min(latest)), sql, known);
+        context.chose_first_dialect = wanted == Some(Dialect::FIRST);
+        let hold = self.context.engine()?.take_hold_records(&text).map_err(|error| invalid_sql(&error))?;
+        let (holds_records, text) = hold.map_or((None, text), |(holds, rest)| (Some(holds), rest.into()));
+        Ok(Choice { text, context, holds_records, has_option })
+    }
+
+    pub(super) fn parse_chosen<'a>(
+        &self,
+        caller: &Principal,
+        sql: SqlText<'a>,
+    ) -> Result<(Command, Choice<'a>)> {
+        let words = self.context.engine()?.words(sql.text);
+        self.parse_with(sql, &self.known_names(caller, &words, sql.namespace))
+    }
+
+    fn parse_with<'a>(&self, sql: SqlText<'a>, known: &KnownNames) -> Result<(Command, Choice<'a>)> {
+        let engine = self.context.engine()?;
+        if sql.text.trim().is_empty() {
+            return Err(ServerError::new(Class::InvalidQuerySql, "the statement is empty"));
+        }
+        let choice = self.choose(sql, known)?;
+        let (text, chosen) = (&*choice.text, choice.context.dialect);
+        let context = |dialect| new_context(dialect, sql, known);
+        // This test spares all other statements a second parse.
+        if !choice.has_option && text.as_bytes().windows(7).any(|word| word.eq_ignore_ascii_case(b"replace"))
+        {
+            for dialect in (Dialect::FIRST.0..=engine.dialect().0).map(Dialect).filter(|one| *one != chosen) {
+                let context = context(dialect);
+                if let Ok(command) = engine.parse(text, &context)
+                    && let Some(new) = NewStatement::of(command.clone(), text, &context, sql.namespace)
+                    && self.replaced(&new).is_some_and(|stored| new.repeats(&**engine, &stored))
+                {
+                    return Ok((command, Choice { context, ..choice }));
+                }
+            }
+        }
+        let error = match engine.parse(text, &choice.context) {
+            Ok(command) => return Ok((command, choice)),
+            Err(error) => error,
+        };
+        // Tools send statements such as `SHOW FUNCTIONS` without regard to the default, and these have only one meaning.
+        let latest = context(self.dialect());
+        if !choice.has_option
+            && latest.dialect > chosen
+            && let Ok(command) = engine.parse(text, &latest)
+            && !computes_rows(&command)
+        {
+            return Ok((command, Choice { context: latest, ..choice }));
+        }
+        Err(self.sql_error(&error))
+    }
+
+    /// Refuses to forward a statement to a node that would give it another meaning, because its release cannot choose a dialect
+    /// or knows no declared columns or holds.
+    ///
+    /// # Errors
+    /// [`Class::InvalidQuerySql`].
+    pub fn check_forwarding(&self, caller: &Principal, to: NodeId, sql: SqlText<'_>) -> Result<()> {
+        let sets_hold = |(command, choice): (Command, Choice<'_>)| {
+            choice.holds_records.is_some() || matches!(command, Command::SetHold { .. })
+        };
+        if self.nodes_lacking(|known| known.holds).contains(&to)
+            && self.parse_chosen(caller, sql).is_ok_and(sets_hold)
+        {
+            let text = format!(
+                "node {to} must run this statement, and its release lacks HOLD_RECORDS; upgrade that node"
+            );
+            return Err(ServerError::new(Class::InvalidQuerySql, text));
+        }
+        if !self.nodes_before(CHOICE_RELEASE).contains(&to) {
+            return Ok(());
+        }
+        let (command, ours) = self.parse_chosen(caller, sql)?;
+        let is_declared =
+            |name: &String| ours.context.schemas.get(name).is_some_and(|schema| schema.is_declared());
+        if NewStatement::of(command.clone(), "", &ours.context, "")
+            .is_some_and(|new| new.query.sources.iter().any(is_declared))
+        {
+            self.check_schema_nodes("declared columns")?;
+        }
+        let is_same = |(their_command, theirs): (Command, Context)| match &command {
+            _ if ours.context.dialect == theirs.dialect => true,
+            Command::Statement(Statement::Select { query, .. }) => {
+                self.context.engine().is_ok_and(|engine| engine.is_same_read(query, [&ours.context, &theirs]))
+            }
+            command => !computes_rows(command) && *command == their_command,
+        };
+        if !ours.has_option
+            && self.parse_cached(caller, SqlText { default_dialect: None, ..sql }).is_ok_and(is_same)
+        {
+            return Ok(());
+        }
+        let text = format!(
+            "node {to} must run this statement, and its release cannot choose SQL dialect {}; upgrade that node",
+            ours.context.dialect.0
+        );
+        Err(ServerError::new(Class::InvalidQuerySql, text))
+    }
+
+    /// Returns the query whose statement `new` replaces.
+    pub(super) fn replaced(&self, new: &NewStatement) -> Option<Arc<Definition>> {
+        self.context.catalog.read().definitions().find(|one| new.replaces(one) && !one.is_deleted()).cloned()
+    }
+
+    /// Returns the name and the expression of each result column of a stored query.
+    ///
+    /// # Errors
+    /// As [`Queries::stored`].
+    pub fn columns_of(&self, definition: &Definition) -> Result<Vec<(String, String)>> {
+        let (query, context) = self.stored(definition)?;
+        self.context.engine()?.columns(&query, &context).map_err(|error| invalid_sql(&error))
+    }
+
+    /// Returns the `SELECT` of a stored query, and the context that gives it its meaning.
+    ///
+    /// # Errors
+    /// [`Class::InvalidQuerySql`]; `UNIMPLEMENTED` if the node has no engine.
+    pub fn stored(&self, definition: &Definition) -> Result<(Query, Context)> {
+        let engine = &**self.context.engine()?;
+        let stored =
+            definition.parse(engine).and_then(|(query, _)| Ok((query, definition.plan_context(engine)?)));
+        stored.map_err(|error| invalid_sql(&error))
+    }
+}
+
+/// Returns the context of a new statement. [`Dialect::FIRST`] knows no columns, and has only the first plan.
+fn new_context(dialect: Dialect, sql: SqlText<'_>, known: &KnownNames) -> Context {
+    let mut context = Context::new(dialect).with_parameters(sql.parameters);
+    if dialect > Dialect::FIRST {
+        (context.schemas, context.tables) = (known.schemas.clone(), known.tables.clone());
+    } else {
+        context.needs_first_plan = true;
+    }
+    context
+}
+
+/// Whether a statement has a query, or values to insert.
+fn computes_rows(command: &Command) -> bool {
+    match command {
+        Command::Statement(statement) | Command::IfNotExists(statement) => matches!(
+            statement,
+            Statement::CreateStreamAs { .. }
+                | Statement::CreateView { .. }
+                | Statement::Insert { .. }
+                | Statement::InsertSelect { .. }
+                | Statement::Select { .. }
+                | Statement::Explain(_)
+        ),
+        Command::Describe(..)
+        | Command::ShowFunctions
+        | Command::Catalog(_)
+        | Command::SetHold { .. }
+        | Command::AlterStream { .. }
+        | Command::CreateLimitedStream { .. } => false,
+        _ => true,
+    }
+}

@@ -1,0 +1,9 @@
+//! Turns the text of a statement into a checked plan: its versions, its names and their columns.
+
+pub(super) mod dialects;
+pub(super) mod nodes;
+pub(super) mod plans;
+pub(super) mod resolving;
+pub(super) mod schemas;
+pub(super) mod validation;
+pub(super) mod view_copies;

@@ -1,0 +1,129 @@
+//! Finds the columns of the streams, tables and views that a statement names, before it is parsed.
+//!
+//! | The name is that of | Its columns are those of |
+//! | --- | --- |
+//! | a table | the table |
+//! | a view and a stream | the view in a `SELECT` that ends, and the stream in any other statement |
+//! | something that the caller may not see | nothing, so that no error reveals them |
+
+use crate::auth::{Principal, Right};
+use crate::error::Result;
+use crate::query::definitions::definition::Definition;
+use crate::query::definitions::inputs::Schemas;
+use crate::query::definitions::statement::invalid_sql;
+use crate::query::running::manager::Queries;
+use crate::stream::Stream;
+use hstream_query::internal::{Schema, SchemaKind, Words};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Maximum wait for the changes of other nodes before a statement is parsed.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The names of a statement whose columns are known.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct KnownNames {
+    pub schemas: Schemas,
+    /// As in [`Context::tables`](hstream_query::engine::Context::tables).
+    pub tables: BTreeMap<String, String>,
+}
+
+impl Queries {
+    /// Brings the streams and views of this node up to date. If the store does not answer, statements get the last known
+    /// columns, and report the failure themselves as far as they need the store.
+    pub async fn refresh_names(&self) {
+        let (streams, views) = (self.context.streams.catch_up(), self.context.catalog.catch_up());
+        if !matches!(
+            timeout(REFRESH_TIMEOUT, futures::future::join(streams, views)).await,
+            Ok((Ok(()), Ok(())))
+        ) {
+            tracing::debug!("cannot refresh the columns of streams and views");
+        }
+    }
+
+    /// Returns the columns of each word that names something, according to this node's catalogs.
+    pub(super) fn known_names(&self, caller: &Principal, words: &Words, namespace: &str) -> KnownNames {
+        let mut views: BTreeMap<&str, Arc<Definition>> = BTreeMap::new();
+        for view in self.context.catalog.read().definitions().filter(|one| one.is_view && !one.is_deleted()) {
+            if let Some(word) =
+                view.result.name.strip_prefix(namespace).and_then(|name| words.names.get(name))
+            {
+                views.entry(word).or_insert_with(|| view.clone());
+            }
+        }
+        let schema = |word: &String| {
+            let stream = self.context.streams.by_name(&format!("{namespace}{word}"));
+            let view =
+                views.get(word.as_str()).filter(|view| view.is_table || words.is_read || stream.is_none());
+            let schema = match (view, stream) {
+                (Some(view), _) => view.check_see_columns(caller).and_then(|()| self.schema_of(view)).ok()?,
+                (None, stream) => self
+                    .declaration_of(&*stream.filter(|one| caller.check(Right::Describe, &one.name).is_ok())?),
+            };
+            Some((word.clone(), schema?))
+        };
+        let tables = views.iter().filter(|(_, view)| view.is_table && view.check_see(caller).is_ok());
+        KnownNames {
+            schemas: words.names.iter().filter_map(schema).collect(),
+            tables: tables.map(|(word, table)| ((*word).to_owned(), table.sql.clone())).collect(),
+        }
+    }
+
+    /// Returns the declared columns of a stream. The mark on the stream of a table is no declaration.
+    pub(super) fn declaration_of(&self, stream: &Stream) -> Option<Arc<Schema>> {
+        self.context.streams.schema(stream).filter(|schema| schema.kind == SchemaKind::Stream)
+    }
+
+    /// Returns the columns of a table, a view or the result of a query, or `None` if they depend on the records.
+    ///
+    /// # Errors
+    /// As [`Queries::stored`].
+    pub fn schema_of(&self, definition: &Definition) -> Result<Option<Arc<Schema>>> {
+        if let Some(known) = definition.result_schema.0.get() {
+            return Ok(known.clone());
+        }
+        let (query, context) = self.stored(definition)?;
+        let engine = self.context.engine()?;
+        let schema = match engine.table(&query, &context) {
+            Some(table) => Some(table.schema),
+            None => engine.result_schema(&query, &context).map_err(|error| invalid_sql(&error))?,
+        };
+        Ok(definition.result_schema.0.get_or_init(|| schema.map(Arc::new)).clone())
+    }
+
+    /// Returns the declaration for the stream that a query creates, if the types of all its columns are known.
+    pub(crate) fn result_declaration(&self, query: &Definition) -> Option<Arc<Schema>> {
+        let schema = self.schema_of(query).ok()?.filter(|schema| schema.is_declared() && !query.is_push())?;
+        let is_result =
+            |(name, _): &(String, String)| schema.columns.iter().any(|column| column.name == *name);
+        let is_complete = self
+            .columns_of(query)
+            .ok()?
+            .iter()
+            .all(|column| column.0 == "*" || column.0 == "@key" || is_result(column));
+        let mut columns = schema.columns.clone();
+        // An expression that fails gives NULL.
+        columns.iter_mut().for_each(|column| column.not_null = false);
+        let has_types = !columns.is_empty() && columns.iter().all(|column| !column.data_type.is_empty());
+        (is_complete && has_types)
+            .then(|| Arc::new(Schema { kind: SchemaKind::Stream, columns, primary_key: Vec::new() }))
+    }
+
+    /// Gives the result stream of a replaced query its new columns, unless a user has changed the declaration.
+    pub(in crate::query) async fn redeclare_result(
+        &self,
+        before: &Definition,
+        after: &Definition,
+    ) -> Result<()> {
+        let (old, new) = (self.result_declaration(before), self.result_declaration(after));
+        if after.result.made.is_none() || old == new {
+            return Ok(());
+        }
+        let change = |current: Option<&Schema>| {
+            Ok(if current == old.as_deref() { new.as_deref() } else { current }.cloned())
+        };
+        self.context.streams.declare(&after.result.name, change).await.map(drop)
+    }
+}

@@ -1,0 +1,200 @@
+//! Copies views into the queries that read them, and relates those queries to later changes of the views.
+//!
+//! A query maintains its copy from the streams behind the view, so it does not depend on the view's own query. The copy keeps
+//! its definition when the view is replaced. Users learn of that: a stored query causes a warning and prevents `DROP VIEW`, and a
+//! push query ends with an error.
+
+use super::resolving::Resolved;
+use crate::auth::Principal;
+use crate::error::{Class, Result, ServerError};
+use crate::query::definitions::definition::Definition;
+use crate::query::definitions::inputs::{Input, ViewCopy, flatten};
+use crate::query::definitions::statement::refused;
+use crate::query::running::context::QueryContext;
+use crate::query::running::manager::Queries;
+use crate::store::{Lsn, ShardId};
+use crate::task::DesiredState;
+use hstream_query::{Failure, ViewState};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+use tonic::Code;
+
+/// Maximum wait for running views to process earlier appends. After that, the new query processes the rest itself.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum attempts to read a journal that its view trims at the same time.
+const MAX_LOAD_ATTEMPTS: u32 = 5;
+/// Maximum queries that a message names.
+const MAX_LISTED_QUERIES: usize = 5;
+
+impl Queries {
+    /// Reads the state of each view, and moves the starts of its streams to the matching positions.
+    ///
+    /// The caller must then use [`QueryContext::confirm_copies`], because a view may be replaced meanwhile.
+    pub(in crate::query) async fn load_views(
+        &self,
+        resolved: &mut Resolved,
+    ) -> Result<BTreeMap<u8, ViewState>> {
+        let (mut states, deadline) = (BTreeMap::new(), Instant::now() + CATCH_UP_TIMEOUT);
+        for (slot, view) in &resolved.views {
+            let state = self.load_view(view, deadline).await.map_err(|failure| not_copied(view, failure))?;
+            if let Some(input) = resolved.inputs.get_mut(usize::from(*slot)) {
+                input.advance(state.positions());
+            }
+            states.insert(*slot, state);
+        }
+        Ok(states)
+    }
+
+    async fn load_view(&self, view: &Definition, deadline: Instant) -> Result<ViewState, Failure> {
+        let (log, journal) = (&self.context.journals, self.context.journal_of(view)?);
+        let mut awaited: Vec<(ShardId, Lsn)> = Vec::new();
+        if view.intent.wanted == DesiredState::Running && !self.has_failed(view) {
+            let starts: BTreeMap<ShardId, Lsn> =
+                view.sources.iter().flat_map(|one| one.start.clone()).collect();
+            log.catch_up(&Vec::from_iter(starts.keys().copied())).await?;
+            for (shard, start) in starts {
+                let tail = log.tail(shard)?;
+                awaited.extend((tail >= start).then_some((shard, tail)));
+            }
+        }
+        let mut attempts = 1;
+        loop {
+            match ViewState::load(log.clone(), journal, &awaited, deadline).await {
+                Err(Failure::Lost) if attempts < MAX_LOAD_ATTEMPTS => attempts += 1,
+                state => return state,
+            }
+        }
+    }
+
+    /// Returns the line of `EXPLAIN` for the copy of a view with these columns, or with all.
+    pub(super) fn describe_copy(&self, name: &str, columns: Option<Vec<String>>) -> String {
+        let view = self.context.catalog.read().view(name).cloned();
+        let kind = if view.as_ref().is_some_and(|view| view.is_table) { "table" } else { "view" };
+        let columns = match columns {
+            None => "all columns".to_owned(),
+            Some(columns) if columns.is_empty() => "only its key".to_owned(),
+            Some(columns) => format!("the columns {}", columns.join(", ")),
+        };
+        let size = view.map(|view| self.report_of(&view.id).held_bytes.div_ceil(1 << 10));
+        let size = size.map(|size| format!(" The {kind} holds {size} KiB now.")).unwrap_or_default();
+        format!("\nCopies the {kind} {name} with {columns}.{size}")
+    }
+
+    /// Refuses to drop a view that a stored query reads. A terminated query has released its views.
+    pub(in crate::query) async fn check_unread(&self, caller: &Principal, view: &Definition) -> Result<()> {
+        self.context.catalog.catch_up().await?;
+        let name = &view.result.name;
+        let readers = self.readers_of(name, |reader, _| !reader.terminated);
+        let Some(readers) = query_list(caller, &readers) else { return Ok(()) };
+        let (noun, kind) = if view.is_table { ("table", "TABLE") } else { ("view", "VIEW") };
+        let text = format!(
+            "{noun} {name} is read by {readers}; run TERMINATE QUERY or DROP VIEW for each reader first, or use DROP {kind} {name} CASCADE"
+        );
+        Err(ServerError::plain(Code::FailedPrecondition, text))
+    }
+
+    /// Returns the warning for a replaced view whose readers keep an earlier definition.
+    pub(in crate::query) fn outdated_readers(&self, caller: &Principal, view: &Definition) -> Option<String> {
+        let (name, current) = (&view.result.name, view.is_view.then(|| view.to_copy())?);
+        let engine = self.context.engine.as_deref()?;
+        let readers = query_list(caller, &self.readers_of(name, |_, copy| !copy.is_same(&current, engine)))?;
+        let noun = if view.is_table { "table" } else { "view" };
+        Some(format!(
+            "the previous definition of {noun} {name} is still used by {readers}; replace each reader, or create it again"
+        ))
+    }
+
+    /// Lists the stored queries that name a view and pass `is_listed`.
+    fn readers_of(
+        &self,
+        view: &str,
+        is_listed: impl Fn(&Definition, &ViewCopy) -> bool,
+    ) -> Vec<Arc<Definition>> {
+        let catalog = self.context.catalog.read();
+        let readers = catalog.definitions().filter(|one| {
+            !one.is_push()
+                && !one.is_deleted()
+                && one.copies().any(|copy| copy.name == view && is_listed(one, copy))
+        });
+        readers.cloned().collect()
+    }
+}
+
+/// Returns a phrase for some queries, or `None` if there are none. It has only the names that the caller may list.
+pub(crate) fn query_list(caller: &Principal, queries: &[Arc<Definition>]) -> Option<String> {
+    let visible = queries.iter().filter(|query| query.check_see(caller).is_ok());
+    let names: Vec<&str> = visible.take(MAX_LISTED_QUERIES).map(|query| query.id.as_str()).collect();
+    Some(match (&names[..], queries.len() - names.len()) {
+        ([], 0) => return None,
+        ([], 1) => "a query that this token cannot list".to_owned(),
+        ([], _) => "queries that this token cannot list".to_owned(),
+        ([name], 0) => format!("query {name}"),
+        (names, 0) => format!("queries {}", names.join(", ")),
+        (names, more) => format!("queries {} and {more} more", names.join(", ")),
+    })
+}
+
+impl QueryContext {
+    /// Checks that no view was dropped or replaced while it was being copied.
+    ///
+    /// # Errors
+    /// [`Class::ServerNotAvailable`]; store errors.
+    pub(in crate::query) async fn confirm_copies(&self, copies: &[ViewCopy]) -> Result<()> {
+        if !copies.is_empty() {
+            self.catalog.catch_up().await?;
+        }
+        let changed = copies.iter().find(|copy| self.change_of(copy).is_some());
+        changed.map_or(Ok(()), |copy| Err(changed_during_copy(&copy.name)))
+    }
+
+    /// Returns the error that ends a push query after one of its views was dropped or replaced.
+    pub(in crate::query) async fn changed_view(&self, copies: &[ViewCopy]) -> Option<ServerError> {
+        let copy = copies.iter().find(|copy| self.change_of(copy).is_some())?;
+        // This node's catalog may be behind that of the node that made the copy.
+        self.catalog.catch_up().await.ok()?;
+        let text = format!("view {} was {}, so the query has ended", copy.name, self.change_of(copy)?);
+        Some(ServerError::new(Class::ViewNotFound, text))
+    }
+
+    /// Returns `dropped` or `replaced` if the view no longer matches its copy.
+    pub(in crate::query) fn change_of(&self, copy: &ViewCopy) -> Option<&'static str> {
+        let Some(view) = self.catalog.read().view(&copy.name).cloned() else { return Some("dropped") };
+        (!view.to_copy().is_same(copy, self.engine.as_deref()?)).then_some("replaced")
+    }
+}
+
+/// Refuses a view that would read itself.
+pub(crate) fn check_view_cycle(view: &Definition) -> Result<()> {
+    let name = &view.result.name;
+    for copy in view.copies().filter(|_| view.is_view) {
+        if copy.name == *name {
+            return Err(refused(format!("view {name} would read itself")));
+        }
+        if flatten(&copy.inputs).into_iter().filter_map(Input::as_view).any(|inner| inner.name == *name) {
+            return Err(refused(format!("view {name} would read itself, through view {}", copy.name)));
+        }
+    }
+    Ok(())
+}
+
+fn not_copied(view: &Definition, failure: Failure) -> ServerError {
+    let name = &view.result.name;
+    match failure {
+        Failure::Store(error) => error.into(),
+        Failure::Lost | Failure::NoJournal => changed_during_copy(name),
+        Failure::Engine(error) => {
+            refused(format!("the rows of view {name} cannot be copied: {}", error.text))
+        }
+        _ => {
+            let text = format!("the rows of view {name} cannot be copied: {failure}; create the view again");
+            ServerError::plain(Code::FailedPrecondition, text)
+        }
+    }
+}
+
+fn changed_during_copy(view: &str) -> ServerError {
+    let text = format!("view {view} changed while its rows were being copied; try again");
+    ServerError::new(Class::ServerNotAvailable, text)
+}

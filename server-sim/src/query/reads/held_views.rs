@@ -1,0 +1,70 @@
+//! Stops several views of this node at the same batches, so that one `SELECT` reads them at one instant.
+
+use crate::error::Result;
+use crate::query::definitions::definition::{Definition, Source};
+use crate::query::running::manager::Queries;
+use crate::store::{LogStore, Lsn, ShardId};
+use hstream_query::internal::HoldGuard;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The last batch of each shard.
+pub type Tails = BTreeMap<ShardId, Lsn>;
+
+/// Views that process exactly the batches up to [`HeldViews::tails`], until this is dropped.
+#[derive(Debug)]
+pub struct HeldViews {
+    tails: Tails,
+    guards: Vec<HoldGuard>,
+    log: Arc<dyn LogStore>,
+}
+
+impl HeldViews {
+    /// The batches at which the views stop.
+    pub fn tails(&self) -> &Tails {
+        &self.tails
+    }
+
+    /// Lets the views continue.
+    pub fn release(&mut self) {
+        self.guards.clear();
+    }
+
+    /// Whether no view can have processed a later batch so far.
+    pub fn is_intact(&self) -> bool {
+        let is_unchanged =
+            |(shard, tail): (&ShardId, &Lsn)| self.log.tail(*shard).is_ok_and(|now| now == *tail);
+        (!self.guards.is_empty() && self.guards.iter().all(HoldGuard::is_intact))
+            || self.tails.iter().all(is_unchanged)
+    }
+}
+
+impl Queries {
+    /// Whether a view runs on this node.
+    pub fn runs_here(&self, view: &Definition) -> bool {
+        self.manager.known(&view.id).is_some_and(|query| query.view_reads().is_some())
+    }
+
+    /// Holds views at the current tails of their streams. It waits for earlier holds of the same views.
+    ///
+    /// # Errors
+    /// Store errors.
+    pub async fn hold_views(&self, views: &[Arc<Definition>]) -> Result<HeldViews> {
+        let log = self.context.records.clone();
+        let shards: Vec<ShardId> =
+            views.iter().flat_map(|view| &view.sources).flat_map(Source::shards).collect();
+        log.catch_up(&shards).await?;
+        // The order of names prevents a deadlock between two statements.
+        let queries: BTreeMap<_, _> =
+            views.iter().filter_map(|view| Some((view.id.clone(), self.manager.known(&view.id)?))).collect();
+        let mut guards = Vec::new();
+        for query in queries.values() {
+            guards.push(query.hold.begin().await);
+        }
+        // All views have stopped taking batches, so none has passed these tails.
+        let tails: Tails =
+            shards.into_iter().filter_map(|shard| Some((shard, log.tail(shard).ok()?))).collect();
+        guards.iter().for_each(|guard| guard.allow(&tails));
+        Ok(HeldViews { tails, guards, log })
+    }
+}

@@ -1,0 +1,9 @@
+//! Reads that store nothing: views, scans and transient queries, with their warnings.
+
+pub(super) mod held_views;
+pub(super) mod sampled_warnings;
+pub(super) mod scan;
+pub(super) mod scan_memory;
+pub(super) mod transient;
+pub(super) mod views;
+pub(crate) mod warnings;

@@ -1,0 +1,360 @@
+//! Scans: `SELECT` statements that read the stored records of streams and the rows of views, and then end.
+//!
+//! A scan runs on the node that received the call, and stores nothing.
+
+use super::scan_memory::{Reservation, ScanBudget};
+use super::warnings;
+use crate::error::{Class, Result, ServerError};
+use crate::limits::Limits;
+use crate::query::definitions::definition::Definition;
+use crate::query::running::manager::Queries;
+use crate::store::{LogStore, ShardId, StoreError, background};
+use crate::stream::Stream;
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use hstream_query::Failure;
+use hstream_query::engine::{Context, Dialect, FiniteQuery, Query, ScanRange, Source, SqlError};
+use hstream_query::scan::{KeyPlacement, ReadAhead, Scan, ScanInput, ShardSpan, StreamShard};
+use hstream_streams::status::status;
+use hstreamdb_proto::extension::{QueryWarning, ScanProgress, SelectResponse};
+use std::collections::{HashSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout_at};
+use tonic::{Code, Status};
+
+/// Target size of the rows of one step. A page ends when it has half as much.
+const STEP_BYTES: usize = 256 * 1024;
+/// A page ends after this time, even without rows.
+const PAGE_INTERVAL: Duration = Duration::from_millis(200);
+/// Maximum concurrent searches by time.
+const MAX_CONCURRENT_SEEKS: usize = 16;
+
+/// The state that the scans of a node share.
+#[derive(Debug)]
+pub struct Scans {
+    pub memory: ScanBudget,
+    placement: Arc<KeyPlacement>,
+}
+
+impl Scans {
+    pub fn new(limits: &Limits) -> Scans {
+        Scans { memory: ScanBudget::new(limits), placement: Arc::default() }
+    }
+}
+
+/// The pages of all rows of a view. The read begins when the first page is polled.
+pub type ViewPages = BoxStream<'static, Result<SelectResponse, Status>>;
+
+/// A source that the caller may read.
+pub enum ScanSource {
+    Stream(Arc<Stream>),
+    View(Arc<Definition>),
+}
+
+impl Queries {
+    /// Plans a scan, and returns the plan with its context. `sources` has one entry for each source of `select`.
+    ///
+    /// # Errors
+    /// [`Class::InvalidQuerySql`].
+    pub fn plan_scan(
+        &self,
+        scans: &Scans,
+        select: &Query,
+        context: &Context,
+        sources: &[ScanSource],
+    ) -> Result<(Box<dyn FiniteQuery>, Context)> {
+        if context.dialect < Dialect::STANDARD {
+            let text = "a SELECT over stored records needs a later SQL dialect; end the statement with EMIT CHANGES to read new records";
+            return Err(self.sql_error(&SqlError {
+                class: SqlError::DIALECT,
+                at: None,
+                text: text.to_owned(),
+            }));
+        }
+        let mut context = context.clone();
+        for (index, source) in sources.iter().enumerate() {
+            context.sources.push(match source {
+                ScanSource::Stream(_) => Source::Stream { index, start: Vec::new() },
+                ScanSource::View(view) => {
+                    let columns = match self.schema_of(view)? {
+                        Some(schema) => schema.columns.iter().map(|column| column.name.clone()).collect(),
+                        None => self.columns_of(view)?.into_iter().map(|(name, _)| name).collect(),
+                    };
+                    Source::ViewRows { index, columns }
+                }
+            });
+        }
+        let query = self.context.engine()?.plan_finite(select, &context, scans.memory.max_query_bytes());
+        Ok((query.map_err(|error| self.sql_error(&error))?, context))
+    }
+
+    /// Starts a scan of the records that are stored now. `pages` has one entry for each view, with its size if known.
+    ///
+    /// # Errors
+    /// [`Class::StreamNotFound`]; store errors.
+    pub async fn scan(
+        self: &Arc<Self>,
+        scans: &Scans,
+        query: Box<dyn FiniteQuery>,
+        sources: &[ScanSource],
+        pages: Vec<(Option<usize>, ViewPages)>,
+    ) -> Result<RunningScan> {
+        let (mut streams, mut views, mut pages) = (Vec::new(), Vec::new(), pages.into_iter());
+        for (index, source) in sources.iter().enumerate() {
+            match source {
+                ScanSource::Stream(stream) => streams.push((index, stream.clone())),
+                ScanSource::View(_) => views.extend(pages.next().map(|pages| (index, pages))),
+            }
+        }
+        // A join keeps the input that ends first in memory. Views of unknown size come last, and keep their order.
+        views.sort_by_key(|(_, (bytes, _))| bytes.unwrap_or(usize::MAX));
+        let views = views.into_iter().map(|(index, (_, pages))| (index, pages)).collect();
+        let (log, max_bytes) = (&self.context.records, scans.memory.max_query_bytes());
+        let shards: Vec<ShardId> =
+            streams.iter().flat_map(|(_, one)| &one.shards).map(|shard| shard.id).collect();
+        log.catch_up(&shards).await?;
+        // All tails are fixed before the first search.
+        let mut needed = Vec::with_capacity(streams.len());
+        for (index, stream) in &streams {
+            let range = query.range(*index);
+            needed.push((
+                shards_of(&**log, *index, stream, &range).map_err(|error| store_error(&streams, error))?,
+                range,
+            ));
+        }
+        let mut spans = Vec::with_capacity(streams.len());
+        for ((index, _), (shards, range)) in streams.iter().zip(needed) {
+            let found = find_spans(&**log, &scans.placement, shards, &range).await;
+            spans.push((*index, found.map_err(|error| store_error(&streams, error))?));
+        }
+        let total_records = spans.iter().flat_map(|(_, spans)| spans).map(ShardSpan::records).sum();
+        let progress = ScanProgress { total_records, ..ScanProgress::default() };
+        let (log, placement, ordered) = (log.clone(), scans.placement.clone(), query.ordered_sources());
+        let columns = query.columns().to_vec();
+        let task = ScanTask {
+            queries: self.clone(),
+            scan: Scan::new(query),
+            streams,
+            views,
+            view_warnings: Vec::new(),
+            memory: scans.memory.reservation(),
+            columns: columns.len(),
+            progress,
+        };
+        let (sender, updates) = mpsc::channel(1);
+        let task = background::spawn(
+            task.run(move || ReadAhead::start(log, placement, spans, &ordered, max_bytes), sender),
+        );
+        Ok(RunningScan {
+            updates,
+            task,
+            columns,
+            progress,
+            warnings: Vec::new(),
+            kept: scans.memory.reservation(),
+        })
+    }
+}
+
+/// Returns the shards of a stream with their current tails, or none if no key can match.
+fn shards_of(
+    log: &dyn LogStore,
+    source: usize,
+    stream: &Stream,
+    range: &ScanRange,
+) -> Result<Vec<StreamShard>, StoreError> {
+    if range.keys.as_ref().is_some_and(Vec::is_empty) {
+        return Ok(Vec::new());
+    }
+    let with_keys: Option<HashSet<ShardId>> = range
+        .keys
+        .as_ref()
+        .map(|keys| keys.iter().filter_map(|key| Some(stream.shard_of_key(key)?.id)).collect());
+    let shards = stream.shards.iter().map(|shard| {
+        let other_keys =
+            with_keys.as_ref().filter(|ids| !ids.contains(&shard.id)).map(|_| shard.start..=shard.end);
+        Ok(StreamShard { source, id: shard.id, tail: log.tail(shard.id)?, other_keys })
+    });
+    shards.collect()
+}
+
+async fn find_spans(
+    log: &dyn LogStore,
+    placement: &KeyPlacement,
+    shards: Vec<StreamShard>,
+    range: &ScanRange,
+) -> Result<Vec<ShardSpan>, StoreError> {
+    let searches: Vec<_> =
+        shards.into_iter().map(|shard| ShardSpan::find(log, placement, shard, range)).collect();
+    let spans: Vec<Option<ShardSpan>> =
+        stream::iter(searches).buffered(MAX_CONCURRENT_SEEKS).try_collect().await?;
+    Ok(spans.into_iter().flatten().collect())
+}
+
+/// Converts an error of the store. A missing shard means that its stream was deleted.
+fn store_error(streams: &[(usize, Arc<Stream>)], error: StoreError) -> ServerError {
+    if let StoreError::ShardNotFound(shard) = error
+        && let Some((_, stream)) = streams.iter().find(|(_, stream)| stream.shard(shard).is_some())
+    {
+        let text = format!("stream {} was deleted while the SELECT was reading it", stream.name);
+        return ServerError::new(Class::StreamNotFound, text);
+    }
+    error.into()
+}
+
+/// Drives one scan. It sends one update per step, and waits until the update is taken.
+struct ScanTask {
+    queries: Arc<Queries>,
+    scan: Scan,
+    streams: Vec<(usize, Arc<Stream>)>,
+    /// The views that have rows left. The first one is being read.
+    views: VecDeque<(usize, ViewPages)>,
+    /// The warnings of each view, by source.
+    view_warnings: Vec<Vec<QueryWarning>>,
+    memory: Reservation,
+    /// The number of columns that the client knows.
+    columns: usize,
+    progress: ScanProgress,
+}
+
+type Updates = mpsc::Sender<Result<SelectResponse, Status>>;
+
+impl ScanTask {
+    async fn run(mut self, read: impl FnOnce() -> ReadAhead, updates: Updates) {
+        let last = self.steps(read, &updates).await;
+        // The client finds the memory released when it has the last page.
+        drop(self);
+        let _ = updates.send(last).await;
+    }
+
+    /// Returns the last update.
+    async fn steps(
+        &mut self,
+        read: impl FnOnce() -> ReadAhead,
+        updates: &Updates,
+    ) -> Result<SelectResponse, Status> {
+        self.memory.resize(ReadAhead::MIN_BYTES).await.map_err(status)?;
+        let mut stored = read();
+        loop {
+            let input =
+                if self.scan.needs_input() { self.input(&mut stored).await? } else { ScanInput::default() };
+            let update = self.step(input).await.map_err(|failure| self.failed(failure))?;
+            if update.end {
+                return Ok(update);
+            }
+            let held = self.scan.query().map_or(0, |query| query.held_bytes());
+            self.memory.resize_with_state(stored.held_bytes(), held).await.map_err(status)?;
+            updates.send(Ok(update)).await.map_err(|_| Status::cancelled("the client has disconnected"))?;
+        }
+    }
+
+    async fn input(&mut self, stored: &mut ReadAhead) -> Result<ScanInput, Status> {
+        let unfinished =
+            || status(ServerError::plain(Code::Internal, "the SELECT has not ended after its last record"));
+        let Some((source, pages)) = self.views.front_mut() else {
+            return stored.next().await.map_err(|failure| self.failed(failure))?.ok_or_else(unfinished);
+        };
+        let (source, page) = (*source, pages.next().await.ok_or_else(unfinished)??);
+        self.view_warnings.resize_with(self.view_warnings.len().max(source + 1), Vec::new);
+        self.view_warnings
+            .get_mut(source)
+            .into_iter()
+            .for_each(|warnings| warnings.clone_from(&page.warnings));
+        if page.end {
+            self.views.pop_front();
+        }
+        Ok(ScanInput::of_view(source, page.rows, page.end))
+    }
+
+    async fn step(&mut self, input: ScanInput) -> Result<SelectResponse, Failure> {
+        let (records, bytes) = input.stored();
+        let rows = self.scan.step(input, STEP_BYTES).await?;
+        self.progress.records += records;
+        self.progress.bytes += bytes;
+        self.progress.total_records = self.progress.total_records.max(self.progress.records);
+        let query = self.scan.query()?;
+        let has_grown = std::mem::replace(&mut self.columns, query.columns().len()) != self.columns;
+        let skipped =
+            self.scan.skipped().map(|(reason, records, why)| warnings::skipped_records(reason, records, why));
+        let failed = query.failures().into_iter();
+        let failed =
+            failed.map(|(reason, rows, why)| warnings::dropped_rows("this SELECT", reason, rows, &why));
+        let advice =
+            query.warnings().into_iter().map(|one| warnings::about_statement(one.reason, one.message));
+        Ok(SelectResponse {
+            rows,
+            columns: if has_grown { query.columns().to_vec() } else { Vec::new() },
+            warnings: self
+                .view_warnings
+                .iter()
+                .flatten()
+                .cloned()
+                .chain(skipped)
+                .chain(failed)
+                .chain(advice)
+                .collect(),
+            end: query.is_finished(),
+            progress: Some(self.progress),
+            is_push_query: false,
+        })
+    }
+
+    fn failed(&self, failure: Failure) -> Status {
+        status(match failure {
+            Failure::Engine(error) => self.queries.sql_error(&error),
+            Failure::NoSource(shard) => store_error(&self.streams, StoreError::ShardNotFound(shard)),
+            Failure::Store(error) => error.into(),
+            failure => ServerError::new(Class::ServerNotAvailable, failure.to_string()),
+        })
+    }
+}
+
+/// The handle of a scan. Dropping it cancels the scan.
+#[derive(Debug)]
+pub struct RunningScan {
+    updates: mpsc::Receiver<Result<SelectResponse, Status>>,
+    task: JoinHandle<()>,
+    /// The columns, until the first page takes them.
+    columns: Vec<String>,
+    progress: ScanProgress,
+    warnings: Vec<QueryWarning>,
+    /// Covers the rows that the caller collects.
+    pub kept: Reservation,
+}
+
+impl RunningScan {
+    /// Returns the next page. It has no rows if the scan has found none for a while.
+    ///
+    /// # Errors
+    /// The scan has failed.
+    pub async fn page(&mut self) -> Result<SelectResponse, Status> {
+        let mut page =
+            SelectResponse { columns: std::mem::take(&mut self.columns), ..SelectResponse::default() };
+        let (due, mut bytes) = (Instant::now() + PAGE_INTERVAL, 0);
+        while !page.end
+            && bytes < STEP_BYTES / 2
+            && Instant::now() < due
+            && let Ok(update) = timeout_at(due, self.updates.recv()).await
+        {
+            let update =
+                update.ok_or_else(|| Status::internal("the SELECT has failed; see the server's log"))??;
+            bytes += update.rows.iter().map(|row| row.len() + 2).sum::<usize>();
+            page.rows.extend(update.rows);
+            page.end = update.end;
+            if !update.columns.is_empty() {
+                page.columns = update.columns;
+            }
+            (self.progress, self.warnings) = (update.progress.unwrap_or_default(), update.warnings);
+        }
+        Ok(SelectResponse { progress: Some(self.progress), warnings: self.warnings.clone(), ..page })
+    }
+}
+
+impl Drop for RunningScan {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}

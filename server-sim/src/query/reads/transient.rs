@@ -1,0 +1,81 @@
+//! Starts queries that serve one HTTP request and store nothing.
+
+use crate::auth::Principal;
+use crate::error::{Class, Result, ServerError};
+use crate::query::definitions::definition::start_positions;
+use crate::query::definitions::inputs::{Input, ViewCopy, context_sources, earliest_starts, protected_names};
+use crate::query::definitions::statement::invalid_sql;
+use crate::query::running::manager::Queries;
+use futures::future::BoxFuture;
+use hstream_query::engine::{Context, Options, Query};
+use hstream_query::{Failure, Seed, TransientQuery};
+use std::future::pending;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// Interval at which a query checks that its views are unchanged.
+const VIEW_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A query that runs on this node and leaves no state behind when it is dropped.
+pub struct Transient {
+    /// The query.
+    pub query: TransientQuery,
+    /// The streams and tables that it reads, including those behind views. The caller must keep the right to read them.
+    pub streams: Vec<String>,
+    /// Resolves with an error once one of its views is dropped or replaced.
+    pub view_change: BoxFuture<'static, ServerError>,
+}
+
+impl Queries {
+    /// Starts a transient query.
+    ///
+    /// # Errors
+    /// [`Class::InvalidQuerySql`], [`Class::StreamNotFound`], [`Class::PermissionDenied`]; store errors.
+    pub async fn open_transient(
+        &self,
+        caller: &Principal,
+        query: &Query,
+        context: &Context,
+        options: &Options,
+    ) -> Result<Transient> {
+        let engine = &**self.context.engine()?;
+        let mut resolved = self.resolve(caller, query, context.dialect).await?;
+        let schemas = resolved.schemas("");
+        let plan = |inputs: &[Input]| {
+            let mut context = context.clone();
+            context.schemas.clone_from(&schemas);
+            context.sources = context_sources(engine, inputs)?;
+            engine.plan(query, &context)
+        };
+        // An invalid statement fails before its views are copied.
+        plan(&resolved.inputs).map_err(|error| self.sql_error(&error))?;
+        let mut seed = Seed::default();
+        seed.views = self.load_views(&mut resolved).await?;
+        self.start_streams(&mut resolved, options.from_earliest, &[]).await?;
+        seed.positions = earliest_starts(&resolved.inputs);
+        let operator = plan(&resolved.inputs).map_err(|error| self.sql_error(&error))?;
+        let copies: Vec<ViewCopy> = resolved.inputs.iter().filter_map(Input::as_view).cloned().collect();
+        self.context.confirm_copies(&copies).await?;
+        let (sources, log) = (resolved.sources(), self.context.records.clone());
+        let opened = TransientQuery::open_seeded(log, start_positions(&sources), operator, seed).await;
+        let opened = opened.map_err(|failure| match failure {
+            Failure::Engine(error) => invalid_sql(&error),
+            failure => ServerError::new(Class::ServerNotAvailable, failure.to_string()),
+        })?;
+        let services = self.context.clone();
+        let view_change = async move {
+            while !copies.is_empty() {
+                sleep(VIEW_POLL_INTERVAL).await;
+                if let Some(error) = services.changed_view(&copies).await {
+                    return error;
+                }
+            }
+            pending().await
+        };
+        Ok(Transient {
+            streams: protected_names(&resolved.inputs).into_iter().map(str::to_owned).collect(),
+            query: opened.until(Box::pin(self.context.clone().source_deletion(sources))),
+            view_change: Box::pin(view_change),
+        })
+    }
+}

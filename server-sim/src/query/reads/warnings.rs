@@ -1,0 +1,218 @@
+//! Warnings that accompany a result: dropped rows, failed expressions, missing fields, and a view that is not running or has
+//! outdated copies.
+
+use super::views::ViewRows;
+use crate::query::definitions::definition::Definition;
+use crate::query::definitions::inputs::{Input, flatten};
+use crate::query::definitions::report::{self, GONE, Report, Warning};
+use crate::query::running::context::QueryContext;
+use crate::query::running::manager::Queries;
+use crate::stream::holds::RemovedUnread;
+use hstream_query::QueryStats;
+use hstream_query::engine::RowSet;
+use hstreamdb_proto::api::TaskStatusPb;
+use hstreamdb_proto::extension::QueryWarning;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Maximum characters of an error that a warning quotes. The error can contain a value of any size.
+const MAX_QUOTED_CHARS: usize = 300;
+
+/// Builds the warning for the rows that `subject`, such as `view v`, has dropped for one reason.
+pub(crate) fn dropped_rows(subject: &str, reason: &str, rows: u64, last_error: &str) -> QueryWarning {
+    if reason == GONE {
+        return QueryWarning {
+            reason: reason.to_owned(),
+            rows,
+            message: format!("{subject} lost {last_error} ({GONE})"),
+        };
+    }
+    about_rows(&format!("{subject} dropped, or has NULL for,"), reason, rows, last_error)
+}
+
+/// Builds the warnings of a finite `SELECT`: its failed expressions, and those about the statement.
+pub(crate) fn failed_expressions(result: &dyn RowSet) -> impl Iterator<Item = QueryWarning> {
+    let failures = result.failures().into_iter();
+    let failures = failures.map(|(reason, rows, why)| match rows {
+        0 => about_statement(reason, why),
+        _ => about_rows("an expression of this SELECT failed for", reason, rows, &why),
+    });
+    failures.chain(result.warnings().into_iter().map(|one| about_statement(one.reason, one.message)))
+}
+
+/// Builds a warning that is not about particular rows.
+pub(crate) fn about_statement(reason: &str, message: String) -> QueryWarning {
+    QueryWarning { reason: reason.to_owned(), rows: 0, message }
+}
+
+/// Builds the warnings of a push query.
+pub(crate) fn about_query(report: &Report) -> Vec<QueryWarning> {
+    let dropped =
+        report.dropped.iter().map(|(reason, lost)| dropped_rows("the query", reason, lost.rows, &lost.why));
+    dropped
+        .chain(report.warnings.iter().map(|one| about_statement(&one.reason, one.message.clone())))
+        .collect()
+}
+
+/// Builds the warnings of a query that serves one request.
+pub(crate) fn about_transient(stats: &QueryStats) -> Vec<QueryWarning> {
+    let (dropped, warnings) = (report::dropped_rows(&stats.now()), report::warnings(stats));
+    let mut report = Report { dropped, warnings, ..Report::default() };
+    report.count_removed(RemovedUnread::default());
+    about_query(&report)
+}
+
+/// Builds the warning for the records that a scan could not read. Their number is 0 if it is unknown.
+pub(crate) fn skipped_records(reason: &str, records: u64, last_error: &str) -> QueryWarning {
+    if records > 0 {
+        return about_rows("this SELECT skipped", reason, records, last_error);
+    }
+    let message = format!("this SELECT skipped records: {}", quoted(last_error));
+    QueryWarning { reason: reason.to_owned(), rows: 0, message }
+}
+
+fn about_rows(what: &str, reason: &str, rows: u64, last_error: &str) -> QueryWarning {
+    let noun = if rows == 1 { "row" } else { "rows" };
+    let message = format!("{what} {rows} {noun} ({reason}); last error: {}", quoted(last_error));
+    QueryWarning { reason: reason.to_owned(), rows, message }
+}
+
+fn quoted(error: &str) -> String {
+    match error.char_indices().nth(MAX_QUOTED_CHARS) {
+        Some((end, _)) => format!("{}…", &error[..end]),
+        None => error.to_owned(),
+    }
+}
+
+/// Builds the warnings about the state of a view and the rows that it has dropped.
+fn about_view(view: &Definition, read: &ViewRows, removed: RemovedUnread) -> Vec<QueryWarning> {
+    let subject = view.reader_id().to_string();
+    let stopped = read.state.map(|state| {
+        let reason = match state {
+            TaskStatusPb::TaskPaused => "paused",
+            TaskStatusPb::TaskTerminated => "terminated",
+            TaskStatusPb::TaskAborted => "aborted",
+            _ => "stalled",
+        };
+        let remedy = match reason {
+            "stalled" => "it continues when the disk has space".to_owned(),
+            _ => format!("RESUME QUERY {} continues it", view.id),
+        };
+        let cause = read.trouble.as_deref().map(|cause| format!(" ({})", quoted(cause))).unwrap_or_default();
+        let message = format!("{subject} is {reason}{cause}, so its rows may be out of date; {remedy}");
+        QueryWarning { reason: reason.to_owned(), rows: 0, message }
+    });
+    let mut report = Report { dropped: read.dropped.clone(), ..Report::default() };
+    report.count_removed(removed);
+    let dropped = report.dropped.iter().map(|(reason, lost)| {
+        let mut warning = dropped_rows(&subject, reason, lost.rows, &lost.why);
+        if reason == GONE && view.inputs().iter().all(Input::is_of_tables) {
+            warning.message.push_str("; CREATE OR REPLACE with the same SELECT rebuilds it from its tables");
+        }
+        warning
+    });
+    stopped.into_iter().chain(dropped).collect()
+}
+
+/// A search for the outdated copies behind one query.
+struct Outdated<'a> {
+    context: &'a QueryContext,
+    /// The tables and views of which that query has copies. Its readers may not know of others.
+    copied: BTreeSet<&'a str>,
+    /// For each visited view, whether it must be replaced.
+    visited: BTreeMap<String, bool>,
+    /// The tables and views whose definitions differ from a copy.
+    changed: BTreeSet<String>,
+    /// The queries to replace. Each follows those that it reads.
+    order: Vec<String>,
+}
+
+impl Outdated<'_> {
+    /// Returns whether a query must be replaced.
+    fn visit(&mut self, query: &Definition) -> bool {
+        let own = query.reader_id().to_string();
+        if let Some(known) = self.visited.get(&own) {
+            return *known;
+        }
+        // Replacements can make the current definitions name each other in a cycle.
+        self.visited.insert(own.clone(), false);
+        let mut is_outdated = false;
+        for copy in query.copies() {
+            let current = self.context.catalog.read().view(&copy.name).cloned();
+            let Some(current) = current.filter(|_| self.copied.contains(copy.name.as_str())) else {
+                continue;
+            };
+            if self.visit(&current) {
+                is_outdated = true;
+            } else if self.context.change_of(copy).is_some() {
+                is_outdated = true;
+                self.changed.insert(current.reader_id().to_string());
+            }
+        }
+        if is_outdated {
+            self.visited.insert(own.clone(), true);
+            self.order.push(own);
+        }
+        is_outdated
+    }
+}
+
+impl QueryContext {
+    /// Returns the warnings about the tables and views of which a query has copies.
+    pub(in crate::query) fn about_copies(&self, query: &Definition) -> Vec<Warning> {
+        let names = BTreeSet::from_iter(query.all_copies().map(|copy| copy.name.as_str()));
+        let incomplete = names.into_iter().filter_map(|name| {
+            let source = self.catalog.read().view(name)?.reader_id();
+            let removed = self.streams.known_removed_unread(&source);
+            (removed.records > 0).then(|| Warning {
+                reason: "incomplete".to_owned(),
+                message: format!(
+                    "{} reads {source}, which lost {removed} to retention or a trim",
+                    query.reader_id()
+                ),
+            })
+        });
+        self.outdated_copies(query).into_iter().chain(incomplete).collect()
+    }
+
+    /// Returns the warning for a query with a copy of an earlier definition of a table or a view, also behind other views.
+    pub(in crate::query) fn outdated_copies(&self, query: &Definition) -> Option<Warning> {
+        query.copies().next()?;
+        let inputs = query.inputs();
+        let copies = flatten(&inputs).into_iter().filter_map(Input::as_view);
+        let mut found = Outdated {
+            context: self,
+            copied: copies.map(|copy| copy.name.as_str()).collect(),
+            visited: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            order: Vec::new(),
+        };
+        found.visit(query).then(|| Warning {
+            reason: "outdated".to_owned(),
+            message: format!(
+                "{} has a copy of an earlier definition of {}, so it can differ from its SELECT; replace {} \
+                 (repeat the statement with CREATE OR REPLACE, or create it again)",
+                query.reader_id(),
+                Vec::from_iter(found.changed).join(" and "),
+                found.order.join(", then "),
+            ),
+        })
+    }
+}
+
+impl Queries {
+    /// Builds the warnings for a read of a view that this node serves.
+    pub(crate) fn view_warnings(&self, view: &Definition, read: &ViewRows) -> Vec<QueryWarning> {
+        let own = self.report_of(&view.id).warnings.into_iter();
+        let own =
+            own.map(|one| about_statement(&one.reason, format!("{}: {}", view.reader_id(), one.message)));
+        let copies =
+            self.context.about_copies(view).into_iter().map(|one| about_statement(&one.reason, one.message));
+        let removed = self.context.streams.known_removed_unread(&view.reader_id());
+        about_view(view, read, removed).into_iter().chain(copies).chain(own).collect()
+    }
+
+    /// Returns the reason why a query is stalled or has failed, without a call to the store.
+    pub fn trouble_of(&self, id: &str) -> Option<String> {
+        self.report_of(id).trouble()
+    }
+}

@@ -1,0 +1,142 @@
+//! The handle of one query on its owner.
+
+use super::context::QueryContext;
+use super::run_loop::RunLoop;
+use crate::cluster::ownership::Claim;
+use crate::error::{Class, Result, ServerError};
+use crate::query::definitions::definition::Definition;
+use crate::query::definitions::report::Report;
+use crate::store::ShardId;
+use crate::task::{Progress, Runner, Status, TaskHandle};
+use hstream_query::internal::InputHold;
+use hstream_query::{Positions, QueryStats, SnapshotRead};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+/// A query that this node serves, or has served since it started.
+#[derive(Debug)]
+pub(crate) struct QueryHandle {
+    id: String,
+    context: Arc<QueryContext>,
+    /// Held while the query is created, started, stopped or deleted.
+    pub turn: tokio::sync::Mutex<()>,
+    /// Applies to all its runs.
+    pub hold: InputHold,
+    runs: Mutex<Option<Running>>,
+}
+
+/// The handles to a query's run loop.
+#[derive(Debug, Clone)]
+struct Running {
+    runner: Arc<Runner>,
+    stats: QueryStats,
+    view_reads: mpsc::Sender<SnapshotRead>,
+}
+
+/// Maximum queued reads of a view.
+const MAX_QUEUED_VIEW_READS: usize = 256;
+
+impl TaskHandle for QueryHandle {
+    fn name(&self) -> &str {
+        &self.id
+    }
+
+    fn turn(&self) -> &tokio::sync::Mutex<()> {
+        &self.turn
+    }
+
+    fn runner(&self) -> Option<Arc<Runner>> {
+        Some(self.runs()?.runner)
+    }
+
+    fn forget_runs(&self) {
+        *self.runs.lock() = None;
+    }
+}
+
+impl QueryHandle {
+    pub fn new(id: &str, context: Arc<QueryContext>) -> QueryHandle {
+        QueryHandle {
+            id: id.to_owned(),
+            context,
+            turn: tokio::sync::Mutex::default(),
+            hold: InputHold::default(),
+            runs: Mutex::default(),
+        }
+    }
+
+    fn runs(&self) -> Option<Running> {
+        self.runs.lock().clone()
+    }
+
+    /// Returns the live report, if this node's run is the current one.
+    pub fn report(&self) -> Option<Report> {
+        let Running { runner, stats, .. } = self.runs()?;
+        runner.is_current().then(|| Report::now(runner.progress().status(), &stats))
+    }
+
+    /// Returns the positions in a journal, while the query runs with it on this node.
+    pub fn journalled(&self, journal: ShardId) -> Option<Positions> {
+        self.active_runs()?.stats.journalled(journal)
+    }
+
+    fn active_runs(&self) -> Option<Running> {
+        self.runs().filter(|runs| runs.runner.is_active() && runs.runner.is_current())
+    }
+
+    /// Starts the run loop after the delay `pause`. No run may be active, and the caller must hold `turn`.
+    pub fn start(&self, claim: Claim, earlier: Status, pause: Duration) {
+        let (progress, stats) = (Arc::new(Progress::after(earlier)), QueryStats::default());
+        let (view_reads, asked) = mpsc::channel(MAX_QUEUED_VIEW_READS);
+        let runs = |stop_signal| {
+            let (id, context) = (self.id.clone(), self.context.clone());
+            let (claim, progress, stats) = (claim.clone(), progress.clone(), stats.clone());
+            RunLoop {
+                id,
+                context,
+                claim,
+                progress,
+                stats,
+                stop_signal,
+                view_reads: asked,
+                hold: self.hold.clone(),
+            }
+            .run_all(pause)
+        };
+        let runner = Runner::start(claim.clone(), progress.clone(), runs);
+        let running = Running { runner: Arc::new(runner), stats, view_reads };
+        *self.runs.lock() = Some(running);
+    }
+
+    /// Returns the queue for reads of the query's view, while the query runs on this node.
+    pub fn view_reads(&self) -> Option<mpsc::Sender<SnapshotRead>> {
+        self.active_runs().map(|runs| runs.view_reads)
+    }
+
+    /// Changes the definition as the query's owner. The change is durable on return. The caller must hold
+    /// `turn`.
+    ///
+    /// # Errors
+    /// Those of `change`, in which case nothing is written; [`Class::QueryNotFound`]; store errors.
+    pub async fn change(
+        &self,
+        claim: &Claim,
+        change: impl FnOnce(&mut Definition) -> Result<()>,
+    ) -> Result<Arc<Definition>> {
+        let QueryContext { ownership, catalog, .. } = &*self.context;
+        // Make sure that an earlier write with a lost response is either applied or can no longer be.
+        ownership.settle(claim).await?;
+        catalog.fetch(&Definition::key(&self.id)).await?;
+        let found = catalog.read().definition(&self.id).cloned();
+        let mut definition = (*found.ok_or_else(|| not_found(&self.id))?).clone();
+        change(&mut definition)?;
+        self.context.write(claim, &definition).await?;
+        Ok(Arc::new(definition))
+    }
+}
+
+pub(crate) fn not_found(id: &str) -> ServerError {
+    ServerError::new(Class::QueryNotFound, id)
+}

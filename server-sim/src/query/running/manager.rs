@@ -1,0 +1,349 @@
+//! The query manager: lookups, statistics, cleanup and shutdown.
+
+use super::context::QueryContext;
+use super::handle::{QueryHandle, not_found};
+use super::paused_start::PausedStart;
+use super::positions::StoredPositions;
+use super::run_loop::flush_results;
+use super::stopped_views::StoppedViews;
+use crate::auth::Principal;
+use crate::cluster::NodeId;
+use crate::cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
+use crate::error::{Class, Result, ServerError};
+use crate::query::definitions::catalog::{Catalog, PREFIXES, SqlCapability, closed_key, report_key, use_key};
+use crate::query::definitions::definition::{Definition, NEWEST_FORMAT, Source, is_push};
+use crate::query::definitions::inputs::{Input, flatten};
+use crate::query::definitions::release::StoredRelease;
+use crate::query::definitions::report::Report;
+use crate::store::{Expect, Lag, Lsn, Measured, MetaMirror, MetaStore, ShardId, StoreError};
+use crate::task::{DesiredState, ManagedTask, Manager, Status, TaskHandle as _, checkpoint};
+use async_trait::async_trait;
+use futures::future::join_all;
+use hstream_query::internal::Release;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Time that a run gets to flush when its query moves, stops or changes.
+pub(crate) const STOP_GRACE: Duration = Duration::from_secs(5);
+/// Maximum time that a deletion spends writing the results still in the journal.
+pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Shown in place of the details of a dropped row.
+const HIDDEN_REASON: &str = "the details require the right to read the query's sources";
+
+/// Manages all queries of the store, and runs those that this node owns.
+#[derive(Debug)]
+pub struct Queries {
+    pub(in crate::query) context: Arc<QueryContext>,
+    pub(in crate::query) manager: Manager<QueryHandle>,
+    pub(in crate::query) stopped_views: Arc<StoppedViews>,
+    pub(in crate::query) paused_start: PausedStart,
+    pub(in crate::query) positions: StoredPositions,
+    /// The number of answered view reads, by query name.
+    pub(in crate::query) view_reads: Mutex<HashMap<String, u64>>,
+}
+
+impl ManagedTask for QueryHandle {
+    const KIND: Kind = Kind::Query;
+
+    type Context = QueryContext;
+    type Definition = Definition;
+    type Catalog = Catalog;
+
+    fn create(id: &str, context: Arc<QueryContext>) -> QueryHandle {
+        QueryHandle::new(id, context)
+    }
+
+    fn status_key(id: &str) -> String {
+        report_key(id)
+    }
+
+    fn not_found(id: &str) -> ServerError {
+        not_found(id)
+    }
+
+    fn start_runs(self: &Arc<Self>, claim: Claim, earlier: Status, delay: Duration) {
+        self.start(claim, earlier, delay);
+    }
+}
+
+/// Returns the last LSN that a query has read in each shard.
+fn read_up_to(definition: &Definition, report: &Report) -> impl Iterator<Item = (ShardId, Lsn)> + use<> {
+    let starts = definition.sources.iter().flat_map(|source| source.start.iter().copied());
+    let mut positions: HashMap<ShardId, Lsn> = starts.collect();
+    for (shard, next) in &report.positions {
+        positions.entry(*shard).and_modify(|known| *known = (*known).max(*next));
+    }
+    positions.into_iter().map(|(shard, next)| (shard, next.saturating_sub(1)))
+}
+
+/// Adds up the lags of a query's shards. The sum is an estimate if an existing shard cannot be measured.
+fn total_lag(shards: Vec<Result<Measured, StoreError>>) -> Measured {
+    let or_unknown = |error| Measured::new(Lag::default(), 0, !matches!(error, StoreError::ShardNotFound(_)));
+    shards.into_iter().map(|shard| shard.unwrap_or_else(or_unknown)).sum()
+}
+
+/// A query as users see it.
+#[derive(Debug, Clone)]
+pub struct QueryDetails {
+    /// The stored definition.
+    pub definition: Arc<Definition>,
+    /// The latest status report.
+    pub report: Report,
+    /// The node that serves the query, if any.
+    pub node: Option<NodeId>,
+    /// The rows that the query has not read.
+    pub behind: Lag,
+    /// Whether their number and their age are estimates.
+    pub is_estimate: bool,
+}
+
+impl QueryDetails {
+    /// The query as a caller may see it. The reason for a dropped row may quote the row, so it takes the right to read the sources.
+    pub fn for_caller(mut self, caller: &Principal) -> QueryDetails {
+        if self.definition.check_read(caller).is_err() {
+            self.report.dropped.values_mut().for_each(|dropped| dropped.why = HIDDEN_REASON.to_owned());
+            self.report.warnings.clear();
+        }
+        self
+    }
+}
+
+impl Queries {
+    /// Loads the query catalog and keeps it up to date.
+    ///
+    /// # Errors
+    /// Store errors.
+    pub async fn follow(meta: Arc<dyn MetaStore>) -> Result<Arc<MetaMirror<Catalog>>> {
+        Ok(MetaMirror::open(meta, &PREFIXES, Catalog::default()).await?)
+    }
+
+    /// Opens the query manager. No query runs before [`Queries::start`].
+    ///
+    /// # Errors
+    /// Store errors.
+    pub async fn open(start: QueryContext) -> Result<Arc<Queries>> {
+        let read: Vec<(ShardId, Lsn)> = {
+            let catalog = start.catalog.read();
+            let places = catalog.definitions().flat_map(|definition| {
+                let positions = catalog.report(&definition.id).map(|report| report.positions.clone());
+                let inputs = definition.inputs();
+                let streams = flatten(&inputs).into_iter().filter_map(Input::as_stream);
+                let starts = streams.flat_map(|stream| &stream.start).map(|(shard, next, _)| (*shard, *next));
+                positions.into_iter().flatten().chain(starts).collect::<Vec<_>>()
+            });
+            places.map(|(shard, next)| (shard, next.saturating_sub(1))).collect()
+        };
+        // A store that lost its tail must not reuse positions that a query has already read.
+        start.journals.outgrow(&read).await?;
+        let context = Arc::new(start);
+        let manager = Manager::new(context.clone(), context.ownership.clone(), context.catalog.clone());
+        let (stopped_views, view_reads) = (Arc::default(), Mutex::default());
+        let paused_start = PausedStart::of(&manager.definitions());
+        let queries = Arc::new(Queries {
+            context,
+            manager,
+            stopped_views,
+            paused_start,
+            positions: StoredPositions::default(),
+            view_reads,
+        });
+        let interrupted = Vec::from_iter(queries.context.catalog.read().pending_holds().keys().cloned());
+        join_all(interrupted.iter().map(|id| queries.end_pending_hold(id))).await;
+        // Publish before other nodes learn that this node is serving.
+        if let Err(error) = queries.publish_capabilities().await {
+            tracing::warn!(%error, "the other nodes do not know yet whether this one runs queries");
+        }
+        let keeper: Weak<Queries> = Arc::downgrade(&queries);
+        queries.context.streams.add_readers(keeper.clone());
+        queries.context.ownership.keep(Kind::Query, keeper);
+        Ok(queries)
+    }
+
+    /// Publishes this node's SQL capabilities unless they are up to date. A node with an exclusive store
+    /// skips this.
+    pub(in crate::query) async fn publish_capabilities(&self) -> Result<(), StoreError> {
+        let QueryContext { ownership, catalog, engine, .. } = &*self.context;
+        let (session, me) = (ownership.session(), ownership.me());
+        let term = session.term();
+        if session.is_exclusive() || !term.is_valid() {
+            return Ok(());
+        }
+        let capability = SqlCapability {
+            session: term.generation(),
+            sql: engine.is_some(),
+            push: true,
+            shared_subscriptions: true,
+            holds: true,
+            annotations: true,
+            dialect: self.context.dialect().0,
+            format: NEWEST_FORMAT,
+            release: StoredRelease::of(engine.as_ref().map_or(Release::CURRENT, |engine| engine.release())),
+        };
+        let said = catalog.read().capability(Candidate { node: me, session: Some(term.generation()) });
+        if said != Some(capability) {
+            catalog.put(&SqlCapability::key(me), capability.encode()?, Expect::Any).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the shared context.
+    pub fn context(&self) -> &QueryContext {
+        &self.context
+    }
+
+    /// All queries except push queries, in name order.
+    pub async fn list(&self) -> Vec<QueryDetails> {
+        let mut definitions = self.manager.definitions();
+        definitions.retain(|one| one.intent.wanted != DesiredState::Deleted && !one.is_push());
+        join_all(definitions.into_iter().map(|definition| self.show(definition))).await
+    }
+
+    /// Returns a query. Works on any node.
+    ///
+    /// # Errors
+    /// [`Class::QueryNotFound`]; store errors.
+    pub async fn get(&self, id: &str) -> Result<QueryDetails> {
+        let mut shown = self.show(self.manager.find(id).await?).await;
+        shown.report.count_removed(self.context.streams.removed_unread(&shown.definition.reader_id()).await);
+        Ok(shown)
+    }
+
+    /// The definition of a query that clients may name, so not of a push query.
+    ///
+    /// # Errors
+    /// As [`Queries::get`].
+    pub async fn named(&self, id: &str) -> Result<Arc<Definition>> {
+        if is_push(id) { Err(not_found(id)) } else { self.manager.find(id).await }
+    }
+
+    async fn show(&self, definition: Arc<Definition>) -> QueryDetails {
+        let mut report = self.report_with_losses(&definition);
+        if definition.is_view {
+            report.warnings.extend(self.context.about_copies(&definition));
+        }
+        let journals = &self.context.journals;
+        let measures = read_up_to(&definition, &report).map(|(shard, after)| journals.measure(shard, after));
+        let measured = total_lag(join_all(measures).await);
+        // A standalone node owns everything and stores no owners.
+        let node = self.context.ownership.owner_of(Kind::Query, &definition.id).await.ok();
+        QueryDetails { report, node, behind: measured.lag, is_estimate: measured.is_estimate, definition }
+    }
+
+    /// Estimates the rows that follow the positions in a report, without waiting for the store.
+    pub(in crate::query) fn lag(&self, definition: &Definition, report: &Report) -> Lag {
+        let behind = |(shard, after)| self.context.journals.lag(shard, after).ok();
+        read_up_to(definition, report).filter_map(behind).sum()
+    }
+
+    /// Returns the live report of a query if this node runs it, otherwise the stored one.
+    pub fn report_of(&self, id: &str) -> Report {
+        let stored = || self.context.catalog.read().report(id).map(|report| (**report).clone());
+        self.manager.known(id).and_then(|query| query.report()).or_else(stored).unwrap_or_default()
+    }
+
+    /// Like [`Queries::report_of`], with the number of records that were removed unread.
+    pub(in crate::query) fn report_with_losses(&self, query: &Definition) -> Report {
+        let mut report = self.report_of(&query.id);
+        report.count_removed(self.context.streams.known_removed_unread(&query.reader_id()));
+        report
+    }
+
+    /// Writes the results still in a deleted query's journal, then removes its data. The definition is
+    /// removed last, so that the next owner can finish an interrupted removal. The caller must hold `turn`.
+    pub(in crate::query) async fn remove(
+        &self,
+        query: &QueryHandle,
+        definition: &Definition,
+        claim: &Claim,
+    ) -> Result<()> {
+        let QueryContext { ownership, meta, .. } = &*self.context;
+        ownership.settle(claim).await?;
+        // The rows of a push query or a view are deleted with it.
+        if !(definition.is_push() || definition.is_view) || definition.dead_letters.is_some() {
+            let _ = timeout(FLUSH_TIMEOUT, flush_results(&self.context, claim, definition)).await;
+        }
+        query.forget_runs();
+        let id = &definition.id;
+        self.stopped_views.evict(id);
+        self.view_reads.lock().remove(id);
+        let keys = [use_key(id), closed_key(id), report_key(id), Definition::key(id)];
+        let versions = self.manager.read_versions(keys).await?;
+        self.drop_stream(&definition.journal_name()).await?;
+        if definition.is_push() {
+            self.drop_stream(&definition.result.name).await?;
+        }
+        self.drop_own_stream(definition).await?;
+        checkpoint::forget(&**meta, &definition.saved()).await?;
+        self.manager.delete_versions(versions).await?;
+        self.release(definition.sources.iter()).await
+    }
+
+    /// Releases a query's sources. A deleted stream may have kept its data only for this query.
+    pub(in crate::query) async fn release(&self, sources: impl Iterator<Item = &Source>) -> Result<()> {
+        let QueryContext { streams, subscriptions, .. } = &*self.context;
+        for source in sources {
+            if streams.by_id(source.stream).is_some_and(|stream| stream.archived) {
+                subscriptions.release(source.stream).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes a stream that was created for a query, if it exists.
+    pub(in crate::query) async fn drop_stream(&self, name: &str) -> Result<()> {
+        let read_by_none = |_| Box::pin(async { Ok(false) }) as _;
+        match self.context.streams.delete(name, true, read_by_none).await {
+            Err(error) if error.class() == Some(Class::StreamNotFound) => Ok(()),
+            deleted => deleted.map(drop),
+        }
+    }
+
+    /// Stops all runs gracefully, and aborts those that take longer than `grace`. No run starts afterwards.
+    pub async fn close(&self, grace: Duration) {
+        self.manager.close(grace).await;
+    }
+}
+
+#[async_trait]
+impl Keeper for Queries {
+    fn fitness(&self, id: &str, node: Candidate) -> Fitness {
+        self.context.catalog.read().fitness(id, node)
+    }
+
+    /// Always true: the next owner continues where this one stopped.
+    fn is_idle(&self, _id: &str) -> bool {
+        true
+    }
+
+    fn may_move(&self, id: &str) -> bool {
+        self.manager.known(id).is_none_or(|query| query.turn.try_lock().is_ok())
+    }
+
+    async fn finish(&self, id: &str) {
+        self.manager.finish(id, STOP_GRACE).await;
+    }
+
+    async fn let_go(&self, id: &str) {
+        self.manager.abandon(id).await;
+    }
+
+    fn look(&self) {
+        self.manager.wake();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreachable_shard_makes_the_lag_an_estimate_and_a_deleted_one_does_not() {
+        let behind = |is_estimate| Measured::new(Lag { records: 3, oldest_ms: Some(9) }, 30, is_estimate);
+        let with = |error| total_lag(vec![Ok(behind(false)), Err(error)]);
+        assert_eq!(with(StoreError::ShardNotFound(2)), behind(false));
+        assert_eq!(with(StoreError::Unreachable("no answer in time".into())), behind(true));
+    }
+}

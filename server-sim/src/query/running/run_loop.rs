@@ -1,0 +1,304 @@
+//! Runs a query while this node owns it, and restarts it from its last position after a failure.
+
+use super::context::QueryContext;
+use crate::auth::Tokens;
+use crate::cluster::ownership::Claim;
+use crate::query::definitions::definition::{Definition, Source, Target};
+use crate::query::definitions::report::Report;
+use crate::store::{StoreError, now_ms};
+use crate::task::{Activity, Progress, StopSignal, backoff_delay};
+use hstream_query::engine::SqlError;
+use hstream_query::internal::{
+    InputHold, Partitioner, RunHooks, SourceLog, flush_journal, is_shortage, serve_with_hold,
+};
+use hstream_query::{DeadLetters, Failure, QueryStats, RunStart, Shards, SnapshotRead};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep};
+
+/// Interval at which a report with changed counters is written.
+const COUNTERS_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval at which a report with a changed state is written.
+const STATE_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum back-off after a failure.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
+/// Maximum retries when the engine keeps failing at the same position. The engine is deterministic, and each retry restores the
+/// whole state.
+const MAX_ENGINE_RETRIES: u32 = 1;
+
+/// The runs of one query.
+pub(crate) struct RunLoop {
+    pub id: String,
+    pub context: Arc<QueryContext>,
+    pub claim: Claim,
+    pub progress: Arc<Progress>,
+    pub stats: QueryStats,
+    pub stop_signal: StopSignal,
+    /// Queued reads of the query's view.
+    pub view_reads: mpsc::Receiver<SnapshotRead>,
+    pub hold: InputHold,
+}
+
+/// The reason why a run ended without being stopped.
+struct RunError {
+    /// The error message.
+    why: String,
+    /// Retries allowed before the user must intervene; `None` for unlimited.
+    tries: Option<u32>,
+    /// Whether the node had too little memory.
+    is_shortage: bool,
+}
+
+impl RunError {
+    fn transient(why: impl ToString) -> RunError {
+        RunError { why: why.to_string(), tries: None, is_shortage: false }
+    }
+
+    fn permanent(why: impl ToString) -> RunError {
+        RunError { why: why.to_string(), tries: Some(0), is_shortage: false }
+    }
+}
+
+impl From<Failure> for RunError {
+    fn from(failure: Failure) -> Self {
+        match &failure {
+            Failure::Lost | Failure::Store(_) => RunError::transient(failure),
+            Failure::Engine(_) => {
+                RunError { tries: Some(MAX_ENGINE_RETRIES), ..RunError::transient(failure) }
+            }
+            Failure::NoJournal | Failure::Damaged(_) | Failure::NoResultStream(_) | Failure::NoSource(_) => {
+                RunError::permanent(failure)
+            }
+        }
+    }
+}
+
+impl From<StoreError> for RunError {
+    fn from(error: StoreError) -> Self {
+        Failure::from(error).into()
+    }
+}
+
+impl From<SqlError> for RunError {
+    fn from(error: SqlError) -> Self {
+        Failure::from(error).into()
+    }
+}
+
+impl RunLoop {
+    pub async fn run_all(mut self, mut pause: Duration) {
+        let mut failures = self.progress.status().failures;
+        // Set if the query's token lacked a right after the last run.
+        let mut denied: Option<Arc<Definition>> = None;
+        // Set if the last run had too little memory.
+        let mut shortage: Option<String> = None;
+        loop {
+            let is_allowed =
+                |tokens: &Tokens| denied.as_ref().map_or(Ok(()), |query| query.check_maker(tokens));
+            tokio::select! {
+                biased;
+                () = self.stop_signal.stop.cancelled() => break,
+                () = sleep(pause) => {}
+                () = self.context.tokens.until_allowed(is_allowed), if denied.is_some() => {}
+            }
+            let definition = self.context.catalog.read().definition(&self.id).cloned();
+            let Some(definition) = definition else { break };
+            let health = self.stats.health();
+            // Lend the queue to this run, and take it back for the next one.
+            let mut view_reads = std::mem::replace(&mut self.view_reads, mpsc::channel(1).1);
+            let ended = tokio::select! {
+                biased;
+                // The journal makes it safe to drop a run at any point.
+                why = self.context.tokens.until_refused(|tokens| definition.check_maker(tokens)) => {
+                    Err(RunError::transient(why))
+                }
+                ended = self.run_once(&definition, &mut view_reads) => ended,
+                never = self.keep_writing(health.clone()) => match never {},
+                () = self.stop_signal.cut.cancelled() => break,
+            };
+            self.view_reads = view_reads;
+            if self.stats.is_finished() {
+                self.progress.begin(Activity::Completed, |status| status.why = None);
+                return self.stop_signal.retry_write(|| self.write()).await;
+            }
+            // Otherwise a run ends without an error only if it was stopped.
+            let Err(RunError { why, tries, is_shortage }) = ended else { break };
+            if self.stop_signal.stop.is_cancelled() {
+                break;
+            }
+            failures = if health.has_changed().unwrap_or(false) { 1 } else { failures.saturating_add(1) };
+            // A retry can fail earlier, while it restores the state. The first message tells how large the state was.
+            let why = shortage.take().filter(|_| is_shortage && failures > 1).unwrap_or(why);
+            shortage = is_shortage.then(|| why.clone());
+            let is_final = tries.is_some_and(|tries| failures > tries);
+            pause = backoff_delay(failures, MAX_RETRY_DELAY, rand::random());
+            tracing::warn!(query = self.id, failures, is_final, "a query has failed: {why}");
+            self.progress.begin(Activity::Failed, |status| {
+                let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
+                status.next_ms = (!is_final).then(|| now_ms().saturating_add(pause_ms));
+                (status.failures, status.why) = (failures, Some(why));
+            });
+            if is_final {
+                return self.stop_signal.retry_write(|| self.write()).await;
+            }
+            denied = definition.check_maker(&self.context.tokens).is_err().then_some(definition);
+            // The next run may not last long enough to write the status.
+            self.write().await;
+        }
+        self.write().await;
+    }
+
+    async fn run_once(
+        &self,
+        definition: &Definition,
+        view_reads: &mut mpsc::Receiver<SnapshotRead>,
+    ) -> Result<(), RunError> {
+        self.context.engine().map_err(RunError::transient)?;
+        let operator = self.context.plan(definition)?;
+        let start = prepare(&self.context, &self.claim, definition, self.stats.clone()).await?;
+        let (streams, log) = (self.context.streams.clone(), start.log.clone());
+        let reader = self.context.reader(definition, &self.context.holding_views());
+        let source_log: SourceLog =
+            Box::new(move |from| Box::pin(async move { streams.count_reads(&reader, &from, log).await }));
+        let partitioner = match start.results.len() {
+            ..=1 => None,
+            _ => partitioner(&self.context, definition).await?,
+        };
+        let hooks = RunHooks { source_log: Some(source_log), partitioner };
+        // After a failure, the query shows that failure until the new run is healthy.
+        if self.progress.status().activity != Activity::Failed {
+            self.set_running();
+        }
+        let stop = Box::pin(self.stop_signal.stop.cancelled());
+        let deleted_source = Box::pin(self.context.clone().source_deletion(definition.sources.clone()));
+        let served =
+            serve_with_hold(start, operator, view_reads, stop, deleted_source, self.hold.clone(), hooks)
+                .await;
+        served.map_err(|failure| self.describe_failure(definition, failure))
+    }
+
+    fn set_running(&self) {
+        self.progress.begin(Activity::Running, |status| {
+            (status.why, status.node) = (None, Some(self.context.ownership.me()));
+        });
+    }
+
+    fn describe_failure(&self, definition: &Definition, failure: Failure) -> RunError {
+        match &failure {
+            Failure::NoResultStream(_) => {
+                match definition.is_view || target(&self.context, &definition.result).is_some() {
+                    true => no_dead_letters(definition),
+                    false => no_result_stream(definition),
+                }
+            }
+            Failure::NoSource(shard) => {
+                let of = |source: &&Source| source.shards().any(|one| one == *shard);
+                let name = definition.sources.iter().find(of).map_or("", |source| &source.name);
+                RunError::permanent(format!(
+                    "its source stream {name} was deleted, and no records are left to read; CREATE OR REPLACE continues \
+                     with a new source"
+                ))
+            }
+            Failure::Engine(error) if is_shortage(error) => {
+                let retry = if definition.is_push() { "run the query again" } else { "resume the query" };
+                RunError { why: format!("{failure}, and {retry}"), is_shortage: true, ..failure.into() }
+            }
+            _ => failure.into(),
+        }
+    }
+
+    /// Writes the status report when it changes, until it is dropped. `health` belongs to the current run.
+    async fn keep_writing(&self, mut health: watch::Receiver<()>) -> std::convert::Infallible {
+        let mut written: Option<(Report, Instant)> = None;
+        loop {
+            tokio::select! {
+                Ok(()) = health.changed() => self.set_running(),
+                () = sleep(STATE_INTERVAL) => {}
+            }
+            let report = self.report();
+            let is_due = written.as_ref().is_none_or(|(last, at)| {
+                last.differs_in_state(&report) || (at.elapsed() >= COUNTERS_INTERVAL && *last != report)
+            });
+            if is_due && self.write().await {
+                written = Some((report, Instant::now()));
+            }
+        }
+    }
+
+    fn report(&self) -> Report {
+        Report::now(self.progress.status(), &self.stats)
+    }
+
+    async fn write(&self) -> bool {
+        match self.context.write_report(&self.claim, &self.id, &self.report()).await {
+            Ok(()) | Err(StoreError::Conflict { .. }) => true,
+            Err(error) => {
+                tracing::debug!(query = self.id, %error, "cannot write the status of a query");
+                false
+            }
+        }
+    }
+}
+
+fn no_result_stream(definition: &Definition) -> RunError {
+    let name = &definition.result.name;
+    RunError::permanent(format!("its result stream {name} is gone; RESUME QUERY continues with a new one"))
+}
+
+fn no_dead_letters(definition: &Definition) -> RunError {
+    let name = definition.dead_letters.as_ref().map_or("", |stream| &stream.name);
+    RunError::permanent(format!(
+        "its dead-letter stream {name} is gone; create one with that name, then run RESUME QUERY"
+    ))
+}
+
+/// Returns the shards of an output stream, if it exists.
+fn target(context: &QueryContext, target: &Target) -> Option<Shards> {
+    let stream = context.streams.by_id(target.stream).filter(|stream| !stream.archived)?;
+    Some(stream.shards.iter().map(|shard| (shard.end, shard.id)).collect())
+}
+
+/// Returns the partitioner of the table that a query fills, if it fills one.
+async fn partitioner(context: &QueryContext, query: &Definition) -> Result<Option<Partitioner>, RunError> {
+    context.catalog.catch_up().await?;
+    let Some(table) = context.filled_table(query) else { return Ok(None) };
+    let engine = &**context.engine().map_err(RunError::transient)?;
+    Ok(engine.partitioner(&table.parse(engine)?.0))
+}
+
+/// Builds the inputs of a new run.
+async fn prepare(
+    context: &QueryContext,
+    claim: &Claim,
+    definition: &Definition,
+    stats: QueryStats,
+) -> Result<RunStart, RunError> {
+    context.streams.catch_up().await.map_err(RunError::transient)?;
+    let results = match definition.is_view {
+        true => Vec::new(),
+        false => target(context, &definition.result).ok_or_else(|| no_result_stream(definition))?,
+    };
+    let dead_letters = match &definition.dead_letters {
+        None => None,
+        Some(stream) => {
+            let shards = target(context, stream).ok_or_else(|| no_dead_letters(definition))?;
+            Some(DeadLetters { query: definition.id.as_str().into(), shards })
+        }
+    };
+    let mut start = context.journal_access(claim, definition, stats).await?;
+    let hidden_results = results.iter().map(|(_, shard)| *shard).filter(|_| definition.is_push());
+    start.log = context.log(hidden_results.chain([start.journal]).collect());
+    Ok(RunStart { results, dead_letters, ..start })
+}
+
+/// Writes the results that remain in the journal of a stopped query.
+pub(crate) async fn flush_results(context: &QueryContext, claim: &Claim, definition: &Definition) {
+    let sent = async {
+        flush_journal(prepare(context, claim, definition, QueryStats::default()).await?).await?;
+        Ok::<(), RunError>(())
+    };
+    if let Err(RunError { why, .. }) = sent.await {
+        tracing::debug!(query = definition.id, "a deleted query had nowhere to send results to: {why}");
+    }
+}

@@ -1,0 +1,101 @@
+//! Caches the state of views whose query does not run, so that only the first read replays the journal.
+
+use super::context::QueryContext;
+use crate::query::definitions::definition::Definition;
+use crate::store::memory::scaled;
+use hstream_query::{Failure, StoppedView};
+use hstream_store::{StoreError, background};
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Memory for cached views, in addition to the one that was read last.
+const MAX_CACHED_BYTES: usize = 256 << 20;
+/// A view leaves the cache this long after its last read.
+const MAX_IDLE_TIME: Duration = Duration::from_secs(60);
+
+/// The stopped views that were read recently, by query name.
+#[derive(Debug, Default)]
+pub(crate) struct StoppedViews {
+    views: Arc<Mutex<HashMap<String, CachedView>>>,
+    /// Held during a replay. One replay at a time bounds the memory, and concurrent reads of a view share it.
+    loading: Arc<tokio::sync::Mutex<()>>,
+}
+
+#[derive(Debug)]
+struct CachedView {
+    definition: Arc<Definition>,
+    view: Arc<StoppedView>,
+    last_read: Instant,
+}
+
+impl StoppedViews {
+    /// Returns the last state of a view. If the caller gives up, the replay continues for the next read.
+    ///
+    /// # Errors
+    /// As [`StoppedView::load`].
+    pub async fn get(
+        &self,
+        context: &QueryContext,
+        definition: &Arc<Definition>,
+    ) -> Result<Arc<StoppedView>, Failure> {
+        let journal = context.journal_of(definition)?;
+        context.journals.catch_up(&[journal]).await?;
+        let tail = context.journals.tail(journal)?;
+        let cached = || {
+            let mut views = self.views.lock();
+            let is_current = |cached: &&mut CachedView| {
+                cached.definition == *definition && cached.view.journal_tail() >= tail
+            };
+            let cached = views.get_mut(&definition.id).filter(is_current)?;
+            cached.last_read = Instant::now();
+            Some(cached.view.clone())
+        };
+        if let Some(view) = cached() {
+            return Ok(view);
+        }
+        let loading = self.loading.clone().lock_owned().await;
+        if let Some(view) = cached() {
+            return Ok(view);
+        }
+        self.evict(&definition.id);
+        self.make_room();
+        let load = StoppedView::load(context.journals.clone(), journal, context.plan(definition)?);
+        let (views, definition) = (self.views.clone(), definition.clone());
+        let replay = background::spawn(async move {
+            let _loading = loading;
+            let view = Arc::new(load.await?);
+            let id = definition.id.clone();
+            views.lock().insert(id, CachedView { definition, view: view.clone(), last_read: Instant::now() });
+            Ok(view)
+        });
+        let ended =
+            |error| Err(StoreError::Io(format!("the replay of the journal ended early: {error}")).into());
+        replay.await.unwrap_or_else(ended)
+    }
+
+    /// Evicts the least recently read views until the rest fit in the cache.
+    fn make_room(&self) {
+        let mut views = self.views.lock();
+        while views.values().map(|cached| cached.view.status().held_bytes).sum::<usize>()
+            > scaled(MAX_CACHED_BYTES)
+        {
+            let oldest = views.values().map(|cached| cached.last_read).min();
+            views.retain(|_, cached| Some(cached.last_read) != oldest);
+        }
+    }
+
+    pub fn evict(&self, id: &str) {
+        let evicted = self.views.lock().remove(id);
+        // Freeing a large state takes time, so it happens outside the lock.
+        drop(evicted);
+    }
+
+    pub fn evict_idle(&self) {
+        let is_idle = |_: &String, cached: &mut CachedView| cached.last_read.elapsed() >= MAX_IDLE_TIME;
+        let evicted: Vec<_> = self.views.lock().extract_if(is_idle).collect();
+        drop(evicted);
+    }
+}
