@@ -55,8 +55,8 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * Creates a stream and returns it.
    *
    * Rejects with `AlreadyExistsError`; `FailedPreconditionError` if the stream may exist and has another number of
-   * shards; `InvalidArgumentError` if the server rejects the name or an option; `UnimplementedError` for a size limit
-   * on an upstream server or before `ecff041c`; `OutcomeUnknownError`.
+   * shards; `InvalidArgumentError` if the server rejects the name or an option; `UnimplementedError` if the server does
+   * not support one of the options; `OutcomeUnknownError`.
    */
   createStream(name: string, options?: StreamOptions & CallOptions): Promise<StreamInfo> {
     return this.call('create_stream', { name }, options, 'stream')
@@ -92,8 +92,8 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * size deletes stored records immediately. The result says whether a longer time applies only to new records.
    * `idempotencyWindowSecs` is the time for which the stream remembers an idempotency key.
    *
-   * Rejects with `NotFoundError`; `InvalidArgumentError` if no limit is given or one is too large; `UnimplementedError`
-   * on an upstream server or before `ecff041c`; `OutcomeUnknownError`.
+   * Rejects with `NotFoundError`; `InvalidArgumentError` if no limit is given or one is too large;
+   * `UnimplementedError`; `OutcomeUnknownError`.
    */
   alterStream(
     name: string,
@@ -109,8 +109,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
   /**
    * Returns the size of a stream, its size limit, and the readers that hold its records.
    *
-   * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
-   * `ecff041c`.
+   * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`.
    */
   streamStorage(name: string, options?: CallOptions): Promise<StreamStorage> {
     return this.call('stream_storage', { name }, options)
@@ -120,7 +119,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * Lists the subscriptions, tables, views, queries and sinks that have lost records to retention or a trim, and
    * the streams whose holds exceed the size limit or do not protect all records.
    *
-   * Rejects with `UnimplementedError` on an upstream server or before 0.8.
+   * Rejects with `UnimplementedError`.
    */
   checkRetention(options?: CallOptions): Promise<RetentionReport> {
     return this.call('check_retention', {}, options)
@@ -132,8 +131,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * store copies the records in the background.
    *
    * Rejects with `NotFoundError`; `InvalidArgumentError` if the store cannot keep that many replicas;
-   * `FailedPreconditionError` if the replicas do not fit into the store; `UnimplementedError` on an upstream server or
-   * before `ecff041c`; `OutcomeUnknownError`.
+   * `FailedPreconditionError` if the replicas do not fit into the store; `UnimplementedError`; `OutcomeUnknownError`.
    */
   raiseReplicas(
     options?: { stream?: string | undefined; replicationFactor?: number | undefined } & CallOptions,
@@ -147,7 +145,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * those that the store keeps together with `stream`.
    *
    * Rejects with `NotFoundError`; `InvalidArgumentError` if the store or the named stream cannot have that many
-   * replicas; `UnimplementedError` on an upstream server or before 0.7; `OutcomeUnknownError`.
+   * replicas; `UnimplementedError`; `OutcomeUnknownError`.
    */
   lowerReplicas(
     options?: { stream?: string | undefined; replicationFactor?: number | undefined } & CallOptions,
@@ -238,7 +236,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
   /**
    * Lists the names of a stream's named producers, each with its highest sequence number and its last use.
    *
-   * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before 0.7.
+   * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`.
    */
   listProducerNames(stream: string, options?: CallOptions): Promise<ProducerName[]> {
     return this.call('list_producer_names', { stream }, options)
@@ -248,8 +246,8 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * Deletes a producer name with its sequence numbers, and fences a running instance. Its records stay. The next
    * producer with the name skips no record. An expired name becomes usable again.
    *
-   * Rejects with `NotFoundError` if the stream or the name does not exist; `InvalidArgumentError`; `UnimplementedError`
-   * on an upstream server or before 0.7; `OutcomeUnknownError`.
+   * Rejects with `NotFoundError` if the stream or the name does not exist; `InvalidArgumentError`;
+   * `UnimplementedError`; `OutcomeUnknownError`.
    */
   deleteProducerName(stream: string, name: string, options?: CallOptions): Promise<void> {
     return this.call('delete_producer_name', { stream, name }, options)
@@ -287,7 +285,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * whether they become jobs. An existing queue keeps its settings.
    *
    * Rejects with `FailedPreconditionError` if an existing stream, subscription or queue of this name does not fit;
-   * `InvalidArgumentError`; `UnimplementedError` unless all nodes run 0.8 or later.
+   * `InvalidArgumentError`; `UnimplementedError`.
    */
   createQueue(
     name: string,
@@ -311,7 +309,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * jobs, dead letters, workers or other subscriptions.
    *
    * Rejects with `NotFoundError`; `FailedPreconditionError` if the subscription is not a queue, or is in use and
-   * `force` is not set; `UnimplementedError` on an upstream server or before 0.8; `OutcomeUnknownError`.
+   * `force` is not set; `UnimplementedError`; `OutcomeUnknownError`.
    */
   deleteQueue(name: string, options?: { force?: boolean | undefined } & CallOptions): Promise<void> {
     return this.call('delete_queue', { name }, options)
@@ -333,8 +331,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * argument is invalid, nothing changes.
    *
    * Rejects with `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no setting is
-   * given or one is invalid; `UnimplementedError` on an upstream server, before 0.7, or before 0.8 for `holdRecords`;
-   * `OutcomeUnknownError`.
+   * given or one is invalid; `UnimplementedError`; `OutcomeUnknownError`.
    */
   alterSubscription(
     subscription: string,
@@ -356,7 +353,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * Says why a subscription is stuck: the blocking record and its key, delayed records, a full window, dead
    * letters.
    *
-   * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before 0.7.
+   * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`.
    */
   subscriptionStatus(subscription: string, options?: CallOptions): Promise<SubscriptionStatus> {
     return this.call('subscription_status', { subscription }, options)
@@ -376,7 +373,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * Returns the number and the age of the records that a subscription has not acknowledged yet, in total and
    * for each shard.
    *
-   * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server.
+   * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`.
    */
   subscriptionLag(subscription: string, options?: CallOptions): Promise<SubscriptionLag> {
     return this.call('subscription_lag', { subscription }, options)
@@ -388,8 +385,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * a record id: delivery continues with the first record at or after it.
    *
    * Rejects with `NotFoundError`; `InvalidArgumentError` if the record is in another stream; `FailedPreconditionError`
-   * if consumers are attached and `force` is not set; `UnimplementedError` on an upstream server;
-   * `OutcomeUnknownError`.
+   * if consumers are attached and `force` is not set; `UnimplementedError`; `OutcomeUnknownError`.
    */
   seekSubscription(
     subscription: string,
@@ -404,8 +400,8 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * them again. They remain in the dead-letter stream, and later calls skip them.
    *
    * Rejects with `NotFoundError` also if the dead-letter stream was deleted; `InvalidArgumentError`;
-   * `FailedPreconditionError` if the subscription has no dead-letter stream; `UnimplementedError` on an upstream server
-   * or before `ecff041c`; `OutcomeUnknownError`.
+   * `FailedPreconditionError` if the subscription has no dead-letter stream; `UnimplementedError`;
+   * `OutcomeUnknownError`.
    */
   redriveSubscription(subscription: string, options?: CallOptions): Promise<number> {
     return this.call('redrive_subscription', { subscription }, options)

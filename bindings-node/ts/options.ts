@@ -99,7 +99,7 @@ export interface SubscriptionOptions {
   redeliverOnDisconnect?: boolean | undefined
   /** After this many deliveries without an acknowledgement, the server moves a record to `deadLetterStream`, which must be set. 0: no limit. Requires server support. Unit: deliveries. Default: 0. */
   maxDeliveries?: number | undefined
-  /** Stream for records that are rejected or have reached `maxDeliveries`. It must exist. Without `maxDeliveries`, it needs a server of release 0.7. */
+  /** Stream for records that are rejected or have reached `maxDeliveries`. It must exist. */
   deadLetterStream?: string | undefined
   /** Delay before the server redelivers a record after its first failed attempt. The delay doubles with each further failure, up to `backoffMaxMs`. 0: no back-off. Requires server support. Unit: milliseconds. Default: 0. */
   backoffBaseMs?: number | undefined

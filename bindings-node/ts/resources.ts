@@ -293,7 +293,7 @@ export interface SubscriptionStatus {
   isEstimate: boolean
   /**
    * Number of records that retention or a trim has removed before their delivery, since the subscription was
-   * created. A server before 0.8 reports 0.
+   * created.
    */
   removedUnreadRecords: number
   /** Whether more records than that may have been removed. */

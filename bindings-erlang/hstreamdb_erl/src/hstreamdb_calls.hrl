@@ -781,7 +781,7 @@
 %% <li>`dead_letter_problem': Why the dead-letter stream cannot be written, with the remedy.</li>
 %% <li>`is_estimate': Whether one of the numbers is an estimate.</li>
 %% <li>`removed_unread_records': Number of records that retention or a trim has removed before their delivery, since
-%% the subscription was created. A server before 0.8 reports 0.</li>
+%% the subscription was created.</li>
 %% <li>`is_removed_unread_lower_bound': Whether more records than that may have been removed.</li>
 %% <li>`scheduled_records': Number of scheduled records that are not due yet. The lag does not include them.</li>
 %% <li>`next_scheduled_ms': When the first of them is due, in milliseconds since the Unix epoch.</li>
@@ -817,8 +817,8 @@ create_stream(Client, Name) -> create_stream(Client, Name, #{}).
 %% `if_not_exists' (false), `idempotency_window_secs'.
 %%
 %% Errors: `already_exists'; `failed_precondition' if the stream may exist and has another number of shards;
-%% `invalid_argument' if the server rejects the name or an option; `unimplemented' for a size limit on an upstream
-%% server or before `ecff041c'; `outcome_unknown'.
+%% `invalid_argument' if the server rejects the name or an option; `unimplemented' if the server does not support one
+%% of the options; `outcome_unknown'.
 -spec create_stream(client(), text(), options()) -> ok | {error, error()}.
 create_stream(Client, Name, Options) ->
     created(manage(Client, create_stream, [{name, hstreamdb_term:text(Name)}], options, Options)).
@@ -861,8 +861,8 @@ alter_stream(Client, Name) -> alter_stream(Client, Name, #{}).
 %%
 %% Options: `backlog_duration_secs', `retention_bytes', `idempotency_window_secs'.
 %%
-%% Errors: `not_found'; `invalid_argument' if no limit is given or one is too large; `unimplemented' on an upstream
-%% server or before `ecff041c'; `outcome_unknown'.
+%% Errors: `not_found'; `invalid_argument' if no limit is given or one is too large; `unimplemented';
+%% `outcome_unknown'.
 -spec alter_stream(client(), text(), options()) -> {ok, stream_retention()} | {error, error()}.
 alter_stream(Client, Name, Options) ->
     manage(Client, alter_stream, [{name, hstreamdb_term:text(Name)}], named, Options).
@@ -873,7 +873,7 @@ stream_storage(Client, Name) -> stream_storage(Client, Name, #{}).
 
 %% @doc Returns the size of a stream, its size limit, and the readers that hold its records.
 %%
-%% Errors: `not_found'; `invalid_argument'; `unimplemented' on an upstream server or before `ecff041c'.
+%% Errors: `not_found'; `invalid_argument'; `unimplemented'.
 -spec stream_storage(client(), text(), options()) -> {ok, stream_storage()} | {error, error()}.
 stream_storage(Client, Name, Options) ->
     manage(Client, stream_storage, [{name, hstreamdb_term:text(Name)}], named, Options).
@@ -885,7 +885,7 @@ check_retention(Client) -> check_retention(Client, #{}).
 %% @doc Lists the subscriptions, tables, views, queries and sinks that have lost records to retention or a trim, and
 %% the streams whose holds exceed the size limit or do not protect all records.
 %%
-%% Errors: `unimplemented' on an upstream server or before 0.8.
+%% Errors: `unimplemented'.
 -spec check_retention(client(), options()) -> {ok, retention_report()} | {error, error()}.
 check_retention(Client, Options) ->
     manage(Client, check_retention, [], named, Options).
@@ -901,7 +901,7 @@ raise_replicas(Client) -> raise_replicas(Client, #{}).
 %% Options: `stream', `replication_factor'.
 %%
 %% Errors: `not_found'; `invalid_argument' if the store cannot keep that many replicas; `failed_precondition' if the
-%% replicas do not fit into the store; `unimplemented' on an upstream server or before `ecff041c'; `outcome_unknown'.
+%% replicas do not fit into the store; `unimplemented'; `outcome_unknown'.
 -spec raise_replicas(client(), options()) -> {ok, [stream_replicas()]} | {error, error()}.
 raise_replicas(Client, Options) ->
     manage(Client, raise_replicas, [], named, Options).
@@ -917,7 +917,7 @@ lower_replicas(Client) -> lower_replicas(Client, #{}).
 %% Options: `stream', `replication_factor'.
 %%
 %% Errors: `not_found'; `invalid_argument' if the store or the named stream cannot have that many replicas;
-%% `unimplemented' on an upstream server or before 0.7; `outcome_unknown'.
+%% `unimplemented'; `outcome_unknown'.
 -spec lower_replicas(client(), options()) -> {ok, [stream_replicas()]} | {error, error()}.
 lower_replicas(Client, Options) ->
     manage(Client, lower_replicas, [], named, Options).
@@ -1064,7 +1064,7 @@ list_producer_names(Client, Stream) -> list_producer_names(Client, Stream, #{}).
 
 %% @doc Lists the names of a stream's named producers, each with its highest sequence number and its last use.
 %%
-%% Errors: `not_found'; `invalid_argument'; `unimplemented' on an upstream server or before 0.7.
+%% Errors: `not_found'; `invalid_argument'; `unimplemented'.
 -spec list_producer_names(client(), text(), options()) -> {ok, [producer_name()]} | {error, error()}.
 list_producer_names(Client, Stream, Options) ->
     manage(Client, list_producer_names, [{stream, hstreamdb_term:text(Stream)}], named, Options).
@@ -1076,8 +1076,8 @@ delete_producer_name(Client, Stream, Name) -> delete_producer_name(Client, Strea
 %% @doc Deletes a producer name with its sequence numbers, and fences a running instance. Its records stay. The next
 %% producer with the name skips no record. An expired name becomes usable again.
 %%
-%% Errors: `not_found' if the stream or the name does not exist; `invalid_argument'; `unimplemented' on an upstream
-%% server or before 0.7; `outcome_unknown'.
+%% Errors: `not_found' if the stream or the name does not exist; `invalid_argument'; `unimplemented';
+%% `outcome_unknown'.
 -spec delete_producer_name(client(), text(), text(), options()) -> ok | {error, error()}.
 delete_producer_name(Client, Stream, Name, Options) ->
     manage(
@@ -1145,7 +1145,7 @@ create_queue(Client, Name) -> create_queue(Client, Name, #{}).
 %% `backlog_duration_secs', `shard_count', `replication_factor', `offset'.
 %%
 %% Errors: `failed_precondition' if an existing stream, subscription or queue of this name does not fit;
-%% `invalid_argument'; `unimplemented' unless all nodes run 0.8 or later.
+%% `invalid_argument'; `unimplemented'.
 -spec create_queue(client(), text(), options()) -> {ok, queue_info()} | {error, error()}.
 create_queue(Client, Name, Options) ->
     manage(Client, create_queue, [{name, hstreamdb_term:text(Name)}], named, Options).
@@ -1160,7 +1160,7 @@ delete_queue(Client, Name) -> delete_queue(Client, Name, #{}).
 %% Options: `force' (false).
 %%
 %% Errors: `not_found'; `failed_precondition' if the subscription is not a queue, or is in use and `force' is not set;
-%% `unimplemented' on an upstream server or before 0.8; `outcome_unknown'.
+%% `unimplemented'; `outcome_unknown'.
 -spec delete_queue(client(), text(), options()) -> ok | {error, error()}.
 delete_queue(Client, Name, Options) ->
     manage(Client, delete_queue, [{name, hstreamdb_term:text(Name)}], named, Options).
@@ -1189,7 +1189,7 @@ alter_subscription(Client, Subscription) -> alter_subscription(Client, Subscript
 %% `dead_letter_stream', `backoff_base_ms', `backoff_max_ms', `hold_records'.
 %%
 %% Errors: `not_found' also if the dead-letter stream does not exist; `invalid_argument' if no setting is given or one
-%% is invalid; `unimplemented' on an upstream server, before 0.7, or before 0.8 for `hold_records'; `outcome_unknown'.
+%% is invalid; `unimplemented'; `outcome_unknown'.
 -spec alter_subscription(client(), text(), options()) -> {ok, subscription_settings()} | {error, error()}.
 alter_subscription(Client, Subscription, Options) ->
     manage(Client, alter_subscription, [{subscription, hstreamdb_term:text(Subscription)}], named, Options).
@@ -1201,7 +1201,7 @@ subscription_status(Client, Subscription) -> subscription_status(Client, Subscri
 %% @doc Says why a subscription is stuck: the blocking record and its key, delayed records, a full window, dead
 %% letters.
 %%
-%% Errors: `not_found'; `invalid_argument'; `unimplemented' on an upstream server or before 0.7.
+%% Errors: `not_found'; `invalid_argument'; `unimplemented'.
 -spec subscription_status(client(), text(), options()) -> {ok, subscription_status()} | {error, error()}.
 subscription_status(Client, Subscription, Options) ->
     manage(Client, subscription_status, [{subscription, hstreamdb_term:text(Subscription)}], named, Options).
@@ -1234,7 +1234,7 @@ subscription_lag(Client, Subscription) -> subscription_lag(Client, Subscription,
 %% @doc Returns the number and the age of the records that a subscription has not acknowledged yet, in total and for
 %% each shard.
 %%
-%% Errors: `not_found'; `invalid_argument'; `unimplemented' on an upstream server.
+%% Errors: `not_found'; `invalid_argument'; `unimplemented'.
 -spec subscription_lag(client(), text(), options()) -> {ok, subscription_lag()} | {error, error()}.
 subscription_lag(Client, Subscription, Options) ->
     manage(Client, subscription_lag, [{subscription, hstreamdb_term:text(Subscription)}], named, Options).
@@ -1250,7 +1250,7 @@ seek_subscription(Client, Subscription, To) -> seek_subscription(Client, Subscri
 %% Options: `force' (false).
 %%
 %% Errors: `not_found'; `invalid_argument' if the record is in another stream; `failed_precondition' if consumers are
-%% attached and `force' is not set; `unimplemented' on an upstream server; `outcome_unknown'.
+%% attached and `force' is not set; `unimplemented'; `outcome_unknown'.
 -spec seek_subscription(client(), text(), offset(), options()) -> {ok, [#record_id{}]} | {error, error()}.
 seek_subscription(Client, Subscription, To, Options) ->
     manage(
@@ -1272,8 +1272,7 @@ redrive_subscription(Client, Subscription) -> redrive_subscription(Client, Subsc
 %% them again. They remain in the dead-letter stream, and later calls skip them.
 %%
 %% Errors: `not_found' also if the dead-letter stream was deleted; `invalid_argument'; `failed_precondition' if the
-%% subscription has no dead-letter stream; `unimplemented' on an upstream server or before `ecff041c';
-%% `outcome_unknown'.
+%% subscription has no dead-letter stream; `unimplemented'; `outcome_unknown'.
 -spec redrive_subscription(client(), text(), options()) -> {ok, integer()} | {error, error()}.
 redrive_subscription(Client, Subscription, Options) ->
     manage(

@@ -26,8 +26,8 @@ class ClientCalls:
 
         Raises `AlreadyExistsError`; `FailedPreconditionError` if the stream may exist and has another
         number of shards; `InvalidArgumentError` if the server rejects the name or an option;
-        `UnimplementedError` for a size limit on an upstream server or before `ecff041c`;
-        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        `UnimplementedError` if the server does not support one of the options; `OutcomeUnknownError`; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
 
         Options:
         - `replication_factor`: Number of replicas of each record. Default: the server decides; upstream
@@ -85,8 +85,8 @@ class ClientCalls:
         Result: `StreamRetention`.
 
         Raises `NotFoundError`; `InvalidArgumentError` if no limit is given or one is too large;
-        `UnimplementedError` on an upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like
-        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+        or `ClosedError`.
         """
 
     def stream_storage(self, name: str, *, timeout: Optional[Seconds] = None) -> Future[resources.StreamStorage]:
@@ -94,8 +94,8 @@ class ClientCalls:
 
         Result: `StreamStorage`.
 
-        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
-        `ecff041c`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def check_retention(self, *, timeout: Optional[Seconds] = None) -> Future[resources.RetentionReport]:
@@ -104,8 +104,8 @@ class ClientCalls:
 
         Result: `RetentionReport`.
 
-        Raises `UnimplementedError` on an upstream server or before 0.8; or, like every call,
-        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
         """
 
     def raise_replicas(
@@ -122,9 +122,8 @@ class ClientCalls:
         Result: `List[StreamReplicas]`.
 
         Raises `NotFoundError`; `InvalidArgumentError` if the store cannot keep that many replicas;
-        `FailedPreconditionError` if the replicas do not fit into the store; `UnimplementedError` on an
-        upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like every call,
-        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        `FailedPreconditionError` if the replicas do not fit into the store; `UnimplementedError`;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def lower_replicas(
@@ -141,8 +140,8 @@ class ClientCalls:
         Result: `List[StreamReplicas]`.
 
         Raises `NotFoundError`; `InvalidArgumentError` if the store or the named stream cannot have that
-        many replicas; `UnimplementedError` on an upstream server or before 0.7; `OutcomeUnknownError`; or,
-        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        many replicas; `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
         """
 
     def stream_exists(self, name: str, *, timeout: Optional[Seconds] = None) -> Future[bool]:
@@ -260,8 +259,8 @@ class ClientCalls:
 
         Result: `List[ProducerName]`.
 
-        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
-        0.7; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def delete_producer_name(self, stream: str, name: str, *, timeout: Optional[Seconds] = None) -> Future[None]:
@@ -269,8 +268,8 @@ class ClientCalls:
         The next producer with the name skips no record. An expired name becomes usable again.
 
         Raises `NotFoundError` if the stream or the name does not exist; `InvalidArgumentError`;
-        `UnimplementedError` on an upstream server or before 0.7; `OutcomeUnknownError`; or, like every
-        call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+        or `ClosedError`.
         """
 
     def create_subscription(
@@ -304,7 +303,7 @@ class ClientCalls:
         - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
           record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
         - `dead_letter_stream`: Stream for records that are rejected or have reached max_deliveries. It must
-          exist. Without max_deliveries, it needs a server of release 0.7.
+          exist.
         - `backoff_base_ms=0`: Delay before the server redelivers a record after its first failed attempt.
           The delay doubles with each further failure, up to backoff_max_ms. 0: no back-off. Requires server
           support.
@@ -363,8 +362,8 @@ class ClientCalls:
         Result: `QueueInfo`.
 
         Raises `FailedPreconditionError` if an existing stream, subscription or queue of this name does not
-        fit; `InvalidArgumentError`; `UnimplementedError` unless all nodes run 0.8 or later; or, like every
-        call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        fit; `InvalidArgumentError`; `UnimplementedError`; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
         """
 
     def delete_queue(self, name: str, *, force: bool = False, timeout: Optional[Seconds] = None) -> Future[None]:
@@ -372,8 +371,8 @@ class ClientCalls:
         unfinished jobs, dead letters, workers or other subscriptions.
 
         Raises `NotFoundError`; `FailedPreconditionError` if the subscription is not a queue, or is in use
-        and `force` is not set; `UnimplementedError` on an upstream server or before 0.8;
-        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        and `force` is not set; `UnimplementedError`; `OutcomeUnknownError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def get_subscription(
@@ -412,9 +411,8 @@ class ClientCalls:
         Result: `SubscriptionSettings`.
 
         Raises `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no
-        setting is given or one is invalid; `UnimplementedError` on an upstream server, before 0.7, or
-        before 0.8 for `hold_records`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
-        `TimeoutError` or `ClosedError`.
+        setting is given or one is invalid; `UnimplementedError`; `OutcomeUnknownError`; or, like every
+        call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def subscription_status(
@@ -428,8 +426,8 @@ class ClientCalls:
 
         Result: `SubscriptionStatus`.
 
-        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
-        0.7; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def subscription_offsets(self, subscription: str, *, timeout: Optional[Seconds] = None) -> Future[Dict[int, int]]:
@@ -452,8 +450,8 @@ class ClientCalls:
 
         Result: `SubscriptionLag`.
 
-        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server; or, like
-        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def seek_subscription(
@@ -474,9 +472,8 @@ class ClientCalls:
         Result: `List[RecordId]`.
 
         Raises `NotFoundError`; `InvalidArgumentError` if the record is in another stream;
-        `FailedPreconditionError` if consumers are attached and `force` is not set; `UnimplementedError` on
-        an upstream server; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
-        or `ClosedError`.
+        `FailedPreconditionError` if consumers are attached and `force` is not set; `UnimplementedError`;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def redrive_subscription(self, subscription: str, *, timeout: Optional[Seconds] = None) -> Future[int]:
@@ -486,9 +483,8 @@ class ClientCalls:
         Result: `int`.
 
         Raises `NotFoundError` also if the dead-letter stream was deleted; `InvalidArgumentError`;
-        `FailedPreconditionError` if the subscription has no dead-letter stream; `UnimplementedError` on an
-        upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like every call,
-        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        `FailedPreconditionError` if the subscription has no dead-letter stream; `UnimplementedError`;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def subscription_exists(self, subscription: str, *, timeout: Optional[Seconds] = None) -> Future[bool]:
@@ -1155,8 +1151,8 @@ class SyncClientCalls:
 
         Raises `AlreadyExistsError`; `FailedPreconditionError` if the stream may exist and has another
         number of shards; `InvalidArgumentError` if the server rejects the name or an option;
-        `UnimplementedError` for a size limit on an upstream server or before `ecff041c`;
-        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        `UnimplementedError` if the server does not support one of the options; `OutcomeUnknownError`; or,
+        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
 
         Options:
         - `replication_factor`: Number of replicas of each record. Default: the server decides; upstream
@@ -1214,8 +1210,8 @@ class SyncClientCalls:
         Result: `StreamRetention`.
 
         Raises `NotFoundError`; `InvalidArgumentError` if no limit is given or one is too large;
-        `UnimplementedError` on an upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like
-        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+        or `ClosedError`.
         """
 
     def stream_storage(self, name: str, *, timeout: Optional[Seconds] = None) -> resources.StreamStorage:
@@ -1223,8 +1219,8 @@ class SyncClientCalls:
 
         Result: `StreamStorage`.
 
-        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
-        `ecff041c`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def check_retention(self, *, timeout: Optional[Seconds] = None) -> resources.RetentionReport:
@@ -1233,8 +1229,8 @@ class SyncClientCalls:
 
         Result: `RetentionReport`.
 
-        Raises `UnimplementedError` on an upstream server or before 0.8; or, like every call,
-        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
         """
 
     def raise_replicas(
@@ -1251,9 +1247,8 @@ class SyncClientCalls:
         Result: `List[StreamReplicas]`.
 
         Raises `NotFoundError`; `InvalidArgumentError` if the store cannot keep that many replicas;
-        `FailedPreconditionError` if the replicas do not fit into the store; `UnimplementedError` on an
-        upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like every call,
-        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        `FailedPreconditionError` if the replicas do not fit into the store; `UnimplementedError`;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def lower_replicas(
@@ -1270,8 +1265,8 @@ class SyncClientCalls:
         Result: `List[StreamReplicas]`.
 
         Raises `NotFoundError`; `InvalidArgumentError` if the store or the named stream cannot have that
-        many replicas; `UnimplementedError` on an upstream server or before 0.7; `OutcomeUnknownError`; or,
-        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        many replicas; `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
         """
 
     def stream_exists(self, name: str, *, timeout: Optional[Seconds] = None) -> bool:
@@ -1384,8 +1379,8 @@ class SyncClientCalls:
 
         Result: `List[ProducerName]`.
 
-        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
-        0.7; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def delete_producer_name(self, stream: str, name: str, *, timeout: Optional[Seconds] = None) -> None:
@@ -1393,8 +1388,8 @@ class SyncClientCalls:
         The next producer with the name skips no record. An expired name becomes usable again.
 
         Raises `NotFoundError` if the stream or the name does not exist; `InvalidArgumentError`;
-        `UnimplementedError` on an upstream server or before 0.7; `OutcomeUnknownError`; or, like every
-        call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+        or `ClosedError`.
         """
 
     def create_subscription(
@@ -1428,7 +1423,7 @@ class SyncClientCalls:
         - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
           record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
         - `dead_letter_stream`: Stream for records that are rejected or have reached max_deliveries. It must
-          exist. Without max_deliveries, it needs a server of release 0.7.
+          exist.
         - `backoff_base_ms=0`: Delay before the server redelivers a record after its first failed attempt.
           The delay doubles with each further failure, up to backoff_max_ms. 0: no back-off. Requires server
           support.
@@ -1481,8 +1476,8 @@ class SyncClientCalls:
         Result: `QueueInfo`.
 
         Raises `FailedPreconditionError` if an existing stream, subscription or queue of this name does not
-        fit; `InvalidArgumentError`; `UnimplementedError` unless all nodes run 0.8 or later; or, like every
-        call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        fit; `InvalidArgumentError`; `UnimplementedError`; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
         """
 
     def delete_queue(self, name: str, *, force: bool = False, timeout: Optional[Seconds] = None) -> None:
@@ -1490,8 +1485,8 @@ class SyncClientCalls:
         unfinished jobs, dead letters, workers or other subscriptions.
 
         Raises `NotFoundError`; `FailedPreconditionError` if the subscription is not a queue, or is in use
-        and `force` is not set; `UnimplementedError` on an upstream server or before 0.8;
-        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        and `force` is not set; `UnimplementedError`; `OutcomeUnknownError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def get_subscription(
@@ -1530,9 +1525,8 @@ class SyncClientCalls:
         Result: `SubscriptionSettings`.
 
         Raises `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no
-        setting is given or one is invalid; `UnimplementedError` on an upstream server, before 0.7, or
-        before 0.8 for `hold_records`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
-        `TimeoutError` or `ClosedError`.
+        setting is given or one is invalid; `UnimplementedError`; `OutcomeUnknownError`; or, like every
+        call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def subscription_status(
@@ -1546,8 +1540,8 @@ class SyncClientCalls:
 
         Result: `SubscriptionStatus`.
 
-        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
-        0.7; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def subscription_offsets(self, subscription: str, *, timeout: Optional[Seconds] = None) -> Dict[int, int]:
@@ -1565,8 +1559,8 @@ class SyncClientCalls:
 
         Result: `SubscriptionLag`.
 
-        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server; or, like
-        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def seek_subscription(
@@ -1587,9 +1581,8 @@ class SyncClientCalls:
         Result: `List[RecordId]`.
 
         Raises `NotFoundError`; `InvalidArgumentError` if the record is in another stream;
-        `FailedPreconditionError` if consumers are attached and `force` is not set; `UnimplementedError` on
-        an upstream server; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
-        or `ClosedError`.
+        `FailedPreconditionError` if consumers are attached and `force` is not set; `UnimplementedError`;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def redrive_subscription(self, subscription: str, *, timeout: Optional[Seconds] = None) -> int:
@@ -1599,9 +1592,8 @@ class SyncClientCalls:
         Result: `int`.
 
         Raises `NotFoundError` also if the dead-letter stream was deleted; `InvalidArgumentError`;
-        `FailedPreconditionError` if the subscription has no dead-letter stream; `UnimplementedError` on an
-        upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like every call,
-        `UnavailableError`, `TimeoutError` or `ClosedError`.
+        `FailedPreconditionError` if the subscription has no dead-letter stream; `UnimplementedError`;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def subscription_exists(self, subscription: str, *, timeout: Optional[Seconds] = None) -> bool:

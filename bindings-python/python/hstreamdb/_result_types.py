@@ -342,7 +342,6 @@ class SubscriptionStatus(_SubscriptionStatus):
     """
 
     #: Number of records that retention or a trim has removed before their delivery, since the subscription was created.
-    #: A server before 0.8 reports 0.
     removed_unread_records: int = 0
     #: Whether more records than that may have been removed.
     is_removed_unread_lower_bound: bool = False

@@ -14,8 +14,8 @@ impl ClientBase {
     ///
     /// Raises `AlreadyExistsError`; `FailedPreconditionError` if the stream may exist and has another
     /// number of shards; `InvalidArgumentError` if the server rejects the name or an option;
-    /// `UnimplementedError` for a size limit on an upstream server or before `ecff041c`;
-    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// `UnimplementedError` if the server does not support one of the options; `OutcomeUnknownError`; or,
+    /// like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     ///
     /// Options:
     /// - `replication_factor`: Number of replicas of each record. Default: the server decides; upstream
@@ -82,8 +82,8 @@ impl ClientBase {
     /// Result: `StreamRetention`.
     ///
     /// Raises `NotFoundError`; `InvalidArgumentError` if no limit is given or one is too large;
-    /// `UnimplementedError` on an upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like
-    /// every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+    /// or `ClosedError`.
     #[pyo3(signature = (name, *, backlog_duration_secs = None, retention_bytes = None, idempotency_window_secs = None, timeout = None))]
     fn alter_stream<'py>(
         &self,
@@ -105,8 +105,8 @@ impl ClientBase {
     ///
     /// Result: `StreamStorage`.
     ///
-    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
-    /// `ecff041c`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (name, *, timeout = None))]
     fn stream_storage<'py>(
         &self,
@@ -122,8 +122,8 @@ impl ClientBase {
     ///
     /// Result: `RetentionReport`.
     ///
-    /// Raises `UnimplementedError` on an upstream server or before 0.8; or, like every call,
-    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// Raises `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or
+    /// `ClosedError`.
     #[pyo3(signature = (*, timeout = None))]
     fn check_retention<'py>(&self, py: Python<'py>, timeout: Option<Seconds>) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "check_retention", timeout, named_values![])
@@ -136,9 +136,8 @@ impl ClientBase {
     /// Result: `List[StreamReplicas]`.
     ///
     /// Raises `NotFoundError`; `InvalidArgumentError` if the store cannot keep that many replicas;
-    /// `FailedPreconditionError` if the replicas do not fit into the store; `UnimplementedError` on an
-    /// upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like every call,
-    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// `FailedPreconditionError` if the replicas do not fit into the store; `UnimplementedError`;
+    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (*, stream = None, replication_factor = None, timeout = None))]
     fn raise_replicas<'py>(
         &self,
@@ -158,8 +157,8 @@ impl ClientBase {
     /// Result: `List[StreamReplicas]`.
     ///
     /// Raises `NotFoundError`; `InvalidArgumentError` if the store or the named stream cannot have that
-    /// many replicas; `UnimplementedError` on an upstream server or before 0.7; `OutcomeUnknownError`; or,
-    /// like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// many replicas; `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
+    /// `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (*, stream = None, replication_factor = None, timeout = None))]
     fn lower_replicas<'py>(
         &self,
@@ -321,8 +320,8 @@ impl ClientBase {
     ///
     /// Result: `List[ProducerName]`.
     ///
-    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
-    /// 0.7; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (stream, *, timeout = None))]
     fn list_producer_names<'py>(
         &self,
@@ -337,8 +336,8 @@ impl ClientBase {
     /// The next producer with the name skips no record. An expired name becomes usable again.
     ///
     /// Raises `NotFoundError` if the stream or the name does not exist; `InvalidArgumentError`;
-    /// `UnimplementedError` on an upstream server or before 0.7; `OutcomeUnknownError`; or, like every
-    /// call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+    /// or `ClosedError`.
     #[pyo3(signature = (stream, name, *, timeout = None))]
     fn delete_producer_name<'py>(
         &self,
@@ -373,7 +372,7 @@ impl ClientBase {
     /// - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
     ///   record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
     /// - `dead_letter_stream`: Stream for records that are rejected or have reached max_deliveries. It must
-    ///   exist. Without max_deliveries, it needs a server of release 0.7.
+    ///   exist.
     /// - `backoff_base_ms=0`: Delay before the server redelivers a record after its first failed attempt.
     ///   The delay doubles with each further failure, up to backoff_max_ms. 0: no back-off. Requires server
     ///   support.
@@ -429,8 +428,8 @@ impl ClientBase {
     /// Result: `QueueInfo`.
     ///
     /// Raises `FailedPreconditionError` if an existing stream, subscription or queue of this name does not
-    /// fit; `InvalidArgumentError`; `UnimplementedError` unless all nodes run 0.8 or later; or, like every
-    /// call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// fit; `InvalidArgumentError`; `UnimplementedError`; or, like every call, `UnavailableError`,
+    /// `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (name, *, order_by_key = None, max_deliveries = None, backoff_base_ms = None, backoff_max_ms = None, ack_timeout_secs = None, backlog_duration_secs = None, shard_count = None, replication_factor = None, offset = None, timeout = None))]
     fn create_queue<'py>(
         &self,
@@ -473,8 +472,8 @@ impl ClientBase {
     /// unfinished jobs, dead letters, workers or other subscriptions.
     ///
     /// Raises `NotFoundError`; `FailedPreconditionError` if the subscription is not a queue, or is in use
-    /// and `force` is not set; `UnimplementedError` on an upstream server or before 0.8;
-    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// and `force` is not set; `UnimplementedError`; `OutcomeUnknownError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (name, *, force = false, timeout = None))]
     fn delete_queue<'py>(
         &self,
@@ -510,9 +509,8 @@ impl ClientBase {
     /// Result: `SubscriptionSettings`.
     ///
     /// Raises `NotFoundError` also if the dead-letter stream does not exist; `InvalidArgumentError` if no
-    /// setting is given or one is invalid; `UnimplementedError` on an upstream server, before 0.7, or
-    /// before 0.8 for `hold_records`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
-    /// `TimeoutError` or `ClosedError`.
+    /// setting is given or one is invalid; `UnimplementedError`; `OutcomeUnknownError`; or, like every
+    /// call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (subscription, *, ack_timeout_secs = None, max_unacked_records = None, redeliver_on_disconnect = None, max_deliveries = None, dead_letter_stream = None, backoff_base_ms = None, backoff_max_ms = None, hold_records = None, timeout = None))]
     fn alter_subscription<'py>(
         &self,
@@ -552,8 +550,8 @@ impl ClientBase {
     ///
     /// Result: `SubscriptionStatus`.
     ///
-    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server or before
-    /// 0.7; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (subscription, *, timeout = None))]
     fn subscription_status<'py>(
         &self,
@@ -585,8 +583,8 @@ impl ClientBase {
     ///
     /// Result: `SubscriptionLag`.
     ///
-    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError` on an upstream server; or, like
-    /// every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
+    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (subscription, *, timeout = None))]
     fn subscription_lag<'py>(
         &self,
@@ -607,9 +605,8 @@ impl ClientBase {
     /// Result: `List[RecordId]`.
     ///
     /// Raises `NotFoundError`; `InvalidArgumentError` if the record is in another stream;
-    /// `FailedPreconditionError` if consumers are attached and `force` is not set; `UnimplementedError` on
-    /// an upstream server; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
-    /// or `ClosedError`.
+    /// `FailedPreconditionError` if consumers are attached and `force` is not set; `UnimplementedError`;
+    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (subscription, to, *, force = false, timeout = None))]
     fn seek_subscription<'py>(
         &self,
@@ -628,9 +625,8 @@ impl ClientBase {
     /// Result: `int`.
     ///
     /// Raises `NotFoundError` also if the dead-letter stream was deleted; `InvalidArgumentError`;
-    /// `FailedPreconditionError` if the subscription has no dead-letter stream; `UnimplementedError` on an
-    /// upstream server or before `ecff041c`; `OutcomeUnknownError`; or, like every call,
-    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// `FailedPreconditionError` if the subscription has no dead-letter stream; `UnimplementedError`;
+    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (subscription, *, timeout = None))]
     fn redrive_subscription<'py>(
         &self,

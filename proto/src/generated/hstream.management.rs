@@ -15,7 +15,7 @@ pub struct CreateLimitedStreamRequest {
     /// The size of the whole stream above which its oldest records are deleted. 0 is unlimited.
     #[prost(uint64, tag = "5")]
     pub retention_bytes: u64,
-    /// The time for which the stream remembers an idempotency key. The default is 120. Since 0.8.
+    /// The time for which the stream remembers an idempotency key. The default is 120. Releases before 0.8 ignore it.
     #[prost(uint32, optional, tag = "6")]
     pub idempotency_window_secs: ::core::option::Option<u32>,
 }
@@ -30,7 +30,7 @@ pub struct AlterStreamRequest {
     /// The size of the whole stream above which its oldest records are deleted. 0 is unlimited.
     #[prost(uint64, optional, tag = "3")]
     pub retention_bytes: ::core::option::Option<u64>,
-    /// The time for which the stream remembers an idempotency key. Since 0.8.
+    /// The time for which the stream remembers an idempotency key. Releases before 0.8 ignore it.
     #[prost(uint32, optional, tag = "4")]
     pub idempotency_window_secs: ::core::option::Option<u32>,
 }
