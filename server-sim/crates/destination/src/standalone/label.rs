@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn labels_match_the_shared_vectors() {
-        let vectors = include_str!("../../../../tests/conformance/vectors/labels.json");
+        let vectors = include_str!("../../../../../tests/conformance/vectors/labels.json");
         for case in serde_json::from_str::<Value>(vectors).unwrap()["cases"].as_array().unwrap() {
             let (stored, plain) = (case["stored"].to_string(), case["plain"].as_str().unwrap());
             // A row unwraps numbers, and then a typed column unwraps strings.
