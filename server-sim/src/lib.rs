@@ -3,6 +3,7 @@
 #![warn(missing_docs)]
 
 pub mod api;
+mod audit;
 pub mod backup;
 pub mod config;
 mod disk_space;
@@ -14,11 +15,14 @@ mod lower_replicas;
 mod manual;
 mod memory;
 pub mod node;
+mod operations;
 mod node_state;
 pub mod program;
 mod query;
+mod routing;
 mod shard_tail;
 mod signals;
+mod statement;
 mod test_folder;
 pub mod test_server;
 pub mod tls;

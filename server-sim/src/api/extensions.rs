@@ -1,14 +1,16 @@
 //! The `Extensions` service: maps each RPC to its handler.
 
 use super::append_batches::{append_annotated, append_batches};
-use super::forwarding::OwnedCall;
-use super::management::{producer_names, queues, storage, streams, subscriptions};
+use crate::routing::forwarding::OwnedCall;
+use crate::operations::{producer_names, queues, storage, stream_settings, subscriptions};
 use super::open_producer::open_producer;
-use super::peer::untyped_client;
+use crate::routing::peer::untyped_client;
 use super::push_query::push_query;
-use super::select::select;
+use crate::statement::select::select;
 use super::service::Api;
-use super::{audit, connector, connector_inspection, statement, stream, streaming_read};
+use super::{audit, streaming_read};
+use crate::operations::{connector, connector_inspection, stream};
+use crate::statement;
 use crate::cluster::ownership::Kind;
 use crate::node_state::access::Access;
 use futures::stream::BoxStream;
@@ -122,15 +124,15 @@ service! {
         create_limited_stream(management::CreateLimitedStreamRequest) -> Stream
             = |node, request| response(stream::create_limited(node, request.into_inner()).await);
         alter_stream(management::AlterStreamRequest) -> management::StreamRetention
-            = |node, request| response(streams::alter(node, request.into_inner()).await);
+            = |node, request| response(stream_settings::alter(node, request.into_inner()).await);
         get_stream_storage(management::GetStreamStorageRequest) -> management::StreamStorage
             = |node, request| response(storage::of_stream(node, request.into_inner()).await);
         raise_replicas(management::RaiseReplicasRequest) -> management::ChangedReplicas
-            = |node, request| response(streams::raise_replicas(node, request.into_inner()).await);
+            = |node, request| response(stream_settings::raise_replicas(node, request.into_inner()).await);
         lower_replicas(management::LowerReplicasRequest) -> management::ChangedReplicas
-            = |node, request| response(streams::lower_replicas(node, request.into_inner()).await);
+            = |node, request| response(stream_settings::lower_replicas(node, request.into_inner()).await);
         check_streams(management::CheckStreamsRequest) -> management::CheckStreamsResponse
-            = |node, request| response(streams::check(node));
+            = |node, request| response(stream_settings::check(node));
         check_retention(management::CheckRetentionRequest) -> management::RetentionReport
             = |node, request| response(storage::check_retention(node).await);
 

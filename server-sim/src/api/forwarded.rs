@@ -1,8 +1,9 @@
 //! Serves the calls that only other nodes make: forwarded client calls, and requests for statistics.
 
 use super::fetch::fetch_forwarded;
-use super::forwarded_identity::verify_identity;
-use super::{audit, connector, node_stats, query_progress, released_figures};
+use crate::routing::forwarded_identity::verify_identity;
+use super::{audit, released_figures};
+use crate::operations::{connector, node_stats, query_progress};
 use crate::cluster::gossip::{CallsForOthers, FetchStream};
 use crate::node_state::access::Access;
 use crate::node_state::context::NodeContext;

@@ -3,7 +3,7 @@
 //! As on upstream servers, they do not check that the resource exists, so they need no right to it.
 
 use super::cluster::reached;
-use super::placement;
+use crate::routing::placement;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};

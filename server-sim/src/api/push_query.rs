@@ -1,6 +1,6 @@
 //! `PushQuery`: starts, reads, resumes and closes a push query in one call. `docs/reference/interfaces/protocol.md` describes the messages.
 
-use super::detached::run_detached;
+use crate::operations::detached::run_detached;
 use super::response_stream::responses;
 use super::streaming_read::{BUFFERED_RESPONSES, Responses, asks, begin, with_ids};
 use super::subscription::first_of;

@@ -8,7 +8,8 @@ use super::encoded_rows::{EXECUTE_IN_NAMESPACE, EXECUTE_QUERY, EXECUTE_VIEW_QUER
 use super::extensions::ExtensionApi;
 use super::response_encoder::with_encoded_body;
 use super::service::Api;
-use super::{statement, view};
+use crate::statement;
+use crate::operations::view;
 use crate::node_state::access::Access;
 use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
 use hstream_streams::status::status;

@@ -1,11 +1,10 @@
 //! The `HStreamApi` service: maps each RPC to its handler.
 
-use super::forwarding::{OwnedCall, to_named_node};
-use super::peer::api_client;
-use super::{
-    admin, append, audit, cluster, connector, counts, fetch, lookup, query, shard_reader, statement, stats,
-    stream, streaming_read, subscription, trim, view,
-};
+use crate::routing::forwarding::{OwnedCall, to_named_node};
+use crate::routing::peer::api_client;
+use super::{admin, append, audit, cluster, fetch, lookup, shard_reader, stats, streaming_read, subscription};
+use crate::operations::{connector, counts, query, stream, trim, view};
+use crate::statement;
 use crate::cluster::ownership::Kind;
 use crate::error::Result;
 use crate::node_state::access::Access;

@@ -1,7 +1,7 @@
 //! The shard reader RPCs: named readers that clients poll.
 
-use super::detached::run_detached;
-use super::placement;
+use crate::operations::detached::run_detached;
+use crate::routing::placement;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};

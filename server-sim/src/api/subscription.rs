@@ -1,7 +1,7 @@
 //! The subscription RPCs: validates names and converts messages.
 
 use super::capabilities::with_capabilities;
-use super::placement;
+use crate::routing::placement;
 use crate::auth::{Principal, Right};
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};

@@ -5,7 +5,7 @@ use super::node_slot::NodeSlot;
 use super::status::NodeStatus;
 use super::store::SharedStore;
 use super::threads::Threads;
-use crate::api::forwarded_identity::in_process_metadata;
+use crate::routing::forwarded_identity::in_process_metadata;
 use crate::cluster::{Members, NodeId};
 use crate::node::NodeConfig;
 use crate::test_folder::TestFolder;

@@ -2,7 +2,7 @@
 
 use super::listeners::ACCEPT_QUEUE_LEN;
 use super::startup_gate::MAX_REQUEST_BYTES;
-use crate::api::forwarded_identity::VerifyForwarded;
+use crate::routing::forwarded_identity::VerifyForwarded;
 use crate::api::response::ResponseLayer;
 use crate::api::{Api, ForwardedCalls, RawService, SERVICES, route, with_encoded_body};
 use crate::cluster::gossip::InternalService;

@@ -1,6 +1,6 @@
 //! Classifies admin commands for the audit log.
 
-use crate::api::audit::Change;
+use crate::audit::Change;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches};
 

@@ -1,6 +1,6 @@
 //! The `connector` admin commands.
 
-use super::super::placement;
+use crate::routing::placement;
 use super::name::Name;
 use super::output::CommandOutput;
 use crate::cluster::ownership::Kind;

@@ -2,7 +2,7 @@
 
 use super::output::CommandOutput;
 use super::sub;
-use crate::api::query::{state, to_json};
+use crate::operations::query::{state, to_json};
 use crate::auth::Right;
 use crate::cluster::ownership::Kind as Owned;
 use crate::error::{Class, Result};

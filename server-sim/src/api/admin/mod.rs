@@ -21,10 +21,10 @@ mod view;
 
 use output::CommandOutput;
 
-use super::audit::{Change, Entry};
+use crate::audit::{Change, Entry};
 use super::cluster::listener;
-use super::forwarding::{OwnedCall, to_named_node};
-use super::peer::api_client;
+use crate::routing::forwarding::{OwnedCall, to_named_node};
+use crate::routing::peer::api_client;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Result, ServerError};

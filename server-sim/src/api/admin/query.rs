@@ -2,8 +2,8 @@
 
 use super::name::Name;
 use super::output::CommandOutput;
-use crate::api::query::{self, state};
-use crate::api::query_progress::as_text;
+use crate::operations::query::{self, state};
+use crate::operations::query_progress::as_text;
 use crate::error::{Class, Result};
 use crate::node_state::access::Access;
 use crate::query::QueryDetails;

@@ -1,10 +1,11 @@
 //! The `sub` admin commands.
 
-use super::super::{counts, subscription as calls};
+use crate::operations::counts;
+use crate::api::subscription as calls;
 use super::output::CommandOutput;
 use super::sub_extensions::SubExtension;
-use crate::api::forwarding::OwnedCall;
-use crate::api::peer::api_client;
+use crate::routing::forwarding::OwnedCall;
+use crate::routing::peer::api_client;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind;
 use crate::error::{Result, ServerError};

@@ -1,7 +1,7 @@
 //! The `sub` admin commands that upstream servers do not have. Each converts to and from a management call.
 
 use super::output::CommandOutput;
-use crate::api::management::subscriptions;
+use crate::operations::subscriptions;
 use crate::auth::Right;
 use crate::error::Result;
 use crate::node_state::access::Access;

@@ -1,7 +1,7 @@
 //! The `view` admin commands.
 
 use super::output::CommandOutput;
-use crate::api::view::to_wire;
+use crate::operations::view::to_wire;
 use crate::node_state::access::Access;
 use clap::Subcommand;
 use hstreamdb_proto::api::TaskStatusPb;

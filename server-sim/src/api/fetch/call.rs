@@ -1,7 +1,7 @@
 //! A consumer's `StreamingFetch` call, and serving it on this node.
 
 use crate::api::capabilities::with_capabilities;
-use crate::api::origin::Origin;
+use crate::routing::origin::Origin;
 use crate::api::subscription;
 use crate::error::{Class, ServerError};
 use crate::node_state::access::Access;

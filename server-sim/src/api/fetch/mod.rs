@@ -8,7 +8,7 @@ mod relay;
 
 pub(super) use call::Responses;
 
-use super::placement;
+use crate::routing::placement;
 use super::response_encoder::encoded;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind;

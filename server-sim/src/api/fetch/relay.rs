@@ -4,7 +4,7 @@
 //! memory budget. A consumer that stops reading therefore applies back-pressure only to its own call on the
 //! owner. The call ends when either side ends it, or as soon as the owner is declared dead.
 
-use super::super::peer::Peer;
+use crate::routing::peer::Peer;
 use super::call::{Call, Requests, Responses, unavailable};
 use crate::cluster::NodeId;
 use crate::limits::{Charge, hand_over};

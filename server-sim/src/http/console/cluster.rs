@@ -1,7 +1,8 @@
 //! Aggregates the statistics of all nodes, so that any node's console shows the whole cluster.
 
-use crate::api::forwarded_identity::attach_identity;
-use crate::api::{node_stats, released_figures};
+use crate::routing::forwarded_identity::attach_identity;
+use crate::operations::node_stats;
+use crate::api::released_figures;
 use crate::auth::{Principal, Rights};
 use crate::cluster::{Member, MemberState, NodeId};
 use crate::http::caller::Caller;

@@ -5,7 +5,7 @@ use super::error::with_store_timeout;
 use super::listing::{Listing, Page};
 use super::lost_records::LostRecords;
 use super::view::View;
-use crate::api::node_stats;
+use crate::operations::node_stats;
 use crate::http::problem::Problem;
 use crate::io::ConnectorInfo;
 use crate::node_state::access::Access;

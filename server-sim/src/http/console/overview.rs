@@ -5,7 +5,7 @@ use super::connectors::all;
 use super::queries::{self, Row};
 use super::streams::Traffic;
 use super::view::View;
-use crate::api::node_stats;
+use crate::operations::node_stats;
 use crate::cluster::{Member, MemberState, Phase};
 use crate::http::problem::Problem;
 use crate::io::ConnectorInfo;

@@ -5,7 +5,7 @@ use super::error::with_store_timeout;
 use super::listing::{Listing, Page};
 use super::lost_records::LostRecords;
 use super::view::View;
-use crate::api::query_progress::{live_queries, live_query};
+use crate::operations::query_progress::{live_queries, live_query};
 use crate::auth::Right;
 use crate::http::problem::Problem;
 use crate::node_state::access::Access;

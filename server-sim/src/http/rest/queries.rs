@@ -5,7 +5,7 @@ use super::grpc_status::status_to_problem;
 use super::input::{JsonBody, PathParams, bad_request};
 use super::sql::{execute, read};
 use super::streams::{Done, done, format_time};
-use crate::api::query_progress::{live_queries, live_query};
+use crate::operations::query_progress::{live_queries, live_query};
 use crate::error::{Class, ServerError};
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;

@@ -1,0 +1,83 @@
+//! Writes the line of a call when the call ends.
+
+use super::change::Change;
+use crate::routing::forwarded_identity::is_forwarded;
+use crate::node_state::access::Access;
+use hstreamdb_proto::api::ErrorCode;
+use hstreamdb_proto::error_body::ErrorBody;
+use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::{Code, Response, Status};
+
+/// Response metadata that tells a forwarding node that the call is already in a log. Earlier releases do not send it,
+/// so the forwarding node then writes the line.
+const LOGGED: &str = "x-hstream-audit-logged";
+
+/// A call in progress. It is logged as cancelled if it is dropped before its end, although its change may continue.
+#[derive(Debug, Default)]
+#[must_use = "dropping it logs the call as cancelled"]
+pub(crate) struct Entry(Option<Box<Call>>);
+
+#[derive(Debug)]
+struct Call {
+    token: String,
+    change: Change,
+    is_forwarded: bool,
+}
+
+impl Entry {
+    /// Begins a call. Without a change, the entry logs nothing and allocates nothing.
+    pub(crate) fn begin(node: &Access, change: Option<Change>) -> Entry {
+        let call =
+            |change| Box::new(Call { token: node.caller().name().to_owned(), change, is_forwarded: false });
+        Entry(change.map(call))
+    }
+
+    /// Notes from the metadata of the request whether another node has forwarded the call.
+    pub(crate) fn requested_with(mut self, keys: &MetadataMap) -> Entry {
+        if let Some(call) = &mut self.0 {
+            call.is_forwarded = is_forwarded(keys);
+        }
+        self
+    }
+
+    /// Ends a call with its outcome, which may come from another node.
+    pub(crate) fn end<T>(
+        mut self,
+        mut outcome: Result<Response<T>, Status>,
+    ) -> Result<Response<T>, Status> {
+        let Some(call) = self.0.take() else { return outcome };
+        let (code, is_redirected, keys) = match &mut outcome {
+            Ok(response) => (Code::Ok, false, response.metadata_mut()),
+            Err(status) => {
+                let body = ErrorBody::parse(status.message());
+                let is_redirected = body.is_some_and(|body| body.error == ErrorCode::WrongServer as i32);
+                (status.code(), is_redirected, status.metadata_mut())
+            }
+        };
+        // A redirected client repeats the call on the right node.
+        if keys.remove(LOGGED).is_none() && !is_redirected {
+            call.write(code);
+        }
+        if call.is_forwarded {
+            keys.insert(LOGGED, MetadataValue::from_static("1"));
+        }
+        outcome
+    }
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        if let Some(call) = &self.0 {
+            call.write(Code::Cancelled);
+        }
+    }
+}
+
+impl Call {
+    /// The outcome is only a status code, because the text of an error can quote a connector's configuration.
+    fn write(&self, outcome: Code) {
+        let Call { token, change: Change { operation, resource, .. }, .. } = self;
+        let parameters = self.change.parameters(outcome == Code::Ok);
+        tracing::info!(token, %operation, resource, ?outcome, %parameters, "audit");
+    }
+}

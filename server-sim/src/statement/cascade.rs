@@ -1,0 +1,196 @@
+//! `DROP … CASCADE`: checks everything first, then drops the dependents one at a time, and the resource itself last.
+
+use super::catalog::is_missing;
+use crate::operations::query::queries;
+use crate::operations::stream;
+use crate::auth::Right;
+use crate::error::{Class, Result, ServerError};
+use crate::io::ConnectorKind;
+use crate::node_state::access::Access;
+use crate::node_state::dead_letter_users::DeadLetterUsers;
+use crate::query::{Definition, Dependency};
+use crate::stream::{Stream, check_name};
+use futures::future::BoxFuture;
+use hstream_query::engine::Kind;
+use hstream_query::internal::quoted_name;
+use hstream_streams::status::status;
+use hstreamdb_proto::api::DeleteStreamRequest;
+use hstreamdb_proto::error_body::ErrorBody;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use tonic::{Code, Status};
+
+/// Runs a statement as the caller, on the node that owns its target and with a line in the audit log.
+pub(super) type RunStatement = for<'a> fn(&'a Access, String) -> BoxFuture<'a, Result<(), Status>>;
+
+/// The resources that a statement drops.
+struct Cascade {
+    /// The queries and views in the order of their removal. A view that the statement names is the last.
+    queries: Vec<Arc<Definition>>,
+    /// The stream that the statement names.
+    stream: Option<Arc<Stream>>,
+    warnings: Vec<String>,
+}
+
+/// Drops a stream or a view with its dependents. Returns a row that lists them, and warnings about what remains.
+pub(super) async fn drop_cascade(
+    node: &Access,
+    (kind, name): (Kind, &str),
+    if_exists: bool,
+    statement: &str,
+    run: RunStatement,
+) -> Result<Vec<Value>, Status> {
+    let cascade = match Cascade::of(node, kind, name, statement).await {
+        Err(error) if if_exists && is_missing(&error) => return Ok(Vec::new()),
+        cascade => cascade.map_err(status)?,
+    };
+    let mut dropped = Vec::new();
+    for query in &cascade.queries {
+        let (kind, name) = match query.is_view {
+            true if query.is_table() => ("table", &query.result.name),
+            true => ("view", &query.result.name),
+            false => ("query", &query.id),
+        };
+        drop_query(node, query, run).await.map_err(|error| interrupted(error, &dropped))?;
+        dropped.push((kind, name));
+    }
+    if let Some(stream) = &cascade.stream {
+        drop_stream(node, stream).await.map_err(|error| interrupted(status(error), &dropped))?;
+        dropped.push(("stream", &stream.name));
+    }
+    let dropped: Value = dropped.iter().map(|(kind, name)| json!({"kind": kind, "name": name})).collect();
+    let warnings = cascade.warnings.iter().map(|warning| json!({"warning": warning}));
+    Ok([json!({"dropped": dropped})].into_iter().chain(warnings).collect())
+}
+
+impl Cascade {
+    async fn of(node: &Access, kind: Kind, name: &str, statement: &str) -> Result<Cascade> {
+        check_name(if kind == Kind::Stream { Class::InvalidStreamName } else { Class::InvalidViewId }, name)?;
+        let (streams, queries) = (&node.stream(Right::Manage, name)?.streams, queries(node)?);
+        let table = queries.table_with_stream(name).await?;
+        if kind == Kind::Stream && table.is_some() {
+            let text = format!(
+                "stream {name} holds the changes of a table: use DROP TABLE {} CASCADE",
+                quoted_name(name)
+            );
+            return Err(ServerError::new(Class::InvalidQuerySql, text));
+        }
+        let view = if kind == Kind::View { Some(queries.view(name).await?) } else { None };
+        if view.is_some() && !queries.context().engine()?.words(statement).has("TABLE") {
+            queries.check_not_table(node.caller(), name)?;
+        }
+        let stream = match &view {
+            None => {
+                Some(streams.find(name).await?.ok_or_else(|| ServerError::new(Class::StreamNotFound, name))?)
+            }
+            Some(_) if table.is_some() => streams.find(name).await?,
+            Some(_) => None,
+        };
+        let dependency =
+            Dependency { view: view.as_deref(), stream: stream.as_ref().map(|stream| stream.id) };
+        let mut all = queries.dependents(node.caller(), dependency).await?;
+        all.extend(view);
+        let mut cascade = Cascade { queries: all, stream, warnings: Vec::new() };
+        cascade.check_other_users(node).await?;
+        cascade.check_connectors(node).await?;
+        for query in cascade.queries.iter().filter(|query| !query.is_view) {
+            if query.result.name != name
+                && streams.by_id(query.result.stream).is_some_and(|result| !result.archived)
+            {
+                let (result, id) = (&query.result.name, &query.id);
+                cascade.warnings.push(format!(
+                    "stream {result} keeps its records, and query {id} no longer writes to it"
+                ));
+            }
+        }
+        // A table drops its own stream.
+        cascade.stream.take_if(|_| kind == Kind::View);
+        Ok(cascade)
+    }
+
+    /// Refuses a stream that has subscriptions, or that takes the dead letters of something that remains.
+    async fn check_other_users(&self, node: &Access) -> Result<()> {
+        let Some(stream) = &self.stream else { return Ok(()) };
+        let resources = node.as_server();
+        if resources.subscriptions.is_read(stream.id).await? {
+            let text = "CASCADE does not delete subscriptions, and nothing was dropped; delete them first";
+            return Err(ServerError::new(Class::FoundSubscription, text));
+        }
+        let writers = resources.queries.context().catalog.read().with_dead_letter_stream(stream.id);
+        let remains = |writer: &Arc<Definition>| self.queries.iter().all(|query| query.id != writer.id);
+        if writers.iter().any(remains)
+            || !resources.subscriptions.with_dead_letter_stream(&stream.name).is_empty()
+        {
+            DeadLetterUsers::check_none(node, &stream.name, stream.id).await?;
+        }
+        Ok(())
+    }
+
+    /// Connectors are never dropped, because their secrets could not be restored. The sink of a view cannot outlive it.
+    async fn check_connectors(&mut self, node: &Access) -> Result<()> {
+        for connector in node.as_server().connectors.list().await? {
+            let definition = &connector.definition;
+            let (Ok(settings), ConnectorKind::Sink) = (definition.settings(), definition.kind) else {
+                continue;
+            };
+            let shown = match definition.check_rights(node.caller()) {
+                Ok(()) => format!("connector {}", definition.name),
+                Err(_) => "a connector that this token cannot list".to_owned(),
+            };
+            if let Some(view) = settings.view.as_ref() {
+                if self.queries.iter().any(|query| settings.streams.contains(&query.id)) {
+                    let text = format!(
+                        "{shown} exports view {view}; CASCADE drops no connector, and nothing was dropped; run DROP CONNECTOR first"
+                    );
+                    return Err(ServerError::plain(Code::FailedPrecondition, text));
+                }
+            } else if let Some(stream) =
+                self.stream.as_ref().filter(|stream| settings.streams.contains(&stream.name))
+            {
+                self.warnings.push(format!("{shown} remains, and can no longer read stream {}", stream.name));
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn drop_query(node: &Access, query: &Definition, run: RunStatement) -> Result<(), Status> {
+    if query.is_view {
+        let kind = if query.is_table() { "TABLE" } else { "VIEW" };
+        return run(node, format!("DROP {kind} {} IF EXISTS;", quoted_name(&query.result.name))).await;
+    }
+    let id = quoted_name(&query.id);
+    if !query.terminated {
+        match run(node, format!("TERMINATE QUERY {id};")).await {
+            // Another statement has terminated or dropped it.
+            Err(error) if matches!(error.code(), Code::Aborted | Code::NotFound) => {}
+            terminated => terminated?,
+        }
+    }
+    run(node, format!("DROP QUERY {id} IF EXISTS;")).await
+}
+
+async fn drop_stream(node: &Access, stream: &Stream) -> Result<()> {
+    let catalog = &queries(node)?.context().catalog;
+    catalog.catch_up().await?;
+    // Push queries end after they have read the rest. A stored query that is new since the check must prevent the deletion.
+    let readers: Vec<bool> = catalog.read().readers_of(stream.id).map(|reader| reader.is_push()).collect();
+    let force = !readers.is_empty() && readers.iter().all(|is_push| *is_push);
+    stream::delete(
+        node,
+        DeleteStreamRequest { stream_name: stream.name.clone(), ignore_non_exist: true, force },
+    )
+    .await
+}
+
+/// Adds the progress to an error. The result has no JSON body, because a body tells clients that nothing was applied.
+fn interrupted(error: Status, dropped: &[(&str, &String)]) -> Status {
+    let cause = ErrorBody::parse(error.message()).map(|body| format!("{}: {}", body.message, body.extra));
+    let dropped: Vec<String> = dropped.iter().map(|(kind, name)| format!("{kind} {name}")).collect();
+    let text = format!(
+        "the statement is incomplete; repeat it to drop the rest: {}; dropped so far: {}",
+        cause.as_deref().unwrap_or(error.message()),
+        if dropped.is_empty() { "nothing".to_owned() } else { dropped.join(", ") }
+    );
+    status(ServerError::plain(error.code(), text))
+}

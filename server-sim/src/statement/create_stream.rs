@@ -1,0 +1,88 @@
+//! `CREATE STREAM` without a query.
+
+use super::catalog::stream_json;
+use super::columns::columns_json;
+use crate::operations::query::queries;
+use crate::operations::stream;
+use crate::auth::Right;
+use crate::error::{Class, Result};
+use crate::node_state::access::Access;
+use hstream_query::engine::Options;
+use hstream_query::internal::Schema;
+use hstreamdb_proto::management::{ChosenStreamSettings, Comparison, CreateLimitedStreamRequest};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// Default retention of a stream created by SQL, in seconds.
+const DEFAULT_RETENTION_SECS: u32 = 7 * 24 * 3600;
+
+/// Creates a stream. With `if_not_exists`, an existing stream gives no row, or warnings if its settings or columns differ.
+pub(super) async fn create_stream(
+    node: &Access,
+    name: String,
+    options: &Options,
+    retention_bytes: Option<u64>,
+    schema: Option<Arc<Schema>>,
+    if_not_exists: bool,
+) -> Result<Vec<Value>> {
+    let chosen = ChosenStreamSettings {
+        replication_factor: options.replicate,
+        backlog_duration_secs: options
+            .duration
+            .map(|kept| u32::try_from(kept.as_secs().max(u64::from(!kept.is_zero()))).unwrap_or(u32::MAX)),
+        shard_count: options.shards,
+        retention_bytes,
+        idempotency_window_secs: None,
+    };
+    let request = CreateLimitedStreamRequest {
+        stream_name: name.clone(),
+        replication_factor: chosen.replication_factor,
+        backlog_duration_secs: chosen.backlog_duration_secs.unwrap_or(DEFAULT_RETENTION_SECS),
+        shard_count: chosen.shard_count.unwrap_or(1),
+        retention_bytes: retention_bytes.unwrap_or(0),
+        idempotency_window_secs: None,
+    };
+    let namesake = queries(node)?.check_stream_name(node.caller(), &name)?;
+    if schema.is_some() {
+        node.stream(Right::Manage, &name)?;
+        queries(node)?.check_schema_nodes("a declaration of columns")?;
+    }
+    match stream::create_declared(node, request, schema.clone()).await {
+        Ok(created) => {
+            let mut created = stream_json(&created);
+            if schema.is_some() {
+                created["columns"] = columns_json(schema.as_deref());
+            }
+            let warning = namesake.map(|text| json!({"warning": text}));
+            Ok([json!({"created_stream": created})].into_iter().chain(warning).collect())
+        }
+        Err(error) if if_not_exists && error.class() == Some(Class::StreamExists) => {
+            // The creation has checked the caller's rights and fetched the stream.
+            let streams = &node.as_server().streams;
+            let Some(existing) = streams.by_name(&name) else { return Ok(Vec::new()) };
+            let settings = match chosen.compare(
+                &stream::describe(&existing),
+                streams.retention_bytes(&existing),
+                None,
+            ) {
+                // Released programs rely on the statement succeeding.
+                Comparison::Differs(text) | Comparison::Conflicts(text) => Some(text),
+                Comparison::Same => None,
+            };
+            let columns =
+                schema.and_then(|wanted| other_columns(&name, &wanted, streams.schema(&existing).as_deref()));
+            Ok(settings.into_iter().chain(columns).map(|text| json!({"warning": text})).collect())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the warning for an existing stream that does not have the wanted columns.
+fn other_columns(name: &str, wanted: &Schema, existing: Option<&Schema>) -> Option<String> {
+    let columns = match existing {
+        Some(existing) if existing == wanted => return None,
+        Some(existing) => format!("with other columns, {}", existing.column_list()),
+        None => "without declared columns".to_owned(),
+    };
+    Some(format!("stream {name} already exists {columns}; ALTER STREAM changes them"))
+}

@@ -1,0 +1,110 @@
+//! The pages of an open result.
+
+use crate::routing::remote_result::RemoteResult;
+use super::snapshot::Snapshot;
+use crate::error::{Class, Result, ServerError};
+use crate::node_state::access::Access;
+use crate::query::RunningScan;
+use futures::future::BoxFuture;
+use hstream_streams::status::status;
+use hstreamdb_proto::extension::SelectResponse;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use tonic::Status;
+
+/// A result is abandoned if its client takes no page for this long, even if no other read needs the memory.
+const MAX_STALL: Duration = Duration::from_secs(600);
+/// Interval at which a stalled result checks whether another read needs the memory.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(super) enum Source {
+    Local(Snapshot),
+    Remote(Box<RemoteResult>),
+    Scan(Box<RunningScan>),
+}
+
+/// The pages after the first one. Dropping this cancels a scan, or releases a snapshot on whichever node holds it.
+pub(crate) struct Pages {
+    node: Access,
+    source: Source,
+    /// Resolves when the caller loses its right to a source, or this node stops.
+    ended: BoxFuture<'static, ServerError>,
+}
+
+impl Pages {
+    /// Takes the first page, and returns it with the others, if there are any. `check` tests the rights of the caller.
+    pub(super) async fn open(
+        node: &Access,
+        check: impl Fn(&Access) -> Result<()> + Send + Sync + 'static,
+        source: Source,
+    ) -> Result<(SelectResponse, Option<Pages>), Status> {
+        let mut pages = Pages { node: node.clone(), source, ended: Box::pin(node.ends_read(check)) };
+        let first = pages.next().await?;
+        let rest = (!first.end).then_some(pages);
+        Ok((first, rest))
+    }
+
+    /// Returns the next page. A page of a scan may have no rows. Do not call this after the last page or an error.
+    ///
+    /// # Errors
+    /// A scan has failed, the caller has lost its right, or this node or the view's owner is no longer available.
+    pub(crate) async fn next(&mut self) -> Result<SelectResponse, Status> {
+        let page = async {
+            match &mut self.source {
+                Source::Local(snapshot) => {
+                    // Encoding a page does not yield by itself.
+                    tokio::task::yield_now().await;
+                    Ok(snapshot.page())
+                }
+                Source::Remote(remote) => remote.page().await,
+                Source::Scan(scan) => scan.page().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            error = &mut self.ended => Err(status(error)),
+            page = page => page,
+        }
+    }
+
+    /// Returns the scan, unless this is a view read.
+    pub(super) fn scan(&mut self) -> Option<&mut RunningScan> {
+        match &mut self.source {
+            Source::Scan(scan) => Some(scan),
+            Source::Local(_) | Source::Remote(_) => None,
+        }
+    }
+
+    /// Awaits the client's readiness for the next page.
+    ///
+    /// # Errors
+    /// The client takes too long, the caller has lost its right, or this node stops.
+    pub(super) async fn wait_for<T>(&mut self, client: impl Future<Output = T>) -> Result<T, Status> {
+        let (node, began) = (&self.node, Instant::now());
+        let budgets = match self.source {
+            Source::Local(_) => vec![&node.snapshots],
+            Source::Remote(_) => Vec::new(),
+            // A scan may be in the middle of a view's snapshot.
+            Source::Scan(_) => vec![&node.snapshots, &node.scans.memory.budget],
+        };
+        let stalled = async {
+            sleep(node.config.limits.stall.min(MAX_STALL)).await;
+            // A read that waits for memory takes all that is free.
+            while began.elapsed() < MAX_STALL && budgets.iter().all(|budget| budget.has_room(1)) {
+                sleep(STALL_CHECK_INTERVAL).await;
+            }
+        };
+        let error = tokio::select! {
+            ready = client => return Ok(ready),
+            error = &mut self.ended => error,
+            () = stalled => {
+                let text = format!(
+                    "the client took no rows for {} s, so the server has released the rest of the result",
+                    began.elapsed().as_secs()
+                );
+                ServerError::new(Class::ResourceExhausted, text)
+            }
+        };
+        Err(status(error))
+    }
+}

@@ -1,0 +1,107 @@
+//! Resolves the sources of a finite `SELECT`, and opens it as a view read or as a scan.
+
+use super::pages::{Pages, Source};
+use super::selection::{Opened, ReadOrigin, Selection};
+use super::views::{ViewRead, open_all};
+use crate::operations::query::queries;
+use crate::auth::Right;
+use crate::error::{Class, Result, ServerError};
+use crate::node_state::access::Access;
+use crate::query::{RunningScan, ScanSource};
+use hstream_streams::status::status;
+use tokio::time::timeout_at;
+use tonic::Status;
+
+/// The treatment of a source that is a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Streams {
+    /// Read its stored records.
+    Scan,
+    /// Fail, and say how to read it.
+    Advise,
+    /// Report a missing view.
+    Ignore,
+}
+
+fn check_source(node: &Access, source: &ScanSource) -> Result<()> {
+    match source {
+        ScanSource::Stream(stream) => node.stream(Right::Read, &stream.name).map(drop),
+        ScanSource::View(view) => view.check_read(node.caller()),
+    }
+}
+
+impl Selection {
+    /// Starts the statement and returns its first page.
+    ///
+    /// # Errors
+    /// The statement's error. [`Class::ServerNotAvailable`] with the reason if a view or the store does not answer in time.
+    pub(crate) async fn open(
+        &self,
+        node: &Access,
+        call: &ReadOrigin,
+        streams: Streams,
+    ) -> Result<Opened, Status> {
+        // Another node forwards only view reads.
+        if self.query.sources.is_empty() || call.is_forwarded {
+            return self.read_view(node, call).await;
+        }
+        let queries = queries(node).map_err(status)?;
+        let late = |_| {
+            status(ServerError::new(Class::ServerNotAvailable, "the store did not answer in time; try again"))
+        };
+        let named =
+            timeout_at(call.deadline, self.resolve(node, streams)).await.map_err(late)?.map_err(status)?;
+        let engine = queries.context().engine().map_err(status)?;
+        if matches!(named[..], [ScanSource::View(_)]) && engine.is_view_read(&self.query, &self.context) {
+            return self.read_view(node, call).await;
+        }
+        let scan =
+            timeout_at(call.deadline, self.scan(node, call, &named)).await.map_err(late)?.map_err(status)?;
+        let check = move |node: &Access| named.iter().try_for_each(|source| check_source(node, source));
+        Pages::open(node, check, Source::Scan(Box::new(scan))).await
+    }
+
+    async fn scan(&self, node: &Access, call: &ReadOrigin, sources: &[ScanSource]) -> Result<RunningScan> {
+        let queries = queries(node)?;
+        let (query, context) = queries.plan_scan(&node.scans, &self.query, &self.context, sources)?;
+        let mut fetches = queries.context().engine()?.view_fetches(&self.query, &context).into_iter();
+        let mut reads = Vec::new();
+        for source in sources {
+            let fetch = fetches.next().unwrap_or_default();
+            if let ScanSource::View(view) = source {
+                reads.push(ViewRead::new(node, view.clone(), fetch)?);
+            }
+        }
+        queries.scan(&node.scans, query, sources, open_all(node, call, reads).await?).await
+    }
+
+    /// Looks up the sources and checks the caller's rights. A view hides a stream of the same name.
+    async fn resolve(&self, node: &Access, streams: Streams) -> Result<Vec<ScanSource>> {
+        let mut sources = Vec::with_capacity(self.query.sources.len());
+        for name in &self.query.sources {
+            let name = format!("{}{name}", self.namespace);
+            let source = match queries(node)?.view(&name).await {
+                Err(missing)
+                    if missing.class() == Some(Class::ViewNotFound) && streams != Streams::Ignore =>
+                {
+                    // A caller that may see the name learns that it is missing, as it would for a view.
+                    let right = if node.can_see(&name) { Right::Describe } else { Right::Read };
+                    let stream = node.stream(right, &name)?.streams.find(&name).await?;
+                    // Earlier releases return this class for any unknown source.
+                    let text = format!("there is no stream or view named {name}");
+                    ScanSource::Stream(stream.ok_or_else(|| ServerError::new(Class::ViewNotFound, text))?)
+                }
+                view => ScanSource::View(view?),
+            };
+            check_source(node, &source)?;
+            if streams == Streams::Advise && matches!(source, ScanSource::Stream(_)) {
+                let text = format!(
+                    "{name} is a stream: read its stored records with client.select, or end the statement with EMIT CHANGES to read new records"
+                );
+                return Err(ServerError::new(Class::InvalidSqlStatement, text));
+            }
+            sources.push(source);
+        }
+        Ok(sources)
+    }
+}

@@ -1,0 +1,143 @@
+//! `SHOW CREATE`: the statements that recreate a resource.
+
+use crate::operations::query::queries;
+use crate::auth::Right;
+use crate::error::{Class, Result, ServerError};
+use crate::node_state::access::Access;
+use crate::query::Definition;
+use crate::stream::check_name;
+use hstream_query::engine::Kind;
+use hstream_query::internal::quoted_name;
+use hstreamdb_proto::parse::sql::code;
+use serde_json::{Value, json};
+
+/// The units of `DURATION`, in seconds.
+const UNITS: [(&str, u32); 3] = [("DAY", 86_400), ("HOUR", 3600), ("MINUTE", 60)];
+
+/// Returns a row for each statement, and then the warnings.
+pub(super) async fn show_create(node: &Access, kind: Kind, name: &str) -> Result<Vec<Value>> {
+    let id = match kind {
+        Kind::Stream => return of_stream(node, name).await,
+        Kind::Connector => return of_connector(node, name).await,
+        Kind::View => queries(node)?.view(name).await?.id.clone(),
+        Kind::Query => name.to_owned(),
+    };
+    of_query(node, &node.visible_query(&id).await?.definition)
+}
+
+fn statement(sql: String) -> Value {
+    json!({"create_statement": sql})
+}
+
+async fn of_stream(node: &Access, name: &str) -> Result<Vec<Value>> {
+    check_name(Class::InvalidStreamName, name)?;
+    let (streams, queries) = (&node.stream(Right::Describe, name)?.streams, queries(node)?);
+    let schema = streams.current_schema(name).await?;
+    let stream = streams.by_name(name).ok_or_else(|| ServerError::new(Class::StreamNotFound, name))?;
+    if let Some(table) = queries.table_with_stream(name).await? {
+        return of_query(node, &table);
+    }
+    let is_maker = |query: &&std::sync::Arc<Definition>| {
+        query.result.stream == stream.id && query.result.made.is_some() && !query.is_deleted()
+    };
+    let maker = queries.context().catalog.read().definitions().find(is_maker).cloned();
+    if let Some(maker) = maker.filter(|maker| maker.check_see(node.caller()).is_ok()) {
+        let mut rows = of_query(node, &maker)?;
+        if schema != queries.result_declaration(&maker) {
+            let added =
+                schema.map(|schema| format!(", ADD COLUMNS {}", schema.column_list())).unwrap_or_default();
+            rows.insert(1, statement(format!("ALTER STREAM {} DROP ALL COLUMNS{added};", quoted_name(name))));
+        }
+        return Ok(rows);
+    }
+    let columns = schema.map(|schema| format!(" {}", schema.column_list())).unwrap_or_default();
+    let size_limit = size_limit(streams.retention_bytes(&stream));
+    Ok(vec![statement(format!(
+        "CREATE STREAM {}{columns} WITH (SHARDS = {}, REPLICATE = {}, DURATION = {}{size_limit});",
+        quoted_name(name),
+        stream.shards.len(),
+        stream.replication_factor,
+        duration(stream.backlog_secs),
+    ))])
+}
+
+fn duration(secs: u32) -> String {
+    let (unit, length) =
+        UNITS.into_iter().find(|(_, length)| secs.is_multiple_of(*length)).unwrap_or(("SECOND", 1));
+    if secs == 0 { "UNLIMITED".to_owned() } else { format!("INTERVAL {} {unit}", secs / length) }
+}
+
+fn size_limit(bytes: u64) -> String {
+    if bytes == 0 { String::new() } else { format!(", RETENTION_BYTES = {bytes}") }
+}
+
+/// Returns the statement that gives the stream of a table or a query its current retention, if that has changed.
+fn changed_retention(node: &Access, query: &Definition) -> Option<String> {
+    let (id, secs) = query.created_stream(&**queries(node).ok()?.context().engine().ok()?)?;
+    let streams = &node.as_server().streams;
+    let stream = streams.by_id(id).filter(|stream| !stream.archived)?;
+    let bytes = streams.retention_bytes(&stream);
+    ((stream.backlog_secs, bytes) != (secs, 0)).then(|| {
+        let (name, duration) = (quoted_name(&stream.name), duration(stream.backlog_secs));
+        format!("ALTER STREAM {name} SET (DURATION = {duration}{});", size_limit(bytes))
+    })
+}
+
+fn of_query(node: &Access, query: &Definition) -> Result<Vec<Value>> {
+    let (queries, context) = (queries(node)?, query.context());
+    let last = code(&query.sql).filter(|token| !token.is(";")).last();
+    let sql = last
+        .and_then(|last| query.sql.get(..last.start + last.text.len()))
+        .unwrap_or(&query.sql)
+        .trim_start();
+    let is_default = context.dialect == queries.default_dialect().unwrap_or_else(|| queries.dialect());
+    let dialect = if is_default { String::new() } else { format!(" WITH (DIALECT = {})", context.dialect.0) };
+    let hold = if query.holds_records { " WITH (HOLD_RECORDS = TRUE)" } else { "" };
+    let mut rows = vec![statement(format!("{sql}{hold}{dialect};"))];
+    rows.extend(changed_retention(node, query).map(statement));
+    if !context.parameters.is_empty() {
+        rows.push(
+            json!({"warning": format!("the statement ran with the parameters {}", context.parameters)}),
+        );
+    }
+    if !code(sql).filter_map(|token| token.name()).any(|name| name == query.result.name) {
+        let text = format!("the statement ran in a namespace, which made its result {}", query.result.name);
+        rows.push(json!({"warning": text}));
+    }
+    Ok(rows)
+}
+
+async fn of_connector(node: &Access, name: &str) -> Result<Vec<Value>> {
+    let definition = node.connector(name).await?.connectors.get(name).await?.definition;
+    let config = definition.shown();
+    let settings = config.as_object().into_iter().flatten();
+    let mut settings: Vec<String> =
+        settings.map(|(name, value)| format!("{} = {}", quoted_name(name), constant(value))).collect();
+    if settings.is_empty() {
+        settings.push(format!("config = {}", constant(&json!({}))));
+    }
+    let kind = definition.kind.name();
+    let mut rows = vec![statement(format!(
+        "CREATE {kind} CONNECTOR {} {} {} WITH ({});",
+        quoted_name(name),
+        if kind == "SOURCE" { "FROM" } else { "TO" },
+        quoted_name(definition.type_name()),
+        settings.join(", "),
+    ))];
+    if config != definition.config.join() {
+        rows.push(
+            json!({"warning": "the secrets are masked: replace the asterisks before you run the statement"}),
+        );
+    }
+    Ok(rows)
+}
+
+/// Formats a JSON value as a constant of any dialect.
+fn constant(value: &Value) -> String {
+    let string = |text: &str| format!("'{}'", text.replace('\'', "''"));
+    match value {
+        Value::String(text) => string(text),
+        Value::Array(_) | Value::Object(_) => format!("CAST({} AS JSONB)", string(&value.to_string())),
+        Value::Null | Value::Bool(_) | Value::Number(_) => value.to_string().to_uppercase(),
+    }
+}
