@@ -7,10 +7,7 @@ pub use crate::deprecated::*;
 #[doc(hidden)]
 pub use crate::producer::{Withdrawer, weak::WeakProducer};
 #[doc(hidden)]
-pub use crate::record::{
-    annotation::{DELAY_MS, DELIVER_AT_MS, IDEMPOTENCY_KEY},
-    split_label,
-};
+pub use crate::{admin::due_times::DueTimes, record::split_label};
 pub use crate::{
     calls::{ArgumentKind, ArgumentSpec, CallGroup, CallSpec, call_table},
     cancel_safe::{CancelSafe, PendingDelivery},

@@ -5,12 +5,11 @@ use hstreamdb_proto::annotations::{self, BatchAnnotations, Digest, MAX_KEY_BYTES
 use hstreamdb_proto::parse::time;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The attribute that passes a record's idempotency key to the producer. It is not stored.
-pub const IDEMPOTENCY_KEY: &str = "hstream.idempotency-key";
-/// The attribute that passes a record's delivery time, in milliseconds since the Unix epoch. It is not stored.
-pub const DELIVER_AT_MS: &str = "hstream.deliver-at-ms";
-/// The attribute that passes a record's delivery delay, in milliseconds. It is not stored.
-pub const DELAY_MS: &str = "hstream.delay-ms";
+// `Record` has only public fields, so it cannot get further ones. These attributes pass its annotation to the producer, and
+// are not stored. No readable name is reserved, so each has a Unicode noncharacter and an arbitrary tag.
+pub(super) const IDEMPOTENCY_KEY: &str = "\u{fdd0}q7Zk2xVd idempotency key";
+pub(super) const DELIVER_AT_MS: &str = "\u{fdd0}q7Zk2xVd deliver at ms";
+pub(super) const DELAY_MS: &str = "\u{fdd0}q7Zk2xVd delay ms";
 
 /// Whether an attribute is stored with its record.
 pub(super) fn is_stored((name, _): &(String, String)) -> bool {
@@ -49,7 +48,7 @@ impl Annotation {
     pub const PREMATURE: Annotation =
         Annotation { digest: NO_KEY, due_ms: 0, mistake: Some(Mistake::NoRecord) };
 
-    /// Adds the reserved attributes of the record with this key. Returns `None` if the result is empty.
+    /// Adds the internal attributes of the record with this key. Returns `None` if the result is empty.
     ///
     /// # Errors
     /// `InvalidArgument` if any part of the annotation is invalid.
