@@ -24,6 +24,7 @@ mod pipe;
 mod progress;
 mod queue;
 mod read;
+mod retries;
 mod show;
 mod sql;
 mod stats;

@@ -1,7 +1,7 @@
 //! `hstream queue`: creates and deletes job queues.
 
+use crate::retries::Retries;
 use crate::show::Show;
-use crate::subscription::milliseconds;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use hstreamdb::Client;
@@ -11,9 +11,7 @@ use std::process::ExitCode;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Queue {
     /// Create a job queue unless it exists: a stream, a subscription and a dead-letter stream
-    #[command(
-        after_help = "To set the idempotency window: hstream stream alter NAME --idempotency-window 1h"
-    )]
+    #[command(after_help = "Retries default to --max-deliveries 25 --backoff-base 1s --backoff-max 5m.")]
     Create(Create),
     /// Delete a job queue with its stream and its dead letters
     Delete {
@@ -32,21 +30,17 @@ pub(crate) struct Create {
     /// Hold a job back until all earlier jobs of its key are acknowledged or dead-lettered
     #[arg(long)]
     order_by_key: bool,
-    /// Number of attempts before a job becomes a dead letter; 0 is unlimited [default: 25]
-    #[arg(long, value_name = "NUMBER")]
-    max_deliveries: Option<u32>,
-    /// Delay before the first retry, such as 500ms; it doubles with each failure [default: 1s]
-    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
-    backoff_base: Option<u32>,
-    /// Maximum delay before a retry [default: 5m]
-    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
-    backoff_max: Option<u32>,
+    #[command(flatten)]
+    retries: Retries,
     /// Time for a job, for consumers that do not extend it, such as those of REST [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
     ack_timeout: Option<u32>,
     /// How long finished jobs are kept, and the longest delay of a job; 0 is unlimited [default: 31d]
     #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
     backlog_duration: Option<u32>,
+    /// Time for which the queue remembers an idempotency key, such as 1h [default: 2m]
+    #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
+    idempotency_window: Option<u32>,
     /// Number of shards, which does not limit the number of workers [default: 1]
     #[arg(long, value_name = "NUMBER")]
     shards: Option<u32>,
@@ -65,16 +59,15 @@ impl Queue {
                 let arguments = [
                     ("name", create.name.as_str().into()),
                     ("order_by_key", create.order_by_key.then_some(true).into()),
-                    ("max_deliveries", create.max_deliveries.into()),
-                    ("backoff_base_ms", create.backoff_base.into()),
-                    ("backoff_max_ms", create.backoff_max.into()),
                     ("ack_timeout_secs", create.ack_timeout.into()),
                     ("backlog_duration_secs", create.backlog_duration.into()),
+                    ("idempotency_window_secs", create.idempotency_window.into()),
                     ("shard_count", create.shards.into()),
                     ("replication_factor", create.replication_factor.into()),
                     ("offset", create.offset.clone().into()),
                 ];
-                show.call(client, "create_queue", arguments).await
+                show.call(client, "create_queue", arguments.into_iter().chain(create.retries.arguments()))
+                    .await
             }
             Queue::Delete { name, force } => {
                 show.call(

@@ -1,6 +1,7 @@
 //! `hstream subscription`: manages subscriptions.
 
 use crate::read;
+use crate::retries::{Retries, milliseconds};
 use crate::show::{Show, options};
 use crate::table::table;
 use crate::text::plain;
@@ -25,6 +26,7 @@ pub(crate) enum Subscription {
     /// Create a subscription
     Create(Create),
     /// Change the ack timeout, the window, the back-off, the delivery limit or the hold, also while consumers run
+    #[command(after_help = "--backoff-max 0s selects 10m.")]
     Alter(Alter),
     /// Delete a subscription
     Delete {
@@ -115,7 +117,11 @@ pub(crate) struct Alter {
 }
 
 #[derive(Debug, Args)]
-#[group(required = true, multiple = true)]
+// With a flattened field, clap does not fill the group.
+#[group(required = true, multiple = true, args = [
+    "ack_timeout", "max_unacked_records", "redeliver_on_disconnect", "dead_letter_stream", "max_deliveries",
+    "backoff_base", "backoff_max", "hold_records",
+])]
 struct Settings {
     /// Time until an unacknowledged record is redelivered, such as 10m or a number of seconds
     #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
@@ -129,23 +135,11 @@ struct Settings {
     /// Existing stream for records that are rejected or reach --max-deliveries
     #[arg(long, value_name = "STREAM")]
     dead_letter_stream: Option<String>,
-    /// Number of deliveries before a record moves to the dead-letter stream; 0 removes the limit
-    #[arg(long, value_name = "NUMBER")]
-    max_deliveries: Option<u32>,
-    /// Delay before a failed record is redelivered, such as 500ms or 10s; 0s removes the back-off
-    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
-    backoff_base: Option<u32>,
-    /// Maximum delay before a redelivery; 0s selects 10m
-    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
-    backoff_max: Option<u32>,
+    #[command(flatten)]
+    retries: Retries,
     /// Whether the stream keeps its records until they are acknowledged, beyond its retention time and size limit
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     hold_records: Option<bool>,
-}
-
-pub(crate) fn milliseconds(text: &str) -> Result<u32, String> {
-    let ms = duration::parse(text)?.as_micros().div_ceil(1000);
-    u32::try_from(ms).map_err(|_| "it must be at most one day".to_owned())
 }
 
 impl Subscription {
@@ -187,12 +181,14 @@ impl Subscription {
                     ("max_unacked_records", settings.max_unacked_records.into()),
                     ("redeliver_on_disconnect", settings.redeliver_on_disconnect.into()),
                     ("dead_letter_stream", settings.dead_letter_stream.clone().into()),
-                    ("max_deliveries", settings.max_deliveries.into()),
-                    ("backoff_base_ms", settings.backoff_base.into()),
-                    ("backoff_max_ms", settings.backoff_max.into()),
                     ("hold_records", settings.hold_records.into()),
                 ];
-                show.call(client, "alter_subscription", arguments).await
+                show.call(
+                    client,
+                    "alter_subscription",
+                    arguments.into_iter().chain(settings.retries.arguments()),
+                )
+                .await
             }
             Subscription::Status(Id { id }) => {
                 let status = client.subscription_status(id).await?;

@@ -59,11 +59,22 @@ fn a_repeated_input_is_stored_once_and_can_be_scheduled() {
         assert!(code != Some(0) && said.contains("without separators"), "{said}");
     }
     assert_eq!(run("read s").lines().count(), 6);
-    assert_eq!(cluster.with_input(&["queue", "create", "s", "--offset", "earliest"], b"").0, Some(0));
-    for command in [["read", "s", "-o", "json"], ["copy", "s", "t", "--create"]] {
-        let (code, _, said) = cluster.with_input(&command, b"");
-        assert!(code == Some(0) && said.contains("no due time"), "{said}");
-    }
+
+    let due_times = |command: &str| -> Vec<Option<String>> {
+        let time = |line: &str| {
+            serde_json::from_str::<serde_json::Value>(line).unwrap()["deliver_at"].as_str().map(str::to_owned)
+        };
+        run(&format!("{command} -o json")).lines().map(time).collect()
+    };
+    let original = due_times("tail s");
+    assert_eq!(original.iter().flatten().count(), 3);
+    cluster.file("dump", run("read s -o json"));
+    assert!(run("queue create t --idempotency-window 3h").contains("10800"));
+    run("copy s t");
+    run("append t dump --format records");
+    run("copy s t --ignore-due-times");
+    run("append t dump --format records --delay 0s");
+    assert_eq!(due_times("read t"), [original.clone(), original, vec![None; 12]].concat());
 }
 
 #[test]

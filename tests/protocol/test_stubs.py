@@ -201,6 +201,7 @@ class Stubs(unittest.TestCase):
         self.assertEqual(list(self.stub.LowerReplicas(streams.LowerReplicasRequest(stream_name="s")).streams), [])
         self.assertEqual(list(self.stub.CheckStreams(streams.CheckStreamsRequest()).notices), [])
         self.assertEqual(list(self.stub.CheckRetention(streams.CheckRetentionRequest()).holds), [])
+        self.assertEqual(list(self.stub.GetDueTimes(streams.GetDueTimesRequest(shard_id=self.shard)).batches), [])
 
     def test_a_repeated_idempotency_key_names_its_original(self) -> None:
         records = batch(n=4) + annotated_pb2.BatchAnnotations(key_digests=b"k" * 16).SerializeToString()

@@ -38,6 +38,10 @@ fn time(text: &str) -> Result<i64, String> {
 }
 
 impl Annotations {
+    pub fn has_time(&self) -> bool {
+        self.deliver_at.is_some() || self.delay.is_some()
+    }
+
     pub fn has_keys(&self) -> bool {
         self.idempotency_key.is_some() || self.idempotency_key_from.is_some()
     }

@@ -9,11 +9,13 @@ use base64::prelude::BASE64_STANDARD;
 use encoding_rs::Encoding;
 use hstreamdb::Record;
 use hstreamdb_proto::parse::lines::LineEnd;
+use hstreamdb_proto::parse::time::{Zone, parse_delivery_time};
 use serde::Deserialize;
 use serde_json::Value;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{BufRead, Read as _};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// # Errors
 /// Reading cannot continue. Lines that cannot become records are reported to the outbox instead.
@@ -111,7 +113,7 @@ fn record(
         "is not UTF-8 text; --encoding names another encoding, such as windows-1252".to_owned()
     })?;
     if format == Format::Records {
-        return stored(text);
+        return stored(text, recipe.keeps_due_times);
     }
     let value: Value = serde_json::from_str(text)
         .map_err(|error| format!("is not valid JSON: {}", describe_json_error(&error)))?;
@@ -127,6 +129,7 @@ fn describe_json_error(error: &serde_json::Error) -> String {
 /// A record in the format of `hstream read -o json`. Its id and time are ignored.
 #[derive(Deserialize)]
 struct Stored {
+    deliver_at: Option<String>,
     #[serde(default)]
     key: String,
     #[serde(default)]
@@ -135,7 +138,7 @@ struct Stored {
     base64: Option<String>,
 }
 
-fn stored(text: &str) -> Result<Record, String> {
+fn stored(text: &str, keeps_due_time: bool) -> Result<Record, String> {
     let stored: Stored = serde_json::from_str(text)
         .map_err(|error| format!("is not a record: {}", describe_json_error(&error)))?;
     let record = match (stored.value, stored.base64) {
@@ -147,5 +150,10 @@ fn stored(text: &str) -> Result<Record, String> {
         _ => return Err("is not a record: it needs a value, text or an object, or base64".to_owned()),
     };
     let attributes = stored.attributes.into_iter().collect();
-    Ok(Record { attributes, ..record.with_key(stored.key) })
+    let record = Record { attributes, ..record.with_key(stored.key) };
+    let Some(time) = stored.deliver_at.filter(|_| keeps_due_time) else { return Ok(record) };
+    let ms =
+        parse_delivery_time(&time, Zone::Local).map_err(|reason| format!("is not a record: {reason}"))?;
+    let time = UNIX_EPOCH.checked_add(Duration::from_millis(ms.max(0).cast_unsigned()));
+    Ok(record.with_deliver_at(time.ok_or("has a deliver_at that is out of range")?))
 }

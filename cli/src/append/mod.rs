@@ -256,6 +256,7 @@ impl Append {
             // The conversion starts from the text, which has all digits.
             raw: self.raw || self.convert,
             objects: self.objects,
+            keeps_due_times: !self.annotations.has_time(),
             // Only suggest types on a terminal, so that scripts get no unsolicited output on stderr.
             suggests_types: !has_types && std::io::stderr().is_terminal(),
             typing: Typing {

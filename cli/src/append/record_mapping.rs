@@ -23,7 +23,7 @@ pub(crate) enum Format {
     Json,
     /// A header line, then one record per row
     Csv,
-    /// The output of `hstream read -o json`, including keys and attributes
+    /// The output of `hstream read -o json`, including keys, attributes and due times
     Records,
     /// Each whole input as one record, with its bytes unchanged
     File,
@@ -76,6 +76,8 @@ pub(super) struct RecordMapping {
     pub raw: bool,
     /// Lines that are JSON objects become HRecords.
     pub objects: bool,
+    /// Whether the due times in the format `records` apply.
+    pub keeps_due_times: bool,
     pub typing: Typing,
     /// Whether to print a hint about numeric columns that are stored as text.
     pub suggests_types: bool,

@@ -186,6 +186,7 @@ mod tests {
             key: Key::Field("c0".to_owned()),
             raw: true,
             objects: false,
+            keeps_due_times: true,
             typing: Typing::default(),
             suggests_types: false,
             delimiter: Some(delimiter),
@@ -208,70 +209,71 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig {
-            cases: 300,
-            rng_seed: RngSeed::Fixed(hstream_testkit::sample::seed()),
-            failure_persistence: None,
-            ..ProptestConfig::default()
-        })]
+            #![proptest_config(ProptestConfig {
+                cases: 300,
+                rng_seed: RngSeed::Fixed(hstream_testkit::sample::seed()),
+                failure_persistence: None,
+                ..ProptestConfig::default()
+            })]
 
-        #[test]
-        fn written_csv_parses_to_the_same_records(
-            rows in (1..5_usize).prop_flat_map(|columns| vec(vec(cell(), columns), 1..8)),
-            delimiter in select(&b",;\t|"[..]),
-            quotes in select(vec![QuoteStyle::Necessary, QuoteStyle::Always]),
-            end in select(vec!["\n", "\r\n", "\r"]),
-        ) {
-            let terminator = match end {
-                "\r\n" => Terminator::CRLF,
-                end => Terminator::Any(end.as_bytes()[0]),
-            };
-            let mut writer = WriterBuilder::new()
-                .delimiter(delimiter)
-                .quote_style(quotes)
-                .terminator(terminator)
-                .from_writer(Vec::new());
-            let names: Vec<String> = (0..rows[0].len()).map(|column| format!("c{column}")).collect();
-            writer.write_record(&names).unwrap();
-            let (mut records, mut lines, mut line) = (RecordBatch::default(), Vec::new(), 2);
-            for row in &rows {
-                writer.write_record(row.iter().map(|cell| guarded(cell).into_owned())).unwrap();
-                // Rows without any value make no record.
-                if row.iter().any(|cell| !cell.trim_ascii().is_empty()) {
-                    let object: Map<_, _> = names.iter().cloned().zip(row.iter().map(|cell| cell.as_str().into())).collect();
-                    let key = number::key_of_cell(&row[0]);
-                    records.push_record(&Record::raw(Value::Object(object).to_string()).with_key(key));
-                    lines.push(line);
+            #[test]
+            fn written_csv_parses_to_the_same_records(
+                rows in (1..5_usize).prop_flat_map(|columns| vec(vec(cell(), columns), 1..8)),
+                delimiter in select(&b",;\t|"[..]),
+                quotes in select(vec![QuoteStyle::Necessary, QuoteStyle::Always]),
+                end in select(vec!["\n", "\r\n", "\r"]),
+            ) {
+                let terminator = match end {
+                    "\r\n" => Terminator::CRLF,
+                    end => Terminator::Any(end.as_bytes()[0]),
+                };
+                let mut writer = WriterBuilder::new()
+                    .delimiter(delimiter)
+                    .quote_style(quotes)
+                    .terminator(terminator)
+                    .from_writer(Vec::new());
+                let names: Vec<String> = (0..rows[0].len()).map(|column| format!("c{column}")).collect();
+                writer.write_record(&names).unwrap();
+                let (mut records, mut lines, mut line) = (RecordBatch::default(), Vec::new(), 2);
+                for row in &rows {
+                    writer.write_record(row.iter().map(|cell| guarded(cell).into_owned())).unwrap();
+                    // Rows without any value make no record.
+                    if row.iter().any(|cell| !cell.trim_ascii().is_empty()) {
+                        let object: Map<_, _> = names.iter().cloned().zip(row.iter().map(|cell| cell.as_str().into())).collect();
+                        let key = number::key_of_cell(&row[0]);
+                        records.push_record(&Record::raw(Value::Object(object).to_string()).with_key(key));
+                        lines.push(line);
+                    }
+                    line += 1 + row.iter().map(|cell| cell.matches('\n').count() as u64).sum::<u64>();
                 }
-                line += 1 + row.iter().map(|cell| cell.matches('\n').count() as u64).sum::<u64>();
+                let table = writer.into_inner().unwrap();
+                let piece = parsed(&table, delimiter);
+                prop_assert_eq!(piece.refused, []);
+                prop_assert_eq!(format!("{:?}", piece.records), format!("{records:?}"));
+                prop_assert_eq!(piece.lines, lines);
             }
-            let table = writer.into_inner().unwrap();
-            let piece = parsed(&table, delimiter);
-            prop_assert_eq!(piece.refused, []);
-            prop_assert_eq!(format!("{:?}", piece.records), format!("{records:?}"));
-            prop_assert_eq!(piece.lines, lines);
-        }
 
-        #[test]
-        fn any_bytes_are_records_or_an_error(table in vec(select(&b"ab7 ,;\"\n\r\xff"[..]), 0..60)) {
-            let recipe = RecordMapping {
-                format: None,
-                key: Key::Same(String::new()),
-                raw: false,
-                objects: false,
-                typing: Typing { infers: true, ..Typing::default() },
-                suggests_types: false,
-                delimiter: None,
-                header: None,
-                names: None,
-                encoding: None,
-                wanted: None,
-            };
-            let (pieces, _received) = mpsc::channel(1);
-            let outbox = RefCell::new(Outbox::new("table", pieces, None));
-            let mut profiled = None;
-            let _ = profile(&table[..], None, &recipe, &mut profiled);
-            let _ = parse(&table[..], None, &recipe, profiled, &outbox);
+            #[test]
+            fn any_bytes_are_records_or_an_error(table in vec(select(&b"ab7 ,;\"\n\r\xff"[..]), 0..60)) {
+                let recipe = RecordMapping {
+                    format: None,
+                    key: Key::Same(String::new()),
+                    raw: false,
+                    objects: false,
+    keeps_due_times: true,
+                    typing: Typing { infers: true, ..Typing::default() },
+                    suggests_types: false,
+                    delimiter: None,
+                    header: None,
+                    names: None,
+                    encoding: None,
+                    wanted: None,
+                };
+                let (pieces, _received) = mpsc::channel(1);
+                let outbox = RefCell::new(Outbox::new("table", pieces, None));
+                let mut profiled = None;
+                let _ = profile(&table[..], None, &recipe, &mut profiled);
+                let _ = parse(&table[..], None, &recipe, profiled, &outbox);
+            }
         }
-    }
 }

@@ -11,6 +11,7 @@ use crate::waiting;
 use anyhow::{Context as _, Result, bail};
 use checkpoint::Checkpoint;
 use clap::Args;
+use hstreamdb::bindings::DueTimes;
 use hstreamdb::{
     Client, ErrorKind, ManyReceipt, Offset, Producer, ReadFrom, Reader, ReceivedBatch, Record, RecordBatch,
     RecordId, StreamOptions,
@@ -45,6 +46,9 @@ pub(crate) struct Copy {
     /// Keep copying new records until Ctrl-C
     #[arg(long, short)]
     follow: bool,
+    /// Make the copies of scheduled records due immediately
+    #[arg(long)]
+    ignore_due_times: bool,
 }
 
 impl Copy {
@@ -68,9 +72,9 @@ impl Copy {
         checkpoint.begin(reader.position());
         let producer = target.producer(&self.to_stream).flow_control_bytes(IN_FLIGHT_BYTES);
         let producer = producer.build().await?;
-        read::warn_if_scheduled(client, &self.from_stream).await;
+        let due_times = (!self.ignore_due_times).then(|| DueTimes::new(client, &self.from_stream));
         let progress = Progress::new(None, false);
-        let (copied, outcome) = copy(&reader, &producer, &mut checkpoint, &progress).await;
+        let (copied, outcome) = copy(&reader, due_times, &producer, &mut checkpoint, &progress).await;
         progress.clear();
         checkpoint.save()?;
         let next = match &self.state {
@@ -111,6 +115,7 @@ type Sent = (ManyReceipt, usize, Option<RecordId>, u64);
 /// failed record stops the copy, which preserves the order within its key.
 async fn copy(
     reader: &Reader,
+    mut due_times: Option<DueTimes>,
     producer: &Producer,
     checkpoint: &mut Checkpoint,
     progress: &Progress,
@@ -125,10 +130,10 @@ async fn copy(
                 () = interrupt.asked() => return Ok(true),
                 // The half that awaits receipts has failed.
                 () = handed_over.closed() => return Ok(false),
-                batch = reader.next_batch() => batch?,
+                batch = next_batch(reader, due_times.as_mut()) => batch?,
             };
-            let Some(batch) = batch else { return Ok(false) };
-            let receipt = producer.append_many(records(&batch)?).await?;
+            let Some((batch, records)) = batch else { return Ok(false) };
+            let receipt = producer.append_many(records).await?;
             let sent = (receipt, batch.len(), batch.ids().last().copied(), batch.encoded_bytes() as u64);
             if handed_over.send(sent).await.is_err() {
                 return Ok(false);
@@ -159,11 +164,21 @@ async fn copy(
     (copied, settled.and(ended))
 }
 
-/// Rebuilds the records for appending. The destination assigns new ids and times.
-fn records(batch: &ReceivedBatch) -> Result<RecordBatch> {
+/// Reads a batch, and rebuilds its records for appending. The destination assigns new ids and append times.
+async fn next_batch(
+    reader: &Reader,
+    mut due_times: Option<&mut DueTimes>,
+) -> Result<Option<(ReceivedBatch, RecordBatch)>> {
+    let Some(batch) = reader.next_batch().await? else { return Ok(None) };
     let mut records = RecordBatch::with_capacity(batch.len(), batch.encoded_bytes());
-    for record in batch.records()? {
+    for (index, record) in batch.records()?.into_iter().enumerate() {
+        let id = record.id;
         records.push_record(&Record::from(record));
+        if let Some(due_times) = &mut due_times
+            && let Some(ms) = due_times.of(id).await?
+        {
+            records.set_deliver_at_ms(index, ms);
+        }
     }
-    Ok(records)
+    Ok(Some((batch, records)))
 }

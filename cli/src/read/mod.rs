@@ -3,7 +3,6 @@
 mod newest;
 mod position;
 pub(crate) mod printer;
-mod scheduled;
 mod source;
 
 use crate::interrupt::Interrupt;
@@ -15,7 +14,6 @@ use clap::Args;
 use hstreamdb::{Client, Offset, ReadFrom, Reader};
 pub(crate) use position::{from, offset};
 pub(crate) use printer::{Output, Printer};
-pub(crate) use scheduled::warn_if_scheduled;
 use source::{Selection, Source};
 use std::pin::pin;
 use std::process::ExitCode;
@@ -62,10 +60,7 @@ impl Read {
         let source = self.selection.source(client, [offset_of(&self.from), self.until]).await?;
         let until = self.until.or((!self.follow).then_some(Offset::Latest));
         let reader = source.open(client, self.from.clone(), until).await?;
-        let printer = Printer::new(&self.output, show);
-        if printer.is_dump() {
-            warn_if_scheduled(client, &source.stream).await;
-        }
+        let printer = Printer::new(&self.output, show).with_due_times(client, &source.stream);
         print(&reader, &source, printer, self.count).await
     }
 }
@@ -74,13 +69,13 @@ impl Tail {
     pub(crate) async fn run(&self, client: &Client, show: Show) -> Result<ExitCode> {
         let until = (!self.follow).then_some(Offset::Latest);
         let source = self.selection.source(client, [self.from.as_ref().and_then(offset_of), None]).await?;
-        let mut printer = Printer::new(&self.output, show);
+        let mut printer = Printer::new(&self.output, show).with_due_times(client, &source.stream);
         let from = match &self.from {
             Some(from) => from.clone(),
             None => {
                 let (records, position) = newest::newest(client, &source, self.count).await?;
                 for record in &records {
-                    printer.print(record)?;
+                    printer.print_with_due_time(record).await?;
                 }
                 if !self.follow {
                     printer.finish()?;
@@ -121,7 +116,7 @@ async fn print(
     let mut left = count.unwrap_or(u64::MAX);
     let mut code = ExitCode::SUCCESS;
     let mut gaps = 0;
-    while left > 0 {
+    'batches: while left > 0 {
         let batch = match reader.try_next_batch() {
             Some(batch) => batch,
             None => {
@@ -145,7 +140,11 @@ async fn print(
         match source.records(&batch) {
             Ok(records) => {
                 for record in records.take(usize::try_from(left).unwrap_or(usize::MAX)) {
-                    printer.print(record)?;
+                    tokio::select! {
+                        biased;
+                        printed = printer.print_with_due_time(record) => printed?,
+                        () = interrupt.asked() => break 'batches,
+                    }
                     left -= 1;
                 }
             }

@@ -9,7 +9,8 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use chrono::{DateTime, SecondsFormat, Utc};
 use clap::{Args, ValueEnum};
-use hstreamdb::{PayloadKind, ReceivedRecord, SqlValue, plain_row};
+use hstreamdb::bindings::DueTimes;
+use hstreamdb::{Client, PayloadKind, ReceivedRecord, SqlValue, plain_row};
 use hstreamdb_proto::label::{self, has_label};
 use serde::Serialize;
 use serde_json::Value;
@@ -63,6 +64,7 @@ pub(crate) struct Printer<W: Write = Stdout> {
     style: Style,
     /// Control characters are escaped on a terminal.
     is_terminal: bool,
+    due_times: Option<DueTimes>,
 }
 
 /// The columns of CSV output.
@@ -96,6 +98,8 @@ struct Line<'a> {
     id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     time: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deliver_at: Option<String>,
     key: &'a str,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     attributes: BTreeMap<&'a str, &'a str>,
@@ -111,9 +115,16 @@ impl Printer {
         Printer::to(std::io::stdout(), std::io::stdout().is_terminal(), style, output)
     }
 
-    /// Whether the output can become the input of `append --format records`.
-    pub(super) fn is_dump(&self) -> bool {
-        self.style == Style::Json && !self.is_terminal
+    /// Makes JSON output include due times, because it can become the input of `append --format records`.
+    pub(super) fn with_due_times(self, client: &Client, stream: &str) -> Self {
+        Printer { due_times: (self.style == Style::Json).then(|| DueTimes::new(client, stream)), ..self }
+    }
+
+    /// Like [`Printer::print`], for a record that may not be due yet.
+    pub(super) async fn print_with_due_time(&mut self, record: &ReceivedRecord) -> Result<()> {
+        let Some(due_times) = &mut self.due_times else { return self.print(record) };
+        let due_ms = due_times.of(record.id).await?;
+        self.print_json(record, due_ms)
     }
 }
 
@@ -128,7 +139,13 @@ impl<W: Write> Printer<W> {
             is_terminal,
             ..Columns::default()
         };
-        Printer { out: BufWriter::with_capacity(WRITE_BYTES, out), columns, style, is_terminal }
+        Printer {
+            out: BufWriter::with_capacity(WRITE_BYTES, out),
+            columns,
+            style,
+            is_terminal,
+            due_times: None,
+        }
     }
 
     /// # Errors
@@ -137,24 +154,7 @@ impl<W: Write> Printer<W> {
         let out = &mut self.out;
         match self.style {
             Style::Csv => self.columns.print(out, record),
-            Style::Json => {
-                let (value, base64) = match content(record)? {
-                    Ok(value) => (Some(value), None),
-                    Err(bytes) => (None, Some(bytes)),
-                };
-                let attributes =
-                    record.attributes.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-                let line = Line {
-                    id: record.id.to_string(),
-                    time: time(record),
-                    key: &record.key,
-                    attributes: attributes.collect(),
-                    value,
-                    base64,
-                };
-                let json = serde_json::to_string(&line)?;
-                written(writeln!(out, "{}", if self.is_terminal { plain_json(&json) } else { json }))
-            }
+            Style::Json => self.print_json(record, None),
             Style::Text => {
                 let text = match record.kind {
                     PayloadKind::Raw => Cow::Borrowed(&record.payload[..]),
@@ -170,6 +170,25 @@ impl<W: Write> Printer<W> {
                 written(result.and_then(|()| out.write_all(b"\n")))
             }
         }
+    }
+
+    fn print_json(&mut self, record: &ReceivedRecord, due_ms: Option<i64>) -> Result<()> {
+        let (value, base64) = match content(record)? {
+            Ok(value) => (Some(value), None),
+            Err(bytes) => (None, Some(bytes)),
+        };
+        let attributes = record.attributes.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let line = Line {
+            id: record.id.to_string(),
+            time: time(record.publish_time_ms),
+            deliver_at: due_ms.and_then(time),
+            key: &record.key,
+            attributes: attributes.collect(),
+            value,
+            base64,
+        };
+        let json = serde_json::to_string(&line)?;
+        written(writeln!(self.out, "{}", if self.is_terminal { plain_json(&json) } else { json }))
     }
 
     /// # Errors
@@ -253,7 +272,7 @@ impl Columns {
                 (Some(Field::Decoded(value)), _) => self.value_cell(value),
                 (Some(Field::Text(json)), _) => self.json_cell(json.get()),
                 (None, "@id") => record.id.to_string(),
-                (None, "@time") => time(record).unwrap_or_default(),
+                (None, "@time") => time(record.publish_time_ms).unwrap_or_default(),
                 (None, "@key") => self.cell(&record.key),
                 (None, _) => String::new(),
             });
@@ -341,9 +360,9 @@ fn compact(json: &str) -> String {
 }
 
 /// The append time. Reads by key do not provide it.
-fn time(record: &ReceivedRecord) -> Option<String> {
-    let time = DateTime::<Utc>::from_timestamp_millis(record.publish_time_ms)?;
-    (record.publish_time_ms != 0).then(|| time.to_rfc3339_opts(SecondsFormat::Millis, true))
+fn time(ms: i64) -> Option<String> {
+    let time = DateTime::<Utc>::from_timestamp_millis(ms)?;
+    (ms != 0).then(|| time.to_rfc3339_opts(SecondsFormat::Millis, true))
 }
 
 /// The payload as JSON, or as base64 if it is neither an object nor text.

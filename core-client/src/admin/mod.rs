@@ -5,6 +5,7 @@ mod backlog;
 mod cluster;
 mod connector_inspection;
 mod connectors;
+pub(crate) mod due_times;
 mod durations;
 mod idempotent;
 mod lookups;

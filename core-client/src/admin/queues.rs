@@ -17,6 +17,7 @@ pub struct QueueOptions {
     pub(crate) shard_count: Option<u32>,
     pub(crate) replication_factor: Option<u32>,
     pub(crate) offset: Option<StartFrom>,
+    pub(crate) idempotency_window_secs: Option<u32>,
 }
 
 impl QueueOptions {
@@ -54,6 +55,11 @@ impl QueueOptions {
     /// Sets the seconds for which finished jobs are kept, and the longest delay of a job. Default: 31 days; 0 is unlimited.
     pub fn backlog_duration_secs(self, seconds: u32) -> Self {
         QueueOptions { backlog_duration_secs: Some(seconds), ..self }
+    }
+
+    /// Sets the seconds for which the queue remembers an idempotency key. Default: 120; maximum: 7 days, and the retention.
+    pub fn idempotency_window_secs(self, seconds: u32) -> Self {
+        QueueOptions { idempotency_window_secs: Some(seconds), ..self }
     }
 
     /// Sets the number of shards, which does not limit the number of workers. Default: 1.
@@ -95,6 +101,8 @@ described! {
         pub backlog_duration_secs: u32,
         /// Number of shards.
         pub shard_count: u32,
+        /// Seconds for which the queue remembers an idempotency key.
+        pub idempotency_window_secs: u32,
     }
 }
 
@@ -130,6 +138,7 @@ impl Client {
             shard_count: options.shard_count,
             replication_factor: options.replication_factor,
             offset: options.offset.map(|offset| offset.to_wire() as i32),
+            idempotency_window_secs: options.idempotency_window_secs,
         };
         let queue =
             self.manage(Operation::repeatable("create queue"), Some(name), Target::Any, request).await?;
@@ -144,6 +153,7 @@ impl Client {
             ack_timeout_secs: queue.ack_timeout_secs,
             backlog_duration_secs: queue.backlog_duration_secs,
             shard_count: queue.shard_count,
+            idempotency_window_secs: queue.idempotency_window_secs,
         })
     }
 

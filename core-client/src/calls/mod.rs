@@ -408,7 +408,8 @@ calls! {
             name: String;
             order_by_key: Option<bool>, max_deliveries: Option<u32>, backoff_base_ms: Option<u32>,
             backoff_max_ms: Option<u32>, ack_timeout_secs: Option<u32>, backlog_duration_secs: Option<u32>,
-            shard_count: Option<u32>, replication_factor: Option<u32>, offset: Option<StartFrom>
+            shard_count: Option<u32>, replication_factor: Option<u32>, offset: Option<StartFrom>,
+            idempotency_window_secs: Option<u32>
         ) -> QueueInfo,
         [
             FailedPrecondition "if an existing stream, subscription or queue of this name does not fit",
@@ -418,7 +419,7 @@ calls! {
             &name,
             QueueOptions {
                 order_by_key, max_deliveries, backoff_base_ms, backoff_max_ms, ack_timeout_secs, backlog_duration_secs,
-                shard_count, replication_factor, offset,
+                shard_count, replication_factor, offset, idempotency_window_secs,
             },
         );
 

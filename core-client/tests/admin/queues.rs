@@ -53,6 +53,7 @@ async fn a_refused_call_creates_nothing() {
     assert_conflict(client.create_queue("s", options).await, "already has records");
     for (name, invalid) in [
         ("q", options.shard_count(0)),
+        ("q", options.backlog_duration_secs(60).idempotency_window_secs(61)),
         ("q", options.ack_timeout_secs(0)),
         ("q", options.backoff_base_ms(10).backoff_max_ms(5)),
         (&"q".repeat(243), options),

@@ -5,7 +5,7 @@ use hstream_server::store::now_ms;
 use hstream_testkit::simulated_test;
 use hstreamdb::{
     AlterStreamOptions, Client, Consumer, ErrorKind, Offset, ReceivedBatch, Record, RecordId, Result,
-    StreamOptions, SubscriptionOptions,
+    StreamOptions, SubscriptionOptions, bindings::DueTimes,
 };
 use std::time::Duration;
 use tokio::time::sleep;
@@ -130,4 +130,22 @@ async fn a_held_record_outlasts_the_retention_and_a_seek_and_its_redrive_does_no
     client.redrive_subscription("sub").await.unwrap();
     receive(&consumer).await;
     assert!(now_ms() < due_ms + 2000);
+}
+
+#[simulated_test]
+async fn a_lookup_finds_the_times_of_waiting_records_also_of_later_appends() {
+    let (mut node, client) = queue(SubscriptionOptions::new()).await;
+    let mut times = DueTimes::new(&client, "s");
+    assert_eq!(times.of(append(&client, 0).await.unwrap()).await.unwrap(), None);
+    let mut appended = Vec::new();
+    // Several requests are needed for these bytes.
+    for (delay_secs, expected) in [(90, Some(90)), (1, None), (0, None), (80, Some(80))] {
+        let record = Record::raw(vec![0; 300_000]).with_delay(delay_secs * SECOND);
+        appended.push((now_ms() as i64, client.append("s", record).await.unwrap(), expected));
+    }
+    sleep(2 * SECOND).await;
+    restart(&mut node).await;
+    for (appended_ms, id, expected) in appended {
+        assert_eq!(times.of(id).await.unwrap().map(|ms| (ms - appended_ms + 500) / 1000), expected);
+    }
 }

@@ -1062,6 +1062,31 @@ pub mod extensions_client {
                 );
             crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
+        /// Returns the due times of scheduled records, which reads do not carry. Since 0.8.
+        pub async fn get_due_times(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::GetDueTimesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::GetDueTimesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/GetDueTimes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("hstream.extension.Extensions", "GetDueTimes"));
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
         /// Adds replicas to streams.
         pub async fn raise_replicas(
             &mut self,
@@ -1431,6 +1456,14 @@ pub mod extensions_server {
             request: tonic::Request<crate::management::GetStreamStorageRequest>,
         ) -> std::result::Result<
             tonic::Response<crate::management::StreamStorage>,
+            tonic::Status,
+        >;
+        /// Returns the due times of scheduled records, which reads do not carry. Since 0.8.
+        async fn get_due_times(
+            &self,
+            request: tonic::Request<crate::management::GetDueTimesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::GetDueTimesResponse>,
             tonic::Status,
         >;
         /// Adds replicas to streams.
@@ -2631,6 +2664,53 @@ pub mod extensions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetStreamStorageSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/GetDueTimes" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetDueTimesSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<crate::management::GetDueTimesRequest>
+                    for GetDueTimesSvc<T> {
+                        type Response = crate::management::GetDueTimesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::management::GetDueTimesRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::get_due_times(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetDueTimesSvc(inner);
                         let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -227,6 +227,35 @@ pub struct DeleteProducerNameRequest {
     #[prost(string, tag = "2")]
     pub producer_name: ::prost::alloc::string::String,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetDueTimesRequest {
+    #[prost(uint64, tag = "1")]
+    pub shard_id: u64,
+    /// The first batch to examine.
+    #[prost(uint64, tag = "2")]
+    pub batch_id: u64,
+}
+/// The records in a range of batches that are not due yet. The server chooses the end of the range.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetDueTimesResponse {
+    /// The start of the range. The requested batches before it were removed, and may have had due times.
+    #[prost(uint64, tag = "1")]
+    pub first_batch_id: u64,
+    /// The batch after the range.
+    #[prost(uint64, tag = "2")]
+    pub next_batch_id: u64,
+    /// The batches that have such records, in order.
+    #[prost(message, repeated, tag = "3")]
+    pub batches: ::prost::alloc::vec::Vec<BatchDueTimes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BatchDueTimes {
+    #[prost(uint64, tag = "1")]
+    pub batch_id: u64,
+    /// For each record, milliseconds since 1970, or 0 if it is due.
+    #[prost(int64, repeated, tag = "2")]
+    pub due_ms: ::prost::alloc::vec::Vec<i64>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSubscriptionLagRequest {
     #[prost(string, tag = "1")]
@@ -546,6 +575,9 @@ pub struct CreateQueueRequest {
     /// Whether the records that the stream already has become jobs. Required if it has any.
     #[prost(enumeration = "crate::api::SpecialOffset", optional, tag = "10")]
     pub offset: ::core::option::Option<i32>,
+    /// The time for which the queue remembers an idempotency key.
+    #[prost(uint32, optional, tag = "11")]
+    pub idempotency_window_secs: ::core::option::Option<u32>,
 }
 /// The current settings of a queue. The fields of the same name mean the same as in the request.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -570,6 +602,8 @@ pub struct CreateQueueResponse {
     /// For the user: the settings that differ from the request, and the protections that the queue lacks.
     #[prost(string, repeated, tag = "9")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint32, tag = "10")]
+    pub idempotency_window_secs: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteQueueRequest {

@@ -166,6 +166,7 @@ calls_without_command! {
     ListProducerNames(ListProducerNamesRequest) -> ListProducerNamesResponse, since "0.7";
     DeleteProducerName(DeleteProducerNameRequest) -> (), since "0.7";
     CheckRetention(CheckRetentionRequest) -> RetentionReport, since "0.8";
+    GetDueTimes(GetDueTimesRequest) -> GetDueTimesResponse, since "0.8";
     CreateQueue(CreateQueueRequest) -> CreateQueueResponse, since "0.8";
     DeleteQueue(DeleteQueueRequest) -> (), since "0.8";
 }

@@ -1,7 +1,7 @@
 //! Classifies each RPC by its request type.
 
-use crate::audit::{Change, Entry};
 use super::append;
+use crate::audit::{Change, Entry};
 use crate::error::Result;
 use crate::node_state::access::Access;
 use crate::reader::Offset;
@@ -68,7 +68,7 @@ unlogged! {
     wire::ListConnectorsRequest, wire::GetConnectorRequest, wire::GetConnectorSpecRequest, wire::GetConnectorLogsRequest,
     extension::InspectConnectorRequest, management::GetSubscriptionLagRequest, management::GetSubscriptionStatusRequest, management::GetSubscriptionPolicyRequest,
     management::ListSubscriptionPoliciesRequest, management::GetStreamStorageRequest, management::CheckStreamsRequest,
-    management::ListProducerNamesRequest, management::CheckRetentionRequest,
+    management::ListProducerNamesRequest, management::CheckRetentionRequest, management::GetDueTimesRequest,
 }
 
 // This server has no schemas.
@@ -135,6 +135,7 @@ logged! {
         .with_some("backlog_duration", call.backlog_duration_secs)
         .with_some("shards", call.shard_count)
         .with_some("replication_factor", call.replication_factor)
+        .with_some("idempotency_window", call.idempotency_window_secs)
         .with_some("offset", call.offset.map(To::SpecialOffset).and_then(seek_position));
     management::DeleteQueueRequest => |call, _, _| Change::new("delete_queue", &call.name).with("force", call.force);
 

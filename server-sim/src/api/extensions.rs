@@ -1,18 +1,18 @@
 //! The `Extensions` service: maps each RPC to its handler.
 
 use super::append_batches::{append_annotated, append_batches};
-use crate::routing::forwarding::OwnedCall;
-use crate::operations::{producer_names, queues, storage, stream_settings, subscriptions};
 use super::open_producer::open_producer;
-use crate::routing::peer::untyped_client;
 use super::push_query::push_query;
-use crate::statement::select::select;
 use super::service::Api;
 use super::{audit, streaming_read};
-use crate::operations::{connector, connector_inspection, stream};
-use crate::statement;
 use crate::cluster::ownership::Kind;
 use crate::node_state::access::Access;
+use crate::operations::{connector, connector_inspection, stream};
+use crate::operations::{producer_names, queues, storage, stream_settings, subscriptions};
+use crate::routing::forwarding::OwnedCall;
+use crate::routing::peer::untyped_client;
+use crate::statement;
+use crate::statement::select::select;
 use futures::stream::BoxStream;
 use hstream_streams::status::status;
 use hstreamdb_proto::api::{CommandQueryResponse, ReadStreamResponse, Stream};
@@ -133,6 +133,8 @@ service! {
             = |node, request| response(stream_settings::lower_replicas(node, request.into_inner()).await);
         check_streams(management::CheckStreamsRequest) -> management::CheckStreamsResponse
             = |node, request| response(stream_settings::check(node));
+        get_due_times(management::GetDueTimesRequest) -> management::GetDueTimesResponse
+            = |node, request| response(streaming_read::due_times(node, request.into_inner()).await);
         check_retention(management::CheckRetentionRequest) -> management::RetentionReport
             = |node, request| response(storage::check_retention(node).await);
 

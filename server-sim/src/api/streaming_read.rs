@@ -14,6 +14,7 @@ use crate::stream::Stream;
 use futures::FutureExt as _;
 use futures::stream::BoxStream;
 use hstreamdb_proto::extension::{MAX_READS, ReadShardsRequest};
+use hstreamdb_proto::management::{GetDueTimesRequest, GetDueTimesResponse};
 use hstreamdb_proto::{api as wire, metadata};
 use prost::Message;
 use std::sync::{Arc, OnceLock};
@@ -133,6 +134,16 @@ pub(super) async fn by_key(
         sender,
     ));
     Ok(begin(tell_gaps, responses(receiver)))
+}
+
+/// Returns the due times of records that a client has read, possibly through another node.
+pub(super) async fn due_times(node: &Access, request: GetDueTimesRequest) -> Result<GetDueTimesResponse> {
+    let GetDueTimesRequest { shard_id, batch_id } = request;
+    let streams = &node.somewhere(Right::Read)?.streams;
+    if streams.by_shard(shard_id).is_none() {
+        streams.catch_up().await?;
+    }
+    node.shard(Right::Read, shard_id)?.streams.waiting_records(shard_id, batch_id).await
 }
 
 /// Starts the read task. The caller's right to each shard was checked when the plan was built.

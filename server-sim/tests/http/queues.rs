@@ -26,9 +26,12 @@ async fn only_the_first_creation_needs_rights_and_a_changed_queue_gives_warnings
 
     let queue = json!({"name": "q", "dead_letter_stream": "q-dead-letters", "order_by_key": true, "max_deliveries": 25,
         "backoff_base_ms": 1000, "backoff_max_ms": 300_000, "ack_timeout_seconds": 60, "backlog_duration": 2_678_400,
-        "shard_count": 1});
+        "shard_count": 1, "idempotency_window_secs": 600});
     for token in ["owner", "worker"] {
-        assert_eq!(create(token, json!({"name": "q", "order_by_key": true})).await, (200, queue.clone()));
+        assert_eq!(
+            create(token, json!({"name": "q", "order_by_key": true, "idempotency_window_secs": 600})).await,
+            (200, queue.clone())
+        );
     }
     assert_eq!(call("worker", Method::GET, "/v1/subscriptions", Value::Null).await.1[0]["job_queue"], true);
 

@@ -58,6 +58,10 @@ struct NewQueue {
     replication_factor: Option<u32>,
     /// Required if the stream already has records: `EARLIEST` runs them as jobs, and `LATEST` skips them.
     offset: Option<Begin>,
+    /// Seconds for which the queue remembers an idempotency key, at most its retention. Default: 120.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(minimum = 1, maximum = 604800, value_type = u32, required = false)]
+    idempotency_window_secs: Option<u32>,
 }
 
 /// The current settings of a job queue.
@@ -72,6 +76,7 @@ struct QueueInfo {
     ack_timeout_seconds: u32,
     backlog_duration: u32,
     shard_count: u32,
+    idempotency_window_secs: u32,
     /// The given settings that differ, and the protections that the queue lacks, one per line.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
@@ -95,6 +100,7 @@ async fn create_queue(calls: Calls, JsonBody(new): JsonBody<NewQueue>) -> Result
         shard_count: new.shard_count,
         replication_factor: new.replication_factor,
         offset: new.offset.map(|offset| SpecialOffset::from(offset) as i32),
+        idempotency_window_secs: new.idempotency_window_secs,
     };
     let queue = calls.manage(request).await?;
     Ok(Json(QueueInfo {
@@ -107,6 +113,7 @@ async fn create_queue(calls: Calls, JsonBody(new): JsonBody<NewQueue>) -> Result
         ack_timeout_seconds: queue.ack_timeout_secs,
         backlog_duration: queue.backlog_duration_secs,
         shard_count: queue.shard_count,
+        idempotency_window_secs: queue.idempotency_window_secs,
         warning: Some(queue.warnings.join("\n")).filter(|text| !text.is_empty()),
     }))
 }

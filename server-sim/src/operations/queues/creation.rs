@@ -1,13 +1,13 @@
 //! Creates a job queue unless it exists.
 
 use super::parts::{Parts, conflict, find_subscription};
-use crate::operations::detached::run_detached;
-use crate::operations::subscriptions;
-use crate::operations::stream;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
+use crate::operations::detached::run_detached;
+use crate::operations::stream;
+use crate::operations::subscriptions;
 use crate::stream::Stream;
 use crate::subscription::Definition;
 use hstreamdb_proto::management::{
@@ -17,10 +17,7 @@ use hstreamdb_proto::management::{
 use std::sync::Arc;
 
 /// Returns the current settings of the queue. If it exists, the right to see it is enough.
-pub(crate) async fn create(
-    node: &Access,
-    request: &CreateQueueRequest,
-) -> Result<CreateQueueResponse> {
+pub(crate) async fn create(node: &Access, request: &CreateQueueRequest) -> Result<CreateQueueResponse> {
     let (name, parts) = (&request.name, Parts::of(request)?);
     let resources = node.stream(Right::Describe, name)?;
     let definition = match find_subscription(resources, name).await? {
@@ -60,8 +57,10 @@ async fn create_parts(node: &Access, request: &CreateQueueRequest, parts: &Parts
             format!("{earlier} runs a release without job queues; nothing was created: upgrade it first");
         return Err(ServerError::new(Class::Unimplemented, text));
     }
+    let window_secs = request.idempotency_window_secs;
+    streams.check_window(window_secs, parts.jobs.backlog_duration_secs)?;
     if let Some(existing) = streams.by_name(name) {
-        compare_stream(request, &existing)?;
+        compare_stream(node, request, &existing)?;
         // They may be finished jobs that must not run again, or waiting ones that must not be lost.
         if request.offset.is_none() && streams.current_storage(name).await?.records > 0 {
             return Err(conflict(format!(
@@ -70,8 +69,9 @@ async fn create_parts(node: &Access, request: &CreateQueueRequest, parts: &Parts
         }
     }
     create_dead_letter_stream(node, parts).await?;
-    let create_jobs =
-        |node: Access| async move { node.as_server().streams.create_held(new_stream, 0, None).await };
+    let create_jobs = move |node: Access| async move {
+        node.as_server().streams.create_held(new_stream, window_secs, None).await
+    };
     accept_existing(run_detached(node, create_jobs).await)?;
     subscriptions.create_holding(node.caller(), parts.subscription.clone(), parts.settings, true).await
 }
@@ -114,8 +114,10 @@ async fn compare(
         backoff_max_ms: request.backoff_max_ms.filter(|ms| *ms > 0),
         ..Default::default()
     };
-    let warnings =
-        [compare_stream(request, jobs)?, warning(chosen.compare(name, &definition.to_wire(name), &policy))?];
+    let warnings = [
+        compare_stream(node, request, jobs)?,
+        warning(chosen.compare(name, &definition.to_wire(name), &policy))?,
+    ];
     let narrowed = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
     Ok(CreateQueueResponse {
         order_by_key: settings.strict_order,
@@ -125,16 +127,29 @@ async fn compare(
         ack_timeout_secs: definition.ack_timeout_secs.unsigned_abs(),
         backlog_duration_secs: jobs.backlog_secs,
         shard_count: narrowed(jobs.shards.len() as u64),
+        idempotency_window_secs: node.as_server().streams.idempotency_window_secs(jobs),
         dead_letter_stream: policy.redelivery.and_then(|redelivery| redelivery.dead_letter_stream),
         warnings: warnings.into_iter().flatten().collect(),
     })
 }
 
-fn compare_stream(request: &CreateQueueRequest, jobs: &Stream) -> Result<Option<String>> {
-    let &CreateQueueRequest { replication_factor, backlog_duration_secs, shard_count, .. } = request;
-    let chosen =
-        ChosenStreamSettings { replication_factor, backlog_duration_secs, shard_count, ..Default::default() };
-    warning(chosen.compare(&stream::describe(jobs), 0, None))
+fn compare_stream(node: &Access, request: &CreateQueueRequest, jobs: &Stream) -> Result<Option<String>> {
+    let &CreateQueueRequest {
+        replication_factor,
+        backlog_duration_secs,
+        shard_count,
+        idempotency_window_secs,
+        ..
+    } = request;
+    let chosen = ChosenStreamSettings {
+        replication_factor,
+        backlog_duration_secs,
+        shard_count,
+        idempotency_window_secs,
+        retention_bytes: None,
+    };
+    let window_secs = node.as_server().streams.idempotency_window_secs(jobs);
+    warning(chosen.compare(&stream::describe(jobs), 0, Some(window_secs)))
 }
 
 fn warning(comparison: Comparison) -> Result<Option<String>> {

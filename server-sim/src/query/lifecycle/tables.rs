@@ -57,7 +57,7 @@ impl Queries {
                 let (replication_factor, backlog_secs, shard_count) = made_as(&read.options);
                 check_shard_count(shard_count)?;
                 let new = NewStream { name: name.clone(), replication_factor, backlog_secs, shard_count };
-                streams.create_held(new, 0, Some(Arc::new(table.schema))).await.map(|_| true)
+                streams.create_held(new, None, Some(Arc::new(table.schema))).await.map(|_| true)
             }
         }
     }

@@ -36,7 +36,7 @@ const STREAMING_CALLS: [&str; 5] =
 const REQUEST_HOLDING_CALLS: [&str; 2] = ["AppendBatches", "AppendAnnotated"];
 
 /// Methods whose response size grows with the number of resources or rows.
-const LIST_CALLS: [&str; 25] = [
+const LIST_CALLS: [&str; 26] = [
     "ListStreams",
     "ListStreamsWithPrefix",
     "ListShards",
@@ -52,6 +52,7 @@ const LIST_CALLS: [&str; 25] = [
     "LowerReplicas",
     "CheckStreams",
     "CheckRetention",
+    "GetDueTimes",
     "GetStats",
     "PerStreamTimeSeriesStats",
     "PerStreamTimeSeriesStatsAll",

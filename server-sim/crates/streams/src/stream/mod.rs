@@ -13,7 +13,7 @@ mod stored;
 #[doc(hidden)]
 pub use catalog::ScheduleRefusal;
 pub use catalog::{AlteredStream, NewStream, RetentionChange, StreamReaders, StreamStorage, Streams};
-pub(crate) use catalog::{MAX_SCHEDULE_MS, due_ms};
+pub(crate) use catalog::{MAX_SCHEDULE_MS, due_times};
 pub use missing_replicas::{ReplicaWarning, replica_warnings};
 pub use name::is_hidden;
 pub use name::{check_lookup_id, check_name};

@@ -3,7 +3,7 @@
 import { link } from './address.js'
 import { dialog } from './dialog.js'
 import { element } from './elements.js'
-import { checkbox, confirmName, field, input, select } from './fields.js'
+import { SECONDS, checkbox, confirmName, field, input, limit, limitOf, select } from './fields.js'
 import { call } from './server.js'
 import { stored } from './text.js'
 
@@ -21,6 +21,7 @@ export function createQueue() {
           ['latest', 'Skip them'],
         ]),
       ),
+      limit('Idempotency window', 'window', SECONDS, 0, '2 minutes'),
       checkbox('ordered', 'Run the jobs of each key in order', false),
     ],
     verb: 'Create',
@@ -28,6 +29,7 @@ export function createQueue() {
       const { name, warning } = await call('POST', 'queues', {
         name: values('name').trim(),
         order_by_key: values('ordered') === 'true',
+        idempotency_window_secs: limitOf(values, 'window') || undefined,
         offset: values('offset') || undefined,
       })
       location.assign(link(['subscriptions', name]))

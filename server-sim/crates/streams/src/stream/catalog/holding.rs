@@ -72,7 +72,7 @@ impl Streams {
         self.read().entry(&stream.name).filter(|named| named.stream.id == stream.id)?.altered?.held
     }
 
-    /// Like [`Streams::create_declared`], for a stream that is about to get a holder. None of its records has a TTL.
+    /// Like [`Streams::create_with_window`], for a stream that is about to get a holder. None of its records has a TTL.
     ///
     /// # Errors
     /// Those of [`Streams::create`].
@@ -80,12 +80,13 @@ impl Streams {
     pub async fn create_held(
         &self,
         new: NewStream,
-        retention_bytes: u64,
+        idempotency_window_secs: Option<u32>,
         schema: Option<Arc<Schema>>,
     ) -> Result<Arc<Stream>> {
+        self.check_window(idempotency_window_secs, new.backlog_secs)?;
         let shard_secs = if self.unsupported_node().is_some() { new.backlog_secs } else { 0 };
         let stream = self
-            .create_with(new, shard_secs, Altered { retention_bytes, ..Altered::default() }, schema)
+            .create_with(new, shard_secs, Altered { idempotency_window_secs, ..Altered::default() }, schema)
             .await?;
         if let Err(error) = self.prepare_hold(stream.id).await {
             tracing::debug!(stream = stream.name, %error, "the maintenance task will prepare the hold");

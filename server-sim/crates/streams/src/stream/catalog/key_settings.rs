@@ -79,7 +79,11 @@ impl Streams {
     }
 
     /// Validates the chosen window of a stream with this retention.
-    pub(super) fn check_window(&self, window_secs: Option<u32>, backlog_secs: u32) -> Result<()> {
+    ///
+    /// # Errors
+    /// The window is out of range, or a node does not support it.
+    #[doc(hidden)]
+    pub fn check_window(&self, window_secs: Option<u32>, backlog_secs: u32) -> Result<()> {
         let Some(secs) = window_secs else { return Ok(()) };
         let max = max_window_secs(backlog_secs);
         if !(1..=max).contains(&secs) {
@@ -102,6 +106,12 @@ impl Streams {
     pub fn idempotency_window_secs(&self, stream: &Stream) -> u32 {
         let chosen = self.settings_of(stream).idempotency_window_secs;
         chosen.unwrap_or(DEFAULT_WINDOW_SECS).min(max_window_secs(stream.backlog_secs))
+    }
+
+    /// Like [`Streams::idempotency_window_secs`], unless the stream has the default.
+    #[doc(hidden)]
+    pub fn chosen_window_secs(&self, stream: &Stream) -> Option<u32> {
+        self.settings_of(stream).idempotency_window_secs.map(|_| self.idempotency_window_secs(stream))
     }
 
     /// Returns the append time of the oldest batch of a shard whose keys count.

@@ -33,7 +33,7 @@ mod trimming;
 
 pub use changes::{AlteredStream, RetentionChange, StreamStorage};
 pub use scheduling::ScheduleRefusal;
-pub(crate) use scheduling::{MAX_SCHEDULE_MS, due_ms};
+pub(crate) use scheduling::{MAX_SCHEDULE_MS, due_times};
 
 use super::holds::reader::ReaderCatalogs;
 use super::holds::tally::Tallies;

@@ -1,17 +1,36 @@
-//! Checks the due times of appends against the retention, and marks the streams that have scheduled records.
+//! Due times: checks them against the retention, marks the streams that have them, and reads them from batches.
 
 use super::super::{Stream, StreamId};
 use super::{Streams, not_found};
 use crate::error::{Class, Result, ServerError};
+use hstream_store::append_time::is_ahead;
+use hstream_store::{Lsn, ReadLimits, ShardId, StoredBatch};
+use hstreamdb_proto::annotations::BatchAnnotations;
+use hstreamdb_proto::management::{BatchDueTimes, GetDueTimesResponse};
+use prost::Message as _;
 
 /// The longest delay in any stream: ten years. A later time is probably not in milliseconds.
 pub(crate) const MAX_SCHEDULE_MS: u64 = 3653 * 86_400_000;
 /// The mark of a stream exceeds its last due time by at least this, so that it is rarely written.
 const MARK_MARGIN_MS: u64 = 600_000;
+/// The batches that one request for due times examines.
+const LOOKUP_LIMITS: ReadLimits = ReadLimits { max_batches: 1024, max_bytes: 512 << 10 };
 
 /// Converts an entry of `BatchAnnotations.due_ms` to Unix milliseconds.
-pub(crate) fn due_ms(time: i64, appended_ms: u64) -> u64 {
+fn due_ms(time: i64, appended_ms: u64) -> u64 {
     u64::try_from(time).unwrap_or_else(|_| appended_ms.saturating_add(time.unsigned_abs()))
+}
+
+/// Returns the due time of each record of a batch, with 0 for those that were due when they were appended. The result
+/// is empty if all of them were. The batch is not unpacked.
+pub(crate) fn due_times(batch: &StoredBatch, now_ms: u64) -> Vec<u64> {
+    let times = BatchAnnotations::decode(batch.bytes.clone()).unwrap_or_default().due_ms;
+    let appended_ms = if is_ahead(batch.time_ms, now_ms) { now_ms } else { batch.time_ms };
+    let due_ms = |time: &i64| Some(due_ms(*time, appended_ms)).filter(|ms| *ms > appended_ms);
+    match times.iter().any(|time| due_ms(time).is_some()) {
+        true => times.iter().map(|time| due_ms(time).unwrap_or(0)).collect(),
+        false => Vec::new(),
+    }
 }
 
 /// The reason why a batch with due times was not appended.
@@ -91,6 +110,37 @@ impl Streams {
             if entry.stream.id == stream.id { Ok(()) } else { Err(not_found(&stream.name)) }
         });
         updated.await.map(drop)
+    }
+
+    /// Returns the times of the records that are not due yet, for some batches from `from` on.
+    ///
+    /// If the stream has no such records, the result covers the whole shard, and nothing is read.
+    ///
+    /// # Errors
+    /// Any store error.
+    #[doc(hidden)]
+    pub async fn waiting_records(&self, shard: ShardId, from: Lsn) -> Result<GetDueTimesResponse> {
+        self.log.catch_up(&[shard]).await?;
+        let next_batch_id = self.log.tail(shard)?.saturating_add(1);
+        // The mark is written before the batch, so it must be read after the tail.
+        self.catch_up().await?;
+        let now_ms = (self.clock)();
+        // A deleted stream has lost its mark.
+        let stream = self.by_shard(shard).filter(|stream| !stream.archived);
+        if stream.is_some_and(|stream| self.scheduled_until_ms(stream.id) < Some(now_ms)) {
+            return Ok(GetDueTimesResponse { first_batch_id: from, next_batch_id, batches: Vec::new() });
+        }
+        let chunk = self.log.read(shard, from, LOOKUP_LIMITS).await?;
+        let waiting = |batch: &StoredBatch| {
+            let future = |ms: u64| if ms >= now_ms { ms.cast_signed() } else { 0 };
+            let due_ms: Vec<i64> = due_times(batch, now_ms).into_iter().map(future).collect();
+            due_ms.iter().any(|ms| *ms > 0).then_some(BatchDueTimes { batch_id: batch.lsn, due_ms })
+        };
+        Ok(GetDueTimesResponse {
+            first_batch_id: chunk.batches.first().map_or(chunk.next, |batch| batch.lsn),
+            next_batch_id: chunk.next,
+            batches: chunk.batches.iter().filter_map(waiting).collect(),
+        })
     }
 
     /// Returns a time by which all scheduled records of a stream are due, if it ever had one and is not deleted.

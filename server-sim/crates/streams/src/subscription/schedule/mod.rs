@@ -19,10 +19,7 @@ pub(super) use unread::UnreadTimes;
 
 use super::key_order::KeyHash;
 use super::part::{Part, WHOLE_BATCH};
-use hstream_store::append_time::is_ahead;
-use hstream_store::{Lsn, StoredBatch};
-use hstreamdb_proto::annotations::BatchAnnotations;
-use prost::Message as _;
+use hstream_store::Lsn;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -33,18 +30,6 @@ const RECORD_BYTES: usize = 160;
 const MAX_CLOCK_STEP_MS: u64 = 500;
 /// The horizon moves this many times while the records before it are released.
 const HORIZON_UPDATES: usize = 8;
-
-/// Returns the due time of each record of a batch, with 0 for those that were due when they were appended. The result
-/// is empty if all of them were. The batch is not unpacked.
-pub(super) fn due_times(batch: &StoredBatch, now_ms: u64) -> Vec<u64> {
-    let times = BatchAnnotations::decode(batch.bytes.clone()).unwrap_or_default().due_ms;
-    let appended_ms = if is_ahead(batch.time_ms, now_ms) { now_ms } else { batch.time_ms };
-    let due_ms = |time: &i64| Some(crate::stream::due_ms(*time, appended_ms)).filter(|ms| *ms > appended_ms);
-    match times.iter().any(|time| due_ms(time).is_some()) {
-        true => times.iter().map(|time| due_ms(time).unwrap_or(0)).collect(),
-        false => Vec::new(),
-    }
-}
 
 /// The place of a record among the scheduled records of its shard.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

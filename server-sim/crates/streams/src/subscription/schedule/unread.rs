@@ -3,7 +3,8 @@
 //! Only requests for the lag cause these reads, and only in streams that have scheduled records. Each batch is read
 //! once, and is not unpacked.
 
-use super::{DueTally, due_times};
+use super::DueTally;
+use crate::stream::due_times;
 use crate::subscription::entries::Entry;
 use crate::subscription::part::Part;
 use crate::subscription::registry::Subscriptions;
