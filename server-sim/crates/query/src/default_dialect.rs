@@ -1,12 +1,13 @@
 //! An engine decorator that sets the dialect of statements that do not choose one.
 
 use crate::engine::conformer::Conformer;
+use crate::engine::feature::FeatureNames;
 use crate::engine::release::Release;
 use crate::engine::replacement::Replacement;
 use crate::engine::table::{Partitioner, TableInfo, ViewFetch};
 use crate::engine::words::Words;
 use crate::engine::{
-    Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, Source, SqlError,
+    Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError,
     Statement,
 };
 use hstream_records::internal::Schema;
@@ -23,18 +24,6 @@ impl WithDefaultDialect {
     /// Wraps an engine that knows this dialect.
     pub fn wrap(engine: Arc<dyn Engine>, default: Dialect) -> Arc<dyn Engine> {
         Arc::new(WithDefaultDialect { engine, default })
-    }
-
-    /// Extends a default of [`Dialect::FIRST`] to a stored query of that dialect, and to the views that a query copies.
-    fn applied_to(&self, context: &Context) -> Context {
-        let mut context = context.clone();
-        context.chose_first_dialect |= self.default == Dialect::FIRST && context.dialect == Dialect::FIRST;
-        for source in &mut context.sources {
-            if let Source::View { context, .. } = source {
-                *context = self.applied_to(context);
-            }
-        }
-        context
     }
 }
 
@@ -55,11 +44,11 @@ impl Engine for WithDefaultDialect {
     }
 
     fn plan(&self, query: &Query, context: &Context) -> Result<Box<dyn Operator>, SqlError> {
-        self.engine.plan(query, &self.applied_to(context))
+        self.engine.plan(query, &context.with_node_default(self.default))
     }
 
     fn describe_plan(&self, query: &Query, context: &Context) -> Result<String, SqlError> {
-        self.engine.describe_plan(query, &self.applied_to(context))
+        self.engine.describe_plan(query, &context.with_node_default(self.default))
     }
 
     delegate! {
@@ -92,6 +81,7 @@ impl Engine for WithDefaultDialect {
         fn take_dialect(text: &str) -> Result<Option<(Dialect, String)>, SqlError>;
         fn take_hold_records(text: &str) -> Result<Option<(bool, String)>, SqlError>;
         fn partitioner(table: &Query) -> Option<Partitioner>;
-        fn is_same_read(select: &Query, contexts: [&Context; 2]) -> bool;
+        fn features() -> FeatureNames;
+        fn used_features(query: &Query, context: &Context) -> Result<FeatureNames, SqlError>;
     }
 }

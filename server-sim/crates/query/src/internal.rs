@@ -2,8 +2,10 @@
 
 pub use crate::default_dialect::WithDefaultDialect;
 pub use crate::engine::conformer::Conformer;
+pub use crate::engine::feature::{self, Feature, FeatureNames};
 pub use crate::engine::release::Release;
 pub use crate::engine::replacement::Replacement;
+pub use crate::engine::rules::{Rules, StateFormat};
 pub use crate::engine::statement::CatalogCommand;
 pub use crate::engine::table::{Partitioner, TableInfo, ViewFetch};
 pub use crate::engine::watcher::{Coverage, Holdup, Warning, Watcher};

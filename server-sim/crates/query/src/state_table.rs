@@ -43,7 +43,7 @@ pub fn part_of(mut key: &[u8]) -> u32 {
 }
 
 /// While a position is within a batch, the table has this invalid producer state for shard 0, which does not exist. Release
-/// `bcdba41e` ignores [`KeyKind::Offset`] and would count rows twice. This entry makes it abort the query instead.
+/// 0.6 Views ignores [`KeyKind::Offset`] and would count rows twice. This entry makes it abort the query instead.
 pub(crate) const OFFSET_GUARD: (ShardId, &[u8]) = (0, &[0xff]);
 
 /// The kind of a table entry. The discriminant is the first byte of the key.

@@ -38,7 +38,8 @@ use hstream_query::engine::{
     Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError,
 };
 use hstream_query::internal::{
-    Conformer, Partitioner, Release, Replacement, Schema, SchemaKind, TableInfo, ViewFetch, Words,
+    Conformer, FeatureNames, Partitioner, Release, Replacement, Schema, SchemaKind, TableInfo, ViewFetch,
+    Words, feature,
 };
 use logical::query::VIEW_NEEDS_GROUPS;
 use logical::select::Select;
@@ -115,15 +116,12 @@ impl Engine for Sql {
 
     fn keeps_groups(&self, old: (&Query, &Context), new: (&Query, &Context)) -> bool {
         if self.is_pipeline(old.0, old.1) || self.is_pipeline(new.0, new.1) {
-            let form = |(query, context): (&Query, &Context)| {
-                Some((
-                    binding::canonical_text(query, context).ok()?,
-                    context.dialect,
-                    context.parameters.clone(),
-                    context.needs_first_plan,
-                ))
-            };
-            return form(old).is_some() && form(old) == form(new);
+            let [old_text, new_text] =
+                [old, new].map(|(query, context)| binding::canonical_text(query, context).ok());
+            return old_text.is_some()
+                && old_text == new_text
+                && old.1.parameters == new.1.parameters
+                && old.1.has_same_plan(new.1);
         }
         let [old, new] = [old, new].map(|(query, context)| binding::select(query, context, Purpose::Stream));
         old.ok().zip(new.ok()).is_some_and(|(old, new)| group_by::keeps_groups(&old, &new))
@@ -184,6 +182,14 @@ impl Engine for Sql {
         planning::second_plan_feature(query, context)
     }
 
+    fn features(&self) -> FeatureNames {
+        feature::supported()
+    }
+
+    fn used_features(&self, query: &Query, context: &Context) -> Result<FeatureNames, SqlError> {
+        planning::used_features(query, context)
+    }
+
     fn words(&self, text: &str) -> Words {
         execution::words::words(text)
     }
@@ -217,10 +223,5 @@ impl Engine for Sql {
 
     fn take_hold_records(&self, text: &str) -> Result<Option<(bool, String)>, SqlError> {
         syntax::take_hold_records(text)
-    }
-
-    fn is_same_read(&self, select: &Query, contexts: [&Context; 2]) -> bool {
-        let [one, other] = contexts.map(|context| binding::select(select, context, Purpose::Read));
-        one.is_ok_and(|one| other.is_ok_and(|other| one.is_same_read(&other)))
     }
 }

@@ -1,5 +1,6 @@
 //! The dialect, parameters and sources with which a statement is read.
 
+use super::feature::FeatureNames;
 use super::statement::Query;
 use hstream_records::internal::Schema;
 use hstream_store::{Lsn, ShardId};
@@ -11,7 +12,7 @@ use std::sync::Arc;
 pub struct Dialect(pub u32);
 
 impl Dialect {
-    /// The dialect of release `bcdba41e`. Its queries store only state that this release can read.
+    /// The SQL of the first release with views, and state format 1.
     pub const FIRST: Dialect = Dialect(1);
     /// Adds standard SQL, and state format 2.
     pub const STANDARD: Dialect = Dialect(2);
@@ -30,8 +31,7 @@ pub struct Context {
     pub sources: Vec<Source>,
     /// Counts the replacements that discarded the query's state. It is part of the [state keys](crate::state_prefix).
     pub generation: u16,
-    /// Internal. Whether a flag or an option has asked for [`Dialect::FIRST`]. Event times, the watermark and DECIMAL
-    /// group keys then have the rules of release `bcdba41e`. Other queries of that dialect have those of `ecff041c`.
+    /// Internal. Whether a flag or an option has asked for [`Dialect::FIRST`]. Read it through [`Context::rules`].
     #[doc(hidden)]
     pub chose_first_dialect: bool,
     /// Internal. The known columns of the streams, tables and views that the statement names, by their name in its text.
@@ -40,9 +40,12 @@ pub struct Context {
     /// Internal. The `CREATE TABLE` statement of each table that the statement names. Only parsing uses it.
     #[doc(hidden)]
     pub tables: BTreeMap<String, String>,
-    /// Internal. Whether a continuous query must have the operators and the state that release `ecff041c` gives it.
+    /// Internal. Whether a continuous query must be planned without features. Read it through [`Context::rules`].
     #[doc(hidden)]
     pub needs_first_plan: bool,
+    /// Internal. Of the [features](super::feature) that are stored by name, those that the planner may use.
+    #[doc(hidden)]
+    pub features: FeatureNames,
 }
 
 /// A stream or a view that a query reads.
@@ -87,6 +90,7 @@ impl Context {
             schemas: BTreeMap::new(),
             tables: BTreeMap::new(),
             needs_first_plan: false,
+            features: FeatureNames::new(),
         }
     }
 

@@ -4,11 +4,14 @@ pub(crate) mod conformer;
 mod context;
 mod error;
 mod fallback;
+#[doc(hidden)]
+pub mod feature;
 mod finite;
 mod operator;
 pub(crate) mod release;
 pub(crate) mod replacement;
 mod row_set;
+pub(crate) mod rules;
 pub(crate) mod statement;
 mod step;
 pub(crate) mod table;
@@ -24,6 +27,7 @@ pub use statement::{Command, Kind, Options, Query, Statement};
 pub use step::{Output, RowError, Rows, ShardProgress, Step};
 
 use fallback::without_recursion;
+use feature::FeatureNames;
 use hstream_records::internal::Schema;
 use release::Release;
 use replacement::Replacement;
@@ -185,6 +189,21 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
         None
     }
 
+    /// Internal. Returns the [features](feature) that the engine has and that are stored by name. The node publishes them.
+    #[doc(hidden)]
+    fn features(&self) -> FeatureNames {
+        FeatureNames::new()
+    }
+
+    /// Internal. Returns those of [`Context::features`] that a continuous query uses. The views that it copies have their own.
+    ///
+    /// # Errors
+    /// As [`Engine::plan`].
+    #[doc(hidden)]
+    fn used_features(&self, _query: &Query, _context: &Context) -> Result<FeatureNames, SqlError> {
+        Ok(FeatureNames::new())
+    }
+
     /// Internal. Lists the words of a statement, so that the caller can fill [`Context::schemas`]. An invalid text may have none.
     #[doc(hidden)]
     fn words(&self, _text: &str) -> Words {
@@ -277,12 +296,6 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     #[doc(hidden)]
     fn take_hold_records(&self, _text: &str) -> Result<Option<(bool, String)>, SqlError> {
         Ok(None)
-    }
-
-    /// Internal. Returns whether a view read is known to have the same result in both contexts.
-    #[doc(hidden)]
-    fn is_same_read(&self, _select: &Query, _contexts: [&Context; 2]) -> bool {
-        false
     }
 }
 

@@ -84,7 +84,7 @@ impl Harness {
             .await
     }
 
-    /// Whether the journal has producer state that release `bcdba41e` cannot decode.
+    /// Whether the journal has producer state that release 0.6 Views cannot decode.
     async fn stops_the_first_release(&self) -> bool {
         let (mut journal, tail) =
             (Journal::read_only(self.log.clone(), JOURNAL), self.log.tail(JOURNAL).unwrap());

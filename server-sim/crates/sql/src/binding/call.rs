@@ -78,7 +78,7 @@ impl Binder<'_> {
     pub(super) fn function(&mut self, function: &ast::Function) -> Result<Bound, SqlError> {
         let (at, name) = (self.at, name_of(function));
         self.note_call(&name);
-        if name == "GROUPING" && self.is_standard() {
+        if name == "GROUPING" && self.rules.standard_syntax {
             return self.grouping_call(function);
         }
         if function.over.is_some()
@@ -88,7 +88,7 @@ impl Binder<'_> {
         }
         let names = [FIRST_UNARY, FIRST_BINARY].get(argument_list(function).len().wrapping_sub(1)).copied();
         if !names.unwrap_or_default().split_whitespace().any(|known| known == name) {
-            self.needs_standard(at, &format!("this call of {name}"))?;
+            self.needs_standard_syntax(at, &format!("this call of {name}"))?;
         }
         let modifiers = self.modifiers(function)?;
         if aggregates::names().any(|known| known == name) {
@@ -243,7 +243,7 @@ impl Binder<'_> {
             return Err(self.error(at, reason));
         }
         if modifiers.is_distinct && name != "COUNT" {
-            self.needs_standard(at, &format!("{name}(DISTINCT …)"))?;
+            self.needs_standard_syntax(at, &format!("{name}(DISTINCT …)"))?;
         }
         self.no_aggregates = Some("aggregates cannot be nested");
         let aliases = std::mem::replace(&mut self.aliases, Aliases::Hidden);
@@ -274,9 +274,12 @@ impl Binder<'_> {
         (bound, inputs, types): (aggregates::Function, Vec<Expression>, Types),
     ) -> Result<Bound, SqlError> {
         let identity = identity::of_aggregate(&bound, &inputs, &self.columns);
-        // The first dialect stores a state for each spelling.
         let is_same = |known: &Aggregate| {
-            if self.is_standard() { known.identity == identity } else { known.text == text }
+            if self.rules.state_format.identifies_by_text() {
+                known.text == text
+            } else {
+                known.identity == identity
+            }
         };
         let index = self.aggregates.iter().position(is_same).unwrap_or(self.aggregates.len());
         if index == MAX_AGGREGATES {
@@ -299,7 +302,9 @@ impl Binder<'_> {
         let every_row = || vec![Bound::constant(Value::Boolean(true))];
         let arguments = match (plain_arguments(function), argument_list(function)) {
             (Some(exprs), _) => match &exprs[..] {
-                [Expr::Tuple(row)] if name == "COUNT" && modifiers.is_distinct && self.is_standard() => {
+                [Expr::Tuple(row)]
+                    if name == "COUNT" && modifiers.is_distinct && self.rules.standard_syntax =>
+                {
                     let values = self.bind_all(row)?;
                     vec![self.call(self.at, Operation::Function(&functions::ARRAY), values)?]
                 }
@@ -336,7 +341,7 @@ impl Binder<'_> {
         let value = within_group.first().filter(|_| is_ordered_set).or(arguments.first());
         let value = value.filter(|value| self.is_declared(&value.expression) && !name.starts_with("JSON"));
         let declared = value.map(|value| value.types);
-        let types = |argument: &Bound| if self.checks_types { argument.types } else { Types::ANY };
+        let types = |argument: &Bound| if self.rules.checks_types { argument.types } else { Types::ANY };
         let keys = |order: &[OrderByExpr], values: Vec<Bound>| -> Vec<SortKey> {
             order.iter().zip(values).map(|(key, value)| sort_key(key, value.expression)).collect()
         };

@@ -1,4 +1,4 @@
-//! Corrects two wrong results of release `ecff041c` in statements without declared columns.
+//! Corrects two wrong results of release 0.6 Joins in statements without declared columns.
 //!
 //! Arithmetic on number literals is exact, and a string that is a timestamp compares with a timestamp literal as a time. Both
 //! corrections are calls around the released expression, so the identities of stored aggregates and keys stay the same.
@@ -39,7 +39,7 @@ impl Binder<'_> {
 
     /// Replaces the value of an operator on number literals with the float that is nearest to its exact result.
     pub(super) fn with_exact_value(&self, expr: &Expr, bound: Bound) -> Bound {
-        if self.is_standard()
+        if self.rules.exact_literals
             && !self.follows_postgres()
             && let Some([released, Value::Float(_)]) = parts(&bound)
             && let Some(exact) = exact_number(expr)

@@ -6,6 +6,7 @@ use crate::logical::select::{Item, Select};
 use crate::logical::upkeep::ViewPlan;
 use crate::values::record::Column;
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Feature;
 
 /// A table that joins nothing.
 pub(super) fn table(alias: &str, rows: Rows, columns: Vec<String>) -> Table {
@@ -23,7 +24,7 @@ pub(super) fn read_subqueries(block: &mut Block, subqueries: Vec<usize>, fields:
 pub(super) fn subquery_of(outer: &Block, items: Vec<Item>) -> Block {
     let select = Select {
         query: outer.select.query.clone(),
-        dialect: outer.select.dialect,
+        rules: outer.select.rules,
         columns: Vec::new(),
         items,
         filter: None,
@@ -52,14 +53,12 @@ pub(super) fn subquery_of(outer: &Block, items: Vec<Item>) -> Block {
 }
 
 impl Binder<'_> {
-    /// Fails if the query must have the first plan, which lacks a feature.
-    pub(super) fn needs_second_plan(&self, at: usize, feature: &'static str) -> Result<(), SqlError> {
-        match self.plan_version.allows(feature) {
-            true => Ok(()),
-            false => {
-                Err(self
-                    .error(at, &format!("{feature} is not supported in a query that an earlier release has stored: run CREATE OR REPLACE")))
-            }
+    /// Uses a feature without which the statement has no plan.
+    pub(super) fn require(&self, at: usize, feature: Feature) -> Result<(), SqlError> {
+        if self.features.try_use(feature) {
+            return Ok(());
         }
+        let reason = "is not supported in a query that an earlier release has stored: run CREATE OR REPLACE";
+        Err(self.error(at, &format!("{} {reason}", feature.0)))
     }
 }

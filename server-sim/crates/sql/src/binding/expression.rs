@@ -231,7 +231,7 @@ impl Binder<'_> {
             Expr::IsFalse(value) => (self.operator(&functions::IS_FALSE, [&**value]), false),
             Expr::IsNotFalse(value) => (self.operator(&functions::IS_FALSE, [&**value]), true),
             Expr::IsDistinctFrom(left, right) | Expr::IsNotDistinctFrom(left, right) => {
-                self.needs_standard(self.at, "IS DISTINCT FROM")?;
+                self.needs_standard_syntax(self.at, "IS DISTINCT FROM")?;
                 let is_negated = matches!(expr, Expr::IsNotDistinctFrom(..));
                 (
                     self.compared(Operation::Function(&functions::IS_DISTINCT_FROM), [&**left, right]),
@@ -380,7 +380,7 @@ impl Binder<'_> {
                 self.lowered("TIMEZONE", [&**time_zone, timestamp])
             }
             Expr::Map(map) => {
-                self.needs_standard(self.at, "an object")?;
+                self.needs_standard_syntax(self.at, "an object")?;
                 self.object(map.entries.iter().map(|entry| (&*entry.key, &*entry.value)))
             }
             Expr::In { .. } | Expr::Subquery(_) | Expr::Exists { .. } => self.unsupported(SUBQUERIES),
@@ -462,7 +462,7 @@ impl Binder<'_> {
                 _ => self.compared(Operation::Compare(comparison), [left, right]),
             };
         }
-        let is_path = self.is_standard() && is_json_path(right);
+        let is_path = self.rules.json_paths && is_json_path(right);
         let operation = match operator {
             Op::Plus => Operation::Arithmetic(Arithmetic::Add),
             Op::Minus => Operation::Arithmetic(Arithmetic::Subtract),
@@ -505,7 +505,7 @@ impl Binder<'_> {
     fn expand_path(&self, path: &mut Bound) {
         if let Expression::Constant(Value::Text(text)) = &path.expression
             && let Some(steps) = text.strip_prefix('{').and_then(|text| text.strip_suffix('}'))
-            && self.is_standard()
+            && self.rules.json_paths
         {
             let step = |step: &str| step.parse().map_or_else(|_| Value::text(step), Value::Integer).to_json();
             let steps =
@@ -518,15 +518,18 @@ impl Binder<'_> {
     fn access(&mut self, value: Bound, access: &AccessExpr) -> Outcome {
         let (function, operands) = match access {
             AccessExpr::Dot(Expr::Identifier(name)) => {
-                self.needs_standard(self.position_of(name), "a field after a dot")?;
+                self.needs_standard_syntax(self.position_of(name), "a field after a dot")?;
                 (&functions::FIELD, vec![value, Bound::text(&name.value)])
             }
             AccessExpr::Subscript(Subscript::Index { index }) => {
                 (&functions::ITEM, vec![value, self.bind(index)?])
             }
             AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, .. }) => {
-                let function =
-                    if self.is_standard() { &functions::SLICE } else { &functions::SLICE_EXCLUSIVE };
+                let function = if self.rules.slice_includes_end {
+                    &functions::SLICE
+                } else {
+                    &functions::SLICE_EXCLUSIVE
+                };
                 let mut end = |bound: &Option<Expr>, open| match bound {
                     Some(bound) => self.bind(bound),
                     None => Ok(Bound::constant(Value::Integer(open))),
@@ -546,7 +549,7 @@ impl Binder<'_> {
         types: &[Type],
         what: &str,
     ) -> Result<(), SqlError> {
-        match !self.checks_types || types.iter().any(|kind| bound.types.may_be(*kind)) {
+        match !self.rules.checks_types || types.iter().any(|kind| bound.types.may_be(*kind)) {
             true => Ok(()),
             false => Err(self.bind_error(at, &format!("this expression is never {what}"))),
         }

@@ -9,6 +9,7 @@ use crate::syntax::ast;
 pub(super) use crate::syntax::subquery::conjuncts;
 use crate::values::{Type, Types};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::feature;
 
 fn qualifiers_of(table: &ast::Table) -> impl Iterator<Item = &String> {
     let name = if let ast::Rows::Named(name) = &table.rows { Some(name) } else { None };
@@ -173,7 +174,7 @@ impl Binder<'_> {
         let (ast::Rows::Named(name), false) = (&written.rows, written.columns.is_empty()) else {
             return Ok(());
         };
-        self.needs_second_plan(written.at, "a column list after the name of a table")?;
+        self.require(written.at, feature::COLUMN_LIST)?;
         let Some(columns) = &self.scope.tables[table].table.columns else {
             let message = format!(
                 "the columns of {name} have no positions: declare them, or rename them in a subquery"

@@ -79,7 +79,7 @@ impl Binder<'_> {
                 if window.replace(windowed).is_some() {
                     return Err(self.error(at, "a query can have only one window"));
                 }
-            } else if let Some(number) = ordinal(&key.expr).filter(|_| self.is_standard()) {
+            } else if let Some(number) = ordinal(&key.expr).filter(|_| self.rules.groups_by_select_list) {
                 let item = self.item_at(at, "GROUP BY", number, items)?;
                 if item.expression().is_some_and(|item| has_aggregate(item) || has_call(item)) {
                     return Err(self.error(at, &format!("GROUP BY {number} refers to an aggregate")));
@@ -114,7 +114,7 @@ impl Binder<'_> {
         let is_all = |name: &str| name.eq_ignore_ascii_case("ALL");
         let is_other = |part: &Expression| self.column_name(part).is_some_and(|name| !is_all(name));
         let is_alias = |item: &Selected| matches!(&item.item, Item::Field(name, _) if is_all(name));
-        self.is_standard()
+        self.rules.groups_by_select_list
             && is_all(self.source.text(&key.tokens))
             && !items.iter().any(is_alias)
             && items.iter().filter_map(Selected::expression).any(|expression| contains(expression, &is_other))
@@ -243,7 +243,9 @@ impl Binder<'_> {
         let is_spelling = |known: &str| {
             name.eq_ignore_ascii_case(known) || name.eq_ignore_ascii_case(&known.replace('_', ""))
         };
-        WINDOW.iter().position(|known| *known == name || (self.is_standard() && is_spelling(known)))
+        WINDOW
+            .iter()
+            .position(|known| *known == name || (self.rules.loose_window_names && is_spelling(known)))
     }
 
     /// The identity of the text of a stored aggregate or key.

@@ -11,6 +11,7 @@ use crate::logical::select::{Aggregate, Grouping, Item};
 use crate::syntax::ast;
 use crate::values::{Type, Types, Value};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::feature;
 
 /// Maximum number of arguments of `GROUPING`, as in PostgreSQL.
 const MAX_ARGUMENTS: usize = 31;
@@ -48,7 +49,7 @@ fn numbered(word: &str, count: usize) -> Vec<String> {
 impl Binder<'_> {
     pub(super) fn grouping_call(&mut self, function: &sqlparser::ast::Function) -> Result<Bound, SqlError> {
         let at = self.at;
-        self.needs_second_plan(at, "GROUPING")?;
+        self.require(at, feature::GROUPING)?;
         if self.no_aggregates.is_some() || !self.scope.has_group_by {
             return Err(
                 self.error(at, "GROUPING needs a GROUP BY, and is allowed only where an aggregate is")
@@ -68,7 +69,7 @@ impl Binder<'_> {
     /// `block` is grouped by the values of all sets. Afterwards it reads their groups, and `HAVING` is its `WHERE`.
     pub(super) fn group_by_sets(&mut self, select: &ast::Select, block: &mut Block) -> Result<(), SqlError> {
         let at = select.group_by.first().map_or(select.tokens.start, |key| key.tokens.start);
-        self.needs_second_plan(at, "GROUP BY with grouping sets")?;
+        self.require(at, feature::GROUPING_SETS)?;
         let mut grouping = match block.select.grouping.take() {
             Some(grouping) if grouping.window.is_some() => {
                 let message = "grouping sets cannot be combined with a window: group by DATE_TRUNC(…), or put the window in a subquery";

@@ -85,7 +85,7 @@ fn name(operation: &Operation) -> String {
                 Modifier::Round => " ROUND".to_owned(),
                 Modifier::Declared(scalar) => format!(" AS {}", ColumnType::from(*scalar)),
                 Modifier::Length(length) => format!(" {length}"),
-                // Release ecff041c reduced a greater precision to 28, and stored that.
+                // Release 0.6 Joins reduced a greater precision to 28, and stored that.
                 Modifier::Decimal { precision, scale } if u32::from(*scale) <= NARROW_DIGITS => {
                     format!(" {} {scale}", u32::from(*precision).min(NARROW_DIGITS))
                 }

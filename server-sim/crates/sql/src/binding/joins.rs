@@ -9,6 +9,7 @@ use crate::logical::query::Join;
 use crate::syntax::ast::{self, Located};
 use crate::values::record::Column;
 use hstream_query::engine::SqlError;
+use hstream_query::internal::feature;
 use sqlparser::ast::Ident;
 
 impl Binder<'_> {
@@ -48,7 +49,7 @@ impl Binder<'_> {
 
     /// The columns that both sides of a `NATURAL JOIN` have.
     fn common_columns(&mut self, at: usize, table: usize) -> Result<Vec<String>, SqlError> {
-        self.needs_second_plan(at, "NATURAL JOIN")?;
+        self.require(at, feature::NATURAL_JOIN)?;
         let tables = &self.scope.tables[self.scope.first_visible..=table];
         if let Some(open) = tables.iter().find(|table| table.table.columns.is_none()) {
             let message = format!(

@@ -39,7 +39,7 @@ impl Binder<'_> {
         elements: impl IntoIterator<Item = &'e Expr>,
         combine: Operation,
     ) -> Outcome {
-        self.needs_standard(self.at, "ANY or ALL")?;
+        self.needs_standard_syntax(self.at, "ANY or ALL")?;
         let value = self.operand(value)?;
         let mut results = Vec::new();
         for element in elements {
@@ -60,7 +60,7 @@ impl Binder<'_> {
         comparison: Comparison,
         others: impl IntoIterator<Item = &'e Expr>,
     ) -> Outcome {
-        self.needs_standard(self.at, "a row value")?;
+        self.needs_standard_syntax(self.at, "a row value")?;
         let row = self.operands(row)?;
         let mut results = Vec::new();
         for other in others {

@@ -15,6 +15,7 @@ use crate::values::interval::Interval;
 use crate::values::number::finite;
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::feature;
 use sqlparser::ast::{self, ArrayElemTypeDef, DataType, Expr, TypedString};
 
 /// The type names of every dialect.
@@ -80,7 +81,7 @@ impl Binder<'_> {
 
     /// `7.0` is a FLOAT, unless the statement follows PostgreSQL. A whole number beyond 64 bits is a DECIMAL if that can hold it, so that it equals such an id in a record.
     fn number(&self, digits: &str) -> Option<Value<'static>> {
-        let large = || digits.parse::<i128>().ok().filter(|_| self.is_standard());
+        let large = || digits.parse::<i128>().ok().filter(|_| self.rules.exact_literals);
         let exact = || Decimal::parse(digits).filter(|_| self.follows_postgres());
         let decimal = || exact().or_else(|| Decimal::new(large()?, 0)).map(Value::Decimal);
         let float = || digits.parse().ok().and_then(finite).map(Value::Float);
@@ -103,7 +104,7 @@ impl Binder<'_> {
         }
         let value = target.cast(&Value::text(text.as_str())).map_err(|why| self.error(at, &why))?;
         // An old node must be able to parse the same text.
-        if !self.is_standard() && !is_released_time(target.to, text) {
+        if !self.rules.standard_syntax && !is_released_time(target.to, text) {
             return Err(self.error(at, "found this form of a time"));
         }
         Ok(Bound::constant(value.into_owned()))
@@ -111,7 +112,7 @@ impl Binder<'_> {
 
     pub(super) fn interval(&mut self, interval: &ast::Interval) -> Result<Bound, SqlError> {
         // Every count fits, so the precision in `INTERVAL '90' DAY (3)` has no effect.
-        if interval.leading_precision.is_some() && !self.plan_version.allows("the precision of an interval") {
+        if interval.leading_precision.is_some() && !self.features.try_use(feature::INTERVAL_PRECISION) {
             return Err(self.error(self.at, "an interval takes no precision here: remove it"));
         }
         let count = self.bind(&interval.value)?;
@@ -133,7 +134,7 @@ impl Binder<'_> {
         if let Expression::Constant(Value::Integer(count)) = count.expression {
             return Ok(Bound::constant(Value::Interval(of(count)?)));
         }
-        self.needs_standard(at, "an interval that is not a whole number")?;
+        self.needs_standard_syntax(at, "an interval that is not a whole number")?;
         let operands = vec![count, Bound::constant(Value::Interval(of(1)?))];
         self.call(at, Operation::Arithmetic(Arithmetic::Multiply), operands)
     }
@@ -201,7 +202,7 @@ impl Binder<'_> {
             let name: String = name.chars().take(40).collect();
             return Err(self.error(self.at, &format!("there is no type {name}{near}")));
         };
-        self.needs_standard(self.at, &format!("the type {text}"))?;
+        self.needs_standard_syntax(self.at, &format!("the type {text}"))?;
         let modifier = match (to, &numbers[..]) {
             (Type::Integer, _) => Modifier::Round,
             (Type::Text, [length]) => Modifier::Length(*length),
@@ -226,7 +227,7 @@ impl Binder<'_> {
     }
 }
 
-/// Whether release `bcdba41e` reads this text as a constant of the type.
+/// Whether release 0.6 Views reads this text as a constant of the type.
 fn is_released_time(kind: Type, text: &str) -> bool {
     use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime};
     let is_date = text.parse::<NaiveDate>().is_ok();

@@ -1,7 +1,6 @@
 //! Gives syntax trees their meaning: resolves names, checks types and builds the [plan](crate::logical::select).
 //!
-//! A statement has the meaning of its dialect. The first dialect lacks the later syntax and the type checks, and keeps a few
-//! readings that the standard dialect corrects. `docs/decisions/0050-sql-parser.md` lists them.
+//! A statement has the meaning that its [rules](hstream_query::internal::Rules) give it.
 
 mod bound;
 mod call;
@@ -9,6 +8,7 @@ mod coercion;
 mod corrections;
 mod declaration;
 mod derived;
+mod dialect_hint;
 mod expression;
 mod from;
 mod grouping;
@@ -48,7 +48,7 @@ use crate::logical::query::Blocks;
 use crate::logical::select::Select;
 use crate::syntax::{ast::Setting, with_cursor};
 pub(crate) use declaration::check_record;
-use hstream_query::engine::{Command, Context, Dialect, Query, Source, SqlError};
+use hstream_query::engine::{Command, Context, Query, Source, SqlError};
 use hstream_query::internal::{Release, Schema};
 pub(crate) use purpose::Purpose;
 pub(crate) use query::MAX_SOURCES;
@@ -57,7 +57,7 @@ use scope::Binder;
 /// Parses and binds one statement.
 pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlError> {
     let bind = |text: &str, context: &Context| {
-        with_cursor(text, context.dialect, |cursor, source| {
+        with_cursor(text, context.rules(), |cursor, source| {
             if let Some(statement) = cursor.table_statement(|name| context.tables.contains_key(name))?
                 && let Some(command) = table::statement(statement, source, context)?
             {
@@ -69,29 +69,7 @@ pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlErr
             binder.check_parameters().map(|()| command)
         })
     };
-    bind(text, context).map_err(|error| {
-        if context.dialect >= Dialect::STANDARD {
-            return error;
-        }
-        let parses = |text: &str, dialect| {
-            with_cursor(text, dialect, |cursor, _| cursor.statement().map(drop)).is_ok()
-        };
-        let (terminated, is_parsed) = (format!("{text}\n;"), parses(text, context.dialect));
-        let standard = Context::new(Dialect::STANDARD).with_parameters(context.parameters.as_str());
-        let text = match bind(text, &standard) {
-            _ if !is_parsed && bind(&terminated, context).is_ok() => {
-                format!("SQL dialect {} needs a \";\" at the end of a statement", context.dialect.0)
-            }
-            // An objection to the meaning in the standard dialect must not hide syntax that this dialect lacks.
-            Err(error)
-                if parses(&terminated, context.dialect) || is_parsed || !parses(text, Dialect::STANDARD) =>
-            {
-                return error;
-            }
-            _ => format!("the syntax here needs SQL dialect {}", Dialect::STANDARD.0),
-        };
-        SqlError { class: SqlError::DIALECT, text, ..error }
-    })
+    bind(text, context).map_err(|error| dialect_hint::explain(error, text, context, bind))
 }
 
 /// Binds the text of a query that [`statement()`] returned earlier.
@@ -130,7 +108,7 @@ fn bind_query<T>(
         _ => Ok(None),
     });
     let source_columns = source_columns.collect::<Result<_, _>>()?;
-    with_cursor(&query.text, context.dialect, |cursor, source| {
+    with_cursor(&query.text, context.rules(), |cursor, source| {
         let select = cursor.select()?;
         cursor.end()?;
         let mut binder = Binder::new(source, context)?;
@@ -139,7 +117,7 @@ fn bind_query<T>(
             Some(context.sources.iter().map(|source| matches!(source, Source::Stream { .. })).collect());
         let (mut blocks, _) = binder.query(&select, if query.is_view { Purpose::View } else { purpose })?;
         if let Some(grouping) = &mut blocks.root.select.grouping {
-            grouping.follows_first_release = context.chose_first_dialect;
+            grouping.has_lag_clock = binder.rules.lag_clock;
         }
         Ok(result(&binder, blocks))
     })
@@ -161,7 +139,7 @@ pub(crate) fn columns(query: &Query, context: &Context) -> Result<Vec<(String, S
             .collect());
     }
     let Blocks { root, change_column, .. } = blocks(query, context, Purpose::Read)?;
-    let mut columns = with_cursor(&query.text, context.dialect, |cursor, source| {
+    let mut columns = with_cursor(&query.text, context.rules(), |cursor, source| {
         Ok(items::described(&*cursor.select()?, source, &root.select))
     })?;
     columns.extend(change_column.map(|name| (name, "CHANGE_COLUMN".to_owned())));
@@ -180,7 +158,7 @@ pub(crate) fn newest_function(query: &Query, context: &Context) -> Option<(&'sta
 
 /// Whether a query has an `EMIT` clause.
 pub(crate) fn emits(query: &Query, context: &Context) -> bool {
-    with_cursor(&query.text, context.dialect, |cursor, _| Ok(cursor.select()?.emit.is_some()))
+    with_cursor(&query.text, context.rules(), |cursor, _| Ok(cursor.select()?.emit.is_some()))
         .unwrap_or(false)
 }
 
@@ -189,7 +167,7 @@ pub(crate) fn canonical_text(query: &Query, context: &Context) -> Result<String,
     if table::is_table(query) {
         return Ok(query.text.clone());
     }
-    with_cursor(&query.text, context.dialect, |cursor, source| {
+    with_cursor(&query.text, context.rules(), |cursor, source| {
         let select = cursor.select()?;
         let is_trailing = |setting: &&Setting| {
             matches!(source.token(setting.at - 1), "(" | ",") && source.token(setting.at + 1) == "="
@@ -212,10 +190,11 @@ pub(crate) fn canonical_text(query: &Query, context: &Context) -> Result<String,
 
 /// Returns the identity of an aggregate or a `GROUP BY` value from its text in stored state.
 pub(crate) fn identity_of(text: &str) -> Option<String> {
-    let identity = with_cursor(text, Dialect::FIRST, |cursor, source| {
+    let context = Context::of_stored_text();
+    let identity = with_cursor(text, context.rules(), |cursor, source| {
         let value = cursor.expression()?;
         cursor.end()?;
-        Binder::new(source, &Context::new(Dialect::FIRST))?.stored_identity(&value)
+        Binder::new(source, &context)?.stored_identity(&value)
     });
     identity.ok()
 }
@@ -223,11 +202,12 @@ pub(crate) fn identity_of(text: &str) -> Option<String> {
 /// Binds an expression without columns, and without the checks that refuse an operation that always fails.
 #[cfg(test)]
 pub(crate) fn constant(text: &str) -> Result<crate::expressions::Expression, SqlError> {
-    with_cursor(text, Dialect::STANDARD, |cursor, source| {
+    let context = Context::latest();
+    with_cursor(text, context.rules(), |cursor, source| {
         let value = cursor.expression()?;
         cursor.end()?;
-        let mut binder = Binder::new(source, &Context::new(Dialect::STANDARD))?;
-        binder.checks_types = false;
+        let mut binder = Binder::new(source, &context)?;
+        binder.rules.checks_types = false;
         binder.without_columns(&value).map(|bound| bound.expression)
     })
 }

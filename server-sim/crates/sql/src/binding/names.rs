@@ -229,7 +229,7 @@ impl Binder<'_> {
             Some(known) if can_be_column && may_be_column => {
                 format!("; did you mean {known}? For a field of the column, write {known}.{name}.…")
             }
-            None if can_be_column && may_be_column && self.is_standard() => return Ok(false),
+            None if can_be_column && may_be_column && self.rules.dot_selects_field => return Ok(false),
             _ => nearest(name, known.iter().map(String::as_str)),
         };
         let what = if self.is_postgres { "table" } else { "stream" };

@@ -15,7 +15,7 @@ type Outcome = Result<Bound, SqlError>;
 impl Binder<'_> {
     /// Builds a call, checks it, and folds it if its arguments are constants.
     pub(super) fn call(&self, at: usize, operation: Operation, arguments: Vec<Bound>) -> Outcome {
-        if !self.is_standard() {
+        if !self.rules.coerces_operands {
             return self.plain_call(at, operation, arguments);
         }
         if operation.function() == Some(&CONCAT_OPERATOR)

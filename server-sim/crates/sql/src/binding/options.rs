@@ -58,7 +58,7 @@ impl Binder<'_> {
         let mut options = Options::default();
         for setting in settings {
             let (name, at) = (setting.name.to_ascii_uppercase(), setting.value.tokens.start);
-            let known = if self.is_standard() { &OPTIONS[..] } else { &OPTIONS[..8] };
+            let known = if self.rules.standard_syntax { &OPTIONS[..] } else { &OPTIONS[..8] };
             if is_size_limit(setting) {
                 let message = "RETENTION_BYTES is not an option of a query: give it to a CREATE STREAM without AS, or to \
                                ALTER STREAM";
@@ -177,9 +177,9 @@ impl Binder<'_> {
             {
                 Ok(word.value.clone())
             }
-            Expr::Identifier(word) if self.is_standard() => Ok(word.value.clone()),
+            Expr::Identifier(word) if self.rules.standard_syntax => Ok(word.value.clone()),
             _ => match self.evaluated(&setting.value) {
-                Ok(Value::Text(text)) if self.is_standard() => Ok(text.into_owned()),
+                Ok(Value::Text(text)) if self.rules.standard_syntax => Ok(text.into_owned()),
                 _ => Err(self.error(at, &format!("found {}, expected {what}", self.source.shown(at)))),
             },
         }

@@ -19,7 +19,7 @@ const MAX_OFFSET_ROWS: i64 = 1_000_000;
 impl Binder<'_> {
     pub(super) fn window_call(&mut self, name: &str, function: &ast::Function) -> Result<Bound, SqlError> {
         let at = self.at;
-        self.needs_standard(at, "OVER")?;
+        self.needs_standard_syntax(at, "OVER")?;
         if UNSUPPORTED_WINDOW_FUNCTIONS.contains(&name) {
             return Err(self.error(
                 at,

@@ -35,10 +35,10 @@ impl Binder<'_> {
         let (root, options) = self.block(select, purpose, true)?;
         let ((subqueries, root), change_column) =
             (self.without_placeholders(root, purpose)?, self.change_column.take());
-        let (newest_function, plan_version) = (self.newest_function.get(), self.plan_version.clone());
+        let (newest_function, features) = (self.newest_function.get(), self.features.clone());
         let surprises = self.surprises.take();
         Ok((
-            Blocks { subqueries, root, change_column, newest_function, plan_version, surprises, table: None },
+            Blocks { subqueries, root, change_column, newest_function, features, surprises, table: None },
             options,
         ))
     }

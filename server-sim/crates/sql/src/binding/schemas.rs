@@ -11,7 +11,7 @@ use crate::values::declared::{ColumnType, DeclaredColumn};
 use crate::values::record::Column;
 use crate::values::{Type, Types};
 use hstream_query::engine::SqlError;
-use hstream_query::internal::{Schema, SchemaColumn, SchemaKind};
+use hstream_query::internal::{Schema, SchemaColumn, SchemaKind, feature};
 use std::sync::Arc;
 
 /// The tables that a query names, at any depth.
@@ -95,9 +95,9 @@ impl Binder<'_> {
         sources.add_select(select);
         let kind = |name: &str| self.schemas.get(name).map(|schema| schema.kind);
         let is_declared = |name: &str| kind(name).is_some_and(|kind| kind != SchemaKind::View);
-        let has_declarations = self.is_standard()
+        let has_declarations = self.rules.knows_columns
             && sources.names.iter().any(|(name, _)| is_declared(name))
-            && self.plan_version.allows("declared columns");
+            && self.features.try_use(feature::DECLARED_COLUMNS);
         let own = || sources.names.iter().filter(|(_, is_named)| !is_named).map(|(name, _)| *name);
         let is_postgres = match has_declarations {
             true => own().all(is_declared),
@@ -107,7 +107,7 @@ impl Binder<'_> {
             has_declarations && is_postgres && own().all(|name| kind(name) != Some(SchemaKind::Stream));
         (self.has_declarations, self.is_postgres) = (has_declarations, is_postgres);
         // A plain read of one view resolves its names itself.
-        self.uses_view_names = self.is_standard() && (sources.tables > 1 || sources.selects > 1);
+        self.uses_view_names = self.rules.knows_columns && (sources.tables > 1 || sources.selects > 1);
     }
 
     fn declaration_of(&self, source: usize) -> Option<&Schema> {

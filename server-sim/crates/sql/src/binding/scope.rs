@@ -6,14 +6,14 @@ use super::subqueries::placeholder::Placeholders;
 use super::visible::{Frame, Known, Named, Scope};
 use crate::expressions::typing::{self, Types};
 use crate::expressions::{Expression, MAX_LEVELS, Operation};
-use crate::logical::plan_version::PlanVersion;
+use crate::logical::feature_use::FeatureUse;
 use crate::logical::query::Block;
 use crate::logical::select::Aggregate;
 use crate::syntax::{Source, position};
 use crate::values::record::Column;
 use crate::values::{Type, Value};
-use hstream_query::engine::{Context, Dialect, SqlError};
-use hstream_query::internal::{Release, Schema};
+use hstream_query::engine::{Context, SqlError};
+use hstream_query::internal::{Release, Rules, Schema};
 use sqlparser::ast::Ident;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
@@ -41,9 +41,7 @@ pub(super) enum Aliases {
 
 pub(super) struct Binder<'a> {
     pub(super) source: &'a Source<'a>,
-    pub(super) dialect: Dialect,
-    /// Whether an operation that can never succeed is an error.
-    pub(super) checks_types: bool,
+    pub(super) rules: Rules,
     /// Set within `CASE`, `COALESCE` and the like, where a constant that fails may never be used.
     pub(super) is_conditional: bool,
     /// The position for errors about syntax that has none of its own.
@@ -84,7 +82,7 @@ pub(super) struct Binder<'a> {
     pub(super) parameters: ParameterValues,
     /// See [`Blocks::newest_function`](crate::logical::query::Blocks::newest_function).
     pub(super) newest_function: Cell<Option<(&'static str, Release)>>,
-    pub(super) plan_version: PlanVersion,
+    pub(super) features: FeatureUse,
     /// See [`Blocks::surprises`](crate::logical::query::Blocks::surprises).
     pub(super) surprises: RefCell<Vec<String>>,
     /// See [`Context::schemas`].
@@ -107,8 +105,7 @@ impl<'a> Binder<'a> {
         let parameters = ParameterValues::decode(&context.parameters).map_err(unbound)?;
         Ok(Binder {
             source,
-            dialect: context.dialect,
-            checks_types: context.dialect >= Dialect::STANDARD,
+            rules: context.rules(),
             is_conditional: false,
             at: 0,
             levels: 0,
@@ -134,7 +131,7 @@ impl<'a> Binder<'a> {
             aggregates: Vec::new(),
             parameters,
             newest_function: Cell::new(None),
-            plan_version: PlanVersion::new(context),
+            features: FeatureUse::new(context),
             schemas: context.schemas.clone(),
             surprises: RefCell::default(),
             is_postgres: false,
@@ -147,13 +144,9 @@ impl<'a> Binder<'a> {
         })
     }
 
-    pub(super) fn is_standard(&self) -> bool {
-        self.dialect >= Dialect::STANDARD
-    }
-
-    /// Fails in the first dialect.
-    pub(super) fn needs_standard(&self, at: usize, what: &str) -> Result<(), SqlError> {
-        if self.is_standard() { Ok(()) } else { Err(self.error(at, &format!("found {what}"))) }
+    /// Fails without [`Rules::standard_syntax`].
+    pub(super) fn needs_standard_syntax(&self, at: usize, what: &str) -> Result<(), SqlError> {
+        if self.rules.standard_syntax { Ok(()) } else { Err(self.error(at, &format!("found {what}"))) }
     }
 
     pub(super) fn error(&self, at: usize, message: &str) -> SqlError {
@@ -182,7 +175,7 @@ impl<'a> Binder<'a> {
         let (arguments, types): (Vec<_>, Vec<_>) =
             arguments.into_iter().map(|one| (one.expression, one.types)).unzip();
         self.count_patterns(at, usize::from(has_pattern(&operation, &arguments)))?;
-        let types = match self.checks_types {
+        let types = match self.rules.checks_types {
             true => typing::check(&operation, &arguments, &types).map_err(|why| self.bind_error(at, &why))?,
             false => Types::ANY,
         };
@@ -194,7 +187,9 @@ impl<'a> Binder<'a> {
         }
         match expression.evaluate(&[]) {
             Ok(value) => self.count_computed(at, &value)?,
-            Err(why) if self.checks_types && !self.is_conditional => return Err(self.bind_error(at, &why)),
+            Err(why) if self.rules.checks_types && !self.is_conditional => {
+                return Err(self.bind_error(at, &why));
+            }
             Err(_) => {}
         }
         Ok(match expression.clone().folded() {

@@ -18,6 +18,7 @@ use crate::logical::upkeep::ViewPlan;
 use crate::syntax::ast::{self, Emit, Located};
 use crate::values::Value;
 use hstream_query::engine::{Options, Query, SqlError};
+use hstream_query::internal::{Feature, feature};
 use std::collections::HashMap;
 
 /// A condition and its text.
@@ -64,8 +65,7 @@ impl Binder<'_> {
         let is_grouped = !select.group_by.is_empty() || !self.aggregates.is_empty();
         let groups_distinct = select.distinct.filter(|_| {
             let is_late = is_grouped || !self.scope.calls.is_empty();
-            purpose != Purpose::Read
-                && !(is_late && self.may_rank(purpose, is_root, "DISTINCT after GROUP BY or OVER"))
+            purpose != Purpose::Read && !(is_late && self.try_rank(purpose, is_root, feature::LATE_DISTINCT))
         });
         match (groups_distinct, &select.having, &window) {
             (Some(at), ..) if is_grouped || !self.scope.calls.is_empty() => {
@@ -140,7 +140,7 @@ impl Binder<'_> {
         };
         let plan = Select {
             query,
-            dialect: self.dialect,
+            rules: self.rules,
             // `subquery_table` treats the repeats of a subquery, whose columns may count by position.
             items: if is_root { without_repeats(items) } else { items },
             filter,
@@ -221,9 +221,11 @@ impl Binder<'_> {
             .any(|item| contains(item, &|part| self.field_name(part) == Some(name)))
     }
 
-    /// Whether a continuous `SELECT` may use a clause that withdraws results. Those of a view or of a subquery can be withdrawn.
-    fn may_rank(&self, purpose: Purpose, is_root: bool, feature: &'static str) -> bool {
-        (purpose == Purpose::View || !is_root) && self.is_standard() && self.plan_version.allows(feature)
+    /// Uses a clause that withdraws results, if a continuous `SELECT` may. Those of a view or of a subquery can be withdrawn.
+    fn try_rank(&self, purpose: Purpose, is_root: bool, feature: Feature) -> bool {
+        (purpose == Purpose::View || !is_root)
+            && !self.rules.view_is_one_grouping
+            && self.features.try_use(feature)
     }
 
     /// Refuses the clauses that a continuous query cannot have.
@@ -236,13 +238,7 @@ impl Binder<'_> {
             _ if is_root && (select.from.is_none() || self.sources.is_empty()) => {
                 (select.tokens.start, "a continuous query needs a FROM clause with a stream or a view")
             }
-            _ if is_ranked
-                && self.may_rank(
-                    purpose,
-                    is_root,
-                    "ORDER BY, LIMIT or DISTINCT ON in a view or a subquery",
-                ) =>
-            {
+            _ if is_ranked && self.try_rank(purpose, is_root, feature::RANKING) => {
                 return Ok(());
             }
             _ if !select.distinct_on.is_empty() => (
@@ -268,7 +264,7 @@ impl Binder<'_> {
         Err(self.error(at, message))
     }
 
-    /// The result columns that the standard dialect lets a clause refer to by name.
+    /// The result columns that a clause can refer to by name.
     pub(super) fn aliases_of(
         &self,
         items: &[Selected],
@@ -281,7 +277,7 @@ impl Binder<'_> {
             }
             _ => None,
         });
-        if self.is_standard() { meaning(aliases.collect()) } else { Aliases::Hidden }
+        if self.rules.clauses_see_aliases { meaning(aliases.collect()) } else { Aliases::Hidden }
     }
 
     fn clause(&mut self, condition: &Located) -> Result<(Expression, String), SqlError> {
@@ -338,8 +334,9 @@ impl Binder<'_> {
             .tokens
             .clone()
             .any(|token| self.source.token(token) == "." && WINDOW.contains(&self.source.token(token + 1)));
-        let window = window
-            .filter(|window| self.is_standard() && !has_fields(window) && contains(&condition, &is_bound));
+        let window = window.filter(|window| {
+            self.rules.where_sees_window_bounds && !has_fields(window) && contains(&condition, &is_bound)
+        });
         match window {
             None => return Ok((Some((condition, text)), None)),
             Some(Windowed { is_flink: true, .. }) => {}
@@ -382,7 +379,7 @@ impl Binder<'_> {
         selected: Vec<Selected>,
     ) -> Result<Vec<Item>, SqlError> {
         if let Some(Windowed { at, spec, time, .. }) = window {
-            grouping.window = Some(Window::new(spec, self.dialect).map_err(|why| self.error(at, &why))?);
+            grouping.window = Some(Window::new(spec, self.rules).map_err(|why| self.error(at, &why))?);
             grouping.time = time;
             // Windowed groups always have these columns.
             grouping.by.retain(|key| !WINDOW.contains(&self.plain_name(key)));

@@ -10,13 +10,14 @@ use crate::syntax::ast::Located;
 use crate::values::declared::Scalar;
 use crate::values::{Type, Types};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::feature;
 use sqlparser::ast::Expr;
 
 impl Binder<'_> {
     /// Binds the call as the array of an `UNNEST`. The types of the result are those of the elements.
     pub(super) fn series(&mut self, call: &Located) -> Result<Bound, SqlError> {
         let at = call.tokens.start;
-        self.needs_second_plan(at, "GENERATE_SERIES in FROM")?;
+        self.require(at, feature::SERIES)?;
         let is_plain = call.tokens.end == self.source.after_parentheses(at);
         let written = match &call.expr {
             Expr::Function(function) if is_plain => plain_arguments(function),

@@ -14,6 +14,7 @@ use crate::syntax::ast::{self, SetOperator};
 use crate::values::record::Column;
 use crate::values::{Type, Types, Value};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::{Feature, feature};
 
 /// Maximum number of tables in one `FROM` of a continuous query.
 const MAX_CONTINUOUS_TABLES: usize = 16;
@@ -87,7 +88,7 @@ impl Binder<'_> {
             return Err(self.error(extra.at, &message));
         }
         if let Some(table) = tables.iter().find(|table| table.begins_nesting) {
-            self.needs_second_plan(table.at, "a nested join")?;
+            self.require(table.at, feature::NESTED_JOIN)?;
         }
         if let Some(operator) = select.set_operator {
             self.combine(select.tokens.start, operator, &mut block)?;
@@ -99,8 +100,8 @@ impl Binder<'_> {
 
     /// `outer` selects all columns of a subquery, which selects all columns of the members.
     fn combine(&mut self, at: usize, operator: SetOperator, outer: &mut Block) -> Result<(), SqlError> {
-        let name = if operator.is_except { "EXCEPT" } else { "INTERSECT" };
-        self.needs_second_plan(at, name)?;
+        let used @ Feature(name) = if operator.is_except { feature::EXCEPT } else { feature::INTERSECT };
+        self.require(at, used)?;
         let (&[inner], Some(mut names)) = (members(outer), outer.columns()) else {
             let message =
                 format!("{name} compares columns by position, and a stream has none: list them instead of *");

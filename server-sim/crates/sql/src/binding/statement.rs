@@ -49,15 +49,17 @@ impl Binder<'_> {
                     self.query(&select, if select.emit.is_some() { Purpose::Stream } else { Purpose::Read })?;
                 return Ok(Command::Catalog(CatalogCommand::DescribeSelect(plan.root.select.query)));
             }
-            ast::Statement::Explain(at, subject) => match (self.statement(*subject)?, self.is_standard()) {
-                (Command::Statement(Statement::InsertSelect { query, .. }), true) => {
-                    Statement::Explain(query)
+            ast::Statement::Explain(at, subject) => {
+                match (self.statement(*subject)?, self.rules.standard_syntax) {
+                    (Command::Statement(Statement::InsertSelect { query, .. }), true) => {
+                        Statement::Explain(query)
+                    }
+                    (Command::Statement(subject) | Command::IfNotExists(subject), _) => {
+                        self.explained(at, subject)?
+                    }
+                    _ => return Err(self.not_explainable(at)),
                 }
-                (Command::Statement(subject) | Command::IfNotExists(subject), _) => {
-                    self.explained(at, subject)?
-                }
-                _ => return Err(self.not_explainable(at)),
-            },
+            }
             ast::Statement::CreateConnector { name, is_source, target, if_not_exists, config } => {
                 Statement::CreateConnector {
                     name,
@@ -96,7 +98,7 @@ impl Binder<'_> {
         let (columns, if_not_exists) = (create.columns.take(), create.if_not_exists);
         let schema = columns.map(|columns| self.declaration(&columns, SchemaKind::Stream)).transpose()?;
         let is_limit = |setting: &mut Setting| {
-            is_size_limit(setting) || (self.is_standard() && is_unlimited_time(setting))
+            is_size_limit(setting) || (self.rules.standard_syntax && is_unlimited_time(setting))
         };
         let limits: Vec<Setting> = create.options.extract_if(.., is_limit).collect();
         let (unlimited_time, retention_bytes) = self.limits(&limits)?;
@@ -160,8 +162,10 @@ impl Binder<'_> {
         let mut query = plan.root.select.query;
         query.text = renamed_text.unwrap_or(query.text);
         match kind {
-            // In the standard dialect, the planner decides this, because it knows which sources are views.
-            Kind::View if !query.is_grouped && !self.is_standard() => Err(self.error(at, VIEW_NEEDS_GROUPS)),
+            // Otherwise the planner decides this, because it knows which sources are views.
+            Kind::View if !query.is_grouped && self.rules.view_is_one_grouping => {
+                Err(self.error(at, VIEW_NEEDS_GROUPS))
+            }
             Kind::View => Ok(Statement::CreateView { name, query, options, or_replace }),
             _ => Ok(Statement::CreateStreamAs { name, query, options, or_replace }),
         }

@@ -43,7 +43,7 @@ impl Binder<'_> {
                 literal.data_type,
                 DataType::Timestamp(_, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone)
             )
-            && self.is_standard()
+            && self.rules.warns_of_surprises
             && !self.follows_postgres()
         {
             self.warn(

@@ -35,7 +35,7 @@ impl Binder<'_> {
         let mut is_flink = false;
         if let Some((first, tokens)) = arguments.first_mut()
             && let Expr::Function(function) = first
-            && self.is_standard()
+            && self.rules.standard_syntax
             && name_of(function) == "DESCRIPTOR"
             && let Some(&[time]) = plain_arguments(function).as_deref()
         {
@@ -63,7 +63,9 @@ impl Binder<'_> {
 
     /// Binds Flink's `GROUP BY TUMBLE(time, …)`. Returns `None` for any other value.
     pub(super) fn group_window(&mut self, key: &Located) -> Result<Option<Windowed>, SqlError> {
-        let (Expr::Function(function), true) = (&key.expr, self.is_standard()) else { return Ok(None) };
+        let (Expr::Function(function), true) = (&key.expr, self.rules.standard_syntax) else {
+            return Ok(None);
+        };
         let name = ["TUMBLE", "HOP", "SESSION"].into_iter().find(|name| *name == name_of(function));
         let Some((name, exprs)) = name.zip(plain_arguments(function)) else { return Ok(None) };
         let arguments: Vec<_> = exprs.into_iter().zip(self.source.arguments(key.tokens.start)).collect();
@@ -101,7 +103,7 @@ impl Binder<'_> {
             }
         };
         if let Some((_, tokens)) = offset {
-            self.needs_standard(tokens.start, "the offset of a window")?;
+            self.needs_standard_syntax(tokens.start, "the offset of a window")?;
         }
         let is_weeks = self.source.text(&size.1).to_ascii_uppercase().contains("WEEK");
         let mut length = |(expr, tokens): &Argument<'_>| self.duration(tokens.start, expr);
@@ -118,7 +120,8 @@ impl Binder<'_> {
 
     /// Binds the event time. Flink's `PROCTIME()` is the append time.
     fn time(&mut self, (expr, tokens): &Argument<'_>) -> Result<Option<GroupKey>, SqlError> {
-        if matches!(expr, Expr::Function(function) if self.is_standard() && name_of(function) == "PROCTIME") {
+        if matches!(expr, Expr::Function(function) if self.rules.standard_syntax && name_of(function) == "PROCTIME")
+        {
             return Ok(None);
         }
         self.at = tokens.start;
@@ -135,7 +138,7 @@ impl Binder<'_> {
     /// Binds a constant interval. The standard dialect also takes a string such as `'5 minutes'`.
     pub(super) fn duration(&mut self, at: usize, expr: &Expr) -> Result<Interval, SqlError> {
         if !matches!(expr, Expr::Interval(_)) {
-            self.needs_standard(at, "a length that is not written as INTERVAL")?;
+            self.needs_standard_syntax(at, "a length that is not written as INTERVAL")?;
         }
         self.at = at;
         let Bound { expression, .. } = self.bind(expr)?;

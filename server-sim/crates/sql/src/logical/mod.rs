@@ -1,8 +1,8 @@
 //! Logical plans: the output of binding, and the input of planning and of the operators.
 
 pub(crate) mod equalities;
+pub(crate) mod feature_use;
 pub(crate) mod operator_plans;
-pub(crate) mod plan_version;
 pub(crate) mod query;
 pub(crate) mod select;
 pub(crate) mod series;

@@ -2,8 +2,8 @@
 
 use crate::expressions::Expression;
 use crate::expressions::sort_key::SortKey;
+use crate::logical::feature_use::FeatureUse;
 use crate::logical::operator_plans::{JoinKind, OverFunction, TimeOptions};
-use crate::logical::plan_version::PlanVersion;
 use crate::logical::select::{Grouping, Item, Select};
 use crate::logical::table::TablePlan;
 use crate::values::Types;
@@ -32,7 +32,7 @@ pub(crate) struct Blocks {
     pub(crate) change_column: Option<String>,
     /// Of the functions that the query calls, the one with the latest release.
     pub(crate) newest_function: Option<(&'static str, Release)>,
-    pub(crate) plan_version: PlanVersion,
+    pub(crate) features: FeatureUse,
     /// Warnings about expressions that PostgreSQL reads differently.
     pub(crate) surprises: Vec<String>,
     /// Set if the query is the definition of a table. The root then only lists its columns.

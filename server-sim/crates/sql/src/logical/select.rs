@@ -7,14 +7,14 @@ use crate::expressions::window::Window;
 use crate::logical::upkeep::ViewPlan;
 use crate::values::declared::ColumnType;
 use crate::values::record::Column;
-use hstream_query::engine::{Dialect, Query};
+use hstream_query::engine::Query;
+use hstream_query::internal::Rules;
 
 /// A bound `SELECT`.
 #[derive(Debug)]
 pub(crate) struct Select {
     pub(crate) query: Query,
-    /// It also decides the format of the stored state.
-    pub(crate) dialect: Dialect,
+    pub(crate) rules: Rules,
     /// The source columns that its expressions name.
     pub(crate) columns: Vec<Column>,
     pub(crate) items: Vec<Item>,
@@ -37,17 +37,6 @@ impl Select {
     /// Whether it has `DISTINCT`, `DISTINCT ON`, `ORDER BY`, `OFFSET` or `LIMIT` to apply to its results.
     pub(crate) fn is_ranked(&self) -> bool {
         self.is_distinct || !self.order.is_empty() || self.offset > 0 || self.limit.is_some()
-    }
-
-    /// Whether both give the same rows when they read a view. It is `false` if either groups or sorts.
-    pub(crate) fn is_same_read(&self, other: &Select) -> bool {
-        let is_plain = |select: &Select| select.grouping.is_none() && select.order.is_empty();
-        let [condition, other_condition] =
-            [self, other].map(|select| select.filter.as_ref().map(|(condition, _)| condition));
-        is_plain(self)
-            && is_plain(other)
-            && (&self.columns, &self.items, condition) == (&other.columns, &other.items, other_condition)
-            && (self.is_distinct, self.offset, self.limit) == (other.is_distinct, other.offset, other.limit)
     }
 }
 
@@ -117,8 +106,8 @@ pub(crate) struct Grouping {
     pub(crate) ttl: Option<i64>,
     /// How long a shard without rows holds back the event-time watermark, in milliseconds.
     pub(crate) idle_timeout: Option<i64>,
-    /// Whether event times, the watermark and DECIMAL keys have the rules of release bcdba41e.
-    pub(crate) follows_first_release: bool,
+    /// See [`Rules::lag_clock`].
+    pub(crate) has_lag_clock: bool,
     pub(crate) aggregates: Vec<Aggregate>,
     /// The condition of `HAVING`, and its text.
     pub(crate) having: Option<(Expression, String)>,

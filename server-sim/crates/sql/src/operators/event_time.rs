@@ -14,11 +14,11 @@ pub(crate) fn time_of(value: &Value<'_>) -> Result<i64, String> {
     read(value, checked_millis)
 }
 
-/// Like [`time_of`], but as in release bcdba41e, a number that looks like a date counts as milliseconds.
+/// Like [`time_of`], but a number that looks like a date counts as milliseconds.
 ///
 /// # Errors
 /// The value is not a valid time, or is a number in another unit.
-pub(crate) fn time_in_first_release(value: &Value<'_>) -> Result<i64, String> {
+pub(crate) fn time_of_any_number(value: &Value<'_>) -> Result<i64, String> {
     read(value, |number| check(number).map(|()| number))
 }
 

@@ -5,8 +5,8 @@
 use super::edge::{Edge, WindowField, selected_windows};
 use crate::binding::MAX_SOURCES;
 use crate::expressions::Expression;
+use crate::logical::feature_use::FeatureUse;
 use crate::logical::operator_plans::{ProjectionPlan, TimeOptions};
-use crate::logical::plan_version::PlanVersion;
 use crate::logical::query::Block;
 use crate::logical::select::Item;
 use crate::operators::node::{Mode, Node};
@@ -17,6 +17,7 @@ use crate::state::watermark::GRACE_MS;
 use crate::values::record::Column;
 use chrono::{DateTime, Utc};
 use hstream_query::engine::{Context, SqlError};
+use hstream_query::internal::FeatureNames;
 use hstream_query::state_prefix;
 use std::collections::{BTreeSet, HashMap};
 
@@ -48,8 +49,10 @@ pub(super) struct Graph {
     pub(super) filters: Vec<SourceFilter>,
     /// The sources of the operators that rely on append time to bound their state.
     pub(super) ordered: Vec<usize>,
-    /// See [`PlanVersion::feature`]. It covers the copied views too.
+    /// See [`FeatureUse::first`]. It covers the copied views too.
     pub(super) second_plan_feature: Option<&'static str>,
+    /// See [`FeatureUse::names_to_store`]. It does not cover the copied views.
+    pub(super) own_features: FeatureNames,
     /// The warnings for `CREATE`.
     pub(super) warnings: Vec<String>,
 }
@@ -58,7 +61,7 @@ pub(super) struct Graph {
 pub(super) struct Builder<'a> {
     pub(super) graph: &'a mut Graph,
     pub(super) context: &'a Context,
-    pub(super) plan_version: PlanVersion,
+    pub(super) features: FeatureUse,
     /// Whether the query runs once or has the second plan in any case, so that the planner may improve it freely.
     pub(super) is_optimised: bool,
     /// For each subquery, whether its rows certainly can change.

@@ -2,7 +2,6 @@
 
 use super::builder::Builder;
 use super::edge::Edge;
-use super::upkeep::CLOCK_FEATURE;
 use super::warnings::Warning;
 use crate::expressions::Expression;
 use crate::logical::operator_plans::ProjectionPlan;
@@ -13,6 +12,7 @@ use crate::operators::clock_filter::{ClockFilter, can_follow_clock, is_volatile}
 use crate::operators::pipeline::Clocks;
 use crate::values::record::{Column, hidden_field};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::feature;
 
 /// A condition and its text.
 pub(super) type Condition = (Expression, String);
@@ -94,7 +94,7 @@ impl Builder<'_> {
             self.warn(upkeep, Warning::PinnedCondition(&text));
             return None;
         }
-        if !self.plan_version.allows(CLOCK_FEATURE) {
+        if !self.features.try_use(feature::CLOCK_CONDITION) {
             self.warn(upkeep, Warning::FirstPlanCondition(&text));
             return None;
         }

@@ -13,10 +13,9 @@ use crate::operators::clock_filter::is_volatile;
 use crate::operators::pipeline::Stage;
 use crate::values::record::{Column, HIDDEN};
 use hstream_query::engine::{Context, Query, Source, SqlError};
+use hstream_query::internal::feature;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-
-const FEATURE: &str = "a copy of a view with only the needed columns";
 
 /// The name of a view, and the columns of its copy. `None` stands for all.
 pub(crate) type CopiedView = (String, Option<Vec<String>>);
@@ -43,7 +42,7 @@ pub(crate) fn copied_columns(query: &Query, context: &Context) -> Result<Vec<Cop
     for ((name, source), read) in query.sources.iter().zip(&context.sources).zip(read) {
         let Source::View { query: view, context: view_context } = source else { continue };
         let mut blocks = binding::blocks(view, view_context, Purpose::View)?;
-        let read = read.filter(|read| !context.needs_first_plan && can_narrow(&blocks, read));
+        let read = read.filter(|read| context.rules().plans_with_features && can_narrow(&blocks, read));
         read.iter().for_each(|read| narrow(&mut blocks, read));
         copies.push((name.clone(), read.and_then(|_| blocks.root.columns())));
     }
@@ -59,7 +58,8 @@ impl Builder<'_> {
         plan: impl FnOnce(&mut Self, Blocks) -> Result<Edge, SqlError>,
     ) -> Result<Edge, SqlError> {
         let read = self.read_columns.get(source).cloned().flatten();
-        let Some(read) = read.filter(|read| can_narrow(&blocks, read) && self.plan_version.allows(FEATURE))
+        let Some(read) =
+            read.filter(|read| can_narrow(&blocks, read) && self.features.try_use(feature::NARROW_COPY))
         else {
             return plan(self, blocks);
         };

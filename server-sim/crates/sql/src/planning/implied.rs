@@ -13,7 +13,7 @@ use crate::values::{Type, Value, json};
 const MAX_PASSED_TESTS: usize = 256;
 /// A longer `OR` is not analysed.
 const MAX_BRANCHES: usize = 256;
-/// The text of a `WHERE` that the statement does not have.
+/// The label of a filter that the planner derived.
 pub(super) const JOIN_CONDITION: &str = "the join condition";
 
 fn has_operation(expression: &Expression, test: &impl Fn(&Operation) -> bool) -> bool {

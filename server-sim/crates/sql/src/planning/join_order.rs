@@ -1,7 +1,7 @@
 //! Orders the tables of a `SELECT` so that an equality connects each with the earlier ones.
 //!
 //! The order depends only on the statement and its declarations, because it is part of the stored state of a continuous query.
-//! A change to these rules needs a new [plan version](crate::logical::plan_version).
+//! A change to these rules needs a new [feature](crate::logical::feature_use).
 
 use super::builder::Builder;
 use super::implied::{
@@ -13,6 +13,7 @@ use crate::logical::operator_plans::JoinKind;
 use crate::logical::query::{Block, Join, Rows, Table};
 use crate::operators::node::Mode;
 use hstream_query::engine::{Context, Source};
+use hstream_query::internal::feature;
 use std::collections::BTreeSet;
 
 /// An equality between a value of one table and a value of others.
@@ -232,7 +233,7 @@ impl Builder<'_> {
             let before = self.join_graph(block, &conditions).cross_products(&written);
             let graph = self.join_graph(block, &factored(conditions, &block.owners));
             if graph.cross_products(&graph.best_order(start)) >= before
-                || !self.plan_version.allows("a reordered join")
+                || !self.features.try_use(feature::REORDERED_JOIN)
             {
                 return None;
             }

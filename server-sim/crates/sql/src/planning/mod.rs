@@ -32,6 +32,7 @@ use crate::operators::node::Mode;
 use crate::operators::pipeline::{Pipeline, Schedule};
 use builder::Graph;
 use hstream_query::engine::{Context, Query, SqlError};
+use hstream_query::internal::FeatureNames;
 
 /// The plan of a `SELECT` that runs once.
 pub(crate) struct Finite {
@@ -56,6 +57,7 @@ fn build(blocks: Blocks, context: &Context, mode: Mode) -> Result<Graph, SqlErro
         filters,
         ordered,
         second_plan_feature: None,
+        own_features: FeatureNames::new(),
         warnings: Vec::new(),
     };
     tables::plan(&mut graph, blocks, context, role, Vec::new())?;
@@ -74,13 +76,22 @@ pub(crate) fn continuous(blocks: Blocks, context: &Context) -> Result<(Pipeline,
     Ok((Pipeline::new(graph.stages), graph.schedule))
 }
 
-/// Names the first part of a continuous query that needs the [second plan](crate::logical::plan_version).
+/// Names the first [feature](crate::logical::feature_use) that a continuous query or one of its views uses.
 pub(crate) fn second_plan_feature(query: &Query, context: &Context) -> Option<&'static str> {
     let blocks = binding::blocks(query, context, Purpose::Stream).ok()?;
     match is_pipeline(&blocks, context) {
         true => build(blocks, context, Mode::Continuous).ok()?.second_plan_feature,
-        false => blocks.plan_version.feature(),
+        false => blocks.features.first(),
     }
+}
+
+/// Returns the names of features that a continuous query must store.
+pub(crate) fn used_features(query: &Query, context: &Context) -> Result<FeatureNames, SqlError> {
+    let blocks = binding::blocks(query, context, Purpose::Stream)?;
+    Ok(match is_pipeline(&blocks, context) {
+        true => build(blocks, context, Mode::Continuous)?.own_features,
+        false => blocks.features.names_to_store(),
+    })
 }
 
 /// Says where a continuous query can differ from its own `SELECT`, and how to avoid that.

@@ -5,7 +5,7 @@ use super::clock::Condition;
 use super::edge::{Edge, WindowField, selected_windows};
 use super::ordering::take_sort;
 use super::top::ColumnLimit;
-use super::upkeep::{CLOCK_FEATURE, has_clock_condition};
+use super::upkeep::has_clock_condition;
 use super::warnings::Warning;
 use super::windowing::{call_column, find_top};
 use crate::expressions::Expression;
@@ -23,6 +23,7 @@ use crate::operators::results::refused;
 use crate::operators::sort;
 use crate::values::record::{Column, hidden_field};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::feature;
 
 const MISPLACED_KEEP: &str = "KEEP is for a view of final results; TTL is for rows that can still change";
 const NO_APPEND_TIME: &str = "the rows of a view have no append time, so @time and windows by append time cannot read them: use a time column of the view";
@@ -157,7 +158,7 @@ impl Builder<'_> {
         let follows = || {
             upkeep.may_withdraw_groups
                 && has_clock_condition(having.as_ref())
-                && self.plan_version.allows(CLOCK_FEATURE)
+                && self.features.try_use(feature::CLOCK_CONDITION)
         };
         match may_end_view && !follows() {
             true => (None, true),
@@ -197,7 +198,7 @@ impl Builder<'_> {
         if is_view && is_windowed && grouping.keep.is_none() {
             self.warn(upkeep, Warning::DefaultKeep);
         } else if !is_view && grouping.window.is_some() && !asks_to_close && self.options.grace.is_none() {
-            let is_old = self.context.needs_first_plan && grouping.time.is_some();
+            let is_old = !self.context.rules().plans_with_features && grouping.time.is_some();
             self.warn(upkeep, if is_old { Warning::FirstPlanWindows } else { Warning::ClosedWindows });
         }
         // A view without GRACE accepts any order.

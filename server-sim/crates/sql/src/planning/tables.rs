@@ -71,10 +71,10 @@ pub(super) fn plan(
     let is_finite = graph.mode == Mode::Finite;
     let has_slots = !is_finite && (role != Role::ViewCopy || is_pipeline(&blocks, context));
     // A view and its copies must agree on this, so it depends only on the binder.
-    let is_optimised = is_finite || blocks.plan_version.feature().is_some();
+    let is_optimised = is_finite || blocks.features.first().is_some();
     let read_columns = read_columns(&mut blocks);
     upkeep::prepare(&mut blocks, context, role);
-    let Blocks { subqueries, root, change_column, plan_version, table, .. } = blocks;
+    let Blocks { subqueries, root, change_column, features, table, .. } = blocks;
     let has_keys = subqueries
         .iter()
         .chain([&root])
@@ -86,7 +86,7 @@ pub(super) fn plan(
         updating_subqueries: updating_subqueries(&subqueries, context),
         graph,
         context,
-        plan_version,
+        features,
         names: root.select.query.sources.clone(),
         options: root.options,
         subqueries: subqueries.into_iter().map(Some).collect(),
@@ -99,7 +99,10 @@ pub(super) fn plan(
         Some(table) => builder.stored_table(table, role)?,
         None => builder.block(root, role, &[])?,
     };
-    builder.graph.second_plan_feature = builder.graph.second_plan_feature.or(builder.plan_version.feature());
+    builder.graph.second_plan_feature = builder.graph.second_plan_feature.or(builder.features.first());
+    if role != Role::ViewCopy {
+        builder.graph.own_features = builder.features.names_to_store();
+    }
     builder.graph.schedule.has_changing_results = edge.is_updating || role == Role::View;
     match change_column {
         Some(column) => {

@@ -6,8 +6,8 @@
 use super::join_tree::{Owners, is_padded, is_unnest, kind_of, sides_of, tables_of};
 use super::windowing::find_top;
 use crate::expressions::Expression;
+use crate::logical::feature_use::FeatureUse;
 use crate::logical::operator_plans::{Frame, JoinKind, OverFunction, Role};
-use crate::logical::plan_version::PlanVersion;
 use crate::logical::query::{Block, Blocks, Rows, Table, WindowCall};
 use crate::logical::select::{Grouping, Item, Select, SortKey, WINDOW};
 use crate::logical::upkeep::{Mark, Upkeep};
@@ -15,10 +15,10 @@ use crate::operators::clock_filter::{can_follow_clock, is_volatile};
 use crate::operators::over::MAX_UPDATED_FRAME_ROWS;
 use crate::values::Value;
 use crate::values::record::Column;
-use hstream_query::engine::{Context, Dialect, Source};
+use hstream_query::engine::{Context, Source};
+use hstream_query::internal::feature;
 use std::ops::Range;
 
-pub(super) const CLOCK_FEATURE: &str = "a view with a condition on NOW()";
 /// The `KEEP` of windows whose results count towards rows that are never evicted.
 const UNLIMITED_KEEP_MS: i64 = 36_500 * 86_400_000;
 
@@ -33,7 +33,7 @@ struct Flow {
 }
 
 /// Whether a view of one `SELECT` over one stream needs more than its `GROUP BY` operator.
-pub(super) fn needs_pipeline(Blocks { root, plan_version, .. }: &Blocks) -> bool {
+pub(super) fn needs_pipeline(Blocks { root, features, .. }: &Blocks) -> bool {
     let select = &root.select;
     let follows_clock = || {
         let is_windowed = select.grouping.as_ref().is_some_and(|grouping| grouping.window.is_some());
@@ -41,16 +41,16 @@ pub(super) fn needs_pipeline(Blocks { root, plan_version, .. }: &Blocks) -> bool
         in_having || !is_windowed && has_clock_condition(select.filter.as_ref())
     };
     select.query.is_view
-        && select.dialect >= Dialect::STANDARD
-        && (select.is_ranked() || follows_clock() && plan_version.allows(CLOCK_FEATURE))
+        && !select.rules.view_is_one_grouping
+        && (select.is_ranked() || follows_clock() && features.try_use(feature::CLOCK_CONDITION))
 }
 
 /// Sets the upkeep of each block of a view or of its copy.
 pub(super) fn prepare(blocks: &mut Blocks, context: &Context, role: Role) {
-    if !matches!(role, Role::View | Role::ViewCopy) || context.dialect < Dialect::STANDARD {
+    if !matches!(role, Role::View | Role::ViewCopy) || context.rules().view_is_one_grouping {
         return;
     }
-    let Blocks { subqueries, root, plan_version, .. } = blocks;
+    let Blocks { subqueries, root, features, .. } = blocks;
     let default_grace = root.options.grace;
     let mut all: Vec<&mut Block> = subqueries.iter_mut().chain([root]).collect();
     let (last, mut flows) = (all.len() - 1, Vec::new());
@@ -95,7 +95,7 @@ pub(super) fn prepare(blocks: &mut Blocks, context: &Context, role: Role) {
             && !pins_groups
             && can_stay_open(block, default_grace)
             && block.uses > 0
-            && plan_version.allows("a windowed subquery in a view without GRACE");
+            && features.try_use(feature::OPEN_WINDOWS);
         if let (true, Some(grouping)) = (stays_open, &mut block.select.grouping) {
             grouping.keep = grouping.keep.or(keep).or(spans.then_some(UNLIMITED_KEEP_MS));
             has_open_windows = true;
@@ -111,9 +111,9 @@ pub(super) fn prepare(blocks: &mut Blocks, context: &Context, role: Role) {
             has_open_windows: stays_open || ends_with_groups,
         };
         if block.is_joined() && !pins_rows {
-            defer_clock_conditions(block, pins_tables, plan_version);
+            defer_clock_conditions(block, pins_tables, features);
         }
-        mark_kept_tables(block, &tables, pins_tables, plan_version);
+        mark_kept_tables(block, &tables, pins_tables, features);
     }
     if has_open_windows {
         all[last].keep = None;
@@ -121,12 +121,12 @@ pub(super) fn prepare(blocks: &mut Blocks, context: &Context, role: Role) {
 }
 
 /// Takes the conditions on `NOW()` that cannot filter a single table out of `WHERE` and of inner joins.
-fn defer_clock_conditions(block: &mut Block, pins_tables: bool, plan_version: &PlanVersion) {
+fn defer_clock_conditions(block: &mut Block, pins_tables: bool, features: &FeatureUse) {
     let Block { select, tables, owners, .. } = block;
     let is_late = |condition: &mut Expression| {
         can_follow_clock(condition)
             && (pins_tables || only_table(condition, owners).is_none())
-            && plan_version.allows(CLOCK_FEATURE)
+            && features.try_use(feature::CLOCK_CONDITION)
     };
     let late = &mut select.view.late_conditions;
     if let Some((condition, _)) = &mut select.filter {
@@ -147,7 +147,7 @@ fn defer_clock_conditions(block: &mut Block, pins_tables: bool, plan_version: &P
 }
 
 /// Replaces each condition on `NOW()` over a changing table whose rows an outer join keeps with a [`Mark`].
-fn mark_kept_tables(block: &mut Block, flows: &[Flow], pins_tables: bool, plan_version: &PlanVersion) {
+fn mark_kept_tables(block: &mut Block, flows: &[Flow], pins_tables: bool, features: &FeatureUse) {
     let changes = |flow: Flow| !flow.is_append_only || flow.can_change && !pins_tables;
     let Block { select, tables, owners, .. } = block;
     for index in 1..tables.len() {
@@ -169,7 +169,7 @@ fn mark_kept_tables(block: &mut Block, flows: &[Flow], pins_tables: bool, plan_v
                 kept.iter().any(is_whole) && changes(flows[*table]) && !is_unnest(&tables[*table])
             };
             let table = only_table(condition, owners).filter(is_kept);
-            let Some(table) = table.filter(|_| plan_version.allows(CLOCK_FEATURE)) else { continue };
+            let Some(table) = table.filter(|_| features.try_use(feature::CLOCK_CONDITION)) else { continue };
             let (name, alias) = (format!("NOW {}", select.view.marks.len() + 1), &tables[table].alias);
             let mut own = std::mem::replace(condition, Expression::Column(select.columns.len()));
             let mut columns = Vec::new();

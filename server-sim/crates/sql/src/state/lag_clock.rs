@@ -1,4 +1,4 @@
-//! The event-time clock of release `bcdba41e`, for queries that chose the first dialect.
+//! The event-time clock of release 0.6 Views, for queries that chose the first dialect.
 //!
 //! Event time is the append time minus a lag, so it keeps running without rows. All times are in milliseconds.
 

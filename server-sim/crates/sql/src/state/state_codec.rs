@@ -8,7 +8,7 @@ use crate::values::interval::Interval;
 use crate::values::number::{finite, to_decimal, to_float};
 use crate::values::struct_codec::{varint, write_varint};
 use chrono::{DateTime, Datelike as _, NaiveDate, NaiveTime, Timelike as _};
-use hstream_query::engine::Dialect;
+use hstream_query::internal::StateFormat;
 use hstreamdb_proto::label;
 
 /// Type tags, the first byte of an encoded value.
@@ -30,13 +30,13 @@ mod tag {
     pub(super) const DECIMAL: u8 = 12;
 }
 
-/// Like [`write`], but only with the tags that the dialect knows.
-pub(crate) fn write_as(out: &mut Vec<u8>, value: &Value<'_>, dialect: Dialect) {
+/// Like [`write`], but only with the tags that the format knows.
+pub(crate) fn write_as(out: &mut Vec<u8>, value: &Value<'_>, format: StateFormat) {
     match value {
-        Value::Decimal(number) if dialect == Dialect::FIRST && !number.is_narrow() => {
+        Value::Decimal(number) if !format.has_exact_numbers() && !number.is_narrow() => {
             write_labelled(out, *number)
         }
-        Value::Decimal(number) if dialect == Dialect::FIRST && value.as_integer().is_none() => {
+        Value::Decimal(number) if !format.has_exact_numbers() && value.as_integer().is_none() => {
             write(out, &Value::Float(to_float(*number)));
         }
         _ => write(out, value),
@@ -51,7 +51,7 @@ pub(crate) fn write_exact(out: &mut Vec<u8>, value: &Value<'_>) {
     }
 }
 
-/// Writes a DECIMAL as the object with its type label. That is how release bcdba41e holds every DECIMAL, and ecff041c
+/// Writes a DECIMAL as the object with its type label. That is how release 0.6 Views holds every DECIMAL, and 0.6 Joins
 /// a wide one.
 pub(crate) fn write_labelled(out: &mut Vec<u8>, number: Decimal) {
     bytes(out, tag::JSON, format!(r#"{{"{}":"{number}"}}"#, label::name::DECIMAL).as_bytes());
@@ -241,12 +241,12 @@ mod tests {
             r#"{"$numberDecimal":"0.1234567890123456789"}"#
         );
         assert_eq!(through(&write_exact, "-12.10"), r#"{"$numberDecimal":"-12.10"}"#);
-        let first = |out: &mut Vec<u8>, value: &Value<'_>| write_as(out, value, Dialect::FIRST);
+        let first = |out: &mut Vec<u8>, value: &Value<'_>| write_as(out, value, StateFormat::Basic);
         assert_eq!(through(&first, "18446744073709551615"), "1.8446744073709552e19");
     }
 
     #[test]
-    fn decimals_have_the_bytes_of_ecff041c() {
+    fn decimals_have_the_bytes_of_release_0_6() {
         let labelled = |digits: &str| {
             let json = format!(r#"{{"$numberDecimal":"{digits}"}}"#);
             [&[6, json.len() as u8], json.as_bytes()].concat()
@@ -265,14 +265,14 @@ mod tests {
             let value = read(&mut stored.as_slice()).unwrap();
             assert_eq!((value.is_number(), value.to_text().as_ref()), (true, digits));
         }
-        let key = |digits: &str, dialect| {
+        let key = |digits: &str, format| {
             let mut out = Vec::new();
-            write_as(&mut out, &Value::Decimal(Decimal::parse(digits).unwrap()), dialect);
+            write_as(&mut out, &Value::Decimal(Decimal::parse(digits).unwrap()), format);
             out
         };
-        assert_eq!(key(&format!("{wide}00"), Dialect::STANDARD), labelled(wide));
-        assert_eq!(key(zeros, Dialect::STANDARD), key("100000000000", Dialect::STANDARD));
-        assert_eq!(key(zeros, Dialect::FIRST), labelled(zeros));
+        assert_eq!(key(&format!("{wide}00"), StateFormat::Exact), labelled(wide));
+        assert_eq!(key(zeros, StateFormat::Exact), key("100000000000", StateFormat::Exact));
+        assert_eq!(key(zeros, StateFormat::Basic), labelled(zeros));
     }
 
     proptest! {

@@ -26,7 +26,7 @@ const MAX_TIME_MS: i64 = 1 << 60;
 /// Stands for the shards without rows, until the runtime lists all shards.
 const UNKNOWN_SHARD: u64 = u64::MAX;
 /// In the stored state, this value of [`Shard::is_settled`] marks an entry that holds a [`Jump`]. The entry of its shard follows,
-/// and overwrites it in release ecff041c.
+/// and overwrites it in release 0.6 Joins.
 const JUMP_MARK: i64 = 2;
 /// A shard counts as a holdup once the newest row of another shard is this much later than its own.
 const MIN_REPORTED_SILENCE_MS: i64 = 2000;
@@ -173,8 +173,8 @@ impl Watermark {
         Watermark { delays_results, ..self }
     }
 
-    /// Creates a watermark with the rules of release bcdba41e.
-    pub(crate) fn of_first_release(grace: i64) -> Watermark {
+    /// Creates a watermark that follows a [`LagClock`].
+    pub(crate) fn with_lag_clock(grace: i64) -> Watermark {
         Watermark { lag_clock: Some(LagClock::default()), ..Watermark::new(grace, None) }
     }
 
@@ -407,7 +407,7 @@ impl Watermark {
 
 /// Encoding and decoding.
 impl Watermark {
-    /// The lag of event time behind append time, which is all that release bcdba41e stores.
+    /// The lag of event time behind append time, which is all that release 0.6 Views stores.
     pub(crate) fn lag(&self) -> Option<i64> {
         if let Some(clock) = &self.lag_clock {
             return clock.lag;
@@ -417,7 +417,7 @@ impl Watermark {
         lag.or(self.fallback.map(|(_, lag)| lag))
     }
 
-    /// Continues from a stored [`Watermark::lag`]. [`Watermark::restore`] follows, unless release bcdba41e has stored it.
+    /// Continues from a stored [`Watermark::lag`]. [`Watermark::restore`] follows, unless release 0.6 Views has stored it.
     pub(crate) fn restore_lag(&mut self, lag: i64) {
         if let Some(clock) = &mut self.lag_clock {
             clock.lag = Some(lag);

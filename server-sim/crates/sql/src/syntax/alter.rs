@@ -12,7 +12,7 @@ impl Cursor<'_> {
     /// Whether `ALTER … SET (` of a table, a view or a query is next.
     pub(super) fn is_set_hold(&self) -> bool {
         let kind = 1 + usize::from(is_word(self.peek(1), "MATERIALIZED"));
-        self.is_standard()
+        self.has_standard_syntax()
             && is_word(self.peek(0), "ALTER")
             && is_any_word(self.peek(kind), &["TABLE", "VIEW", "QUERY"])
             && is_word(self.peek(kind + 2), "SET")

@@ -64,7 +64,7 @@ fn parsed_kind(text: &str, dialect: Dialect) -> Option<StatementKind> {
         Statement::InsertSelect { .. } | Statement::Insert(_) => StatementKind::Insert,
         _ => StatementKind::Other,
     };
-    with_cursor(text, dialect, |cursor, _| cursor.statement().map(kind_of)).ok()
+    with_cursor(text, engine::Context::new(dialect).rules(), |cursor, _| cursor.statement().map(kind_of)).ok()
 }
 
 /// Checks that both tokenisers find the same code, strings and quoted names. They split operators and numbers differently.

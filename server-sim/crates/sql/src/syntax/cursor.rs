@@ -63,8 +63,8 @@ impl<'a> Cursor<'a> {
         Cursor { parser, hooks, source, expected: Vec::new(), depth: 0 }
     }
 
-    pub(super) fn is_standard(&self) -> bool {
-        self.hooks.is_standard
+    pub(super) fn standard_syntax(&self) -> bool {
+        self.hooks.standard_syntax
     }
 
     /// The index of the next token.
@@ -111,12 +111,12 @@ impl<'a> Cursor<'a> {
 
     /// Like [`Cursor::take`], for syntax that the first dialect lacks.
     pub(super) fn take_standard(&mut self, token: &'static str) -> bool {
-        self.is_standard() && self.take(token)
+        self.has_standard_syntax() && self.take(token)
     }
 
     /// Consumes words of the standard dialect if all of them are next. Error messages do not offer them.
     pub(super) fn take_words(&mut self, words: &[&str]) -> bool {
-        let is_next = self.is_standard()
+        let is_next = self.has_standard_syntax()
             && words.iter().enumerate().all(|(ahead, word)| is_word(self.peek(ahead), word));
         if is_next {
             self.skip(words.len());
@@ -189,10 +189,10 @@ impl<'a> Cursor<'a> {
         let next = self.peek(1);
         let is_last = matches!(next, Token::Comma | Token::RParen | Token::SemiColon | Token::EOF)
             || starts_clause(next);
-        // `0x1F` is not 0 with an alias.
+        // Do not parse `0x1F` as `0 AS x1F`.
         let is_in_number = self.source.is_attached(self.at())
             && matches!(self.parser.get_current_token().token, Token::Number(..));
-        let is_bare = self.is_standard()
+        let is_bare = self.has_standard_syntax()
             && matches!(self.peek(0), Token::Word(_))
             && !starts_clause(self.peek(0))
             && !is_in_number
@@ -237,7 +237,7 @@ impl<'a> Cursor<'a> {
     /// Expects the end of a statement. The first dialect requires a semicolon.
     pub(super) fn end_of_statement(&mut self) -> Result<(), SqlError> {
         match self.peek(0) {
-            Token::EOF if self.is_standard() => return Ok(()),
+            Token::EOF if self.has_standard_syntax() => return Ok(()),
             Token::EOF => {
                 return Err(self.refused("the text ends here: expected a \";\" at the end of a statement"));
             }

@@ -42,7 +42,7 @@ const STANDARD_LITERAL_TYPES: [&str; 6] = ["TIMESTAMPTZ", "DATETIME", "DECIMAL",
 /// The dialect for one statement.
 #[derive(Debug)]
 pub(super) struct Hooks {
-    pub(super) is_standard: bool,
+    pub(super) standard_syntax: bool,
     /// Whether the statement has the words of a `CASE` expression. Otherwise `case - 1` is about a column.
     has_case: bool,
     /// Whether `OVERLAY` is written with keywords instead of commas.
@@ -74,7 +74,7 @@ impl Dialect for Hooks {
         let is_predicate = |token: &Token, next: &Token| {
             let is_pattern = is_any_word(token, &["LIKE", "ILIKE", "RLIKE", "REGEXP"])
                 || (is_word(token, "SIMILAR") && is_word(next, "TO"));
-            is_any_word(token, &["BETWEEN", "IN"]) || (self.is_standard && is_pattern)
+            is_any_word(token, &["BETWEEN", "IN"]) || (self.standard_syntax && is_pattern)
         };
         Some(Ok(match token {
             Token::Eq | Token::DoubleEq | Token::Neq | Token::Spaceship => COMPARISON,
@@ -88,11 +88,11 @@ impl Dialect for Hooks {
             Token::Caret => POWER,
             _ if is_word(token, "OR") => OR,
             _ if is_word(token, "AND") => AND,
-            _ if is_word(token, "IS") && self.is_standard => IS,
+            _ if is_word(token, "IS") && self.standard_syntax => IS,
             _ if is_word(token, "IS") || is_predicate(token, next) => PREDICATE,
             _ if is_word(token, "NOT") && is_predicate(next, peek(parser, 2)) => PREDICATE,
-            _ if self.is_standard && is_word(token, "AT") && is_word(next, "TIME") => TIME_ZONE,
-            _ if self.is_standard && is_word(token, "OVERLAPS") && *next == Token::LParen => PREDICATE,
+            _ if self.standard_syntax && is_word(token, "AT") && is_word(next, "TIME") => TIME_ZONE,
+            _ if self.standard_syntax && is_word(token, "OVERLAPS") && *next == Token::LParen => PREDICATE,
             _ => 0,
         }))
     }
@@ -118,44 +118,44 @@ impl Dialect for Hooks {
     }
 
     fn supports_filter_during_aggregation(&self) -> bool {
-        self.is_standard
+        self.standard_syntax
     }
 
     fn supports_window_function_null_treatment_arg(&self) -> bool {
-        self.is_standard
+        self.standard_syntax
     }
 
     fn supports_named_fn_args_with_expr_name(&self) -> bool {
-        self.is_standard
+        self.standard_syntax
     }
 
     fn supports_named_fn_args_with_colon_operator(&self) -> bool {
-        self.is_standard
+        self.standard_syntax
     }
 
     fn supports_named_fn_args_with_assignment_operator(&self) -> bool {
-        self.is_standard
+        self.standard_syntax
     }
 
     fn supports_extract_comma_syntax(&self) -> bool {
-        self.is_standard
+        self.standard_syntax
     }
 
     fn supports_comma_separated_trim(&self) -> bool {
-        self.is_standard
+        self.standard_syntax
     }
 
     fn supports_bitwise_shift_operators(&self) -> bool {
-        self.is_standard
+        self.standard_syntax
     }
 }
 
 impl Hooks {
-    pub(super) fn new(tokens: &[TokenWithSpan], is_standard: bool) -> Hooks {
+    pub(super) fn new(tokens: &[TokenWithSpan], standard_syntax: bool) -> Hooks {
         let has = |word: &&str| tokens.iter().any(|token| is_word(&token.token, word));
         let attempts_left = Cell::new(tokens.len() * MAX_ATTEMPTS_PER_TOKEN);
         let (has_case, has_placing) = (["WHEN", "THEN", "END"].iter().all(has), has(&"PLACING"));
-        Hooks { is_standard, has_case, has_placing, attempts_left, subqueries: RefCell::default() }
+        Hooks { standard_syntax, has_case, has_placing, attempts_left, subqueries: RefCell::default() }
     }
 
     /// Parses an operand with its prefix and postfix operators.
@@ -216,14 +216,14 @@ impl Hooks {
 
     fn operand(&self, parser: &mut Parser<'_>) -> Parsed {
         match peek(parser, 0) {
-            _ if self.is_standard
+            _ if self.standard_syntax
                 && parser.get_current_token().token == Token::LParen
                 && is_query(parser, 0) =>
             {
                 self.skip_subquery(parser, subquery::VALUE)
             }
             token
-                if self.is_standard
+                if self.standard_syntax
                     && is_word(token, "EXISTS")
                     && *peek(parser, 1) == Token::LParen
                     && is_query(parser, 2) =>
@@ -243,7 +243,7 @@ impl Hooks {
             | Token::SingleQuotedString(_)
             | Token::HexStringLiteral(_)
             | Token::Placeholder(_) => parser.parse_value().map(Expr::Value),
-            Token::Colon if self.is_standard && bare(peek(parser, 1)).is_some() => {
+            Token::Colon if self.standard_syntax && bare(peek(parser, 1)).is_some() => {
                 let span = parser.next_token().span;
                 Ok(Expr::Value(Value::Placeholder(format!(":{}", name(parser)?.value)).with_span(span)))
             }
@@ -277,9 +277,11 @@ impl Hooks {
         let word = bare(token).map(str::to_ascii_uppercase).unwrap_or_default();
         let is_string = matches!(next, Token::SingleQuotedString(_));
         let has_zone = is_any_word(next, &["WITH", "WITHOUT"]) && is_word(peek(parser, 2), "TIME");
-        let is_literal = match self.is_standard {
+        let is_literal = match self.standard_syntax {
             true if is_any_word(token, &STANDARD_LITERAL_TYPES) => is_string,
-            is_standard => is_any_word(token, &LITERAL_TYPES) && (is_string || (is_standard && has_zone)),
+            standard_syntax => {
+                is_any_word(token, &LITERAL_TYPES) && (is_string || (standard_syntax && has_zone))
+            }
         };
         if is_literal {
             let (data_type, value) = (parser.parse_data_type()?, parser.parse_value()?);
@@ -288,7 +290,7 @@ impl Hooks {
         let is_count = |token: &Token| matches!(token, Token::Number(..) | Token::SingleQuotedString(_));
         let is_interval = is_count(next)
             || (*next == Token::Minus && is_count(peek(parser, 2)))
-            || (self.is_standard && matches!(next, Token::LParen | Token::Placeholder(_)));
+            || (self.standard_syntax && matches!(next, Token::LParen | Token::Placeholder(_)));
         let is_case = begins_operand(next) && !is_word(next, "WITH")
             || (self.has_case && matches!(next, Token::Minus | Token::Plus | Token::LBracket));
         match word.as_str() {
@@ -296,7 +298,7 @@ impl Hooks {
                 parser.advance_token();
                 self.interval(parser)
             }
-            "CASE" if self.is_standard && is_case => {
+            "CASE" if self.standard_syntax && is_case => {
                 parser.advance_token();
                 parser.parse_case_expr()
             }
@@ -305,7 +307,7 @@ impl Hooks {
             {
                 refuse(parser, "lambda functions are not supported")
             }
-            "ARRAY" if self.is_standard && *next == Token::LBracket => {
+            "ARRAY" if self.standard_syntax && *next == Token::LBracket => {
                 parser.advance_token();
                 array(parser)
             }
@@ -314,7 +316,7 @@ impl Hooks {
             "TRUE" | "FALSE" => {
                 Ok(Expr::Value(Value::Boolean(word == "TRUE").with_span(parser.next_token().span)))
             }
-            _ if self.is_standard && TIME_FUNCTIONS.contains(&word.as_str()) => {
+            _ if self.standard_syntax && TIME_FUNCTIONS.contains(&word.as_str()) => {
                 let name = name(parser)?;
                 parser.parse_time_functions(ObjectName::from(vec![name]))
             }
@@ -329,13 +331,13 @@ impl Hooks {
     }
 
     fn call(&self, word: &str, parser: &mut Parser<'_>) -> Parsed {
-        if self.is_standard && matches!(word, "SUBSTRING" | "SUBSTR") {
+        if self.standard_syntax && matches!(word, "SUBSTRING" | "SUBSTR") {
             return parser.parse_substring();
         }
         let name = name(parser)?;
         match word {
             "CAST" => parser.parse_cast_expr(CastKind::Cast),
-            _ if !self.is_standard => parser.parse_function(ObjectName::from(vec![name])),
+            _ if !self.standard_syntax => parser.parse_function(ObjectName::from(vec![name])),
             "TRY_CAST" | "SAFE_CAST" => parser.parse_cast_expr(CastKind::TryCast),
             "EXTRACT" => parser.parse_extract_expr(),
             "POSITION" => parser.parse_position_expr(name),
@@ -351,16 +353,16 @@ impl Hooks {
         let is_negative = parser.consume_token(&Token::Minus);
         let is_string = matches!(peek(parser, 0), Token::SingleQuotedString(_) | Token::Placeholder(_));
         let count = self.operand(parser)?;
-        let units = units(self.is_standard);
+        let units = units(self.standard_syntax);
         let unit = bare(peek(parser, 0)).and_then(interval_unit).filter(|unit| units.contains(unit));
         match unit {
             Some(_) => parser.advance_token(),
-            None if self.is_standard && is_string => {}
+            None if self.standard_syntax && is_string => {}
             None => return parser.expected_ref(&listed(units), parser.peek_token_ref()),
         }
         let next = (peek(parser, 0), peek(parser, 1), peek(parser, 2));
         let has_precision = matches!(next, (Token::LParen, Token::Number(..), Token::RParen));
-        let leading_precision = match self.is_standard && unit.is_some() && has_precision {
+        let leading_precision = match self.standard_syntax && unit.is_some() && has_precision {
             true => parser.parse_optional_precision()?,
             false => None,
         };

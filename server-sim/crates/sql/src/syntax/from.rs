@@ -133,7 +133,7 @@ impl Cursor<'_> {
 
     /// Whether a parenthesis is next that contains tables, rather than a query or `VALUES`.
     fn is_parenthesised_join(&self) -> bool {
-        if !self.is_standard() || *self.peek(0) != Token::LParen || is_word(self.peek(1), "VALUES") {
+        if !self.has_standard_syntax() || *self.peek(0) != Token::LParen || is_word(self.peek(1), "VALUES") {
             return false;
         }
         if !self.is_query() {
@@ -163,8 +163,8 @@ impl Cursor<'_> {
         let has_lateral = (is_function || *self.peek(1) == Token::LParen) && self.take_words(&["LATERAL"]);
         let is_lateral = has_lateral && !is_function;
         let is_call = *self.peek(1) == Token::LParen;
-        let is_series = is_call && self.is_standard() && is_word(self.peek(0), SERIES);
-        let (rows, window) = if self.is_standard() && *self.peek(0) == Token::LParen {
+        let is_series = is_call && self.has_standard_syntax() && is_word(self.peek(0), SERIES);
+        let (rows, window) = if self.has_standard_syntax() && *self.peek(0) == Token::LParen {
             (self.rows_in_parentheses()?, None)
         } else if is_series || (is_call && self.take_words(&["UNNEST"])) {
             let array = Box::new(if is_series { self.expression()? } else { self.unnest_argument()? });
@@ -181,7 +181,7 @@ impl Cursor<'_> {
             (Rows::Named(self.resource("a stream")?), None)
         };
         let has_columns = (!matches!(rows, Rows::Named(_))
-            || (self.is_standard() && !starts_clause(self.peek(0))))
+            || (self.has_standard_syntax() && !starts_clause(self.peek(0))))
             && bare(self.peek(0)).is_some()
             && *self.peek(1) == Token::LParen
             && !is_any_word(
@@ -191,7 +191,7 @@ impl Cursor<'_> {
             && !(is_any_word(self.peek(0), &["INTERSECT", "EXCEPT"]) && self.is_member_ahead());
         let mut alias = if has_columns { Some(self.name("a name")?) } else { self.alias()? };
         let mut columns =
-            if alias.is_some() && self.is_standard() { self.column_names()? } else { Vec::new() };
+            if alias.is_some() && self.has_standard_syntax() { self.column_names()? } else { Vec::new() };
         if is_series && columns.is_empty() {
             columns.push(alias.get_or_insert_with(|| SERIES.to_owned()).clone());
         }
@@ -277,7 +277,7 @@ impl Cursor<'_> {
         if matches!(self.peek(1), Token::Word(_)) {
             self.take_words(&["TABLE"]);
         }
-        let rows = match self.is_standard() && *self.peek(0) == Token::LParen {
+        let rows = match self.has_standard_syntax() && *self.peek(0) == Token::LParen {
             true => self.rows_in_parentheses()?,
             false => Rows::Named(self.resource("a stream")?),
         };

@@ -59,7 +59,7 @@ impl Cursor<'_> {
 
     fn is_grouping_sets(&self) -> bool {
         let (first, second) = (self.peek(0), self.peek(1));
-        self.is_standard()
+        self.has_standard_syntax()
             && ((is_any_word(first, &["ROLLUP", "CUBE"]) && *second == Token::LParen)
                 || (is_word(first, "GROUPING") && is_word(second, "SETS"))
                 || (*first == Token::LParen && *second == Token::RParen))
@@ -109,7 +109,7 @@ impl Cursor<'_> {
     fn grouping_values(&mut self, values: &mut Vec<Located>) -> Result<Vec<usize>, SqlError> {
         let (first, value) = (values.len(), self.expression()?);
         match value.expr {
-            Expr::Tuple(parts) if self.is_standard() => {
+            Expr::Tuple(parts) if self.has_standard_syntax() => {
                 let parts = parts.into_iter().zip(self.source.arguments(value.tokens.start - 1));
                 values.extend(parts.map(|(expr, tokens)| Located { expr, tokens }));
             }

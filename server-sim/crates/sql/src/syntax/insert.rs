@@ -35,7 +35,7 @@ impl Cursor<'_> {
             Some(columns)
         };
         let row = |cursor: &mut Self| cursor.inserted_row(columns.is_some());
-        let rows = if self.is_standard() { self.list(row)? } else { vec![row(self)?] };
+        let rows = if self.has_standard_syntax() { self.list(row)? } else { vec![row(self)?] };
         if is_word(self.peek(0), "ON") || is_word(self.peek(0), "RETURNING") {
             return Err(self.refused(
                 "ON CONFLICT and RETURNING are not supported: INSERT appends to a stream, and replaces the row of a table",
@@ -53,7 +53,7 @@ impl Cursor<'_> {
             matches!(next.as_str(), "," | ";" | "" | "ON" | "RETURNING")
         };
         if has_columns
-            || (self.is_standard() && *self.peek(0) == Token::LParen && !self.is_query() && is_list())
+            || (self.has_standard_syntax() && *self.peek(0) == Token::LParen && !self.is_query() && is_list())
         {
             return Ok((at, self.parenthesised(Self::expression)?));
         }

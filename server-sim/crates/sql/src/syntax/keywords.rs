@@ -72,8 +72,8 @@ pub(super) fn is_prefix(token: &Token) -> bool {
     matches!(token, Token::Minus | Token::LBracket)
 }
 
-pub(super) fn units(is_standard: bool) -> &'static [&'static str] {
-    if is_standard { &UNITS } else { &UNITS[..7] }
+pub(super) fn units(standard_syntax: bool) -> &'static [&'static str] {
+    if standard_syntax { &UNITS } else { &UNITS[..7] }
 }
 
 /// The unit of intervals that a word names, in the singular or the plural.
@@ -83,7 +83,7 @@ pub(crate) fn interval_unit(word: &str) -> Option<&'static str> {
 }
 
 /// Turns keywords into names where `sqlparser` would take them as keywords before it asks the dialect for an operand.
-pub(super) fn mark_names(tokens: &mut [TokenWithSpan], is_standard: bool) {
+pub(super) fn mark_names(tokens: &mut [TokenWithSpan], standard_syntax: bool) {
     for index in 0..tokens.len() {
         let at = |index: Option<usize>| {
             index.and_then(|index| tokens.get(index)).map_or(&Token::EOF, |at| &at.token)
@@ -92,13 +92,13 @@ pub(super) fn mark_names(tokens: &mut [TokenWithSpan], is_standard: bool) {
         let Token::Word(word) = token else { continue };
         let is_modifier = *previous == Token::LParen && begins_operand(next);
         let is_keyword = match word.keyword {
-            _ if !is_standard && !is_any_word(token, &FIRST_KEYWORDS) => false,
+            _ if !standard_syntax && !is_any_word(token, &FIRST_KEYWORDS) => false,
             Keyword::ANY | Keyword::SOME | Keyword::UNNEST => *next == Token::LParen,
             Keyword::ALL => *next == Token::LParen || is_modifier,
             Keyword::DISTINCT => {
                 is_modifier
                     || is_word(next, "FROM")
-                    || (is_standard && *previous == Token::LParen && is_prefix(next))
+                    || (standard_syntax && *previous == Token::LParen && is_prefix(next))
             }
             Keyword::BOTH | Keyword::LEADING | Keyword::TRAILING => is_modifier || is_word(next, "FROM"),
             Keyword::WITH => is_modifier || is_any_word(next, &["TIME", "LOCAL"]),

@@ -61,7 +61,10 @@ const STANDARD_SYMBOLS: [(&str, Token); 16] = [
 ];
 
 /// Tokenises a statement and skips comments. The last token is [`Token::EOF`].
-pub(super) fn tokens(text: &str, is_standard: bool) -> Result<(Vec<TokenWithSpan>, Source<'_>), SqlError> {
+pub(super) fn tokens(
+    text: &str,
+    standard_syntax: bool,
+) -> Result<(Vec<TokenWithSpan>, Source<'_>), SqlError> {
     if text.len() > MAX_BYTES {
         let message = format!("the text has {} bytes, but the limit is {MAX_BYTES}", text.len());
         return Err(SqlError { class: "Parse", at: None, text: message });
@@ -69,15 +72,15 @@ pub(super) fn tokens(text: &str, is_standard: bool) -> Result<(Vec<TokenWithSpan
     let (mut tokens, mut ranges, mut start, mut question_marks) = (Vec::new(), Vec::new(), 0, 0);
     while let Some(first) = text[start..].chars().next() {
         let rest = &text[start..];
-        if first.is_whitespace() || (is_standard && first == '\u{feff}') {
+        if first.is_whitespace() || (standard_syntax && first == '\u{feff}') {
             start += first.len_utf8();
         } else if rest.starts_with("//") || rest.starts_with("--") {
-            start += rest.find(|c| c == '\n' || (is_standard && c == '\r')).unwrap_or(rest.len());
+            start += rest.find(|c| c == '\n' || (standard_syntax && c == '\r')).unwrap_or(rest.len());
         } else if let Some(comment) = rest.strip_prefix("/*") {
             start +=
                 comment.find("*/").ok_or_else(|| error_at(text, start, "this comment is not closed"))? + 4;
         } else {
-            let standard = is_standard.then(|| standard_token(rest, first)).flatten();
+            let standard = standard_syntax.then(|| standard_token(rest, first)).flatten();
             let found = standard.unwrap_or_else(|| token(rest, first));
             let (mut token, length) = found.map_err(|message| error_at(text, start, &message))?;
             // No string can follow a placeholder, so `a ? 'b'` is an operator.
@@ -206,16 +209,16 @@ fn escaped(text: &str) -> Found {
 }
 
 /// Reads a number such as `7`, `7.5` or `1e-9`. The standard dialect also has `.5`, `7.` and `1_000`.
-fn number(text: &str, is_standard: bool) -> (Token, usize) {
+fn number(text: &str, standard_syntax: bool) -> (Token, usize) {
     let bytes = text.as_bytes();
     let is_digit = |at: usize| bytes.get(at).is_some_and(u8::is_ascii_digit);
     let digits = |from: usize| {
         let is_separator =
-            |at: usize| is_standard && at > from && bytes.get(at) == Some(&b'_') && is_digit(at + 1);
+            |at: usize| standard_syntax && at > from && bytes.get(at) == Some(&b'_') && is_digit(at + 1);
         (from..text.len()).find(|at| !is_digit(*at) && !is_separator(*at)).unwrap_or(text.len())
     };
     let mut end = digits(0);
-    if text[end..].starts_with('.') && (is_standard || is_digit(end + 1)) {
+    if text[end..].starts_with('.') && (standard_syntax || is_digit(end + 1)) {
         end = digits(end + 1);
     }
     if text[end..].starts_with(['e', 'E']) {
@@ -231,8 +234,8 @@ fn number(text: &str, is_standard: bool) -> (Token, usize) {
 mod tests {
     use super::*;
 
-    fn shown(text: &str, is_standard: bool) -> String {
-        let (tokens, source) = tokens(text, is_standard).unwrap();
+    fn shown(text: &str, standard_syntax: bool) -> String {
+        let (tokens, source) = tokens(text, standard_syntax).unwrap();
         (0..tokens.len() - 1).map(|token| source.token(token)).collect::<Vec<_>>().join(" ")
     }
 
@@ -268,11 +271,11 @@ mod tests {
 
     #[test]
     fn tokens_need_no_spaces() {
-        for is_standard in [false, true] {
-            assert_eq!(shown("select*from s;", is_standard), "select * from s ;");
-            assert_eq!(shown("a->>'b'::INTEGER-1.5e3", is_standard), "a ->> 'b' :: INTEGER - 1.5e3");
-            assert_eq!(shown("a[1:2].b<-1 1e", is_standard), "a [ 1 : 2 ] . b < - 1 1 e");
-            assert_eq!(shown("größe<>@key", is_standard), "größe <> @key");
+        for standard_syntax in [false, true] {
+            assert_eq!(shown("select*from s;", standard_syntax), "select * from s ;");
+            assert_eq!(shown("a->>'b'::INTEGER-1.5e3", standard_syntax), "a ->> 'b' :: INTEGER - 1.5e3");
+            assert_eq!(shown("a[1:2].b<-1 1e", standard_syntax), "a [ 1 : 2 ] . b < - 1 1 e");
+            assert_eq!(shown("größe<>@key", standard_syntax), "größe <> @key");
         }
         assert_eq!(shown("a||.5+1_000*7.>$1", true), "a || .5 + 1_000 * 7. > $1");
     }

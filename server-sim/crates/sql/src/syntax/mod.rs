@@ -36,7 +36,8 @@ pub(crate) use unsupported::SUBQUERIES;
 use crate::expressions::MAX_LEVELS;
 use cursor::Cursor;
 use dialect::Hooks;
-use hstream_query::engine::{Dialect, SqlError};
+use hstream_query::engine::SqlError;
+use hstream_query::internal::Rules;
 
 /// Stack space for one level of nesting, in the parser and in the binder.
 const STACK_BYTES_PER_LEVEL: usize = if cfg!(debug_assertions) { 256 << 10 } else { 32 << 10 };
@@ -46,14 +47,13 @@ const STACK_BYTES_PER_TOKEN: usize = 1 << 10;
 /// Calls `read` with a cursor at the start of a text, on a stack that is large enough. Syntax trees must not outlive the call.
 pub(crate) fn with_cursor<T>(
     text: &str,
-    dialect: Dialect,
+    Rules { standard_syntax, .. }: Rules,
     read: impl FnOnce(&mut Cursor<'_>, &Source<'_>) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {
-    let is_standard = dialect >= Dialect::STANDARD;
-    let (mut tokens, source) = lexer::tokens(text, is_standard)?;
-    keywords::mark_names(&mut tokens, is_standard);
+    let (mut tokens, source) = lexer::tokens(text, standard_syntax)?;
+    keywords::mark_names(&mut tokens, standard_syntax);
     let stack = tokens.len().min(MAX_LEVELS + query::MAX_DEPTH) * STACK_BYTES_PER_LEVEL
         + tokens.len() * STACK_BYTES_PER_TOKEN;
-    let hooks = Hooks::new(&tokens, is_standard);
+    let hooks = Hooks::new(&tokens, standard_syntax);
     stacker::maybe_grow(stack, stack, || read(&mut Cursor::new(&hooks, tokens, &source), &source))
 }

@@ -19,10 +19,11 @@ impl Cursor<'_> {
 
     /// Whether a query starts this many tokens ahead.
     pub(super) fn is_query_at(&self, mut ahead: usize) -> bool {
-        while self.is_standard() && ahead < MAX_DEPTH && *self.peek(ahead) == Token::LParen {
+        while self.has_standard_syntax() && ahead < MAX_DEPTH && *self.peek(ahead) == Token::LParen {
             ahead += 1;
         }
-        is_word(self.peek(ahead), "SELECT") || (self.is_standard() && is_word(self.peek(ahead), "WITH"))
+        is_word(self.peek(ahead), "SELECT")
+            || (self.has_standard_syntax() && is_word(self.peek(ahead), "WITH"))
     }
 
     /// Parses `[WITH …] SELECT … [UNION …] [ORDER BY …] [EMIT …] [WITH (…)]`.
@@ -54,7 +55,7 @@ impl Cursor<'_> {
     }
 
     pub(super) fn member(&mut self) -> Result<Select, SqlError> {
-        if self.is_standard() && *self.peek(0) == Token::LParen {
+        if self.has_standard_syntax() && *self.peek(0) == Token::LParen {
             self.skip(1);
             let select = self.select()?;
             return self.expect(")").map(|()| *select);

@@ -44,7 +44,7 @@ impl Cursor<'_> {
         }
         if self.take("FROM") {
             select.from = Some(self.from(&mut select.options)?);
-        } else if !self.is_standard() || !self.follows_select_list() {
+        } else if !self.has_standard_syntax() || !self.follows_select_list() {
             self.refuse(&CLAUSES)?;
             return Err(self.unexpected());
         }
@@ -64,7 +64,7 @@ impl Cursor<'_> {
         if self.take_words(&["QUALIFY"]) {
             select.qualify = Some(self.expression()?);
         }
-        if self.is_standard() {
+        if self.has_standard_syntax() {
             self.move_unnest(&mut select)?;
         }
         Ok(select)

@@ -31,7 +31,7 @@ impl Cursor<'_> {
     /// Parses members and the operators between them. `INTERSECT` binds more tightly than the others.
     pub(super) fn set_operations(&mut self) -> Result<Select, SqlError> {
         let (start, chain) = (self.at(), &mut Chain::default());
-        let is_wrapped = self.is_standard() && *self.peek(0) == Token::LParen;
+        let is_wrapped = self.has_standard_syntax() && *self.peek(0) == Token::LParen;
         let (mut members, mut is_distinct) = (vec![self.intersection(chain)?], false);
         loop {
             if self.take_standard("UNION") {

@@ -82,7 +82,9 @@ impl Cursor<'_> {
         }
         if self.take("TERMINATE") {
             // ksqlDB omits the word QUERY.
-            if !self.is_standard() || matches!(self.peek(1), Token::Word(_)) || is_word(self.peek(0), "QUERY")
+            if !self.has_standard_syntax()
+                || matches!(self.peek(1), Token::Word(_))
+                || is_word(self.peek(0), "QUERY")
             {
                 self.expect("QUERY")?;
             }
@@ -172,16 +174,19 @@ impl Cursor<'_> {
         }
         let name = self.resource(if kind == Kind::View { "a view" } else { "a stream" })?;
         let columns = match (self.peek(0), kind) {
-            (Token::LParen, Kind::Stream) if self.is_standard() && !or_replace => Some(self.column_list()?),
+            (Token::LParen, Kind::Stream) if self.has_standard_syntax() && !or_replace => {
+                Some(self.column_list()?)
+            }
             (Token::LParen, Kind::Stream) if or_replace => {
                 return Err(self.refused("OR REPLACE is for queries: ALTER STREAM changes declared columns"));
             }
             (Token::LParen, Kind::Stream) => return Err(self.unexpected()),
             _ => None,
         };
-        let has_names = kind == Kind::View && self.is_standard() && *self.peek(0) == Token::LParen;
+        let has_names = kind == Kind::View && self.has_standard_syntax() && *self.peek(0) == Token::LParen;
         let names = if has_names { Some(self.parenthesised(Self::column_name)?) } else { None };
-        let options = if kind == Kind::Stream || self.is_standard() { self.options()? } else { Vec::new() };
+        let options =
+            if kind == Kind::Stream || self.has_standard_syntax() { self.options()? } else { Vec::new() };
         let mut select = match self.take("AS") {
             true if columns.is_some() => {
                 let message = "a stream with AS SELECT has no column list: create the stream, then use INSERT INTO … SELECT";

@@ -19,13 +19,13 @@ use crate::syntax::subquery::{self, Test};
 use crate::values::record::Column;
 use crate::values::{Type, Types};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::feature;
 use sqlparser::ast::{BinaryOperator, Expr};
 use std::collections::HashMap;
 use std::ops::Range;
 
 /// Maximum number of outer columns that one subquery reads.
 const MAX_OUTER_COLUMNS: usize = 64;
-const FEATURE: &str = "this form of subquery";
 
 /// Returns the table of a subquery in a test, if its conditions can be those of a join.
 fn joinable<'s>(select: &'s ast::Select, test: &Test<'_>) -> Option<&'s ast::Table> {
@@ -129,7 +129,7 @@ impl Binder<'_> {
     }
 
     fn defer(&mut self, at: usize, resolved: Resolved) -> Result<(), SqlError> {
-        self.needs_second_plan(at, FEATURE)?;
+        self.require(at, feature::SUBQUERY)?;
         self.placeholders.needs_rewrite = true;
         self.scope.deferred.insert(at, resolved);
         Ok(())
@@ -153,7 +153,7 @@ impl Binder<'_> {
         let has_better_plan = self.reads_only_tables
             || !select.grouping_sets.is_empty()
             || self.is_beside_aggregates(at, select);
-        is_value && has_one_row && !(has_better_plan && self.plan_version.allows(FEATURE))
+        is_value && has_one_row && !(has_better_plan && self.features.try_use(feature::SUBQUERY))
     }
 
     /// Whether a subquery is in an expression over the one group of a `SELECT` without `GROUP BY`.
@@ -288,7 +288,7 @@ impl Binder<'_> {
         {
             return Ok(Vec::new());
         }
-        self.needs_second_plan(at, FEATURE)?;
+        self.require(at, feature::SUBQUERY)?;
         self.placeholders.needs_rewrite = true;
         Ok(vec![self.placeholder(at, Form::Lateral, rows, Vec::new())?])
     }

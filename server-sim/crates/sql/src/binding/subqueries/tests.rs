@@ -53,7 +53,7 @@ fn the_forms_of_the_first_plan_need_no_second_one() {
         "SELECT s.id FROM s WHERE s.a IN (SELECT w + 1 AS x FROM u WHERE x > 0)",
     ] {
         let [old, new] = [&first, &context(SchemaKind::View)].map(|context| bound(select, context).unwrap());
-        assert_eq!(new.plan_version.feature(), None, "{select}");
+        assert_eq!(new.features.first(), None, "{select}");
         assert_eq!(format!("{:?}", (old.subqueries, old.root)), format!("{:?}", (new.subqueries, new.root)));
     }
     for select in [
@@ -64,10 +64,7 @@ fn the_forms_of_the_first_plan_need_no_second_one() {
         "SELECT id FROM t NATURAL JOIN u",
         "SELECT a FROM t AS x (a)",
     ] {
-        assert!(
-            bound(select, &context(SchemaKind::View)).unwrap().plan_version.feature().is_some(),
-            "{select}"
-        );
+        assert!(bound(select, &context(SchemaKind::View)).unwrap().features.first().is_some(), "{select}");
         assert!(refusal(select, &first).contains("earlier release"), "{select}");
     }
 }

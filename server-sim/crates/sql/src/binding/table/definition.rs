@@ -4,7 +4,7 @@ use super::row_expression::{is_volatile, over_table};
 use crate::binding::options::{Configurable, is_unlimited_time};
 use crate::binding::scope::Binder;
 use crate::expressions::Expression;
-use crate::logical::plan_version::PlanVersion;
+use crate::logical::feature_use::FeatureUse;
 use crate::logical::query::Blocks;
 use crate::logical::table::{TableColumn, TablePlan};
 use crate::syntax::ast::{Located, Setting};
@@ -14,8 +14,8 @@ use crate::syntax::{HOLD_RECORDS, Source, with_cursor};
 use crate::values::Type;
 use crate::values::declared::DeclaredColumn;
 use chrono::Utc;
-use hstream_query::engine::{Context, Dialect, Options, Query, SqlError};
-use hstream_query::internal::{Schema, SchemaKind};
+use hstream_query::engine::{Context, Options, Query, SqlError};
+use hstream_query::internal::{Rules, Schema, SchemaKind, feature};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,8 +34,8 @@ pub(crate) fn plan(text: &str) -> Result<TablePlan, SqlError> {
 
 /// Binds the query of a table. The root block selects the table's columns.
 pub(crate) fn blocks(query: &Query, context: &Context) -> Result<Blocks, SqlError> {
-    let (table, plan_version) = (plan(&query.text)?, PlanVersion::new(context));
-    if !plan_version.allows("a table") {
+    let (table, features) = (plan(&query.text)?, FeatureUse::new(context));
+    if !features.try_use(feature::TABLE) {
         return Err(SqlError {
             class: "Bind",
             at: None,
@@ -45,7 +45,7 @@ pub(crate) fn blocks(query: &Query, context: &Context) -> Result<Blocks, SqlErro
     let columns: Vec<String> = table.schema.columns.iter().map(|column| quoted(&column.name)).collect();
     let mut blocks = over_table(&table, &columns.join(", "), "", "")?;
     blocks.root.select.query = query.clone();
-    (blocks.plan_version, blocks.table) = (plan_version, Some(table));
+    (blocks.features, blocks.table) = (features, Some(table));
     Ok(blocks)
 }
 
@@ -58,7 +58,7 @@ pub(super) fn with_definition<T>(
     text: &str,
     read: impl FnOnce(&CreateTable, &Source<'_>) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {
-    with_cursor(text, Dialect::STANDARD, |cursor, source| match cursor.table_statement(|_| false)? {
+    with_cursor(text, Rules::LATEST, |cursor, source| match cursor.table_statement(|_| false)? {
         Some(TableStatement::Create { table, .. }) => read(&table, source),
         _ => Err(source.error(0, "expected CREATE TABLE with a column list")),
     })
@@ -69,8 +69,7 @@ pub(super) fn bind(
     table: &CreateTable,
     source: &Source<'_>,
 ) -> Result<(TablePlan, Query, Options), SqlError> {
-    let (name, mut binder) =
-        (table.target.name.clone(), Binder::new(source, &Context::new(Dialect::STANDARD))?);
+    let (name, mut binder) = (table.target.name.clone(), Binder::new(source, &Context::latest())?);
     let schema = binder.declaration(&table.columns, SchemaKind::Table)?;
     if schema.primary_key.is_empty() {
         let message = format!(

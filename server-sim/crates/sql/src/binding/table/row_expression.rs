@@ -10,7 +10,7 @@ use crate::logical::select::{Item, Select};
 use crate::logical::table::TablePlan;
 use crate::syntax::with_cursor;
 use crate::values::{Types, Value};
-use hstream_query::engine::{Context, Dialect, SqlError};
+use hstream_query::engine::{Context, SqlError};
 
 /// The place of an expression in its statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,10 +89,10 @@ fn typed_over_table(
     clauses: &str,
     parameters: &str,
 ) -> Result<(Blocks, Types), SqlError> {
-    let mut context = Context::new(Dialect::STANDARD).with_parameters(parameters);
+    let mut context = Context::latest().with_parameters(parameters);
     context.schemas.insert(table.name.clone(), table.schema.clone());
     let text = format!("SELECT {items} FROM \"{}\"{clauses}", table.name.replace('"', "\"\""));
-    with_cursor(&text, context.dialect, |cursor, source| {
+    with_cursor(&text, context.rules(), |cursor, source| {
         let select = cursor.select()?;
         cursor.end()?;
         let mut binder = Binder::new(source, &context)?;

@@ -200,7 +200,7 @@ fn a_stored_timestamp_compares_with_a_literal_as_a_time() {
 }
 
 #[test]
-fn corrections_keep_the_identities_of_ecff041c() {
+fn corrections_keep_the_identities_of_release_0_6() {
     let select = "SELECT SUM(v * -(0.06 - 0.01)) FROM s GROUP BY at >= '2024-01-15 12:00'";
     let select = binding::select(&query(select, &context()).unwrap(), &context(), Purpose::Stream).unwrap();
     let grouping = select.grouping.unwrap();

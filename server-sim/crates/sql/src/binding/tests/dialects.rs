@@ -33,20 +33,6 @@ fn calls_are_found_in_every_clause_and_view() {
 }
 
 #[test]
-fn view_reads_are_the_same_only_if_both_dialects_agree() {
-    let [first, standard] = [Dialect::FIRST, Dialect::STANDARD].map(Context::new);
-    for (select, is_same) in [
-        ("SELECT * FROM v;", true),
-        ("SELECT a, ABS(b) + 1 AS c FROM v WHERE k = 'x' AND b > 2;", true),
-        ("SELECT e[0:2] AS e FROM v;", false),
-        ("SELECT b AS a FROM v WHERE a IS NULL;", false),
-        ("SELECT CURRENT_DATE FROM v;", false),
-    ] {
-        assert_eq!(Sql.is_same_read(&query(select), [&first, &standard]), is_same, "{select}");
-    }
-}
-
-#[test]
 fn the_first_dialect_reports_its_own_syntax_error_before_a_later_meaning() {
     let select = "AS SELECT COUNT(*) AS c FROM t GROUP BY 1";
     for (text, cause) in [

@@ -66,7 +66,7 @@ impl Stored for DistinctHashes {
         match state {
             Hashes::Open(hashes) if hashes.is_empty() => {}
             Hashes::Open(hashes) => {
-                // Release bcdba41e searches the stored hashes by bisection.
+                // Release 0.6 Views searches the stored hashes by bisection.
                 let mut sorted: Vec<u64> = hashes.iter().copied().collect();
                 sorted.sort_unstable();
                 out.push(1);

@@ -17,7 +17,7 @@ use super::percentile::{Fractions, Percentile};
 use super::quantile_sketch::ApproximatePercentile;
 use crate::expressions::sort_key::Direction;
 use crate::values::{Value, quoted};
-use hstream_query::engine::Dialect;
+use hstream_query::internal::StateFormat;
 
 /// An aggregate function with its constant arguments and modifiers.
 #[derive(Debug, Clone, PartialEq)]
@@ -170,19 +170,21 @@ impl Function {
         self.inputs.accepted(inputs).is_some()
     }
 
-    /// Creates an empty state column. The dialect decides the stored format of the aggregates that every dialect has.
-    pub(crate) fn column(&self, dialect: Dialect) -> Box<dyn Column> {
+    /// Creates an empty state column. The format matters only for the aggregates that both formats have.
+    pub(crate) fn column(&self, format: StateFormat) -> Box<dyn Column> {
         let (inputs, is_distinct, order) = (self.inputs, self.is_distinct, self.order.clone());
         let by = |is_descending| vec![Direction { is_descending, nulls_first: false }];
         match self.kind.clone() {
-            Kind::Count if is_distinct && dialect == Dialect::FIRST => States::of(DistinctHashes, inputs),
+            Kind::Count if is_distinct && format.lists_distinct_hashes() => {
+                States::of(DistinctHashes, inputs)
+            }
             Kind::Count if is_distinct => Paged::of(Count, inputs, Duplicates::SkippedAndCounted),
             Kind::Count => States::of(Count, inputs),
-            Kind::Sum => self.bounded(Sum(dialect)),
-            Kind::Average => self.bounded(Average(Sum(dialect))),
-            Kind::Min => States::of(MinMax::<false>(dialect), inputs),
-            Kind::Max => States::of(MinMax::<true>(dialect), inputs),
-            Kind::Top(count) => States::of(Top { count, is_distinct, dialect }, inputs),
+            Kind::Sum => self.bounded(Sum(format)),
+            Kind::Average => self.bounded(Average(Sum(format))),
+            Kind::Min => States::of(MinMax::<false>(format), inputs),
+            Kind::Max => States::of(MinMax::<true>(format), inputs),
+            Kind::Top(count) => States::of(Top { count, is_distinct, format }, inputs),
             Kind::First => States::of(Pick::new(false, order, false), inputs),
             Kind::Last => States::of(Pick::new(true, order, false), inputs),
             Kind::MinBy => States::of(Pick::new(false, by(false), true), inputs),
@@ -218,7 +220,7 @@ impl Function {
     pub(crate) fn retractable_column(&self) -> Box<dyn Column> {
         match self.retraction() {
             Retraction::Subtract => States::of(Occurrences, self.inputs),
-            Retraction::Merge | Retraction::Rebuild => self.column(Dialect::STANDARD),
+            Retraction::Merge | Retraction::Rebuild => self.column(StateFormat::Exact),
         }
     }
 

@@ -5,19 +5,19 @@ use super::exact_codec;
 use super::ranking::{compare, displaces, ranked};
 use crate::state::state_codec;
 use crate::values::Value;
-use hstream_query::engine::Dialect;
+use hstream_query::internal::StateFormat;
 
-fn write_value(out: &mut Vec<u8>, value: &Value<'_>, dialect: Dialect) {
-    if dialect >= Dialect::STANDARD {
+fn write_value(out: &mut Vec<u8>, value: &Value<'_>, format: StateFormat) {
+    if format.has_exact_numbers() {
         exact_codec::write(out, value);
     } else {
-        state_codec::write_as(out, value, dialect);
+        state_codec::write_as(out, value, format);
     }
 }
 
 /// `MAX` or `MIN` of any ordered type.
 #[derive(Debug)]
-pub(super) struct MinMax<const IS_MAX: bool>(pub(super) Dialect);
+pub(super) struct MinMax<const IS_MAX: bool>(pub(super) StateFormat);
 
 /// The extreme value so far. NULL until the first value.
 #[derive(Debug)]
@@ -94,7 +94,7 @@ impl<const IS_MAX: bool> Stored for MinMax<IS_MAX> {
 pub(super) struct Top {
     pub(super) count: usize,
     pub(super) is_distinct: bool,
-    pub(super) dialect: Dialect,
+    pub(super) format: StateFormat,
 }
 
 #[derive(Debug, Default)]
@@ -157,7 +157,7 @@ impl Stored for Top {
     fn write(&self, state: &TopValues, out: &mut Vec<u8>) {
         if !state.values.is_empty() {
             out.push(1);
-            state.values.iter().for_each(|value| write_value(out, value, self.dialect));
+            state.values.iter().for_each(|value| write_value(out, value, self.format));
         }
     }
 

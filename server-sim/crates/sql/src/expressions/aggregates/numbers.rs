@@ -7,7 +7,7 @@ use crate::expressions::functions::number;
 use crate::state::state_codec::{signed, write_signed};
 use crate::values::Value;
 use crate::values::number::finite;
-use hstream_query::engine::Dialect;
+use hstream_query::internal::StateFormat;
 
 /// `COUNT`
 #[derive(Debug)]
@@ -46,9 +46,9 @@ impl Stored for Count {
 
 /// `SUM`: exact until a FLOAT with a fraction is added.
 ///
-/// Format 1 has only INTEGER and FLOAT sums. [`Dialect::FIRST`] therefore stores a sum as a FLOAT while it exceeds 64 bits.
+/// [`StateFormat::Basic`] has only INTEGER and FLOAT sums. It therefore stores a sum as a FLOAT while it exceeds 64 bits.
 #[derive(Debug)]
-pub(super) struct Sum(pub(super) Dialect);
+pub(super) struct Sum(pub(super) StateFormat);
 
 /// A running sum. The rare forms are boxed, to keep the common ones small.
 #[derive(Debug, Clone, Default)]
@@ -102,9 +102,9 @@ impl Sum {
     /// Adds any value. Numbers displace intervals, so that the result does not depend on the order of rows.
     #[inline(never)]
     fn add_any(&self, total: &mut Total, value: &Value<'_>) -> Result<(), LeftOut> {
-        let is_standard = self.0 >= Dialect::STANDARD;
+        let has_exact_numbers = self.0.has_exact_numbers();
         match (&mut *total, value) {
-            (Total::Empty, Value::Interval(term)) if is_standard => {
+            (Total::Empty, Value::Interval(term)) if has_exact_numbers => {
                 *total = Total::Interval(Box::new((*term).into()));
                 return Ok(());
             }
@@ -123,7 +123,7 @@ impl Sum {
             _ => {}
         }
         let exact = match value {
-            Value::Decimal(term) if is_standard => Some((*term).into()),
+            Value::Decimal(term) if has_exact_numbers => Some((*term).into()),
             Value::Decimal(_) | Value::Integer(_) | Value::Float(_) => value.as_integer().map(ExactSum::from),
             other => return Err(other.type_error("a number").into()),
         };
@@ -162,7 +162,7 @@ impl Accumulator for Sum {
             Total::Empty => Value::Null,
             Total::Integer(sum) => Value::Integer(*sum),
             Total::Float(sum) => Value::Float(*sum),
-            Total::Exact(sum) if self.0 >= Dialect::STANDARD => {
+            Total::Exact(sum) if self.0.has_exact_numbers() => {
                 sum.to_decimal().map_or(Value::Null, Value::Decimal)
             }
             Total::Exact(sum) => Value::Float(sum.to_float()),
@@ -195,7 +195,7 @@ impl Stored for Sum {
                 out.push(1);
                 write_signed(out, *sum);
             }
-            Total::Exact(sum) if self.0 >= Dialect::STANDARD => sum.write(out),
+            Total::Exact(sum) if self.0.has_exact_numbers() => sum.write(out),
             Total::Float(_) | Total::Exact(_) => {
                 out.push(2);
                 write_float(out, total.to_float());

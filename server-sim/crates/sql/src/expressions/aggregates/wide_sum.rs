@@ -20,7 +20,7 @@ pub(super) struct ExactSum {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Terms {
     Integers,
-    /// The results have the digits of release `ecff041c`. See [`Decimal::is_narrow`].
+    /// The results have the digits of release 0.6 Joins. See [`Decimal::is_narrow`].
     Narrow,
     Wide,
 }
@@ -44,7 +44,7 @@ fn divide(number: i128, divisor: i128) -> i128 {
 }
 
 impl ExactSum {
-    /// The stored form of release `ecff041c`: 0 or the scale plus 1, and a mantissa of 128 bits. A further byte marks wide terms.
+    /// The stored form of release 0.6 Joins: 0 or the scale plus 1, and a mantissa of 128 bits. A further byte marks wide terms.
     pub(super) const SHORT_FORM: u8 = 3;
     /// The stored form of other sums: the scale, whether there are wide terms, and a mantissa of 256 bits.
     pub(super) const LONG_FORM: u8 = 5;

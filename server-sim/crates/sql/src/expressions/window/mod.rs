@@ -10,7 +10,7 @@ use crate::values::interval::Interval;
 use crate::values::time::{self, Zone};
 use calendar::Unit;
 use chrono::DateTime;
-use hstream_query::engine::Dialect;
+use hstream_query::internal::Rules;
 
 /// Maximum number of windows per record: one day in steps of a minute. Each window has its own groups.
 const MAX_WINDOWS: i64 = 1440;
@@ -65,12 +65,12 @@ pub(crate) enum Shape {
 
 impl Window {
     /// # Errors
-    /// The definition is invalid in this dialect.
-    pub(crate) fn new(spec: Spec, dialect: Dialect) -> Result<Window, String> {
-        let is_first = dialect < Dialect::STANDARD;
+    /// The definition is invalid under these rules.
+    pub(crate) fn new(spec: Spec, rules: Rules) -> Result<Window, String> {
         let step = spec.step.filter(|_| spec.kind == Kind::Hop).unwrap_or(spec.size);
-        if (is_first || spec.kind == Kind::Session) && (spec.size.months != 0 || step.months != 0) {
-            let what = if is_first { "a window" } else { "the gap of a session" };
+        if (!rules.month_windows || spec.kind == Kind::Session) && (spec.size.months != 0 || step.months != 0)
+        {
+            let what = if rules.month_windows { "the gap of a session" } else { "a window" };
             return Err(format!("{what} cannot use months or years, whose length varies"));
         }
         let ((unit, size), (step_unit, step)) = (length(spec.size)?, length(step)?);
@@ -90,7 +90,7 @@ impl Window {
             );
         }
         let (size_text, step_text) = (unit_text(unit, size), unit_text(unit, step));
-        if step > size && !is_first {
+        if step > size && !rules.hop_may_skip {
             return Err(format!(
                 "a step of {step_text} is longer than the window of {size_text} and would skip records: the order is HOP(stream, [time,] size, step)"
             ));
@@ -103,7 +103,7 @@ impl Window {
         }
         let zone = spec.zone.as_deref().map(time::zone).transpose()?;
         let offset = spec.offset.unwrap_or_default();
-        let is_weekly = spec.is_weeks && !is_first && unit == Unit::Milliseconds;
+        let is_weekly = spec.is_weeks && rules.week_starts_monday && unit == Unit::Milliseconds;
         let origin = milliseconds(offset) + if is_weekly { FIRST_MONDAY_MS } else { 0 };
         let shape = shape((unit, size, step), (offset.months.into(), origin), zone)?;
         let mut description = match size == step {

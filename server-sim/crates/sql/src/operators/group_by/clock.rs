@@ -1,6 +1,6 @@
 //! The notion of time of a grouped query, and its stored time entry.
 //!
-//! The entry starts with the two numbers that release bcdba41e reads: the time up to which windows are closed, and the lag of
+//! The entry starts with the two numbers that release 0.6 Views reads: the time up to which windows are closed, and the lag of
 //! event time. [`EXTENSION`], the grace period, [`Clock::oldest`], the evicted windows and the watermark follow.
 
 use super::eviction::Evicted;
@@ -12,9 +12,9 @@ use crate::state::state_codec::{signed, sized, write_signed};
 use crate::state::watermark::{Level, Watermark};
 use crate::values::struct_codec;
 
-/// The version of the part of the entry that release bcdba41e ignores.
+/// The version of the part of the entry that release 0.6 Views ignores.
 const EXTENSION: u8 = 1;
-/// The stored lag if there is none. It keeps release bcdba41e from closing windows before the next row.
+/// The stored lag if there is none. It keeps release 0.6 Views from closing windows before the next row.
 const UNKNOWN_LAG: i64 = 1 << 60;
 
 /// The time that closes windows.
@@ -30,7 +30,7 @@ pub(super) enum Closing {
 pub(super) struct Clock {
     pub(super) closing: Closing,
     grace: i64,
-    /// The wall-clock time of the first step. It is the age limit for windows that release bcdba41e stored without a time.
+    /// The wall-clock time of the first step. It is the age limit for windows that release 0.6 Views stored without a time.
     oldest: Option<i64>,
 }
 
@@ -40,8 +40,8 @@ impl Clock {
         let closing = match grouping.time {
             None => Closing::AppendTime,
             Some(_) if accepts_any_order(grouping, is_view) => Closing::Never,
-            Some(_) if grouping.follows_first_release && grouping.idle_timeout.is_none() => {
-                Closing::EventTime(Watermark::of_first_release(grace))
+            Some(_) if grouping.has_lag_clock && grouping.idle_timeout.is_none() => {
+                Closing::EventTime(Watermark::with_lag_clock(grace))
             }
             Some(_) => Closing::EventTime(
                 Watermark::new(grace, grouping.idle_timeout).delaying_results(grouping.is_final),

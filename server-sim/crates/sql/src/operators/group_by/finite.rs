@@ -46,7 +46,7 @@ impl FiniteGroups {
         description.extend(describe_having(&grouping));
         FiniteGroups {
             windows: Windows::new(grouping.window.as_ref().map(|window| window.shape), 0, None),
-            table: Table::new(&grouping, select.dialect, false, input.hasher()),
+            table: Table::new(&grouping, select.rules.state_format, false, input.hasher()),
             input,
             output: Output::new(&grouping, select.items),
             kind: if has_window { FlowKind::Final } else { FlowKind::AppendOnly },

@@ -3,7 +3,6 @@
 use crate::expressions::Expression;
 use crate::logical::select::{GroupKey, Grouping, Select};
 use crate::values::quoted;
-use hstream_query::engine::Dialect;
 
 /// Maps the stored text of an aggregate or a key to its identity.
 pub(crate) type IdentityOf = fn(&str) -> Option<String>;
@@ -14,7 +13,7 @@ pub(crate) fn keeps_groups(old: &Select, new: &Select) -> bool {
     {
         (Some(stored), Some(own)) => {
             stored.identity() == own.identity()
-                || old.dialect < Dialect::STANDARD && stored.text() == own.text()
+                || old.rules.state_format.identifies_by_text() && stored.text() == own.text()
         }
         (stored, own) => stored.is_none() && own.is_none(),
     }

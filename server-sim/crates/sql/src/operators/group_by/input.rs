@@ -7,7 +7,7 @@ use super::window::{Late, Windows};
 use crate::expressions::evaluator::Evaluated;
 use crate::logical::select::{Grouping, Select};
 use crate::operators::batches::take_front;
-use crate::operators::event_time::{time_in_first_release, time_of};
+use crate::operators::event_time::{time_of, time_of_any_number};
 use crate::operators::results::{NO_ROW, Results};
 use crate::operators::scan::Scan;
 use crate::state::watermark::Watermark;
@@ -44,7 +44,7 @@ struct Reader {
     by: usize,
     /// The index and the text of the event-time expression.
     time: Option<(usize, String)>,
-    follows_first_release: bool,
+    any_number_is_time: bool,
     /// The text of each aggregate.
     aggregates: Vec<String>,
 }
@@ -73,14 +73,15 @@ impl Input {
             scan: scan(select, grouping),
             by: grouping.by.len(),
             time: grouping.time.as_ref().map(|time| (grouping.by.len() + inputs, time.text.clone())),
-            follows_first_release: grouping.follows_first_release,
+            any_number_is_time: select.rules.any_number_is_time,
             aggregates: grouping.aggregates.iter().map(|aggregate| aggregate.text.clone()).collect(),
         };
         Input {
             reader,
             unfiltered: unfiltered
                 .map(|time| Scan::new(&select.columns, None, vec![time.expression.clone()])),
-            rows: Rows::new(select.dialect).with_labelled_decimals(grouping.follows_first_release),
+            rows: Rows::new(select.rules.state_format)
+                .with_labelled_decimals(select.rules.labels_decimal_keys),
         }
     }
 
@@ -191,8 +192,7 @@ impl Reader {
         let time = |index| {
             let Some((expression, text)) = &self.time else { return Ok(chunk.append_time(index)) };
             let value = chunk.evaluated.result(*expression, index);
-            let time =
-                if self.follows_first_release { time_in_first_release(&value) } else { time_of(&value) };
+            let time = if self.any_number_is_time { time_of_any_number(&value) } else { time_of(&value) };
             let time = time.map_err(|why| ("no time", format!("{text}: {why}")))?;
             if let Some(watermark) = &mut watermark {
                 watermark.note(chunk.position(index).0, chunk.append_time(index), time);

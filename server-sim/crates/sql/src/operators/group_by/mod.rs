@@ -34,7 +34,7 @@ use bytes::Bytes;
 use clock::Clock;
 use closed_windows::ClosedWindows;
 use eviction::Retention;
-use hstream_query::engine::{self, Context, Dialect, Operator, Query, RowSet, ShardProgress, SqlError, Step};
+use hstream_query::engine::{self, Context, Operator, Query, RowSet, ShardProgress, SqlError, Step};
 use hstream_query::internal::scaled;
 use hstream_query::{part_of, split_state_prefix};
 use identity::IdentityOf;
@@ -103,7 +103,7 @@ pub(crate) struct GroupBy {
     retention: Option<Retention>,
     /// Whether pages were restored. A stored group may then refer to them.
     has_pages: bool,
-    /// Queries of the first dialect keep their step size, on which the size limit for a step's results depends.
+    /// See [`Rules::large_steps`](hstream_query::internal::Rules::large_steps).
     prefers_large_steps: bool,
     /// See [`Operator::due_ms`].
     due: Option<i64>,
@@ -118,13 +118,13 @@ impl GroupBy {
         let grouping = select.grouping.take().unwrap_or_default();
         let (is_view, shape) = (select.query.is_view, grouping.window.as_ref().map(|window| window.shape));
         let input = Input::new(&select, &grouping);
-        let schema = StateSchema::new(&grouping, select.dialect, identity_of);
+        let schema = StateSchema::new(&grouping, select.rules.state_format, identity_of);
         let mut windows = Windows::new(shape, grouping.grace.unwrap_or(GRACE_MS), grouping.ttl);
         windows.retains_closed = is_view;
         let keep = grouping.keep.unwrap_or(KEEP_MS);
         let retention = shape.filter(|_| accepts_any_order(&grouping, is_view));
         let retention = retention.map(|shape| Retention::new(shape, keep, windows.end(Span::at(0))));
-        let mut table = Table::new(&grouping, select.dialect, retention.is_some(), input.hasher());
+        let mut table = Table::new(&grouping, select.rules.state_format, retention.is_some(), input.hasher());
         table.set_prefix(schema.key(GROUP));
         GroupBy {
             input,
@@ -144,9 +144,7 @@ impl GroupBy {
             closed_windows: (is_view && shape.is_some()).then(|| ClosedWindows::new(keep)),
             retention,
             has_pages: false,
-            prefers_large_steps: select.dialect > Dialect::FIRST
-                && !grouping.is_distinct
-                && !grouping.is_final,
+            prefers_large_steps: select.rules.large_steps && !grouping.is_distinct && !grouping.is_final,
             due: None,
             max_held_bytes: MAX_HELD_BYTES,
             wall_clock,
@@ -451,7 +449,7 @@ impl Operator for GroupBy {
     }
 
     fn select(&self, select: &Query) -> Result<Vec<Bytes>, SqlError> {
-        let mut snapshot = self.snapshot(select, &Context::new(Dialect::STANDARD), self.max_held_bytes)?;
+        let mut snapshot = self.snapshot(select, &Context::latest(), self.max_held_bytes)?;
         let pages = std::iter::from_fn(|| Some(snapshot.next_page(1 << 20)).filter(|page| !page.is_empty()));
         Ok(pages.flatten().collect())
     }

@@ -11,7 +11,7 @@ pub(crate) const KEEP_MS: i64 = 24 * 3_600_000;
 
 /// Whether windows stay open until they are evicted, so that the order of rows does not matter.
 pub(super) fn accepts_any_order(grouping: &Grouping, is_view: bool) -> bool {
-    let has_grace = grouping.grace.is_some() || grouping.follows_first_release;
+    let has_grace = grouping.grace.is_some() || grouping.has_lag_clock;
     is_view && grouping.time.is_some() && !has_grace && !grouping.is_final
 }
 
@@ -66,7 +66,7 @@ pub(super) fn describe_time(grouping: &Grouping, is_view: bool) -> Vec<String> {
             "Ignores a shard after {} without records. If all shards are idle, the wall clock closes windows.",
             duration(timeout)
         ),
-        None if grouping.follows_first_release => "Event time runs on with the wall clock from the newest record.".to_owned(),
+        None if grouping.has_lag_clock => "Event time runs on with the wall clock from the newest record.".to_owned(),
         None => format!(
             "Ignores a shard that has no records while others advance for {}. The wall clock closes only the windows of live records.",
             duration(IDLE_TIMEOUT_MS)

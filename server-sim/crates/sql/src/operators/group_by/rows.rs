@@ -5,7 +5,7 @@ use crate::operators::results::Refusal;
 use crate::state::state_codec;
 use crate::values::Value;
 use hashbrown::DefaultHashBuilder;
-use hstream_query::engine::Dialect;
+use hstream_query::internal::StateFormat;
 use std::hash::BuildHasher as _;
 
 /// Maximum size of the encoded `GROUP BY` values.
@@ -14,7 +14,7 @@ const MAX_KEY_BYTES: usize = 64 << 10;
 /// The group keys and times of a chunk of rows.
 #[derive(Debug, Clone)]
 pub(super) struct Rows {
-    dialect: Dialect,
+    format: StateFormat,
     labels_decimals: bool,
     hasher: DefaultHashBuilder,
     /// The concatenated keys.
@@ -33,9 +33,9 @@ pub(super) struct Row<'a> {
 }
 
 impl Rows {
-    pub(super) fn new(dialect: Dialect) -> Rows {
+    pub(super) fn new(format: StateFormat) -> Rows {
         Rows {
-            dialect,
+            format,
             labels_decimals: false,
             hasher: DefaultHashBuilder::default(),
             keys: Vec::new(),
@@ -70,7 +70,7 @@ impl Rows {
                     Value::Decimal(number) if self.labels_decimals => {
                         state_codec::write_labelled(&mut self.keys, *number)
                     }
-                    value => state_codec::write_as(&mut self.keys, value, self.dialect),
+                    value => state_codec::write_as(&mut self.keys, value, self.format),
                 }
             }
             let key = self.keys.get(start..).unwrap_or_default();

@@ -10,15 +10,15 @@
 //! Numbers are varints. States are length-prefixed, and each aggregate's state starts with a format byte. A generation comprises
 //! all groups of one `GROUP BY` clause. Changing the clause starts a new, empty generation under different keys.
 //!
-//! Format 1 identifies the grouping and the aggregates by their text, and format 2 by their identity. [`Dialect::FIRST`] writes
-//! format 1. Release bcdba41e ignores unknown state numbers and the end of the time entry, but fails on unknown keys.
+//! Format 1 identifies the grouping and the aggregates by their text, and format 2 by their identity.
+//! Release 0.6 Views ignores unknown state numbers and the end of the time entry, but fails on unknown keys.
 
 use super::identity::{GroupingIdentity, IdentityOf};
 use crate::logical::select::Grouping;
 use crate::state::changes::Changes;
 use crate::state::state_codec::{signed, sized, text, write_sized};
 use crate::values::struct_codec::{self, varint, write_varint};
-use hstream_query::engine::Dialect;
+use hstream_query::internal::StateFormat;
 
 /// First bytes of keys.
 pub(super) const SCHEMA: u8 = 0;
@@ -60,14 +60,14 @@ pub(super) struct StateSchema {
 }
 
 impl StateSchema {
-    pub(super) fn new(grouping: &Grouping, dialect: Dialect, identity_of: IdentityOf) -> StateSchema {
+    pub(super) fn new(grouping: &Grouping, format: StateFormat, identity_of: IdentityOf) -> StateSchema {
         let aggregates = (SPAN + 1..).zip(&grouping.aggregates).map(|(number, aggregate)| StoredAggregate {
             number,
             text: aggregate.text.clone(),
             identity: aggregate.identity.clone(),
         });
         StateSchema {
-            format: if dialect < Dialect::STANDARD { 1 } else { 2 },
+            format: if format.identifies_by_text() { 1 } else { 2 },
             generation: 1,
             grouping: GroupingIdentity::new(grouping),
             aggregates: aggregates.collect(),

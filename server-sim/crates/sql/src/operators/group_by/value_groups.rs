@@ -12,7 +12,7 @@ use crate::state::state_codec::{self, sized, write_sized};
 use crate::values::Value;
 use crate::values::struct_codec::{varint, write_varint};
 use hashbrown::DefaultHashBuilder;
-use hstream_query::engine::Dialect;
+use hstream_query::internal::StateFormat;
 use smallvec::SmallVec;
 use std::ops::ControlFlow;
 
@@ -31,7 +31,7 @@ impl<'g> ValueGroups<'g> {
     /// The grouping must have no window.
     pub(crate) fn new(grouping: &'g Grouping) -> Self {
         // These states are never stored, so they need not be readable by an earlier release.
-        let mut table = Table::new(grouping, Dialect::STANDARD, false, DefaultHashBuilder::default());
+        let mut table = Table::new(grouping, StateFormat::Exact, false, DefaultHashBuilder::default());
         // Without `GROUP BY`, there is one group even if there are no rows.
         if grouping.by.is_empty() {
             table.begin(table.row(&[]), Span::default());

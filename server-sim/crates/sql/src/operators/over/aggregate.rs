@@ -7,7 +7,7 @@ use super::frame::Rows;
 use crate::expressions::aggregates::{Column, Function};
 use crate::logical::operator_plans::Frame;
 use crate::values::Value;
-use hstream_query::engine::Dialect;
+use hstream_query::internal::StateFormat;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -47,8 +47,8 @@ impl Aggregate {
         Aggregate {
             frame,
             index,
-            running: is_running.then(|| function.column(Dialect::STANDARD)),
-            scratch: function.column(Dialect::STANDARD),
+            running: is_running.then(|| function.column(StateFormat::Exact)),
+            scratch: function.column(StateFormat::Exact),
             blocks: (may_use_blocks && function.merges_cheaply()).then(BTreeMap::new),
             function,
             free_groups: Vec::new(),

@@ -73,7 +73,7 @@ fn divisor_for(number: Decimal, dividend: Decimal) -> Option<I256> {
     (!number.is_zero()).then(|| power(shift) * number.mantissa())
 }
 
-/// The result of release `ecff041c`, if it has one.
+/// The result of release 0.6 Joins, if it has one.
 fn narrow_result(
     number: Decimal,
     other: Decimal,

@@ -95,7 +95,7 @@ proptest! {
         }
     }
 
-    /// Release `ecff041c` computes with `rust_decimal` alone.
+    /// Release 0.6 Joins computes with `rust_decimal` alone.
     #[test]
     fn narrow_numbers_keep_their_released_text(left in narrow(), right in narrow(), scale in 0..30_u32) {
         let (one, other) = (of_narrow(left), of_narrow(right));

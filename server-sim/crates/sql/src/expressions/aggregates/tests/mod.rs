@@ -9,7 +9,8 @@ use crate::binding::{self, Purpose};
 use crate::expressions::evaluator::{Chunk, Evaluator};
 use crate::logical::select::Aggregate;
 use crate::values::Value;
-use hstream_query::engine::{Context, Dialect, Query};
+use hstream_query::engine::{Context, Query};
+use hstream_query::internal::StateFormat;
 use regex::Regex;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ struct Subject {
     aggregate: Aggregate,
     /// Whether each source column is `x`.
     is_x: Vec<bool>,
-    dialect: Dialect,
+    format: StateFormat,
     column: Box<dyn Column>,
     rows: i64,
     failures: Vec<String>,
@@ -30,7 +31,7 @@ struct Subject {
 fn bound(call: &str) -> Result<(Aggregate, Vec<bool>), String> {
     let text = format!("SELECT {call} FROM s");
     let query = Query { text, sources: vec!["s".to_owned()], is_grouped: true, is_view: false };
-    let select = binding::select(&query, &Context::new(Dialect::STANDARD), Purpose::Read);
+    let select = binding::select(&query, &Context::latest(), Purpose::Read);
     let select = select.map_err(|error| error.text)?;
     let is_x = select.columns.iter().map(|column| column.name() == "x").collect();
     Ok((select.grouping.unwrap().aggregates.remove(0), is_x))
@@ -55,14 +56,14 @@ fn integers(numbers: impl IntoIterator<Item = i64>) -> Vec<Value<'static>> {
 
 impl Subject {
     fn new(call: &str) -> Subject {
-        Subject::in_dialect(call, Dialect::STANDARD)
+        Subject::in_format(call, StateFormat::Exact)
     }
 
-    fn in_dialect(call: &str, dialect: Dialect) -> Subject {
+    fn in_format(call: &str, format: StateFormat) -> Subject {
         let (aggregate, is_x) = bound(call).unwrap_or_else(|error| panic!("{call}: {error}"));
-        let mut column = aggregate.function.column(dialect);
+        let mut column = aggregate.function.column(format);
         (0..2).for_each(|group| column.begin(group));
-        Subject { aggregate, is_x, dialect, column, rows: 0, failures: Vec::new(), pages: BTreeMap::new() }
+        Subject { aggregate, is_x, format, column, rows: 0, failures: Vec::new(), pages: BTreeMap::new() }
     }
 
     fn of(call: &str, json: &str) -> Subject {
@@ -113,7 +114,7 @@ impl Subject {
         let mut listed = BTreeMap::new();
         self.column.pages(&mut |key, page| drop(listed.insert(key.to_vec(), page.to_vec())));
         assert_eq!(listed, self.pages);
-        self.column = self.aggregate.function.column(self.dialect);
+        self.column = self.aggregate.function.column(self.format);
         self.pages.iter().for_each(|(key, page)| self.column.restore_page(key, page).unwrap());
         for (group, state) in states.iter().enumerate() {
             self.column.begin(group);

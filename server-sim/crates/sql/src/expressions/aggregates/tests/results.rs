@@ -3,7 +3,7 @@
 use super::{Subject, bound, integers, values};
 use crate::expressions::aggregates::REFERENCE;
 use crate::values::{Type, Value};
-use hstream_query::engine::Dialect;
+use hstream_query::internal::StateFormat;
 use proptest::prelude::*;
 
 #[test]
@@ -140,10 +140,10 @@ fn values_that_an_aggregate_does_not_take_are_reported() {
 
 #[test]
 fn sums_of_integers_are_exact_beyond_64_bits() {
-    for (dialect, beyond) in
-        [(Dialect::FIRST, "9.223372036854776e18"), (Dialect::STANDARD, "9223372036854775809")]
+    for (format, beyond) in
+        [(StateFormat::Basic, "9.223372036854776e18"), (StateFormat::Exact, "9223372036854775809")]
     {
-        let mut sum = Subject::in_dialect("SUM(x)", dialect);
+        let mut sum = Subject::in_format("SUM(x)", format);
         sum.add(0, &integers([i64::MAX, 2]));
         assert_eq!(sum.text(), beyond);
         sum.add(0, &integers([-i64::MAX, -1]));
@@ -192,7 +192,7 @@ fn a_sum_beyond_38_digits_is_null_and_reported() {
 }
 
 #[test]
-fn a_sum_has_the_stored_form_of_ecff041c_if_it_fits() {
+fn a_sum_has_the_stored_form_of_release_0_6_if_it_fits() {
     let long = [&[5, 30, 1, 7][..], &[0; 31]].concat();
     for (rows, stored, text) in [
         (r#"[d"1.50"]"#, &[3, 3, 0xac, 2, 0][..], "1.50"),

@@ -3,7 +3,7 @@
 use super::{Subject, bound, integers, values};
 use crate::expressions::aggregates::REFERENCE;
 use crate::values::Value;
-use hstream_query::engine::Dialect;
+use hstream_query::internal::StateFormat;
 use proptest::prelude::*;
 
 fn hex(bytes: &[u8]) -> String {
@@ -45,7 +45,7 @@ fn the_first_dialect_writes_only_format_1() {
         ("MAX(x)", r#"[d"1.50"]"#, "0104000000000000f83f"),
         ("TOPK(x, 2)", r#"[d"2.00", 1.0]"#, "0103040302"),
     ] {
-        let mut subject = Subject::in_dialect(call, Dialect::FIRST);
+        let mut subject = Subject::in_format(call, StateFormat::Basic);
         subject.add(0, &values(json));
         assert_eq!(hex(&subject.store().0[0]), expected, "{call} of {json}");
     }
@@ -53,7 +53,7 @@ fn the_first_dialect_writes_only_format_1() {
 
 #[test]
 fn distinct_counts_have_no_cap_and_continue_from_hashes() {
-    let mut first = Subject::in_dialect("COUNT(DISTINCT x)", Dialect::FIRST);
+    let mut first = Subject::in_format("COUNT(DISTINCT x)", StateFormat::Basic);
     first.add(0, &integers((0..25_000).chain(0..100)));
     assert_eq!((first.text().as_str(), first.failures.len()), ("25000", 0));
     let ([state, _], _) = first.store();
@@ -107,7 +107,7 @@ fn restored_pages_count_before_their_group_claims_them() {
     let mut subject = Subject::new("COUNT(DISTINCT x)");
     subject.add(0, &integers(0..5000));
     subject.store();
-    let mut column = subject.aggregate.function.column(subject.dialect);
+    let mut column = subject.aggregate.function.column(subject.format);
     subject.pages.iter().for_each(|(key, page)| column.restore_page(key, page).unwrap());
     assert!(subject.pages.len() > 10 && column.held_bytes() >= subject.pages.len() << 10);
 }
@@ -127,8 +127,8 @@ fn finished_and_removed_groups_free_their_pages_and_memory() {
         subject.restart();
         assert_eq!((subject.text(), subject.pages.len()), (value, 0), "{call}");
     }
-    for dialect in [Dialect::FIRST, Dialect::STANDARD] {
-        let mut subject = Subject::in_dialect("COUNT(DISTINCT x)", dialect);
+    for format in [StateFormat::Basic, StateFormat::Exact] {
+        let mut subject = Subject::in_format("COUNT(DISTINCT x)", format);
         subject.add(0, &integers([7, 8]));
         subject.column.finish(0);
         assert_eq!(subject.store().0[0], [2, 4]);
@@ -141,7 +141,7 @@ fn a_missing_page_is_an_error_and_a_surplus_page_is_deleted() {
     subject.add(0, &integers(0..1000));
     let ([state, _], _) = subject.store();
     subject.pages.pop_last();
-    subject.column = subject.aggregate.function.column(Dialect::STANDARD);
+    subject.column = subject.aggregate.function.column(StateFormat::Exact);
     subject.column.begin(0);
     subject.pages.iter().for_each(|(key, page)| subject.column.restore_page(key, page).unwrap());
     assert_eq!(subject.column.read(0, &state), None);

@@ -13,7 +13,7 @@ use crate::state::state_codec::{self, write_signed};
 use crate::values::Value;
 use crate::values::declared::ColumnType;
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
-use hstream_query::engine::Dialect;
+use hstream_query::internal::StateFormat;
 use hstream_query::part_of;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::BuildHasher as _;
@@ -29,7 +29,7 @@ const SESSION_BYTES: usize = 40;
 /// What a table stores for each group.
 #[derive(Debug, Clone)]
 struct Layout {
-    dialect: Dialect,
+    format: StateFormat,
     shape: Option<Shape>,
     has_spans: bool,
     has_stamps: bool,
@@ -98,7 +98,7 @@ pub(super) struct Table {
 impl Table {
     pub(super) fn new(
         grouping: &Grouping,
-        dialect: Dialect,
+        format: StateFormat,
         has_stamps: bool,
         hasher: DefaultHashBuilder,
     ) -> Table {
@@ -108,21 +108,21 @@ impl Table {
         for aggregate in &grouping.aggregates {
             functions.push((aggregate.function.clone(), inputs));
             inputs += aggregate.inputs.len();
-            let mut column = aggregate.function.column(dialect);
+            let mut column = aggregate.function.column(format);
             (0..64).for_each(|group| column.begin(group));
             slot_bytes += column.held_bytes() / 64;
         }
         let shape = grouping.window.as_ref().map(|window| window.shape);
         let number_types = grouping.by.iter().map(|key| key.number_type).collect();
         Table::empty(
-            Layout { dialect, shape, has_spans, has_stamps, number_types, functions, slot_bytes },
+            Layout { format, shape, has_spans, has_stamps, number_types, functions, slot_bytes },
             hasher,
         )
     }
 
     fn empty(layout: Layout, hasher: DefaultHashBuilder) -> Table {
         Table {
-            columns: layout.functions.iter().map(|(function, _)| function.column(layout.dialect)).collect(),
+            columns: layout.functions.iter().map(|(function, _)| function.column(layout.format)).collect(),
             layout,
             index: HashTable::new(),
             hasher,

@@ -5,6 +5,7 @@ use crate::expressions::window::{Kind, Shape, Spec, Window};
 use crate::testing;
 use crate::values::interval::Interval;
 use hstream_query::engine::Dialect;
+use hstream_query::internal::Rules;
 use proptest::prelude::*;
 
 /// The bounds of the windows of one row.
@@ -112,7 +113,7 @@ proptest! {
     ) {
         let (size, offset) = (Interval::of(count, unit).unwrap(), Interval::of(minutes, "MINUTE"));
         let spec = Spec { kind: Kind::Tumble, size, step: None, offset, zone: Some(zone.to_owned()), is_weeks: false };
-        let shape = Window::new(spec, Dialect::STANDARD).unwrap().shape;
+        let shape = Window::new(spec, Rules::LATEST).unwrap().shape;
         let Shape::Calendar(calendar) = shape else { panic!("{shape:?}") };
         let time = change + distance;
         let span = calendar.window(calendar.index(time)).unwrap();

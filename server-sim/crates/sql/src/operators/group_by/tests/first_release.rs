@@ -1,4 +1,4 @@
-//! Tests of queries that chose the first dialect. The expected results are those of release `bcdba41e`.
+//! Tests of queries that chose the first dialect. The expected results are those of release 0.6 Views.
 
 use crate::Sql;
 use crate::testing::*;
@@ -146,7 +146,7 @@ fn decimal_keys_are_exact_and_stored_as_labelled_objects() {
         let key = Bytes::from([&[6, label.len() as u8], label.as_bytes()].concat());
         assert!(step.changes.iter().any(|(stored, _)| stored.ends_with(&key)), "{digits}");
     }
-    // Release `ecff041c` has stored such groups under a FLOAT.
+    // Release 0.6 Joins has stored such groups under a FLOAT.
     let step = append(&mut *stored(text, false), 7, r#"{"p": {"$numberDecimal": "12.50"}}"#);
     assert_eq!(plain(&step.results[0]), "12.5: p=12.5 n=1");
 }

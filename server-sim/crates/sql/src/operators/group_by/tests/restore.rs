@@ -135,7 +135,7 @@ fn the_first_dialect_writes_format_1() {
     assert_eq!(without_time(&stored(&QUERIES, Dialect::FIRST)), without_time(FORMATS[0]));
 }
 
-/// Checks the state as release bcdba41e reads it, and removes what that release would not write back.
+/// Checks the state as release 0.6 Views reads it, and removes what that release would not write back.
 fn pass_through_first_release(stored: &mut States) {
     for (key, state) in stored {
         let mut kept = Vec::new();
@@ -158,7 +158,7 @@ fn pass_through_first_release(stored: &mut States) {
                 }
                 *state = kept.into();
             }
-            _ => panic!("release bcdba41e refuses the key {key:?}"),
+            _ => panic!("release 0.6 Views refuses the key {key:?}"),
         }
     }
 }

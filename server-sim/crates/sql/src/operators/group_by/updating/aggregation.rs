@@ -10,7 +10,7 @@ use crate::state::state_codec::sized;
 use crate::values::Value;
 use crate::values::struct_codec::varint;
 use hashbrown::DefaultHashBuilder;
-use hstream_query::engine::Dialect;
+use hstream_query::internal::StateFormat;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -81,7 +81,7 @@ fn hash(rows: &InputRows, row: u32) -> u64 {
 
 impl Aggregation {
     pub(super) fn new(grouping: &Grouping, hasher: DefaultHashBuilder) -> Aggregation {
-        let mut table = Table::new(grouping, Dialect::STANDARD, false, hasher);
+        let mut table = Table::new(grouping, StateFormat::Exact, false, hasher);
         let (mut retractions, mut columns) = (Vec::new(), Vec::new());
         for (aggregate, column) in grouping.aggregates.iter().zip(table.columns_mut()) {
             let retraction = aggregate.function.retraction();

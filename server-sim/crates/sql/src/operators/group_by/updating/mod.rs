@@ -32,7 +32,8 @@ use crate::state::state_codec::{signed, write_signed};
 use crate::values::Value;
 use crate::values::record::Records;
 use aggregation::{Aggregation, InputRow, InputRows};
-use hstream_query::engine::{Dialect, SqlError};
+use hstream_query::engine::SqlError;
+use hstream_query::internal::StateFormat;
 use hstream_query::part_of;
 use std::cell::{Cell, Ref, RefCell};
 use writer::Writer;
@@ -68,11 +69,11 @@ impl UpdatingGroups {
     /// The query must have a grouping without a window.
     pub(crate) fn new(mut select: Select, role: Role, identity_of: IdentityOf) -> UpdatingGroups {
         let grouping = select.grouping.take().unwrap_or_default();
-        let keys = Rows::new(Dialect::STANDARD);
+        let keys = Rows::new(StateFormat::Exact);
         let mut description = describe_groups(&grouping);
         description.push("Keeps the aggregate inputs of each current input row.".to_owned());
         description.extend(describe_time(&grouping, false).into_iter().chain(describe_having(&grouping)));
-        let schema = StateSchema::new(&grouping, Dialect::STANDARD, identity_of);
+        let schema = StateSchema::new(&grouping, StateFormat::Exact, identity_of);
         let mut aggregation = Aggregation::new(&grouping, keys.hasher().clone());
         aggregation.table.set_prefix(schema.key(GROUP_TIME));
         UpdatingGroups {
