@@ -1,4 +1,4 @@
-"""Checks what any file of the repository says about pages and decisions, and the site's navigation."""
+"""Checks what any file of the repository says about pages, decisions and releases, and the site's navigation."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 from typing import Iterator
 
+import release_names
 import summary
 from mentions import fault, mentions
 
@@ -36,6 +37,7 @@ def faults(files: dict[str, str]) -> Iterator[str]:
                 yield f"{name}:{mention.line}: {message}"
     pages = [name.partition("/")[2] for name in files if name.startswith("docs/") and name.endswith(".md")]
     yield from (f"docs/SUMMARY.md: {message}" for message in summary.faults(files["docs/SUMMARY.md"], pages))
+    yield from release_names.faults(files, release_names.released_commits(files["dev/releases.sh"]))
 
 
 if __name__ == "__main__":

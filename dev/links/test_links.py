@@ -1,9 +1,10 @@
-"""Tests of the checks of mentions and of the navigation."""
+"""Tests of the checks of mentions, of the navigation and of release names."""
 
 from __future__ import annotations
 
 import unittest
 
+import release_names
 import summary
 from mentions import anchors, fault, mentions
 
@@ -83,6 +84,25 @@ class Navigation(unittest.TestCase):
     def test_a_folder_in_the_section_of_another_fails(self) -> None:
         found = self.faults("# A", "a/x/1.md", "a/x/2.md", "a/y/1.md", "b/1.md")
         self.assertEqual(found, ['b/1.md is in "A", the section of a'])
+
+
+class ReleaseNames(unittest.TestCase):
+    TABLE = "| Name | Commit |\n| --- | --- |\n| 0.1 | `abc12345` |\n"
+
+    def lines(self, name: str, text: str) -> list[int]:
+        commits = release_names.released_commits("# Oldest first.\nreleases=(abc12345 def6789)\n")
+        return [int(message.split(":")[1]) for message in release_names.faults({name: text}, commits)]
+
+    def test_only_the_table_of_names_may_have_commits(self) -> None:
+        self.assertEqual(self.lines(release_names.NAMES_PAGE, f"{self.TABLE}\ndef6789\n\n{self.TABLE}"), [5, 9])
+        self.assertEqual(self.lines("cli/README.md", self.TABLE), [3])
+
+    def test_any_length_of_a_released_commit_fails(self) -> None:
+        self.assertEqual(self.lines("docs/guides/backup.md", "(abc1234)\n`def6789ab`\n1f3a9c2e"), [1, 2])
+
+    def test_decisions_and_code_may_have_commits(self) -> None:
+        self.assertEqual(self.lines("docs/decisions/0019-leases.md", "abc12345"), [])
+        self.assertEqual(self.lines("cli/src/main.rs", "abc12345"), [])
 
 
 if __name__ == "__main__":
