@@ -3,8 +3,9 @@
 use super::definition::{DEFINITIONS, Definition};
 use super::programs::{NodePrograms, PROGRAMS};
 use hstream_store::{Mirror, StoreError, Versioned};
-use hstream_task::{Status, TaskCatalog};
+use hstream_task::{Status, TaskCatalog, TaskEntries};
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::Arc;
 
 /// Prefix of all statuses.
@@ -20,9 +21,16 @@ pub(super) fn status_key(name: &str) -> String {
 /// Definitions and statuses by connector name, and the programs of each node.
 #[derive(Debug, Default)]
 pub(super) struct Catalog {
-    definitions: BTreeMap<String, Arc<Definition>>,
-    statuses: BTreeMap<String, Arc<Status>>,
+    entries: TaskEntries<Definition, Status>,
     node_programs: NodePrograms,
+}
+
+impl Deref for Catalog {
+    type Target = TaskEntries<Definition, Status>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.entries
+    }
 }
 
 impl Mirror for Catalog {
@@ -31,24 +39,13 @@ impl Mirror for Catalog {
     /// Skips a definition that this release cannot read, so that the other connectors still run.
     fn apply(&mut self, key: &str, value: Option<&Versioned>) -> Result<(), StoreError> {
         if let Some(name) = key.strip_prefix(STATUSES) {
-            match value {
-                Some(found) => self.statuses.insert(name.to_owned(), Arc::new(Status::decode(&found.value))),
-                None => self.statuses.remove(name),
-            };
+            self.entries.set_status(name, value.map(|found| Status::decode(&found.value)));
         } else if let Some(node) = key.strip_prefix(PROGRAMS) {
             self.node_programs.apply(node, value);
         } else if let Some(name) = key.strip_prefix(DEFINITIONS) {
-            match value.map(|found| Definition::decode(key, &found.value)) {
-                Some(Ok(definition)) => {
-                    self.definitions.insert(name.to_owned(), Arc::new(definition));
-                }
-                Some(Err(error)) => {
-                    tracing::error!(connector = name, %error, "a connector cannot be run here");
-                    self.definitions.remove(name);
-                }
-                None => {
-                    self.definitions.remove(name);
-                }
+            let decoded = value.map(|found| Definition::decode(key, &found.value));
+            if let Err(error) = self.entries.set_definition(name, decoded) {
+                tracing::error!(connector = name, %error, "a connector cannot be run here");
             }
         }
         Ok(())
@@ -59,28 +56,13 @@ impl TaskCatalog for Catalog {
     type Definition = Definition;
 
     fn by_name(&self) -> &BTreeMap<String, Arc<Definition>> {
-        &self.definitions
+        self.entries.by_name()
     }
 }
 
 impl Catalog {
-    /// Returns a definition, even if its connector is being deleted.
-    pub fn definition(&self, name: &str) -> Option<&Arc<Definition>> {
-        self.definitions.get(name)
-    }
-
-    /// All definitions, in name order.
-    pub fn definitions(&self) -> impl Iterator<Item = &Arc<Definition>> {
-        self.definitions.values()
-    }
-
     /// Returns the programs of each node.
     pub fn node_programs(&self) -> &NodePrograms {
         &self.node_programs
-    }
-
-    /// Returns the status that the connector's owner stored last.
-    pub fn status(&self, name: &str) -> Option<&Arc<Status>> {
-        self.statuses.get(name)
     }
 }

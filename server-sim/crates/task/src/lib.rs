@@ -8,6 +8,7 @@
 //! | `manager` | finds, claims, starts and stops the tasks of one kind |
 //! | `desired_state` | the state that the user has requested |
 //! | `definition` | task ids and versioned definitions |
+//! | `entries` | the definitions and statuses in a catalog |
 //! | `backoff` | the delay after a failure |
 //! | `supervision` | takes over tasks that no node runs |
 //! | `runner` | the handle that observes and stops a run loop |
@@ -22,6 +23,7 @@ pub mod checkpoint;
 mod definition;
 mod deprecated;
 mod desired_state;
+mod entries;
 mod manager;
 mod progress;
 mod registry;
@@ -35,6 +37,8 @@ pub use status::{Activity, Position, Positions, Status, Waiting};
 pub use backoff::backoff_delay;
 pub use checkpoint::CheckpointStore;
 pub use definition::{TaskCatalog, TaskDefinition, decode_definition, new_task, producer};
+#[doc(hidden)]
+pub use entries::TaskEntries;
 pub use manager::{KeyVersions, ManagedTask, Manager};
 pub use progress::Progress;
 pub use registry::{TaskHandle, TaskRegistry};

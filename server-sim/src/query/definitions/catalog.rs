@@ -9,11 +9,12 @@ use crate::cluster::ownership::{Candidate, Fitness};
 use crate::error::Result;
 use crate::store::{MetaMirror, Mirror, StoreError, Versioned, now_ms};
 use crate::stream::{StreamId, StreamReaders};
-use crate::task::{DesiredState, TaskCatalog};
+use crate::task::{DesiredState, TaskCatalog, TaskEntries};
 use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 use std::sync::Arc;
 
 /// Key prefix of the status reports that query owners write.
@@ -92,12 +93,19 @@ impl SqlCapability {
 /// Definitions and reports by query name, and the capabilities of the nodes.
 #[derive(Debug, Default)]
 pub struct Catalog {
-    definitions: BTreeMap<String, Arc<Definition>>,
-    reports: BTreeMap<String, Arc<Report>>,
+    entries: TaskEntries<Definition, Report>,
     nodes: BTreeMap<NodeId, SqlCapability>,
     uses: BTreeMap<String, u64>,
     closed: BTreeSet<String>,
     pending_holds: BTreeMap<String, PendingHold>,
+}
+
+impl Deref for Catalog {
+    type Target = TaskEntries<Definition, Report>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.entries
+    }
 }
 
 impl Mirror for Catalog {
@@ -106,10 +114,7 @@ impl Mirror for Catalog {
     /// Skips a definition that this release cannot read, so that the other queries still run.
     fn apply(&mut self, key: &str, value: Option<&Versioned>) -> Result<(), StoreError> {
         if let Some(id) = key.strip_prefix(REPORTS) {
-            match value {
-                Some(found) => self.reports.insert(id.to_owned(), Arc::new(Report::decode(&found.value))),
-                None => self.reports.remove(id),
-            };
+            self.entries.set_status(id, value.map(|found| Report::decode(&found.value)));
         } else if let Some(id) = key.strip_prefix(USES) {
             match value.and_then(|found| std::str::from_utf8(&found.value).ok()?.parse().ok()) {
                 Some(time_ms) => self.uses.insert(id.to_owned(), time_ms),
@@ -132,17 +137,9 @@ impl Mirror for Catalog {
                 None => self.nodes.remove(&node),
             };
         } else if let Some(id) = key.strip_prefix(DEFINITIONS) {
-            match value.map(|found| Definition::decode(key, &found.value)) {
-                Some(Ok(definition)) => {
-                    self.definitions.insert(id.to_owned(), Arc::new(definition));
-                }
-                Some(Err(error)) => {
-                    tracing::error!(query = id, %error, "a query cannot be run here");
-                    self.definitions.remove(id);
-                }
-                None => {
-                    self.definitions.remove(id);
-                }
+            let decoded = value.map(|found| Definition::decode(key, &found.value));
+            if let Err(error) = self.entries.set_definition(id, decoded) {
+                tracing::error!(query = id, %error, "a query cannot be run here");
             }
         }
         Ok(())
@@ -153,21 +150,11 @@ impl TaskCatalog for Catalog {
     type Definition = Definition;
 
     fn by_name(&self) -> &BTreeMap<String, Arc<Definition>> {
-        &self.definitions
+        self.entries.by_name()
     }
 }
 
 impl Catalog {
-    /// Returns a definition, even if its query is being deleted.
-    pub fn definition(&self, id: &str) -> Option<&Arc<Definition>> {
-        self.definitions.get(id)
-    }
-
-    /// All definitions, in name order.
-    pub fn definitions(&self) -> impl Iterator<Item = &Arc<Definition>> {
-        self.definitions.values()
-    }
-
     /// Returns the query that maintains this view.
     pub fn view(&self, name: &str) -> Option<&Arc<Definition>> {
         self.views(name).next()
@@ -182,7 +169,7 @@ impl Catalog {
 
     /// Returns the last report that the query's owner wrote.
     pub fn report(&self, id: &str) -> Option<&Arc<Report>> {
-        self.reports.get(id)
+        self.status(id)
     }
 
     /// Milliseconds since the last recorded use of a temporary or push query.
@@ -209,7 +196,7 @@ impl Catalog {
     /// Keys of uses and markers whose query is gone. A node may write them while the owner deletes the query.
     /// Also those of expired pending holds.
     pub(in crate::query) fn orphaned_keys(&self) -> Vec<String> {
-        let is_orphan = |id: &&String| !self.definitions.contains_key(*id);
+        let is_orphan = |id: &&String| self.definition(id).is_none();
         let uses = self.uses.keys().filter(is_orphan).map(|id| use_key(id));
         let expired = self
             .pending_holds
