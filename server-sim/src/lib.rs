@@ -1,4 +1,28 @@
 //! HStreamDB-compatible server: the library behind the `hstream-server` binary.
+//!
+//! Each module uses only the names before it in this table. `tests/layers.rs` checks that.
+//!
+//! | Names | Contents |
+//! | --- | --- |
+//! | `COMMIT`, `RELEASE` | The version of this build. |
+//! | `store`, `records`, `net`, `listener`, `cluster` | Re-exports of the crates for storage and membership. |
+//! | `error`, `auth`, `limits`, `connection`, `stream`, `stats`, `reader`, `subscription` | Re-exports of the crate for streams. |
+//! | `task`, `io` | Re-exports of the crates for tasks and connectors. |
+//! | `disk_space`, `memory`, `signals`, `test_folder`, `tls` | The machine, the process and its files. |
+//! | `shard_tail` | Reads the newest batches of a shard. |
+//! | `query` | Continuous queries, views and scans. |
+//! | `node_state` | The configuration and services of a node, and the rights checks that guard them. |
+//! | `routing` | Finds the owner of a resource, and forwards calls to it. |
+//! | `audit` | The audit log. |
+//! | `operations` | Operations on streams, subscriptions, queries and connectors, independently of the protocol. |
+//! | `statement` | Runs SQL statements, independently of the protocol. |
+//! | `api` | gRPC. |
+//! | `http` | REST, the console, metrics and probes. |
+//! | `node` | Starts a node, connects the parts above, and stops it. |
+//! | `backup`, `lower_replicas`, `test_server` | Maintenance commands, and the server for the tests of applications. |
+//! | `config`, `manual`, `log_output` | Flags and the configuration file, the manual page, and the log. |
+//! | `local_cluster` | Several nodes in one process. |
+//! | `program` | The main function. |
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
@@ -15,8 +39,8 @@ mod lower_replicas;
 mod manual;
 mod memory;
 pub mod node;
-mod operations;
 mod node_state;
+mod operations;
 pub mod program;
 mod query;
 mod routing;

@@ -1,6 +1,6 @@
 //! HTTP port settings from flags and the configuration file.
 
-use crate::http::HttpListen;
+use crate::node_state::config::HttpListen;
 use serde::Deserialize;
 use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -8,8 +8,8 @@ use crate::auth::Tokens;
 use crate::cluster::Phase;
 use crate::node_state::call_counts::CallCounts;
 use crate::node_state::context::NodeContext;
-use crate::node::progress::Progress;
 use crate::tls::CertificateExpiry;
+use std::borrow::Cow;
 use std::sync::Arc;
 use tokio::sync::{SetOnce, watch};
 
@@ -18,7 +18,8 @@ use tokio::sync::{SetOnce, watch};
 pub(crate) struct HttpContext {
     /// The node, once it has started.
     pub(crate) node: Arc<SetOnce<Arc<NodeContext>>>,
-    pub(crate) progress: Arc<Progress>,
+    /// The current start-up step, such as "opening its store".
+    pub(crate) step: watch::Receiver<Cow<'static, str>>,
     /// The node's phase, as reported to probes.
     pub(crate) phase: watch::Receiver<Phase>,
     /// The gRPC client for this node. Its calls carry the token of the HTTP request.
@@ -38,6 +39,6 @@ impl HttpContext {
     /// # Errors
     /// 503 while the node is starting.
     pub(crate) fn node(&self) -> Result<&Arc<NodeContext>, Problem> {
-        self.node.get().ok_or_else(|| Problem::starting(&self.progress.step()))
+        self.node.get().ok_or_else(|| Problem::starting(&self.step.borrow()))
     }
 }

@@ -27,7 +27,7 @@ async fn readiness(State(context): State<HttpContext>) -> (StatusCode, String) {
     let phase = *context.phase.borrow();
     let why = match phase {
         Phase::Running => return (StatusCode::OK, "ready\n".to_owned()),
-        Phase::Starting => format!("starting: {}\n", context.progress.step()),
+        Phase::Starting => format!("starting: {}\n", *context.step.borrow()),
         Phase::Draining => "stopping: it accepts no new work\n".to_owned(),
         Phase::NoLease => "it has no lease, usually because it cannot reach its store\n".to_owned(),
     };

@@ -9,7 +9,7 @@ mod internal;
 mod lease_expiry;
 mod listeners;
 mod membership;
-pub(crate) mod progress;
+mod progress;
 mod reflection;
 mod start_error;
 mod startup_gate;
@@ -34,7 +34,7 @@ use crate::io::{Connectors, ConnectorsStart};
 use crate::limits::Budget;
 use crate::listener::Advertised;
 use crate::net::Net;
-use crate::node_state::context::NodeContext;
+use crate::node_state::context::{GuardedResources, NodeContext};
 use crate::node_state::resources::Resources;
 use crate::query::{Queries, QueryContext, QueryReaders, Scans};
 use crate::reader::PolledReaders;
@@ -296,7 +296,7 @@ impl Node {
             members: membership.members.clone(),
             gossip: membership.meter(),
             ownership,
-            resources: Resources {
+            resources: GuardedResources::from(Resources {
                 log,
                 uncounted_log: stores.log.clone(),
                 producers: NamedProducers::new(stores.log.clone(), stores.meta.clone()),
@@ -305,7 +305,7 @@ impl Node {
                 readers,
                 connectors,
                 queries,
-            },
+            }),
             stats,
             connections: client_server.connections.clone(),
             calls: client_server.calls.clone(),

@@ -38,7 +38,7 @@ impl Transient for ServerError {
 
 /// The start-up progress of a node.
 #[derive(Debug)]
-pub(crate) struct Progress {
+pub(super) struct Progress {
     began: Instant,
     step: watch::Sender<Cow<'static, str>>,
 }
@@ -54,8 +54,13 @@ impl Progress {
     }
 
     /// Returns the current step, such as "opening its store".
-    pub(crate) fn step(&self) -> Cow<'static, str> {
+    pub(super) fn step(&self) -> Cow<'static, str> {
         self.step.borrow().clone()
+    }
+
+    /// Returns a receiver that always has the current step.
+    pub(super) fn steps(&self) -> watch::Receiver<Cow<'static, str>> {
+        self.step.subscribe()
     }
 
     /// Sets the current step.

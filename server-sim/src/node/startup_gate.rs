@@ -90,7 +90,7 @@ impl ClientServer {
         let http = sockets.http().map(|socket| {
             let context = HttpContext {
                 node: node.clone(),
-                progress: progress.clone(),
+                step: progress.steps(),
                 phase: health.phase(),
                 loopback: Loopback::new(sender.clone(), socket.address),
                 tokens: config.tokens.clone(),

@@ -56,7 +56,7 @@ pub(crate) struct CallCounts {
 impl CallCounts {
     /// Knows the upstream methods and the extensions. Any other method, such as a health check, is known from its
     /// first successful call.
-    pub(super) fn new() -> Arc<CallCounts> {
+    pub(crate) fn new() -> Arc<CallCounts> {
         let files = FileDescriptorSet::decode(PUBLIC_DESCRIPTORS).unwrap_or_default().file;
         let methods = files.into_iter().flat_map(|file| file.service).flat_map(|service| service.method);
         let methods = methods.filter_map(|method| method.name).chain([OTHER.to_owned()]);
@@ -104,9 +104,9 @@ fn method_of(path: &str) -> &str {
 
 /// A gRPC service that counts each call when it ends.
 #[derive(Debug, Clone)]
-pub(super) struct CountedCalls<S> {
-    pub(super) inner: S,
-    pub(super) counts: Arc<CallCounts>,
+pub(crate) struct CountedCalls<S> {
+    pub(crate) inner: S,
+    pub(crate) counts: Arc<CallCounts>,
 }
 
 impl<S> Service<http::Request<Body>> for CountedCalls<S>

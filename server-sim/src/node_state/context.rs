@@ -17,6 +17,16 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
+/// Resources that only [`NodeContext::as_server`] exposes, so that no handler skips a rights check by accident.
+#[derive(Debug)]
+pub(crate) struct GuardedResources(Resources);
+
+impl From<Resources> for GuardedResources {
+    fn from(resources: Resources) -> Self {
+        GuardedResources(resources)
+    }
+}
+
 /// A node's configuration, cluster state, services and limits.
 #[derive(Debug)]
 pub struct NodeContext {
@@ -35,7 +45,7 @@ pub struct NodeContext {
     /// Resource ownership.
     pub(crate) ownership: Arc<Ownership>,
     /// Reached through rights checks; see [`super::access`].
-    pub(super) resources: Resources,
+    pub(crate) resources: GuardedResources,
     pub(crate) stats: Arc<Stats>,
     /// Permits for client connections.
     pub(crate) connections: Arc<PermitPool>,
@@ -62,7 +72,7 @@ impl NodeContext {
     /// Returns all resources without a rights check, for the server's own work and for callers already
     /// checked.
     pub(crate) fn as_server(&self) -> &Resources {
-        &self.resources
+        &self.resources.0
     }
 
     /// Returns the id of this node.

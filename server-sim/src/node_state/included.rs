@@ -7,7 +7,7 @@ use std::path::{Component, Path, PathBuf};
 
 impl NodeConfig {
     /// Returns the registered programs together with the included connectors, and logs the limits of these.
-    pub(super) fn all_connectors(&self) -> Registry {
+    pub(crate) fn all_connectors(&self) -> Registry {
         let (hosts, reach) = self.allowed_hosts();
         let exports = self.export_path().unwrap_or_else(|why| {
             tracing::warn!("{why}");

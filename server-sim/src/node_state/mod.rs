@@ -1,4 +1,4 @@
-//! The configuration and the services of a running node, and the operations on them that all protocols share.
+//! The configuration and the services of a running node, and the rights checks that guard them.
 
 pub(crate) mod access;
 pub(crate) mod append;

@@ -3,7 +3,15 @@
 //! [`hstream_query`] implements reading and exactly-once writing. The `hstream-task` crate has the parts
 //! common to all long-running tasks.
 //!
-//! Each group uses only the groups before it: [`definitions`], [`running`], [`planning`], [`reads`], [`lifecycle`].
+//! Each group uses only the groups before it in this table. The later groups add methods to [`Queries`].
+//!
+//! | Group | Contents |
+//! | --- | --- |
+//! | `definitions` | The stored form of queries, their status reports and rights, and the catalog. |
+//! | `running` | The manager, and the runs of the queries that this node owns. |
+//! | `planning` | From the text of a statement to a checked plan: versions, names and columns. |
+//! | `reads` | Reads of views, scans and transient queries, with their warnings. |
+//! | `lifecycle` | Creates, replaces, pauses, supervises and deletes queries, views, tables and push queries. |
 
 mod definitions;
 mod lifecycle;

@@ -10,7 +10,9 @@ use hstreamdb_proto::api::ErrorCode;
 use hstreamdb_proto::error_body::ErrorBody;
 use hstreamdb_proto::metadata::{OTHER_CLUSTER, producer_error};
 use serde_json::Value;
-use tonic::Code;
+
+/// The general category of an error. Each protocol maps it to its own status.
+pub use tonic::Code;
 
 /// Result of a domain operation.
 pub type Result<T, E = ServerError> = std::result::Result<T, E>;

@@ -2,14 +2,13 @@
 //! are already in use.
 
 use crate::auth::{Principal, Right};
-use crate::error::{Result, ServerError};
+use crate::error::{Code, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::Input;
 use crate::query::running::manager::Queries;
 use hstream_query::engine::{Context, Dialect, Statement};
 use hstream_query::internal::{Release, quoted_name};
 use std::collections::BTreeSet;
-use tonic::Code;
 
 /// The keywords with which a query over streams can withdraw a result.
 const WITHDRAWING_WORDS: [&str; 3] = ["HAVING", "QUALIFY", "EXCEPT"];
@@ -143,24 +142,6 @@ impl Queries {
         };
         (query.is_table && has_retention(query.sources.first()?.stream)).then(|| {
             format!("{subject} loses the changes that the retention of its stream removes before RESUME QUERY {id}; {remedy}")
-        })
-    }
-
-    /// Returns the warning for a view that starts after stored records of the streams that it names.
-    pub(in crate::query) fn skipped_records(&self, inputs: &[Input]) -> Option<String> {
-        let log = &self.context.records;
-        let skipping = inputs.iter().filter_map(Input::as_stream).filter(|stream| {
-            stream
-                .start
-                .iter()
-                .any(|(shard, start, _)| log.trim_point(*shard).is_ok_and(|first| first < *start))
-        });
-        let names: Vec<&str> = skipping.map(|stream| stream.name.as_str()).collect();
-        (!names.is_empty()).then(|| {
-            format!(
-                "the view ignores the records that were already in {}; to include them, drop the view and create it WITH (START = EARLIEST)",
-                names.join(" and ")
-            )
         })
     }
 }

@@ -24,21 +24,6 @@ impl Queries {
         self.stop(id, false).await
     }
 
-    /// Returns whether the query has failed and will not restart without user action.
-    pub(in crate::query) fn has_failed(&self, definition: &Definition) -> bool {
-        self.final_activity(definition) == Some(Activity::Failed)
-    }
-
-    /// Returns whether the query has reached its `LIMIT`. All its results are written by then.
-    pub(in crate::query) fn has_finished(&self, definition: &Definition) -> bool {
-        self.final_activity(definition) == Some(Activity::Completed)
-    }
-
-    fn final_activity(&self, definition: &Definition) -> Option<Activity> {
-        let task = self.report_of(&definition.id).task;
-        (task.revision == definition.intent.revision && task.is_final()).then_some(task.activity)
-    }
-
     async fn stop(&self, id: &str, terminates: bool) -> Result<()> {
         self.manager.find(id).await?;
         let query = self.manager.entry(id);

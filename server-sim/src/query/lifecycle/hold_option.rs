@@ -86,13 +86,4 @@ impl Queries {
         }
         Ok(())
     }
-
-    /// Removes this node's pending hold for a query, if it has one.
-    pub(in crate::query) async fn end_pending_hold(&self, id: &str) {
-        let (catalog, me) = (&self.context.catalog, self.context.ownership.me());
-        let is_own = catalog.read().pending_holds().get(id).is_some_and(|hold| hold.node == me.0);
-        if is_own && let Err(error) = catalog.delete(&PendingHold::key(id), Expect::Any).await {
-            tracing::warn!(query = id, %error, "cannot remove the temporary hold of a new query; it expires by itself");
-        }
-    }
 }

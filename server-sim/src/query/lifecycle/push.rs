@@ -5,7 +5,7 @@
 //! no node has served it for four minutes; see `supervision`.
 
 use crate::auth::Principal;
-use crate::error::{Class, Result, ServerError};
+use crate::error::{Class, Code, Result, ServerError};
 use crate::query::definitions::catalog::closed_key;
 use crate::query::definitions::definition::{Definition, PUSH_QUERIES};
 use crate::query::definitions::statement::NewQuery;
@@ -23,7 +23,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tonic::Code;
 
 /// Allowed length of a resume token in bytes. A shorter one could be guessed.
 const TOKEN_BYTES: RangeInclusive<usize> = 16..=64;

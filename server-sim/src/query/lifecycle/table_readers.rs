@@ -1,7 +1,7 @@
 //! Keeps the copies of a table equal to it after `ALTER TABLE`. A copy has the columns that the table had when it was made.
 
 use crate::auth::Principal;
-use crate::error::{Result, ServerError};
+use crate::error::{Code, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::{ViewCopy, parse_stored};
 use crate::query::definitions::statement::invalid_sql;
@@ -10,7 +10,6 @@ use crate::query::running::manager::Queries;
 use hstream_query::engine::Output;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tonic::Code;
 
 impl Queries {
     /// Refuses to drop a column while a stored query has a copy of the table, which would keep the column and its constraints.

@@ -4,7 +4,7 @@
 //! crash `CREATE TABLE` can adopt it and `DROP TABLE` can remove it.
 
 use crate::auth::{Principal, Right};
-use crate::error::{Class, Result, ServerError};
+use crate::error::{Class, Code, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::{NewStatement, made_as, name_taken, refused};
 use crate::query::planning::dialects::SqlText;
@@ -12,11 +12,9 @@ use crate::query::planning::resolving::Resolved;
 use crate::query::running::manager::{Queries, STOP_GRACE};
 use crate::stream::{NewStream, Stream, check_name, check_shard_count};
 use crate::task::TaskHandle as _;
-use futures::FutureExt as _;
 use hstream_query::engine::{Command, Statement};
 use hstream_query::internal::{SchemaKind, TableInfo, quoted_name};
 use std::sync::Arc;
-use tonic::Code;
 
 /// Memory for the read that waits for a table to catch up. It returns no rows.
 const PROBE_BYTES: usize = 1 << 20;
@@ -140,23 +138,6 @@ impl Queries {
                 Err(ServerError::new(Class::FoundSubscription, text))
             }
             _ => Ok(()),
-        }
-    }
-
-    /// Deletes the own stream of a dropped table, if it still exists.
-    pub(in crate::query) async fn drop_own_stream(&self, table: &Definition) -> Result<()> {
-        let Some(own) = table.own_stream().filter(|_| table.is_deleted()) else { return Ok(()) };
-        if self.context.streams.is_named(&own.name, own.stream).await? {
-            self.delete_changes(&own.name, true).await?;
-        }
-        Ok(())
-    }
-
-    async fn delete_changes(&self, name: &str, force: bool) -> Result<()> {
-        let is_read = |stream| self.context.subscriptions.is_read(stream).boxed();
-        match self.context.streams.delete(name, force, is_read).await {
-            Err(error) if error.class() == Some(Class::StreamNotFound) => Ok(()),
-            deleted => deleted.map(drop),
         }
     }
 

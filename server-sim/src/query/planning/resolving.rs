@@ -218,4 +218,22 @@ impl Queries {
         }
         Ok((plan, warnings))
     }
+
+    /// Returns the warning for a view that starts after stored records of the streams that it names.
+    fn skipped_records(&self, inputs: &[Input]) -> Option<String> {
+        let log = &self.context.records;
+        let skipping = inputs.iter().filter_map(Input::as_stream).filter(|stream| {
+            stream
+                .start
+                .iter()
+                .any(|(shard, start, _)| log.trim_point(*shard).is_ok_and(|first| first < *start))
+        });
+        let names: Vec<&str> = skipping.map(|stream| stream.name.as_str()).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "the view ignores the records that were already in {}; to include them, drop the view and create it WITH (START = EARLIEST)",
+                names.join(" and ")
+            )
+        })
+    }
 }

@@ -6,7 +6,7 @@
 
 use super::resolving::Resolved;
 use crate::auth::Principal;
-use crate::error::{Class, Result, ServerError};
+use crate::error::{Class, Code, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::{Input, ViewCopy, flatten};
 use crate::query::definitions::statement::refused;
@@ -19,7 +19,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use tonic::Code;
 
 /// Maximum wait for running views to process earlier appends. After that, the new query processes the rest itself.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -156,12 +155,6 @@ impl QueryContext {
         self.catalog.catch_up().await.ok()?;
         let text = format!("view {} was {}, so the query has ended", copy.name, self.change_of(copy)?);
         Some(ServerError::new(Class::ViewNotFound, text))
-    }
-
-    /// Returns `dropped` or `replaced` if the view no longer matches its copy.
-    pub(in crate::query) fn change_of(&self, copy: &ViewCopy) -> Option<&'static str> {
-        let Some(view) = self.catalog.read().view(&copy.name).cloned() else { return Some("dropped") };
-        (!view.to_copy().is_same(copy, self.engine.as_deref()?)).then_some("replaced")
     }
 }
 

@@ -3,7 +3,7 @@
 use super::held_views::Tails;
 use crate::cluster::ownership::Kind;
 use crate::disk_space::DiskSpace;
-use crate::error::{Class, Result, ServerError};
+use crate::error::{Class, Code, Result, ServerError};
 use crate::query::definitions::definition::{Definition, Source};
 use crate::query::definitions::report::{Dropped, dropped_rows};
 use crate::query::running::manager::Queries;
@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
-use tonic::Code;
 
 /// Maximum wait for a view to start and to catch up with earlier appends.
 pub(crate) const VIEW_READ_TIMEOUT: Duration = Duration::from_secs(20);

@@ -3,16 +3,14 @@
 
 use super::views::ViewRows;
 use crate::query::definitions::definition::Definition;
-use crate::query::definitions::inputs::{Input, flatten};
-use crate::query::definitions::report::{self, GONE, Report, Warning};
-use crate::query::running::context::QueryContext;
+use crate::query::definitions::inputs::Input;
+use crate::query::definitions::report::{self, GONE, Report};
 use crate::query::running::manager::Queries;
 use crate::stream::holds::RemovedUnread;
 use hstream_query::QueryStats;
 use hstream_query::engine::RowSet;
 use hstreamdb_proto::api::TaskStatusPb;
 use hstreamdb_proto::extension::QueryWarning;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum characters of an error that a warning quotes. The error can contain a value of any size.
 const MAX_QUOTED_CHARS: usize = 300;
@@ -111,92 +109,6 @@ fn about_view(view: &Definition, read: &ViewRows, removed: RemovedUnread) -> Vec
         warning
     });
     stopped.into_iter().chain(dropped).collect()
-}
-
-/// A search for the outdated copies behind one query.
-struct Outdated<'a> {
-    context: &'a QueryContext,
-    /// The tables and views of which that query has copies. Its readers may not know of others.
-    copied: BTreeSet<&'a str>,
-    /// For each visited view, whether it must be replaced.
-    visited: BTreeMap<String, bool>,
-    /// The tables and views whose definitions differ from a copy.
-    changed: BTreeSet<String>,
-    /// The queries to replace. Each follows those that it reads.
-    order: Vec<String>,
-}
-
-impl Outdated<'_> {
-    /// Returns whether a query must be replaced.
-    fn visit(&mut self, query: &Definition) -> bool {
-        let own = query.reader_id().to_string();
-        if let Some(known) = self.visited.get(&own) {
-            return *known;
-        }
-        // Replacements can make the current definitions name each other in a cycle.
-        self.visited.insert(own.clone(), false);
-        let mut is_outdated = false;
-        for copy in query.copies() {
-            let current = self.context.catalog.read().view(&copy.name).cloned();
-            let Some(current) = current.filter(|_| self.copied.contains(copy.name.as_str())) else {
-                continue;
-            };
-            if self.visit(&current) {
-                is_outdated = true;
-            } else if self.context.change_of(copy).is_some() {
-                is_outdated = true;
-                self.changed.insert(current.reader_id().to_string());
-            }
-        }
-        if is_outdated {
-            self.visited.insert(own.clone(), true);
-            self.order.push(own);
-        }
-        is_outdated
-    }
-}
-
-impl QueryContext {
-    /// Returns the warnings about the tables and views of which a query has copies.
-    pub(in crate::query) fn about_copies(&self, query: &Definition) -> Vec<Warning> {
-        let names = BTreeSet::from_iter(query.all_copies().map(|copy| copy.name.as_str()));
-        let incomplete = names.into_iter().filter_map(|name| {
-            let source = self.catalog.read().view(name)?.reader_id();
-            let removed = self.streams.known_removed_unread(&source);
-            (removed.records > 0).then(|| Warning {
-                reason: "incomplete".to_owned(),
-                message: format!(
-                    "{} reads {source}, which lost {removed} to retention or a trim",
-                    query.reader_id()
-                ),
-            })
-        });
-        self.outdated_copies(query).into_iter().chain(incomplete).collect()
-    }
-
-    /// Returns the warning for a query with a copy of an earlier definition of a table or a view, also behind other views.
-    pub(in crate::query) fn outdated_copies(&self, query: &Definition) -> Option<Warning> {
-        query.copies().next()?;
-        let inputs = query.inputs();
-        let copies = flatten(&inputs).into_iter().filter_map(Input::as_view);
-        let mut found = Outdated {
-            context: self,
-            copied: copies.map(|copy| copy.name.as_str()).collect(),
-            visited: BTreeMap::new(),
-            changed: BTreeSet::new(),
-            order: Vec::new(),
-        };
-        found.visit(query).then(|| Warning {
-            reason: "outdated".to_owned(),
-            message: format!(
-                "{} has a copy of an earlier definition of {}, so it can differ from its SELECT; replace {} \
-                 (repeat the statement with CREATE OR REPLACE, or create it again)",
-                query.reader_id(),
-                Vec::from_iter(found.changed).join(" and "),
-                found.order.join(", then "),
-            ),
-        })
-    }
 }
 
 impl Queries {

@@ -2,7 +2,7 @@
 
 use crate::auth::Tokens;
 use crate::cluster::ownership::{Claim, Ownership};
-use crate::error::{Result, ServerError};
+use crate::error::{Code, Result, ServerError};
 use crate::query::definitions::catalog::{Catalog, report_key};
 use crate::query::definitions::definition::{Definition, start_positions};
 use crate::query::definitions::report::Report;
@@ -16,7 +16,6 @@ use crate::task::CheckpointStore;
 use hstream_query::engine::{Dialect, Operator, SqlError};
 use hstream_query::{Engine, Failure, QueryStats, QuiesceGate, RunStart};
 use std::sync::Arc;
-use tonic::Code;
 
 /// The dependencies of queries.
 #[derive(Debug)]

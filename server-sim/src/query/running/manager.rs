@@ -13,11 +13,13 @@ use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::catalog::{Catalog, PREFIXES, SqlCapability, closed_key, report_key, use_key};
 use crate::query::definitions::definition::{Definition, NEWEST_FORMAT, Source, is_push};
 use crate::query::definitions::inputs::{Input, flatten};
+use crate::query::definitions::pending_holds::PendingHold;
 use crate::query::definitions::release::StoredRelease;
 use crate::query::definitions::report::Report;
 use crate::store::{Expect, Lag, Lsn, Measured, MetaMirror, MetaStore, ShardId, StoreError};
-use crate::task::{DesiredState, ManagedTask, Manager, Status, TaskHandle as _, checkpoint};
+use crate::task::{Activity, DesiredState, ManagedTask, Manager, Status, TaskHandle as _, checkpoint};
 use async_trait::async_trait;
+use futures::FutureExt as _;
 use futures::future::join_all;
 use hstream_query::internal::Release;
 use parking_lot::Mutex;
@@ -251,6 +253,21 @@ impl Queries {
         report
     }
 
+    /// Returns whether the query has failed and will not restart without user action.
+    pub(in crate::query) fn has_failed(&self, definition: &Definition) -> bool {
+        self.final_activity(definition) == Some(Activity::Failed)
+    }
+
+    /// Returns whether the query has reached its `LIMIT`. All its results are written by then.
+    pub(in crate::query) fn has_finished(&self, definition: &Definition) -> bool {
+        self.final_activity(definition) == Some(Activity::Completed)
+    }
+
+    fn final_activity(&self, definition: &Definition) -> Option<Activity> {
+        let task = self.report_of(&definition.id).task;
+        (task.revision == definition.intent.revision && task.is_final()).then_some(task.activity)
+    }
+
     /// Writes the results still in a deleted query's journal, then removes its data. The definition is
     /// removed last, so that the next owner can finish an interrupted removal. The caller must hold `turn`.
     pub(in crate::query) async fn remove(
@@ -298,6 +315,33 @@ impl Queries {
         match self.context.streams.delete(name, true, read_by_none).await {
             Err(error) if error.class() == Some(Class::StreamNotFound) => Ok(()),
             deleted => deleted.map(drop),
+        }
+    }
+
+    /// Deletes the own stream of a dropped table, if it still exists.
+    pub(in crate::query) async fn drop_own_stream(&self, table: &Definition) -> Result<()> {
+        let Some(own) = table.own_stream().filter(|_| table.is_deleted()) else { return Ok(()) };
+        if self.context.streams.is_named(&own.name, own.stream).await? {
+            self.delete_changes(&own.name, true).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the stream of a table's changes, if it exists.
+    pub(in crate::query) async fn delete_changes(&self, name: &str, force: bool) -> Result<()> {
+        let is_read = |stream| self.context.subscriptions.is_read(stream).boxed();
+        match self.context.streams.delete(name, force, is_read).await {
+            Err(error) if error.class() == Some(Class::StreamNotFound) => Ok(()),
+            deleted => deleted.map(drop),
+        }
+    }
+
+    /// Removes this node's pending hold for a query, if it has one.
+    pub(in crate::query) async fn end_pending_hold(&self, id: &str) {
+        let (catalog, me) = (&self.context.catalog, self.context.ownership.me());
+        let is_own = catalog.read().pending_holds().get(id).is_some_and(|hold| hold.node == me.0);
+        if is_own && let Err(error) = catalog.delete(&PendingHold::key(id), Expect::Any).await {
+            tracing::warn!(query = id, %error, "cannot remove the temporary hold of a new query; it expires by itself");
         }
     }
 

@@ -4,6 +4,7 @@ pub(super) mod context;
 pub(super) mod handle;
 pub(super) mod held_streams;
 pub(super) mod manager;
+mod outdated_copies;
 pub(super) mod paused_start;
 pub(super) mod positions;
 pub(super) mod quiesce;
