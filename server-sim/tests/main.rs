@@ -18,6 +18,7 @@ mod deleted_streams;
 mod full_disk;
 mod holds;
 mod http;
+mod layers;
 mod lifecycle;
 mod listeners;
 mod offsets;

@@ -4,6 +4,7 @@
 //! - Polling with a deadline instead of sleeping.
 //! - Fault injection for the network ([`Link`]) and for gRPC calls ([`RpcProxy`]), on TCP or in memory ([`net`]).
 //! - A checker that compares a recorded run with the delivery contract ([`history`]).
+//! - A check of the order of a crate's modules ([`modules`]).
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
@@ -12,6 +13,7 @@ mod faults;
 pub mod history;
 mod link;
 mod messages;
+pub mod modules;
 pub mod nats;
 pub mod net;
 mod nginx;
