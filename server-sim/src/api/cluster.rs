@@ -1,6 +1,7 @@
 //! The `Echo` and `DescribeCluster` RPCs.
 
 use super::capabilities::with_capabilities;
+use crate::cluster::releases::is_too_old;
 use crate::cluster::{Member, MemberState, NodeId, Phase};
 use crate::connection::Peer;
 use crate::error::{Class, Result, ServerError};
@@ -45,7 +46,7 @@ pub(super) async fn describe(
     let nodes = nodes(node);
     let served = nodes.iter().any(|(member, _)| member.takes_resources());
     for (member, state) in nodes {
-        let usable = member.id == node.me() || usable(member.state, member.phase, served);
+        let usable = member.id == node.me() || usable(member.state, phase_of(&member), served);
         for address in member.advertised.through(through.as_deref()) {
             let server_node = at(&member, address);
             if usable {
@@ -75,7 +76,12 @@ pub(super) fn nodes(node: &NodeContext) -> Vec<(Member, NodeState)> {
     let members = node.members();
     let others = members.nodes.values().filter(|member| member.id != members.me);
     let known = members.get(members.me).into_iter().chain(others);
-    known.filter_map(|member| Some((member.clone(), state(member.state, member.phase)?))).collect()
+    known.filter_map(|member| Some((member.clone(), state(member.state, phase_of(member))?))).collect()
+}
+
+/// A node that is too old counts as draining, so that clients avoid it.
+fn phase_of(member: &Member) -> Phase {
+    if is_too_old(&member.version) { Phase::Draining } else { member.phase }
 }
 
 fn state(state: MemberState, phase: Phase) -> Option<NodeState> {

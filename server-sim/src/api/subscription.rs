@@ -1,12 +1,12 @@
 //! The subscription RPCs: validates names and converts messages.
 
 use super::capabilities::with_capabilities;
-use crate::routing::placement;
 use crate::auth::{Principal, Right};
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
+use crate::routing::placement;
 use crate::stream::check_name;
 use crate::subscription::{
     Caller, Definition, Fetch, NewSubscription, PolicyChange, QueueSettings, Subscriptions,
@@ -72,16 +72,8 @@ pub(super) async fn create_at(
     let (keys, _, request) = request.into_parts();
     let subscriptions = subscriptions_of(node, &keys, &request)?;
     let QueueSettings { strict_order, shared, .. } = queue_settings(&keys)?;
-    let queries = &node.as_server().queries;
-    let ignored = match (shared, strict_order) {
-        (true, _) => queries.node_without_shared_subscriptions().zip(Some("shared")),
-        (false, true) => queries.earlier_node().zip(Some("strict_order")),
-        (false, false) => None,
-    };
-    if let Some((earlier, setting)) = ignored {
-        let text =
-            format!("node {earlier} runs an earlier release, which would ignore {setting}; upgrade it first");
-        return Err(ServerError::new(Class::Unimplemented, text));
+    if shared || strict_order {
+        node.check_no_older_node()?;
     }
     create_as(node.caller(), subscriptions, &keys, request).await.map(Response::new).map(with_capabilities)
 }

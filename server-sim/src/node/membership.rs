@@ -8,7 +8,7 @@ use super::progress::Progress;
 use super::start_error::StartError;
 use crate::cluster::bootstrap::{self, Bootstrap, BootstrapStart};
 use crate::cluster::gossip::{CallsForOthers, Gossip, GossipMeter, GossipStart};
-use crate::cluster::ownership::{Ownership, Session, SessionStart, renewed_by_others};
+use crate::cluster::ownership::{Ownership, Session, SessionStart, renewed_by_others, running_older_node};
 use crate::cluster::{Member, MemberState, Members, NodeId, Phase, Seed};
 use crate::listener::{Address, Advertised};
 use crate::net::{Listener, Net};
@@ -73,6 +73,13 @@ impl Membership {
         // first.
         let max_wait = 2 * config.cluster.lease;
         let node = NodeId(config.server_id);
+        if !exclusive {
+            let older = || running_older_node(&**meta, node, config.cluster.lease);
+            let older = progress.read("checking the releases of the other nodes", max_wait, older).await?;
+            if let Some(older) = older.map_err(StartError::Metadata)? {
+                return Err(StartError::OlderNode(older));
+            }
+        }
         let describe = |generation, internal| Member {
             id: node,
             generation,

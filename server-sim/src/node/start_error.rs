@@ -4,6 +4,7 @@ use crate::cluster::NodeId;
 use crate::cluster::bootstrap::BootstrapError;
 use crate::cluster::gossip::GossipError;
 use crate::cluster::ownership::BeginError;
+use crate::cluster::releases::OlderNode;
 use crate::error::ServerError;
 use crate::store::StoreError;
 use crate::store::jetstream::OpenError;
@@ -88,6 +89,9 @@ pub enum StartError {
         /// The other node's address.
         address: String,
     },
+    /// A running node is too old to share a cluster with this one.
+    #[error("{0}: {advice}", advice = OlderNode::UPGRADE_ADVICE)]
+    OlderNode(OlderNode),
     /// A seed node address is invalid.
     #[error("--seed-nodes: {0}")]
     Seeds(String),

@@ -5,6 +5,7 @@ use super::resources::Resources;
 use crate::cluster::bootstrap::Bootstrap;
 use crate::cluster::gossip::GossipMeter;
 use crate::cluster::ownership::Ownership;
+use crate::cluster::releases::OlderNode;
 use crate::cluster::{Member, MemberState, Members, NodeId, Peers, Phase};
 use crate::error::{Class, ServerError};
 use crate::limits::{Budget, CallLimits, PermitPool};
@@ -92,6 +93,16 @@ impl NodeContext {
             (me.phase, me.state) = (phase, MemberState::Alive);
         }
         members
+    }
+
+    /// Refuses a change whose guarantee a node could break if it is too old for this one.
+    ///
+    /// # Errors
+    /// [`Class::Unimplemented`] while the cluster has such a node.
+    pub(crate) fn check_no_older_node(&self) -> Result<(), ServerError> {
+        let Some(older) = self.members.borrow().older_nodes().next() else { return Ok(()) };
+        let text = format!("{older}; nothing was changed: {}", OlderNode::STOP_ADVICE);
+        Err(ServerError::new(Class::Unimplemented, text))
     }
 
     /// Resolves with the client's error when tailing reads on this node must end.

@@ -11,17 +11,11 @@ use hstream_streams::named_producer::{Instance, ProducerName};
 /// Starts an instance of a named producer, and fences the earlier ones.
 ///
 /// # Errors
-/// Fails without the right to write the stream, if the stream does not exist, or if the cluster has a node of an
-/// earlier release. Otherwise as [`NamedProducers::open`](hstream_streams::named_producer::NamedProducers::open).
+/// Fails without the right to write the stream, if the stream does not exist, or if the cluster has a node that is
+/// too old. Otherwise as [`NamedProducers::open`](hstream_streams::named_producer::NamedProducers::open).
 pub(crate) async fn open(node: &Access, stream: &str, name: &str, instance: u64) -> Result<Instance> {
-    let Resources { streams, producers, queries, .. } = node.stream(Right::Write, stream)?;
-    // Such a node would take each batch for a new producer, and fill its producer table.
-    let earlier = queries.earlier_node().map(|earlier| format!("node {earlier}"));
-    if let Some(earlier) = earlier.or_else(|| node.ownership.have_earlier_release().then(|| "a node".into()))
-    {
-        let text = format!("{earlier} runs an earlier release, which has no named producers; upgrade it");
-        return Err(ServerError::new(Class::Unimplemented, text));
-    }
+    let Resources { streams, producers, .. } = node.stream(Right::Write, stream)?;
+    node.check_no_older_node()?;
     let (id, shards) = find(streams, stream).await?;
     producers.open(id, &shards, name, instance).await
 }

@@ -1,6 +1,7 @@
 //! Finds the conditions under which a running node refuses work. `hstream doctor` and `hstream node status` show them.
 
 use super::context::NodeContext;
+use crate::cluster::releases::OlderNode;
 use crate::disk_space::DiskSpace;
 use crate::store::LogStats;
 use hstream_query::internal::MemoryUsage;
@@ -22,7 +23,13 @@ pub(crate) struct NodeProblem {
 /// Returns the current problems of this node, without a call to the store.
 pub(crate) fn problems(node: &NodeContext) -> Vec<NodeProblem> {
     let log = node.as_server().log.figures();
-    [disk(&log), store(&log), memory(&MemoryUsage::now())].into_iter().flatten().collect()
+    let members = node.members();
+    let older = members.older_nodes().map(|older| release(&older));
+    [disk(&log), store(&log), memory(&MemoryUsage::now())].into_iter().flatten().chain(older).collect()
+}
+
+fn release(older: &OlderNode) -> NodeProblem {
+    NodeProblem { resource: "release", notice: older.to_string(), advice: OlderNode::STOP_ADVICE }
 }
 
 fn disk(log: &LogStats) -> Option<NodeProblem> {

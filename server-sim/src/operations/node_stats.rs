@@ -56,7 +56,7 @@ pub(crate) async fn of_node(node: &NodeContext, request: &FiguresRequest) -> Res
 ///
 /// # Errors
 /// Those of [`of_node`]. [`Class::PermissionDenied`](crate::error::Class::PermissionDenied) for callers with
-/// fewer rights; earlier releases forward the user's own token.
+/// fewer rights.
 pub(crate) async fn for_peer(node: &Access, request: &FiguresRequest) -> Result<NodeStatistics> {
     node.everything(Right::Describe)?;
     of_node(node, request).await

@@ -12,10 +12,7 @@ use hstreamdb_proto::management as wire;
 /// Maximum retention in seconds, as for a new stream.
 const MAX_BACKLOG_SECS: u32 = i32::MAX as u32;
 
-pub(crate) async fn alter(
-    node: &Access,
-    request: wire::AlterStreamRequest,
-) -> Result<wire::StreamRetention> {
+pub(crate) async fn alter(node: &Access, request: wire::AlterStreamRequest) -> Result<wire::StreamRetention> {
     let wire::AlterStreamRequest {
         stream_name: name,
         backlog_duration_secs,
@@ -37,25 +34,17 @@ pub(crate) async fn alter(
     }
     check_size_limit(retention_bytes.unwrap_or(0))?;
     run_detached(node, move |node| async move {
-        let Resources { streams, queries, .. } = node.stream(Right::Manage, &name)?;
-        // Such a node reads a stream's retention only when it starts.
-        let check_extension = || match queries.possibly_earlier_node() {
-            None => Ok(()),
-            Some(earlier) => {
-                let text = format!(
-                    "node {earlier} is starting or runs an earlier release, which would still delete records by the shorter \
-                     retention; nothing was changed: try again when all nodes are upgraded and running"
-                );
-                Err(ServerError::new(Class::Unimplemented, text))
-            }
-        };
-        let altered = streams.alter_with_window(&name, change, idempotency_window_secs, check_extension).await?;
+        let Resources { streams, .. } = node.stream(Right::Manage, &name)?;
+        // An older node may still delete records by the shorter retention.
+        let check_extension = || node.check_no_older_node();
+        let altered =
+            streams.alter_with_window(&name, change, idempotency_window_secs, check_extension).await?;
         Ok(wire::StreamRetention {
             backlog_duration_secs: altered.stream.backlog_secs,
             retention_bytes: altered.retention_bytes,
             new_records_only: altered.earlier_secs.is_some(),
             notice: altered.notice(),
-idempotency_window_secs: Some(streams.idempotency_window_secs(&altered.stream)),
+            idempotency_window_secs: Some(streams.idempotency_window_secs(&altered.stream)),
         })
     })
     .await

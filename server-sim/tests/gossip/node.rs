@@ -83,7 +83,7 @@ async fn gossip(id: u32, nodes: u32) {
         state: MemberState::Alive,
         phase: Phase::Running,
         advertised: Advertised { main: Address { host: format!("node{id}"), port: 6570 }, extra: Vec::new() },
-        version: "0.1.0".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
         commit: String::new(),
     };
     let gossip = Gossip::start(GossipStart {

@@ -1,6 +1,7 @@
 //! The member list: the cluster's nodes as seen by one node.
 
 use crate::listener::Advertised;
+use crate::releases::is_too_old;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
@@ -71,9 +72,9 @@ pub struct Member {
 }
 
 impl Member {
-    /// Whether resources may be placed on the node: it is alive and running.
+    /// Whether resources may be placed on the node: it is alive and running, and its release is not too old.
     pub fn takes_resources(&self) -> bool {
-        self.state == MemberState::Alive && self.phase == Phase::Running
+        self.state == MemberState::Alive && self.phase == Phase::Running && !is_too_old(&self.version)
     }
 
     /// Creates a live member, for tests.

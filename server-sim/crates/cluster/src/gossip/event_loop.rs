@@ -8,6 +8,7 @@ use super::timers::Timers;
 use crate::Members;
 use crate::net::Datagrams;
 use crate::ownership::Session;
+use crate::releases::OlderNode;
 use crate::swim::{Event, Input, Membership, Output, Packet, SwimStats, TimerToken};
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -212,10 +213,20 @@ impl EventLoop {
             self.log_event(event);
         }
         if output.members_changed {
-            self.members.send_replace(self.membership.members());
+            self.publish_members();
         }
         self.counted = self.membership.stats();
         *self.stats.lock() = self.counted;
+    }
+
+    fn publish_members(&self) {
+        let members = self.membership.members();
+        let known: Vec<OlderNode> = self.members.borrow().older_nodes().collect();
+        for older in members.older_nodes().filter(|older| !known.contains(older)) {
+            let advice = OlderNode::STOP_ADVICE;
+            tracing::error!("{older}; {advice}");
+        }
+        self.members.send_replace(members);
     }
 
     async fn send(&mut self, packets: &[Packet]) {

@@ -57,11 +57,14 @@ pub(super) struct LeaseRecord {
     /// The holding process, if it could be identified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     process: Option<Process>,
-    /// The key that authenticates calls to the holding process. Earlier releases write none.
+    /// The key that authenticates calls to the holding process. Releases before 0.6 Views write none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    call_key: Option<CallKey>,
-    /// How long the session lasts if its node reaches neither the store nor a peer, in milliseconds. Earlier releases
-    /// use the whole lease.
+    pub(super) call_key: Option<CallKey>,
+    /// The server version of the holding process. Releases before 0.8 write none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) version: Option<String>,
+    /// How long the session lasts if its node reaches neither the store nor a peer, in milliseconds. `None` is
+    /// the whole lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     isolated_ms: Option<u64>,
     /// The previous session, if it had the same address. Its process is then unreachable, so it ends like an isolated
@@ -85,6 +88,7 @@ impl LeaseRecord {
             ended_from: over.map(|before| before.ended_from.or(before.ended).unwrap_or(before.generation)),
             process: Process::current(),
             call_key: Some(CallKey::own()),
+            version: Some(env!("CARGO_PKG_VERSION").to_owned()),
             isolated_ms: (lease > ISOLATION_TIMEOUT).then(|| millis(ISOLATION_TIMEOUT)),
             replaced: None,
         }
@@ -138,36 +142,6 @@ pub async fn lease_holders(meta: &dyn MetaStore) -> Result<Vec<NodeId>, StoreErr
         .iter()
         .filter(|(_, found)| LeaseRecord::decode(&found.value).is_none_or(|record| !record.is_over()));
     Ok(held.filter_map(|(key, _)| key.strip_prefix(LEASE_PREFIX)?.parse().ok().map(NodeId)).collect())
-}
-
-/// Returns the id and address of a node other than `me` that is renewing its lease.
-///
-/// The call observes the leases for half a lease duration. It returns immediately if no other node holds a lease.
-///
-/// # Errors
-/// Returns any error from the store.
-pub async fn renewed_by_others(
-    meta: &dyn MetaStore,
-    me: NodeId,
-    lease: Duration,
-) -> Result<Option<(NodeId, String)>, StoreError> {
-    let found = async || {
-        let found = meta.list(LEASE_PREFIX).await?;
-        let held = found.into_iter().filter_map(|(key, found)| {
-            let node = key.strip_prefix(LEASE_PREFIX)?.parse().ok().map(NodeId).filter(|node| *node != me)?;
-            let record = LeaseRecord::decode(&found.value).filter(|record| !record.is_over())?;
-            Some((node, (found.version, record)))
-        });
-        Ok::<BTreeMap<_, _>, StoreError>(held.collect())
-    };
-    let before = found().await?;
-    let Some(longest) = before.values().map(|(_, record)| record.lease()).max() else { return Ok(None) };
-    // Cap the wait, so that a nonsensical record cannot block start-up.
-    tokio::time::sleep(longest.min(lease * 4) / 2).await;
-    let renewed = |(node, (version, record)): (NodeId, (u64, LeaseRecord))| {
-        before.get(&node).is_none_or(|(earlier, _)| *earlier != version).then_some((node, record.address))
-    };
-    Ok(found().await?.into_iter().find_map(renewed))
 }
 
 /// Marks all sessions as ended.
@@ -297,15 +271,6 @@ impl Leases {
         Some((record.address.clone(), record.call_key))
     }
 
-    /// Whether a process of an earlier release, which signs no calls, renews its lease.
-    pub(super) fn have_earlier_release(&self) -> bool {
-        let renews = |seen: &ObservedLease| {
-            let record = seen.record.as_ref().filter(|record| record.call_key.is_none() && !record.is_over());
-            record.is_some_and(|record| seen.at.elapsed() < 2 * with_drift(record.lease()))
-        };
-        self.seen.lock().values().any(renews)
-    }
-
     /// Whether another node may have a lease.
     pub(super) fn has_others(&self) -> bool {
         let now = Instant::now();
@@ -421,24 +386,6 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn earlier_release_counts_as_present_while_it_renews_its_lease() {
-        let leases = Leases::new(NodeId(1), LEASE);
-        let earlier = |beat| LeaseRecord { beat, call_key: None, ..record(5) };
-        note(&leases, &record(5), 1);
-        assert!(!leases.have_earlier_release());
-        assert_eq!(leases.process(NodeId(7)), Some(("here".to_owned(), Some(CallKey::own()))));
-        note(&leases, &earlier(1), 2);
-        assert!(leases.have_earlier_release());
-        assert_eq!(leases.process(NodeId(7)), Some(("here".to_owned(), None)));
-        tokio::time::advance(2 * with_drift(LEASE)).await;
-        assert!(!leases.have_earlier_release());
-        note(&leases, &earlier(2), 3);
-        assert!(leases.have_earlier_release());
-        note(&leases, &LeaseRecord { released: true, ..earlier(2) }, 4);
-        assert!(!leases.have_earlier_release());
-    }
-
-    #[tokio::test(start_paused = true)]
     async fn unchanged_lease_expires_after_its_duration_plus_drift() {
         let (leases, began) = (Leases::new(NodeId(1), LEASE), Instant::now());
         note(&leases, &record(5), 1);
@@ -516,10 +463,10 @@ mod tests {
             let nodes = [member(1), Member { state, ..member(7) }].map(|member| (member.id, member));
             Members { me: NodeId(1), nodes: Arc::new(nodes.into()) }
         };
-        for (earlier_release, expected) in [(false, 3300), (true, 13_200)] {
+        for (uses_whole_lease, expected) in [(false, 3300), (true, 13_200)] {
             let leases = Leases::new(NodeId(1), LEASE * 4);
             let mut record = long();
-            if earlier_release {
+            if uses_whole_lease {
                 record.isolated_ms = None;
             }
             leases.note_members(&missed(MemberState::Suspect));
@@ -534,7 +481,7 @@ mod tests {
             }
             assert_eq!(seen.elapsed().as_millis(), expected);
             leases.note_members(&missed(MemberState::Alive));
-            assert_eq!(is_over(&leases, 5).await, earlier_release, "it answers again");
+            assert_eq!(is_over(&leases, 5).await, uses_whole_lease, "it answers again");
         }
     }
 

@@ -10,6 +10,7 @@
 //! | `session` | acquires, renews and releases this node's lease |
 //! | `term` | the period in which this node may serve |
 //! | `lease` | lease records and their observed expiry |
+//! | `survey` | finds the running nodes before this one has a lease |
 //! | `timing` | the renewal interval and the allowance for clock drift |
 //! | `isolation` | early takeover from a dead node |
 //! | `call_key` | authenticates calls between nodes |
@@ -39,6 +40,7 @@ mod record;
 mod resource;
 mod resource_handler;
 mod session;
+mod survey;
 mod table;
 mod term;
 mod timing;
@@ -47,11 +49,12 @@ mod writes;
 
 pub use call_key::{CallKey, SIGNATURE};
 pub use claim::{Claim, ClaimError};
-pub use lease::{end_sessions, lease_holders, renewed_by_others};
+pub use lease::{end_sessions, lease_holders};
 pub use owners::Ownership;
 pub use resource::{Kind, Resource};
 pub use resource_handler::{Candidate, Fitness, ResourceHandler};
 pub use session::{BeginError, Session, SessionStart};
+pub use survey::{renewed_by_others, running_older_node};
 pub use term::Term;
 
 #[cfg(test)]

@@ -132,14 +132,16 @@ impl Ownership {
         &self.session
     }
 
-    /// Returns the address and call key from a node's newest lease. Earlier releases have no key.
+    /// Returns the address and call key from a node's newest lease. Releases before 0.6 Views have no key.
     pub fn process(&self, node: NodeId) -> Option<(String, Option<CallKey>)> {
         self.shared.as_ref()?.state.leases.process(node)
     }
 
-    /// Whether a node of an earlier release, which signs no calls, is in the cluster.
+    /// Whether the cluster has one of the [`Members::older_nodes`].
     pub fn have_earlier_release(&self) -> bool {
-        self.shared.as_ref().is_some_and(|shared| shared.state.leases.have_earlier_release())
+        self.shared
+            .as_ref()
+            .is_some_and(|shared| shared.state.members.borrow().older_nodes().next().is_some())
     }
 
     /// Returns the node that serves a resource, or that would get it if it were claimed now.

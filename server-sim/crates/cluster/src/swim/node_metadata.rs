@@ -1,8 +1,7 @@
 //! Node metadata, disseminated by gossip. The newest version wins.
 //!
 //! A cluster may run two releases at once. A later release may append fields, and this release preserves and forwards
-//! those bytes. The first release rejects trailing bytes, so none may be added while it must be supported. The existing
-//! fields and the values of [`Phase`] must never change.
+//! those bytes. The existing fields and the values of [`Phase`] must never change.
 
 use crate::listener::Advertised;
 use crate::{Member, NodeId, Phase};

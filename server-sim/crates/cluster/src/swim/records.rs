@@ -1,8 +1,7 @@
 //! The full membership state that nodes exchange in a push/pull.
 //!
 //! Metadata entries are concatenated, so an entry cannot grow in place. Fields that later releases append follow in a
-//! separate list. That list is omitted when empty, because the first release rejects trailing bytes. Any bytes after
-//! the list come from a later release and are ignored.
+//! separate list. That list is omitted when empty. Any bytes after the list come from a later release and are ignored.
 
 use super::identity::Identity;
 use super::node_metadata::NodeMetadata;

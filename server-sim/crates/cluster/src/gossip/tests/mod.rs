@@ -86,7 +86,7 @@ impl TestNode {
                 main: Address { host: format!("host{}", spec.id), port: 6570 },
                 extra: vec![("public".into(), Address { host: "example.com".to_owned(), port: 7000 })],
             },
-            version: "0.1.0".to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
             commit: String::new(),
         };
         let gossip = Gossip::start(GossipStart {

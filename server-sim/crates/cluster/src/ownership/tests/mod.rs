@@ -5,6 +5,7 @@ mod isolation;
 mod random;
 mod rebalance;
 mod sim_store;
+mod survey;
 mod world;
 
 use super::timing::with_drift;
