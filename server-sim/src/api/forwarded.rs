@@ -1,12 +1,12 @@
 //! Serves the calls that only other nodes make: forwarded client calls, and requests for statistics.
 
+use super::audit;
 use super::fetch::fetch_forwarded;
-use crate::routing::forwarded_identity::verify_identity;
-use super::{audit, released_figures};
-use crate::operations::{connector, node_stats, query_progress};
 use crate::cluster::gossip::{CallsForOthers, FetchStream};
 use crate::node_state::access::Access;
 use crate::node_state::context::NodeContext;
+use crate::operations::{connector, node_stats, query_progress};
+use crate::routing::forwarded_identity::verify_identity;
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
 use hstreamdb_proto::internal::statistics_server::Statistics;
@@ -71,7 +71,7 @@ impl CallsForOthers for ForwardedCalls {
     }
 
     async fn get_figures(&self, request: Request<FiguresRequest>) -> Result<Response<Figures>, Status> {
-        Ok(released_figures::to_response(self.get_node_statistics(request).await?.into_inner()))
+        Ok(self.get_node_statistics(request).await?.map(|statistics| statistics.figures.unwrap_or_default()))
     }
 }
 

@@ -16,7 +16,6 @@ mod lookup;
 mod open_producer;
 mod push_query;
 mod raw_service;
-pub(crate) mod released_figures;
 pub(crate) mod response;
 mod response_encoder;
 mod response_stream;

@@ -3,9 +3,6 @@
 //! The forwarding node sends the caller's name and rights, signed with the key stored next to the receiving
 //! node's lease in the metadata store. The caller's token never leaves the node that received it, and only
 //! cluster members can make such calls.
-//!
-//! Earlier releases send and expect the token itself. The token is sent only to the address that the store
-//! has for the node, and is accepted only while such a node is in the cluster.
 
 use crate::auth::Principal;
 use crate::cluster::NodeId;
@@ -91,19 +88,13 @@ fn signed(to: NodeId, content: &[u8]) -> Vec<u8> {
 /// Verifies and returns the caller's identity sent by another node.
 ///
 /// # Errors
-/// UNAUTHENTICATED if the call is not from a cluster member, or is from an earlier release and has no valid
-/// token.
+/// UNAUTHENTICATED if the call is not from a cluster member.
 pub(crate) fn verify_identity(node: &NodeContext, keys: &MetadataMap) -> Result<Principal, Status> {
     let refused = || {
         let text = "this port is for nodes of the cluster; clients call the other one";
         status(ServerError::new(Class::Unauthenticated, text))
     };
-    let Some(header) = keys.get_bin(CALLER) else {
-        if !node.ownership.have_earlier_release() {
-            return Err(refused());
-        }
-        return node.config.tokens.check(keys);
-    };
+    let header = keys.get_bin(CALLER).ok_or_else(refused)?;
     let header = header.to_bytes().map_err(|_| refused())?;
     read(&CallKey::own(), node.me(), &header).ok_or_else(refused)
 }

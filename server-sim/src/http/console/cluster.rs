@@ -1,27 +1,23 @@
 //! Aggregates the statistics of all nodes, so that any node's console shows the whole cluster.
 
-use crate::routing::forwarded_identity::attach_identity;
-use crate::operations::node_stats;
-use crate::api::released_figures;
 use crate::auth::{Principal, Rights};
 use crate::cluster::{Member, MemberState, NodeId};
-use crate::http::caller::Caller;
-use crate::http::loopback::Loopback;
 use crate::node_state::access::Access;
 use crate::node_state::context::NodeContext;
+use crate::operations::node_stats;
+use crate::routing::forwarded_identity::attach_identity;
 use futures::future::join_all;
-use hstreamdb_proto::internal::node_client::NodeClient;
 use hstreamdb_proto::internal::statistics_client::StatisticsClient;
 use hstreamdb_proto::internal::{
     ConnectorFigures, Figures, FiguresRequest, NodeStatistics, ProcessUsage, StreamFigures,
-    SubscriptionFigures, is_missing_call,
+    SubscriptionFigures,
 };
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
-use tonic::{Code, Request, Response};
+use tonic::Request;
 
 /// Requests within this time share one result.
 const CACHE_TTL: Duration = Duration::from_millis(900);
@@ -71,7 +67,7 @@ pub(super) struct NodeSummary {
 
 impl StatsCache {
     /// Returns the current statistics.
-    pub(super) async fn cluster_stats(&self, node: &Access, caller: &Caller) -> Arc<ClusterStats> {
+    pub(super) async fn cluster_stats(&self, node: &Access) -> Arc<ClusterStats> {
         // Concurrent requests wait here and reuse the first one's result.
         let mut last = self.last.lock().await;
         if let Some((when, seen)) = &*last
@@ -79,7 +75,7 @@ impl StatsCache {
         {
             return seen.clone();
         }
-        let seen = Arc::new(ClusterStats::fetch(node, caller).await);
+        let seen = Arc::new(ClusterStats::fetch(node).await);
         *last = Some((Instant::now(), seen.clone()));
         seen
     }
@@ -92,33 +88,19 @@ impl StatsCache {
 pub(super) async fn fetch_report(
     node: &NodeContext,
     member: &Member,
-    caller: &Caller,
     question: FiguresRequest,
 ) -> Result<NodeStatistics, String> {
     if member.id == node.me() {
         return node_stats::of_node(node, &question).await.map_err(|error| error.to_string());
     }
     let channel = node.peers.channel(member.internal).map_err(|error| error.to_string())?;
-    let (mut keys, _, ()) = Loopback::request(caller, ()).into_parts();
+    let mut request = Request::new(question);
     // Fetch with full rights: all users share the result, and each view filters it.
     let server = Principal::new("console", Rights::ALL);
-    attach_identity(node, member.id, member.internal, &server, &mut keys)?;
-    let request = || Request::from_parts(keys.clone(), Default::default(), question.clone());
-    let statistics = async {
-        let mut client = StatisticsClient::new(channel.clone()).max_decoding_message_size(MAX_REPORT_BYTES);
-        match client.get_node_statistics(request()).await {
-            Err(status) if is_missing_call(&status) => {
-                let mut client = NodeClient::new(channel).max_decoding_message_size(MAX_REPORT_BYTES);
-                client.get_figures(request()).await.map(released_figures::from_response)
-            }
-            response => response.map(Response::into_inner),
-        }
-    };
-    match timeout(NODE_TIMEOUT, statistics).await {
-        Ok(Ok(statistics)) => Ok(statistics),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => {
-            Err(format!("its version {} does not report statistics", member.version))
-        }
+    attach_identity(node, member.id, member.internal, &server, request.metadata_mut())?;
+    let mut client = StatisticsClient::new(channel).max_decoding_message_size(MAX_REPORT_BYTES);
+    match timeout(NODE_TIMEOUT, client.get_node_statistics(request)).await {
+        Ok(Ok(statistics)) => Ok(statistics.into_inner()),
         Ok(Err(status)) => Err(status.message().to_owned()),
         Err(_) => Err("it does not respond".to_owned()),
     }
@@ -126,12 +108,14 @@ pub(super) async fn fetch_report(
 
 impl ClusterStats {
     /// Asks all nodes that are not down.
-    pub(super) async fn fetch(node: &NodeContext, caller: &Caller) -> ClusterStats {
+    pub(super) async fn fetch(node: &NodeContext) -> ClusterStats {
         let members = node.members();
         let there = |member: &&Member| matches!(member.state, MemberState::Alive | MemberState::Suspect);
-        let asked = members.nodes.values().filter(there).map(async |member| {
-            (member.id, fetch_report(node, member, caller, FiguresRequest::default()).await)
-        });
+        let asked = members
+            .nodes
+            .values()
+            .filter(there)
+            .map(async |member| (member.id, fetch_report(node, member, FiguresRequest::default()).await));
         let mut seen = ClusterStats::default();
         for (id, report) in join_all(asked).await {
             seen.add(id, report);

@@ -58,7 +58,7 @@ pub(super) async fn seek(
     };
     let moved: HashMap<ShardId, Measured> =
         with_store_timeout(subscriptions.lag_after_seek(&id, position)).await?.into_iter().collect();
-    let report = owner_report(&viewer.node, &viewer.caller, &id).await;
+    let report = owner_report(&viewer.node, &id).await;
     let (_, now, is_estimate) = report.map_err(|why| Problem::new(StatusCode::SERVICE_UNAVAILABLE, &why))?;
     let is_estimate = is_estimate || moved.values().any(|after| after.is_estimate);
     let mut preview = SeekPreview { is_estimate, consumers: now.consumer_count, ..SeekPreview::default() };

@@ -3,7 +3,6 @@
 use super::cluster::{ClusterStats, NodeReport};
 use super::samples::{INTERVAL, NodeSample, Sample, Samples};
 use crate::auth::{Principal, Rights};
-use crate::http::caller::Caller;
 use crate::http::context::HttpContext;
 use crate::node_state::access::Access;
 use crate::store::{background, now_ms};
@@ -37,13 +36,7 @@ impl Sampler {
                 ticks.tick().await;
                 let Some(node) = node.upgrade() else { return };
                 let node = node.for_caller(Principal::new("console", Rights::ALL));
-                // Nodes of release c9aebe4 need a user's token, and would count these calls as refused.
-                if node.ownership.have_earlier_release() && !node.config.tokens.are_none() {
-                    continue;
-                }
-                let caller = Caller::default();
-                let Some(seen) = node.stop.run_until_cancelled(ClusterStats::fetch(&node, &caller)).await
-                else {
+                let Some(seen) = node.stop.run_until_cancelled(ClusterStats::fetch(&node)).await else {
                     return;
                 };
                 let sample = sample(&node, &seen);

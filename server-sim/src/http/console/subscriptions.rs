@@ -9,7 +9,6 @@ use super::view::{View, Viewer};
 use crate::auth::Right;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
-use crate::http::caller::Caller;
 use crate::http::problem::Problem;
 use crate::http::rest::calls::Calls;
 use crate::node_state::access::Access;
@@ -166,7 +165,6 @@ pub(super) struct ShardParams {
 /// The reason for the failure, as a clause.
 pub(super) async fn owner_report(
     node: &Access,
-    caller: &Caller,
     id: &str,
 ) -> Result<(NodeId, SubscriptionFigures, bool), String> {
     let owner = async { Ok(node.ownership.owner_of(Kind::Subscription, id).await?) };
@@ -174,7 +172,7 @@ pub(super) async fn owner_report(
     let members = node.members();
     let member = members.get(owner).ok_or_else(|| format!("node {owner} has left the cluster"))?;
     let question = FiguresRequest { subscription: id.to_owned() };
-    let report = fetch_report(node, member, caller, question).await;
+    let report = fetch_report(node, member, question).await;
     let report = report.map_err(|why| format!("node {owner} serves it, and {why}"))?;
     let statistics = report.figures.unwrap_or_default().subscriptions.into_iter().next();
     statistics
@@ -197,11 +195,11 @@ pub(super) async fn show(
             .dead_letter
             .as_ref()
             .is_some_and(|to| viewer.node.stream(Right::Read, &to.name).is_ok());
-    let Viewer { node, caller, .. } = viewer;
+    let Viewer { node, .. } = viewer;
     let queue = with_store_timeout(node.as_server().subscriptions.queue_settings(&definition));
     let problem = with_store_timeout(node.as_server().subscriptions.dead_letter_problem(&definition));
     let (problem, queue, status, report) =
-        tokio::join!(problem, queue, status_of(&calls, &id), owner_report(&node, &caller, &id));
+        tokio::join!(problem, queue, status_of(&calls, &id), owner_report(&node, &id));
     let queue = queue.unwrap_or_default();
     let (report, is_estimate, missing) = match report {
         Ok((owner, statistics, is_estimate)) => (Some((owner, statistics)), is_estimate, None),

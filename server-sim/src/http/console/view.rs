@@ -21,7 +21,6 @@ use std::sync::Arc;
 pub(super) struct Viewer {
     pub(super) node: Access,
     pub(super) console: Arc<Console>,
-    pub(super) caller: Caller,
 }
 
 impl FromRequestParts<HttpContext> for Viewer {
@@ -36,7 +35,7 @@ impl FromRequestParts<HttpContext> for Viewer {
         let Extension(console) = console.map_err(|error| absent(&error))?;
         let caller = Extension::<Caller>::from_request_parts(parts, context).await;
         let Extension(caller) = caller.map_err(|error| absent(&error))?;
-        Ok(Viewer { node: node.for_caller(caller.principal.clone()), console, caller })
+        Ok(Viewer { node: node.for_caller(caller.principal), console })
     }
 }
 
@@ -71,8 +70,8 @@ impl FromRequestParts<HttpContext> for View {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, context: &HttpContext) -> Result<Self, Problem> {
-        let Viewer { node, console, caller } = Viewer::from_request_parts(parts, context).await?;
-        let seen = console.cluster.cluster_stats(&node, &caller).await;
+        let Viewer { node, console } = Viewer::from_request_parts(parts, context).await?;
+        let seen = console.cluster.cluster_stats(&node).await;
         Ok(View { node, console, seen })
     }
 }

@@ -162,7 +162,7 @@ impl StreamContext {
         Ok(stored.and_then(|stored| serde_json::from_slice(&stored).ok()).unwrap_or_default())
     }
 
-    /// The key that earlier releases read and write.
+    /// The key that releases before 0.6 Joins wrote.
     fn untyped_columns_key(&self) -> String {
         format!("columns/{}", self.stream.name)
     }
@@ -185,9 +185,7 @@ impl StreamContext {
         let Some(columns) = schema.learned() else { return Ok(()) };
         let unwritable = |error: serde_json::Error| Failure::passing(error.to_string());
         let typed = (columns_key(&self.stream.name), columns.encode().map_err(unwritable)?.into());
-        // A node of an earlier release may take the connector over during an upgrade.
-        let untyped = (self.untyped_columns_key(), serde_json::to_vec(columns).map_err(unwritable)?.into());
-        let mut changes = vec![typed, untyped];
+        let mut changes = vec![typed];
         if let Some(wrapped) = schema.wrapped() {
             changes
                 .push((self.wrapped_columns_key(), serde_json::to_vec(wrapped).map_err(unwritable)?.into()));

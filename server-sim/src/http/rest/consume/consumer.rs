@@ -79,8 +79,6 @@ async fn take(
     let mut request = calls.request(ReceiverStream::new(receiver));
     let keys = request.metadata_mut();
     keys.insert(metadata::RECORD_LIMIT, limit.into());
-    // Nodes of earlier releases honour only the batch credit.
-    keys.insert(metadata::BATCH_CREDIT, limit.into());
     if let Ok(name) = name.parse() {
         keys.insert(metadata::CONSUMER_INSTANCE, name);
     }

@@ -109,13 +109,9 @@ async fn ack(
     };
     let (acknowledged, name) = (ack_ids.len(), new_consumer_name());
     let message = StreamingFetchRequest { subscription_id, consumer_name: name.clone(), ack_ids };
-    // A node of an earlier release treats this call as a consumer. The second, empty message tells it that
-    // the consumer wants no records.
-    let farewell = StreamingFetchRequest::default();
-    let mut request = calls.request(futures::stream::iter([message, farewell]));
+    let mut request = calls.request(futures::stream::iter([message]));
     let keys = request.metadata_mut();
     keys.insert(metadata::RECORD_LIMIT, 0.into());
-    keys.insert(metadata::BATCH_CREDIT, 1.into());
     if let Ok(name) = name.parse() {
         keys.insert(metadata::CONSUMER_INSTANCE, name);
     }
