@@ -7,7 +7,7 @@ any_of() (
 )
 
 # These need the server of an earlier release, which dev/upgrade.sh builds.
-upgrade_tests=$(any_of 'binary(=cluster_upgrade)' 'binary(=connectors) & test(/^connectors::cluster::upgrade::/)')
+upgrade_tests='binary(=cluster_upgrade)'
 
 # Only in `make test-all`.
 extended_tests=$(any_of \

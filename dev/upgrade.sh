@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs what was released beside this tree: nodes of each release serve in one cluster with new ones and leave their data directories to
-# them, and the programs that the releases came with run with the packages and the server of today.
+# Runs the releases beside this tree. Nodes of the preceding release serve in one cluster with new ones, and older nodes are refused.
+# The data of every release opens on both stores, and its programs run with the packages and the server of today.
 #
 # Each older server is built once, below .setup/, with the dependencies that the workspace has built already. HSTREAM_OLD_SERVER names
 # one instead; then only its nodes are tested. An argument selects the tests of nodes whose names contain it.
@@ -42,13 +42,11 @@ server_of() {
 
 # Builds the tests of nodes, and prints the name and the program of each.
 list_tests() {
-    local program module
-    cargo test --locked --no-run --message-format json-render-diagnostics --test cluster_upgrade --test connectors |
+    local program
+    cargo test --locked --no-run --message-format json-render-diagnostics --test cluster_upgrade |
         sed -nE 's/.*"executable":"([^"]*\/deps\/[^"]*)".*/\1/p' |
         while read -r program; do
-            module=
-            [[ ${program##*/} != connectors-* ]] || module=::upgrade::
-            "$program" --list --format terse "$module" | sed -n "s|\(.*\): test\$|\1 $program|p" || exit 1
+            "$program" --list --format terse | sed -n "s|\(.*\): test\$|\1 $program|p" || exit 1
         done
 }
 

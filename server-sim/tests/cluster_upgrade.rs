@@ -1,5 +1,6 @@
 //! Upgrade tests: nodes of an earlier release and of this one on the same data. `dev/upgrade.sh` builds the
-//! older servers and runs these tests with each in `HSTREAM_OLD_SERVER`.
+//! older servers and runs these tests with each in `HSTREAM_OLD_SERVER`. Only the preceding release shares a cluster
+//! with this one.
 
 #[path = "upgrade/queries.rs"]
 mod queries;
@@ -15,6 +16,8 @@ mod management;
 mod moving;
 #[path = "upgrade/named_producers.rs"]
 mod named_producers;
+#[path = "upgrade/older_releases.rs"]
+mod older_releases;
 #[path = "upgrade/plans.rs"]
 mod plans;
 #[path = "upgrade/release.rs"]
@@ -39,7 +42,7 @@ use hstreamdb_proto::api::{
     AppendRequest, CheckSubscriptionExistRequest, ListShardsRequest, LookupSubscriptionRequest, NodeState,
     RecordId, Stream,
 };
-use release::old_server;
+use release::{old_server, preceding_server};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -91,6 +94,13 @@ fn seats(nats: &Nats, logs: &Path) -> Vec<NodeSlot> {
     ports.into_iter().enumerate().map(seat).collect()
 }
 
+/// Returns the only node of a store on NATS, so that each replacement is an upgrade with a stop.
+fn single_seat(nats: &Nats, logs: &Path) -> NodeSlot {
+    let mut seat = seats(nats, logs).remove(0);
+    seat.options.flags.clear();
+    seat
+}
+
 /// Appends consecutive numbers until `stop` is set, and counts them in `appended`.
 async fn append_on(client: Client, appended: Arc<AtomicUsize>, stop: Arc<AtomicBool>) {
     let producer = client.producer("s").build().await.unwrap();
@@ -123,7 +133,7 @@ async fn consume_on(consumer: Consumer, seen: Arc<Mutex<BTreeSet<usize>>>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn rolling_upgrade_and_rollback_store_each_record_once() {
-    let old = old_server();
+    let old = preceding_server();
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
@@ -193,9 +203,8 @@ async fn rolling_upgrade_and_rollback_store_each_record_once() {
     }
     for seat in &seats {
         let log = std::fs::read_to_string(seat.options.log.as_ref().unwrap()).unwrap();
-        // Earlier releases use the second wording.
-        let is_refusal = |line: &str| line.contains("rejected a packet") || line.contains("not listened to");
-        let refused = log.lines().find(|line| is_refusal(line) && !line.contains("earlier run"));
+        let refused =
+            log.lines().find(|line| line.contains("rejected a packet") && !line.contains("earlier run"));
         assert_eq!(refused, None, "nodes of both releases understand each other");
     }
 }
@@ -204,7 +213,7 @@ async fn rolling_upgrade_and_rollback_store_each_record_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn nodes_of_both_releases_forward_consumers_to_each_other() {
-    let old = old_server();
+    let old = preceding_server();
     let new = server_binary();
     for token in [None, Some("secret")] {
         let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());

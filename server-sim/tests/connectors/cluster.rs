@@ -3,8 +3,7 @@
 use super::io_node::{TARGET, TIMEOUT, allowed, id_of, up_to};
 use super::kills::{check, endless, plan};
 use super::notes::{Notes, processes_below};
-use crate::support::old_server::{old_server, skip};
-use crate::support::{Client as Wire, append, connect, payloads, read_all, shards};
+use crate::support::{Client as Wire, connect};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually, free_port};
 use hstreamdb::{Client, ConnectorInfo, ConnectorKind, ConnectorState, Offset};
@@ -58,19 +57,14 @@ async fn start(options: ServerOptions) -> ServerProcess {
 impl Cluster {
     /// Starts nodes 1, 2, … with these programs and short leases, and a client of all of them.
     pub async fn start(nodes: &[AllowedPrograms]) -> Cluster {
-        let servers = vec![env!("CARGO_BIN_EXE_hstream-server").into(); nodes.len()];
-        Cluster::start_releases(nodes, servers).await
-    }
-
-    async fn start_releases(nodes: &[AllowedPrograms], servers: Vec<PathBuf>) -> Cluster {
         let folder = tempfile::tempdir().expect("a folder");
         let nats = Nats::start(NatsOptions::for_nodes()).expect("a NATS server");
         let internal: Vec<u16> = nodes.iter().map(|_| free_port()).collect();
         let seeds: Vec<String> = internal.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let options = |(at, server): (usize, PathBuf)| {
+        let options = |at: usize| {
             let (id, seeds) = ((at + 1).to_string(), seeds.join(","));
             let mut options = ServerOptions::new(folder.path().join(format!("node-{id}")));
-            options.binary = server;
+            options.binary = env!("CARGO_BIN_EXE_hstream-server").into();
             options.store = Store::At(nats.store_url("connectors"));
             (options.port, options.internal_port) = (free_port(), internal[at]);
             options.log = Some(folder.path().join(format!("node-{id}.log")));
@@ -79,7 +73,7 @@ impl Cluster {
             options.flags.extend(more.map(str::to_owned));
             options
         };
-        let options: Vec<ServerOptions> = servers.into_iter().enumerate().map(options).collect();
+        let options: Vec<ServerOptions> = (0..nodes.len()).map(options).collect();
         // Start the nodes concurrently, because they wait for each other.
         let processes = futures::future::join_all(options.iter().cloned().map(start)).await;
         let addresses: Vec<String> = options.iter().map(|node| format!("127.0.0.1:{}", node.port)).collect();
@@ -413,65 +407,5 @@ async fn connector_calls_work_through_every_node() {
         client.reset_connector_stream("c", &streams[0].name).await.unwrap();
         client.admin_command("server connector resume --id c").await.unwrap();
         client.delete_connector("c").await.unwrap();
-    }
-}
-
-mod upgrade {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "run by dev/upgrade.sh"]
-    async fn nodes_of_the_previous_release_never_get_a_connector() {
-        let old = old_server();
-        let help = std::process::Command::new(&old).arg("--help").output().expect("it runs").stdout;
-        if String::from_utf8_lossy(&help).contains("--io-connector ") {
-            skip("the test is for releases without connectors");
-        }
-        let new: PathBuf = env!("CARGO_BIN_EXE_hstream-server").into();
-        let nodes = [AllowedPrograms::Nothing, AllowedPrograms::Both, AllowedPrograms::Both];
-        let mut cluster = Cluster::start_releases(&nodes, vec![old, new.clone(), new]).await;
-        let mut named = BTreeSet::new();
-        for node in [2, 3] {
-            for number in 0..16 {
-                named.insert(cluster.looked_up(node, &format!("new{number}")).await);
-            }
-        }
-        assert_eq!(named, [2, 3].into());
-        // Create the connector as a client that knows the newer nodes would.
-        let mut own = endless();
-        own["notes"] = json!(cluster.notes.folder("people"));
-        let request = CreateConnectorRequest {
-            name: "people".into(),
-            r#type: "SOURCE".into(),
-            target: TARGET.into(),
-            config: json!({"config": own}).to_string(),
-        };
-        let first = cluster.looked_up(2, "people").await;
-        cluster.wire(first).await.create_connector(request).await.expect("it is created");
-        let before = cluster.until_records("people_items", 30).await;
-        // The older node appends to the same shard between batches of the source.
-        let mut older = cluster.wire(1).await;
-        let shard = shards(&mut older, "people_items").await[0];
-        for number in 0..20 {
-            append(&mut older, shard, &json!({"older": number}).to_string()).await;
-        }
-        let second = 5 - first;
-        let node = cluster.process(first);
-        tokio::task::spawn_blocking(move || node.stop()).await.expect("no panic").expect("it stops");
-        let before = cluster.until_records("people_items", before + 30).await;
-        assert_eq!(cluster.looked_up(second, "people").await, second);
-        cluster.start_again(first).await;
-        cluster.process(second).kill().expect("it is killed");
-        cluster.until_records("people_items", before + 30).await;
-        assert_eq!(cluster.looked_up(1, "people").await, first, "the older node knows, too, who has it");
-        cluster.client.pause_connector("people").await.expect("it is paused");
-        let records = cluster.records("people_items").await;
-        let seen = payloads(&read_all(&mut cluster.wire(1).await, shard).await);
-        let seen: Vec<Value> = seen.iter().map(|text| text.parse().expect("JSON")).collect();
-        assert_eq!(seen, records, "the older node reads something else");
-        let (theirs, records): (Vec<Value>, _) =
-            records.into_iter().partition(|record| record.get("older").is_some());
-        assert_eq!(theirs.len(), 20);
-        check(&records, &cluster.notes, 2);
     }
 }

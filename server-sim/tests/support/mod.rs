@@ -4,7 +4,6 @@
 pub mod clock;
 pub mod consumer;
 pub mod fetch;
-pub mod old_server;
 pub mod python;
 pub mod worker;
 

@@ -1,6 +1,6 @@
 //! Tests of idempotency keys and scheduled delivery with nodes of a release that lacks them.
 
-use crate::release::{Feature, old_server_that};
+use crate::release::{Feature, old_server_that, preceding_server};
 use crate::seats;
 use crate::support::{connect, create, payloads, poll, read_all};
 use hstream_testkit::nats::{Nats, NatsOptions};
@@ -64,7 +64,7 @@ async fn the_earlier_release_reads_keyed_records_and_keeps_their_keys() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn keys_and_delays_are_refused_while_any_node_runs_the_earlier_release() {
-    let (old, new) = (old_server_that(&[Feature::Sql], &[Feature::Annotations]).await, server_binary());
+    let (old, new) = (preceding_server(), server_binary());
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
     std::thread::scope(|scope| {

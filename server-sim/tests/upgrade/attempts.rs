@@ -1,6 +1,6 @@
 //! Tests of delivery reports through a relaying node of the earlier release.
 
-use crate::release::old_server;
+use crate::release::preceding_server;
 use crate::support::{connect, poll};
 use crate::{DEADLINE, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
@@ -14,7 +14,7 @@ async fn next(batch: impl Future<Output = hstreamdb::Result<Option<ReceivedBatch
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn delivery_reports_pass_through_a_node_of_the_earlier_release() {
-    let old = old_server();
+    let old = preceding_server();
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());

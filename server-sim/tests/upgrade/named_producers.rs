@@ -1,9 +1,7 @@
-//! Tests of named producers with nodes of a release that lacks them.
+//! Tests of named producers across an upgrade and a rollback.
 
 use crate::release::{Feature, old_server_that};
-use crate::seats;
-use crate::support::{append, connect, create, payloads, poll, read_all};
-use hstream_testkit::nats::{Nats, NatsOptions};
+use crate::support::{append, connect, create, payloads, read_all};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
 use hstreamdb::{Client, ErrorKind, Record, StreamOptions, SubscriptionOptions};
 
@@ -47,35 +45,6 @@ async fn sequence_numbers_survive_a_rollback_of_the_data_directory() {
     let (mut client, server) = start(server_binary()).await;
     assert_eq!(run(&server.url(), 4).await.unwrap(), [true, true, true, false]);
     assert_eq!(payloads(&read_all(&mut client, shard).await), ["0", "1", "2", "old", "3"]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
-async fn names_are_refused_until_the_last_node_is_upgraded() {
-    let old = old_server_that(&[], &[Feature::NamedProducers]).await;
-    let new = server_binary();
-    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
-    let mut seats = seats(&nats, logs.path());
-    std::thread::scope(|scope| {
-        for (seat, release) in seats.iter_mut().zip([&old, &new, &new]) {
-            scope.spawn(move || seat.start(release));
-        }
-    });
-    let mut client = connect(seats[1].options.port).await;
-    poll("the node sees three", async || {
-        client.describe_cluster(()).await.is_ok_and(|seen| seen.into_inner().server_nodes.len() == 3)
-    })
-    .await;
-    create(&mut client, "s", 1).await;
-    let url = format!("hstream://127.0.0.1:{}", seats[1].options.port);
-    let refused = run(&url, 1).await.unwrap_err();
-    assert!(
-        refused.kind() == ErrorKind::Unimplemented && refused.to_string().contains("named producers"),
-        "{refused}"
-    );
-    seats[0].replace(&new);
-    poll("the upgrade is known", async || run(&url, 2).await.is_ok()).await;
-    assert_eq!(run(&url, 3).await.unwrap(), [true, true, false]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,8 +1,8 @@
 //! Tests of queries, views and push queries across an upgrade.
 
-use crate::release::{Feature, old_server_that, old_server_with};
+use crate::release::{Feature, old_server_that, old_server_with, preceding_server};
 use crate::support::{connect, poll};
-use crate::{DEADLINE, NodeSlot, seats};
+use crate::{DEADLINE, NodeSlot, seats, single_seat};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Port, ServerOptions, ServerProcess, Store, eventually, server_binary};
 use hstreamdb::{Client, ErrorKind, Offset, Record, RecordBatch, Row, Rows, plain_row};
@@ -12,42 +12,6 @@ use serde_json::{Value, json};
 use std::ops::Range;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
-
-/// Nodes of a release without queries would let clients trim a query's persisted state.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
-async fn query_creation_is_refused_until_all_nodes_support_sql() {
-    let old = old_server_that(&[], &[Feature::Sql]).await;
-    let new = server_binary();
-    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
-    let mut seats = seats(&nats, logs.path());
-    std::thread::scope(|scope| {
-        for (seat, release) in seats.iter_mut().zip([&new, &old, &new]) {
-            scope.spawn(move || seat.start(release));
-        }
-    });
-    let mut node = connect(seats[0].options.port).await;
-    poll("the node sees three", async || {
-        node.describe_cluster(()).await.is_ok_and(|seen| seen.into_inner().server_nodes.len() == 3)
-    })
-    .await;
-    let run = async |sql: &str| {
-        let statement = CommandQuery { stmt_text: sql.to_owned() };
-        node.clone().execute_query(statement).await.map(|answer| answer.into_inner().result_set.len())
-    };
-    run("CREATE STREAM rows;").await.unwrap();
-    let create = "CREATE STREAM some AS SELECT * FROM rows;";
-    let refused = run(create).await.unwrap_err();
-    assert!(refused.message().contains("earlier release are in the cluster: 2;"), "{refused:?}");
-    let mut seat = seats.remove(1);
-    let replaced = new.clone();
-    let seat = tokio::task::spawn_blocking(move || {
-        seat.replace(&replaced);
-        seat
-    });
-    seats.insert(1, seat.await.unwrap());
-    poll("the query is created", async || run(create).await.is_ok()).await;
-}
 
 /// A query without state, one with state, and views with each kind of aggregate state and with windows.
 const STATEMENTS: [&str; 5] = [
@@ -188,7 +152,7 @@ pub(crate) async fn until_all_run(seats: &[NodeSlot]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn queries_views_and_push_queries_continue_while_nodes_are_replaced_one_by_one() {
-    let old = old_server_with(&[Feature::Sql]).await;
+    let old = preceding_server();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
     std::thread::scope(|scope| seats.iter_mut().for_each(|seat| drop(scope.spawn(|| seat.start(&old)))));
@@ -198,27 +162,14 @@ async fn queries_views_and_push_queries_continue_while_nodes_are_replaced_one_by
     for sql in STATEMENTS {
         client.execute_query(sql).await.unwrap();
     }
-    let has_push_queries = Feature::PushQueries.is_in(&old).await;
     let mut throughout = client.query("SELECT n FROM rides").await.unwrap();
     let mut count = 0;
-    for (at, release, all_are_new) in [
-        (0, server_binary(), false),
-        (1, server_binary(), false),
-        (2, server_binary(), true),
-        (1, old, false),
-    ] {
+    for (at, release) in [(0, server_binary()), (1, server_binary()), (2, server_binary()), (1, old)] {
         append_rides(&client, count..count + 10).await;
         tokio::task::block_in_place(|| seats[at].replace(&release));
         until_all_run(&seats).await;
 
-        // The client creates a stream for a push query while any node runs a release without them.
         let mut rows = client.query("SELECT n FROM rides").await.unwrap();
-        poll("the streams are those of the push queries", async || {
-            let streams = client.list_streams().await.unwrap();
-            let expected = if has_push_queries { 0 } else { 1 + usize::from(!all_are_new) };
-            streams.iter().filter(|stream| stream.name.starts_with("cli_")).count() == expected
-        })
-        .await;
         append_rides(&client, count + 10..count + 20).await;
         expect_rows(&mut rows, count + 10..count + 20).await;
         rows.close().await.unwrap();
@@ -275,7 +226,7 @@ async fn append_and_check(seat: &NodeSlot, numbers: Range<u64>, at_ms: u64, view
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn queries_that_chose_the_first_dialect_run_on_earlier_nodes() {
-    let old = old_server_with(&[Feature::StandardSql]).await;
+    let old = preceding_server();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let (mut seats, new) = (seats(&nats, logs.path()), server_binary());
     seats[0].options.flags.extend(["--sql-dialect".into(), "1".into()]);
@@ -299,76 +250,55 @@ async fn queries_that_chose_the_first_dialect_run_on_earlier_nodes() {
     seats[0].start(&new);
     until_all_run(&seats).await;
     append_and_check(&seats[0], 10..15, 0, &["by_flag", "by_option"]).await;
-    // The length is 2 in the first dialect, and 3 in the dialect that release 0.6 would apply.
-    match execute_at(&seats[0], "SELECT ARRAY_LENGTH([n, n, n, n][0:2]) AS n FROM by_flag;").await {
-        Ok(length) => assert_eq!(length, 2),
-        Err(refusal) => assert!(refusal.contains("cannot choose SQL dialect 1"), "{refusal}"),
-    }
+    // The length is 2 in the first dialect, and 3 in the default dialect of the other nodes.
+    assert_eq!(
+        execute_at(&seats[0], "SELECT ARRAY_LENGTH([n, n, n, n][0:2]) AS n FROM by_flag;").await,
+        Ok(2)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
-async fn queries_keep_their_dialect_and_new_syntax_waits_for_the_last_node() {
+async fn queries_keep_their_dialect_through_an_upgrade_and_a_rollback() {
     let old = old_server_that(&[Feature::Sql], &[Feature::StandardSql]).await;
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
-    let mut seats = seats(&nats, logs.path());
-    std::thread::scope(|scope| seats.iter_mut().for_each(|seat| drop(scope.spawn(|| seat.start(&old)))));
-    until_all_run(&seats).await;
-    let replace = async |seats: &mut [NodeSlot], at: usize, release: &Path| {
-        tokio::task::block_in_place(|| seats[at].replace(release));
-        until_all_run(seats).await;
-    };
-    execute_at(&seats[0], "CREATE STREAM rides;").await.unwrap();
+    let mut seat = single_seat(&nats, logs.path());
+    seat.start(&old);
+    execute_at(&seat, "CREATE STREAM rides;").await.unwrap();
     for view in FIRST_DIALECT_VIEWS.iter().chain(&["VIEW moved AS SELECT COUNT(DISTINCT n) AS n FROM rides;"])
     {
-        execute_at(&seats[0], &format!("CREATE {view}")).await.unwrap();
+        execute_at(&seat, &format!("CREATE {view}")).await.unwrap();
     }
     // The window is an hour ahead, so it stays open.
     let at_ms = (SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() / 10 * 10 + 3600) * 1000;
     let (first, later) = (["ends", "constant", "hops", "kinds"], ["moved", "cased", "copied"]);
-    append_and_check(&seats[0], 0..5, at_ms, &first).await;
+    append_and_check(&seat, 0..5, at_ms, &first).await;
 
-    replace(&mut seats, 0, &server_binary()).await;
-    let refused = execute_at(&seats[0], NEW_SYNTAX).await.unwrap_err();
-    assert!(refused.contains("dialect 2") && refused.contains("earlier release: 2, 3"), "{refused}");
-    let refused = execute_at(&seats[0], "SELECT n FROM rides;").await.unwrap_err();
-    assert!(refused.contains("stored records") && refused.contains("earlier release: 2, 3"), "{refused}");
-    let refused = execute_at(&seats[0], OF_A_VIEW).await.unwrap_err();
-    assert!(refused.contains("ends is a view") && refused.contains("earlier release: 2, 3"), "{refused}");
-    append_and_check(&seats[0], 5..10, at_ms, &first).await;
-    for at in [1, 2] {
-        replace(&mut seats, at, &server_binary()).await;
-    }
-    poll("new syntax is accepted", async || execute_at(&seats[0], NEW_SYNTAX).await.is_ok()).await;
-    execute_at(&seats[0], OF_A_VIEW).await.unwrap();
+    seat.replace(&server_binary());
+    append_and_check(&seat, 5..10, at_ms, &first).await;
+    execute_at(&seat, NEW_SYNTAX).await.unwrap();
+    execute_at(&seat, OF_A_VIEW).await.unwrap();
     // An unchanged statement keeps its dialect. A changed one moves to the new dialect with its state.
     for view in FIRST_DIALECT_VIEWS {
-        execute_at(&seats[1], &format!("CREATE OR REPLACE {view}")).await.unwrap();
+        execute_at(&seat, &format!("CREATE OR REPLACE {view}")).await.unwrap();
     }
     let moved =
         "CREATE OR REPLACE VIEW moved AS SELECT COUNT(DISTINCT n) AS n FROM rides WHERE 'a' LIKE 'a';";
-    execute_at(&seats[1], moved).await.unwrap();
-    append_and_check(&seats[0], 10..15, at_ms, &[&first[..], &later].concat()).await;
+    execute_at(&seat, moved).await.unwrap();
+    append_and_check(&seat, 10..15, at_ms, &[&first[..], &later].concat()).await;
 
-    // Queries of the new dialect move to the only node that can run them.
-    for at in [0, 1] {
-        replace(&mut seats, at, &old).await;
-    }
-    append_and_check(&seats[2], 15..20, at_ms, &[&first[..], &later].concat()).await;
-    let refused =
-        execute_at(&seats[2], "CREATE OR REPLACE VIEW moved AS SELECT COUNT(*) AS n FROM rides;").await;
-    assert!(refused.as_ref().is_err_and(|why| why.contains("earlier release: 1, 2")), "{refused:?}");
-    replace(&mut seats, 2, &old).await;
-    append_and_check(&seats[0], 20..25, at_ms, &first).await;
-    let mut node = connect(seats[0].options.port).await;
+    // Queries of the new dialect wait with their state.
+    seat.replace(&old);
+    append_and_check(&seat, 15..20, at_ms, &first).await;
+    let mut node = connect(seat.options.port).await;
     assert_eq!(
         node.list_queries(ListQueriesRequest {}).await.unwrap().into_inner().queries.len(),
         first.len()
     );
     assert_eq!(node.list_streams(ListStreamsRequest {}).await.unwrap().into_inner().streams.len(), 1);
 
-    replace(&mut seats, 0, &server_binary()).await;
-    append_and_check(&seats[0], 25..30, at_ms, &[&first[..], &later].concat()).await;
+    seat.replace(&server_binary());
+    append_and_check(&seat, 20..25, at_ms, &[&first[..], &later].concat()).await;
 }
 
 /// The earlier release knows only positions at the start of a batch.

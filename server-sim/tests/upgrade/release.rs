@@ -1,12 +1,48 @@
 //! The server of the earlier release, and its features.
 
 use crate::support::connect;
-pub(crate) use crate::support::old_server::old_server;
-use crate::support::old_server::skip;
+use hstream_server::cluster::releases::is_too_old;
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
 use hstreamdb_proto::api::{CommandQuery, ListQueriesRequest};
 use hstreamdb_proto::metadata;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The exit status that `dev/upgrade.sh` counts as skipped, as Automake does.
+const SKIPPED: i32 = 77;
+
+/// Ends a test that does not apply to the older server. The test harness cannot skip a running test, so the script gives each test
+/// its own process.
+fn skip(reason: &str) -> ! {
+    println!("skipped: {reason}");
+    std::process::exit(SKIPPED)
+}
+
+/// Returns the path of the older server binary.
+pub(crate) fn old_server() -> PathBuf {
+    std::env::var_os("HSTREAM_OLD_SERVER").expect("dev/upgrade.sh sets HSTREAM_OLD_SERVER").into()
+}
+
+fn old_version() -> String {
+    let output = Command::new(old_server()).arg("--version").output().unwrap().stdout;
+    String::from_utf8(output).unwrap().split_whitespace().nth(1).unwrap().to_owned()
+}
+
+/// Returns the older server binary. Skips the test unless it may share a cluster with this release.
+pub(crate) fn preceding_server() -> PathBuf {
+    if is_too_old(&old_version()) {
+        skip("the test is for the preceding release");
+    }
+    old_server()
+}
+
+/// Returns the older server binary. Skips the test if it may share a cluster with this release.
+pub(crate) fn too_old_server() -> PathBuf {
+    if !is_too_old(&old_version()) {
+        skip("the test is for releases before the preceding one");
+    }
+    old_server()
+}
 
 /// A feature that not every release has.
 #[derive(Debug, Clone, Copy)]
@@ -14,7 +50,6 @@ pub(crate) enum Feature {
     Sql,
     /// Dialect 2, with joins and parameters.
     StandardSql,
-    PushQueries,
     NamedProducers,
     WorkQueues,
     RetentionChanges,
@@ -27,10 +62,9 @@ pub(crate) enum Feature {
 }
 
 impl Feature {
-    const ALL: [Feature; 9] = [
+    const ALL: [Feature; 8] = [
         Feature::Sql,
         Feature::StandardSql,
-        Feature::PushQueries,
         Feature::NamedProducers,
         Feature::WorkQueues,
         Feature::RetentionChanges,
@@ -55,7 +89,6 @@ impl Feature {
                 let stmt_text = "CREATE TABLE t (id BIGINT PRIMARY KEY);".to_owned();
                 return client.execute_query(CommandQuery { stmt_text }).await.is_ok();
             }
-            Feature::PushQueries => metadata::CAPABILITY_PUSH_QUERY,
             Feature::NamedProducers => metadata::CAPABILITY_NAMED_PRODUCERS,
             Feature::Annotations => metadata::CAPABILITY_ANNOTATED_APPENDS,
             Feature::WorkQueues => metadata::CAPABILITY_WORK_QUEUES,

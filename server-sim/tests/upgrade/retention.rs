@@ -1,13 +1,12 @@
 //! Tests of changed retention with nodes of an earlier release.
 
-use crate::release::{Feature, old_server, old_server_with};
+use crate::release::{Feature, old_server_with, preceding_server};
 use crate::seats;
 use crate::support::worker::table;
 use crate::support::{append, connect, create, payloads, poll, read_all};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
-use hstreamdb_proto::api::{AdminCommandRequest, GetStreamRequest};
-use tonic::Code;
+use hstreamdb_proto::api::GetStreamRequest;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
@@ -37,8 +36,8 @@ async fn the_earlier_release_opens_a_data_directory_with_a_changed_retention() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
-async fn older_node_serves_an_altered_stream_and_blocks_unsupported_retention() {
-    let old = old_server();
+async fn node_of_the_preceding_release_serves_an_altered_stream() {
+    let old = preceding_server();
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
@@ -62,13 +61,7 @@ async fn older_node_serves_an_altered_stream_and_blocks_unsupported_retention() 
     assert_eq!(payloads(&read_all(&mut earlier, shard).await), ["a", "b"]);
     assert_eq!(table(&mut client, "server stream storage s").await[0][2], "2");
 
-    let longer = AdminCommandRequest { command: "server stream alter s -b 6000".into() };
-    if !Feature::RetentionChanges.is_in(&old).await {
-        let status = client.send_admin_command(longer.clone()).await.unwrap_err();
-        assert!(status.code() == Code::Unimplemented && status.message().contains("node 1"), "{status}");
-        seats[0].replace(&new);
-    }
-    poll("the retention is extended", async || client.send_admin_command(longer.clone()).await.is_ok()).await;
+    table(&mut client, "server stream alter s -b 6000").await;
 
     seats[0].replace(&old);
     let mut earlier = connect(seats[0].options.port).await;

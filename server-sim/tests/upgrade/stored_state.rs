@@ -1,7 +1,7 @@
 //! Tests that joins, named producers and work queues continue with the state that another release has stored.
 
 use crate::queries::until_all_run;
-use crate::release::{Feature, old_server_with};
+use crate::release::{Feature, old_server_with, preceding_server};
 use crate::support::fetch::subscription;
 use crate::support::worker::{Worker, create_with};
 use crate::support::{self, append_request, batch, connect, create, payloads, poll, read_all, record};
@@ -201,17 +201,20 @@ pub(crate) fn start(binary: &Path, data_dir: &Path, store: Store) -> ServerProce
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
-async fn stored_state_survives_upgrade_and_rollback_of_a_data_directory() {
+async fn stored_state_survives_upgrade_and_rollback_with_a_stop_on_both_stores() {
     let old = old_server_with(&FEATURES).await;
     let (new, folder) = (server_binary(), tempfile::tempdir().unwrap());
-    let mut server = start(&old, folder.path(), Store::Embedded);
-    let mut workload = Workload::start(server.port()).await;
-    for (is_killed, next) in [(true, &new), (true, &old), (false, &new)] {
-        if is_killed { server.kill() } else { server.stop() }.unwrap();
-        server = start(next, folder.path(), Store::Embedded);
-        workload.round(server.port()).await;
+    let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
+    for store in [Store::Embedded, Store::At(nats.store_url("stopped"))] {
+        let mut server = start(&old, folder.path(), store.clone());
+        let mut workload = Workload::start(server.port()).await;
+        for (is_killed, next) in [(true, &new), (true, &old), (false, &new)] {
+            if is_killed { server.kill() } else { server.stop() }.unwrap();
+            server = start(next, folder.path(), store.clone());
+            workload.round(server.port()).await;
+        }
+        workload.finish(server.port()).await;
     }
-    workload.finish(server.port()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -238,7 +241,7 @@ async fn stored_state_survives_an_import_by_the_earlier_release() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn stored_state_survives_a_rolling_upgrade_and_rollback() {
-    let old = old_server_with(&FEATURES).await;
+    let old = preceding_server();
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());

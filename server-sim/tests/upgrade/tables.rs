@@ -1,7 +1,7 @@
 //! Tests that a capture source, tables, views over them and a sink continue with the state that another release has stored.
 
 use crate::queries::until_all_run;
-use crate::release::{Feature, old_server_with};
+use crate::release::{Feature, old_server_with, preceding_server};
 use crate::stored_state::{client_of, start, view};
 use crate::{DEADLINE, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
@@ -116,7 +116,7 @@ async fn tables_and_connectors_survive_upgrade_and_rollback_of_a_data_directory(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn tables_and_connectors_survive_a_rolling_upgrade_and_rollback() {
-    let (old, new) = (old_server_with(&[Feature::Tables]).await, server_binary());
+    let (old, new) = (preceding_server(), server_binary());
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
     for (at, seat) in seats.iter_mut().enumerate() {

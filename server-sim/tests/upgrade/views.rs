@@ -1,6 +1,6 @@
 //! Tests of view reads while the cluster has nodes of an earlier release.
 
-use crate::release::{Feature, old_server_that, old_server_with};
+use crate::release::{Feature, old_server_that, preceding_server};
 use crate::{DEADLINE, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually, server_binary};
@@ -12,7 +12,7 @@ const WITH_PARAMETER: &str = "SELECT * FROM v0 WHERE k = $1";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn query_reads_a_view_across_releases_with_either_as_owner() {
-    let old = old_server_with(&[Feature::Sql]).await;
+    let old = preceding_server();
     let new = server_binary();
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
     let mut seats = seats(&nats, logs.path());
@@ -56,12 +56,7 @@ async fn query_reads_a_view_across_releases_with_either_as_owner() {
     }
     assert_eq!(unseen, [false; 0]);
     let bound = clients[0].query_with(WITH_PARAMETER, &Parameters::positional(["a"])).await;
-    if Feature::StandardSql.is_in(&old).await {
-        assert_eq!(json!(bound.unwrap().next_batch().await.unwrap()), json!([{"k": "a", "n": 1}]));
-    } else {
-        let refused = bound.unwrap_err();
-        assert!(refused.to_string().contains("which run an earlier release: 2"), "{refused}");
-    }
+    assert_eq!(json!(bound.unwrap().next_batch().await.unwrap()), json!([{"k": "a", "n": 1}]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,18 +1,15 @@
-//! Tests of work queues with nodes of a release that lacks them, or that stores them differently.
+//! Tests of work queues with a release that lacks them, or that stores them differently.
 
 use crate::release::{Feature, old_server_that};
-use crate::seats;
 use crate::support::fetch::subscription;
 use crate::support::worker::{Worker, create_with, table};
-use crate::support::{append, append_request, batch, connect, create, poll, record};
-use hstream_testkit::nats::{Nats, NatsOptions};
+use crate::support::{append_request, batch, connect, create, record};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
-use hstreamdb_proto::api::{LookupSubscriptionRequest, RecordId, Subscription};
+use hstreamdb_proto::api::{RecordId, Subscription};
 use hstreamdb_proto::directives::Directive;
 use hstreamdb_proto::id_runs;
-use hstreamdb_proto::metadata::{BACKOFF_BASE_MS, DELIVERY_REPORTS, MAX_DELIVERIES, STRICT_ORDER};
+use hstreamdb_proto::metadata::{BACKOFF_BASE_MS, DELIVERY_REPORTS, STRICT_ORDER};
 use std::time::{Duration, Instant};
-use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
@@ -45,57 +42,6 @@ async fn the_earlier_release_rewrites_a_subscription_and_its_queue_settings_rema
 
     let (mut client, _server) = start(server_binary()).await;
     assert_eq!(table(&mut client, "server sub queue sub").await, [["sub", "5", "0", "true", "false"]]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
-async fn a_node_of_the_earlier_release_relays_nacks_and_prevents_strict_order() {
-    let old = old_server_that(&[Feature::Sql], &[Feature::WorkQueues]).await;
-    let new = server_binary();
-    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
-    let mut seats = seats(&nats, logs.path());
-    std::thread::scope(|scope| {
-        for (seat, release) in seats.iter_mut().zip([&old, &new, &new]) {
-            scope.spawn(move || seat.start(release));
-        }
-    });
-    let (mut relay, mut client) =
-        (connect(seats[0].options.port).await, connect(seats[1].options.port).await);
-    for node in [&mut relay, &mut client] {
-        poll("the node sees three", async || {
-            node.describe_cluster(()).await.is_ok_and(|seen| seen.into_inner().server_nodes.len() == 3)
-        })
-        .await;
-    }
-    let shard = create(&mut client, "s", 1).await[0];
-    create(&mut client, "dead", 1).await;
-    let strict =
-        create_with(&mut client, subscription("strict", "s", 600), &[(STRICT_ORDER, "true")], None).await;
-    let status = strict.unwrap_err();
-    assert!(status.code() == Code::Unimplemented && status.message().contains("node 1"), "{status}");
-
-    let mut names = (0..).map(|number| format!("sub{number}"));
-    let id = loop {
-        let id = names.next().unwrap();
-        create_with(&mut client, subscription(&id, "s", 600), &[(MAX_DELIVERIES, "5")], Some(b"dead"))
-            .await
-            .unwrap();
-        let lookup = LookupSubscriptionRequest { subscription_id: id.clone() };
-        if client.lookup_subscription(lookup).await.unwrap().into_inner().server_node.unwrap().id != 1 {
-            break id;
-        }
-    };
-    let record = append(&mut client, shard, "x").await;
-    let mut worker = None;
-    poll("the old node relays the consumer", async || {
-        worker = Worker::attach(&relay, &id).await.ok();
-        worker.is_some()
-    })
-    .await;
-    let mut worker = worker.unwrap();
-    worker.expect(&["x"], 1).await;
-    worker.report(Directive::Nack(Some(10)), record, "").await;
-    worker.expect(&["x"], 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
