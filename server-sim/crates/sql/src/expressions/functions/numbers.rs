@@ -82,7 +82,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
         _ => float(of, f64::ln),
     })
     .optional(1)
-    .doc("[base,] x", "Logarithm of a positive number. The default base is e.")
+    .doc("[base,] x", "Logarithm of a positive number. The default base is e, or 10 with declared columns.")
     .example("LOG(10, 1000)", "3"),
     Function::new("LOG2", &[NUMBER], FLOAT, |of| float(of, f64::log2))
         .doc("x", "Base-2 logarithm of a positive number.")

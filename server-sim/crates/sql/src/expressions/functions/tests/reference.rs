@@ -16,13 +16,13 @@ const INTRODUCTION: &str = "\
 
 # SQL functions
 
-This page lists every scalar function and aggregate. `SHOW FUNCTIONS;` lists them too. See [SQL](queries.md) for statements, operators and
-casts.
+This page lists every scalar function and aggregate. `SHOW FUNCTIONS;` lists them too. See [SQL expressions](expressions.md) for types,
+operators, casts and [errors](expressions.md#null-and-errors).
 
 - Function names are case-insensitive.
 - A scalar function returns NULL if any argument is NULL. The exceptions are the conditionals, the functions that build objects and
   arrays, and those whose description says otherwise.
-- A call that can never succeed is refused when you create the query. Any other error affects only its row, and the query continues.
+- With declared columns, result types and `AT TIME ZONE` [follow PostgreSQL](columns.md#what-follows-postgresql).
 - A result has at most 4 MiB.
 - The examples show results as plain JSON.
 ";
@@ -38,8 +38,7 @@ case), `m` or `n` (`^` and `$` match at line breaks, and `.` does not), `s` (the
 
 ",
         "Dates and times" => "\
-A `time` argument is a TIMESTAMP, a DATE, a string in ISO 8601 or RFC 2822, or milliseconds since the Unix epoch. Numbers other than 0
-below 10^11 are refused, because they are probably seconds: convert those with `TO_TIMESTAMP`. Functions compute in UTC unless they take
+A `time` argument is a TIMESTAMP, a DATE, or [a string or a number](expressions.md#times). Functions compute in UTC unless they take
 a `zone`, which is an IANA name such as `'Europe/Berlin'` or an offset such as `'+02:00'`. A `unit` is `MICROSECOND`, `MILLISECOND`,
 `SECOND`, `MINUTE`, `HOUR`, `DAY`, `WEEK`, `MONTH`, `QUARTER`, `YEAR` or `DECADE`.
 
@@ -56,7 +55,7 @@ A `format` has one of four syntaxes, which the functions recognise by their toke
 
 ",
         "JSON" => "A `json` argument is an object, an array, or a string that contains JSON. Indexes in paths start at 0.\n\n",
-        "Arrays" => "The subscript `a[i]` counts from 0. The positions of these functions count from 1.\n\n",
+        "Arrays" => "The positions of these functions count from 1. The subscript `a[i]` counts from 0, or from 1 for a declared array.\n\n",
         _ => "",
     }
 }
