@@ -34,7 +34,7 @@ hserver:
   pause-connectors: false
   # Count delayed records towards a subscription's max_unacked_records.
   count-delayed-records: false
-  # SQL dialect of statements that do not choose one: 2 is standard SQL, and 1 is the SQL of release bcdba41e.
+  # SQL dialect of statements that do not choose one: 2 is standard SQL, and 1 is the SQL of release 0.6 Views.
   sql-dialect: 2
   # Callers must send one of these as `authorization: Basic <token>`. Without tokens there is no authentication.
   # Rights may follow a token, as in "TOKEN name=app read:orders-*". A token without them has all rights.

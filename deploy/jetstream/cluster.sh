@@ -66,7 +66,7 @@ mark() {
 runs() {
     local pid since
     { read -r pid && read -r since; } 2>/dev/null <"$dir/$1.pid" || return 1
-    # A reused pid and a zombie both count as not running. Release c9aebe4 stored the wall-clock start time.
+    # A reused pid and a zombie both count as not running. Release 0.6 Connectors stored the wall-clock start time.
     { [ "$(mark "$pid")" = "$since" ] || [ "$(began "$pid")" = "$since" ]; } &&
         # A zombie can be reaped between the two tests, and then has no state.
         ps -o stat= -p "$pid" | grep -q '^ *[^Z ]'

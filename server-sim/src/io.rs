@@ -20,7 +20,7 @@ pub use hstream_connectors::{
 #[doc(hidden)]
 pub use hstream_task::{Activity, Progress, Status};
 
-/// Declares the modules that release c9aebe4 exported although they are internal.
+/// Declares the modules that release 0.6 Connectors exported although they are internal.
 macro_rules! released {
     ($($name:ident { $($items:item)* })*) => {$(
         #[doc(hidden)]

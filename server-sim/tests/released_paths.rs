@@ -1,4 +1,4 @@
-//! Paths of `hstream_server::io` that release c9aebe4 exported. The test is that this file compiles.
+//! Paths of `hstream_server::io` that release 0.6 Connectors exported. The test is that this file compiles.
 #![allow(deprecated, unused_imports)]
 
 use hstream_server::io::airbyte::{

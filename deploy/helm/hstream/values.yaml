@@ -127,11 +127,10 @@ outside:
 # Public host names under which browsers reach port 6572, such as those of an Ingress. With tokens or TLS any name works.
 httpHosts: []
 
-# The log format of the nodes: text, or json for one object per line. Nodes before ecff041c support only text.
+# The log format of the nodes: text, or json for one object per line.
 logFormat: text
 
-# The SQL dialect of statements that do not choose one: 2 is standard SQL, and 1 is the SQL of release bcdba41e. Nodes before
-# release 0.7 do not start with 1.
+# The SQL dialect of statements that do not choose one: 2 is standard SQL, and 1 is the SQL of release 0.6 Views.
 sqlDialect: 2
 
 # Restricts the internal ports to the release's pods: 6571 on the nodes, and 4222, 6222 and 8222 on NATS. It has no effect unless
@@ -179,7 +178,7 @@ resources:
   requests: { cpu: 250m, memory: 512Mi }
 
 # A lower memory limit for each node, such as 512Mi: to keep it within its request, or to leave room for connector programs.
-# Default: resources.limits.memory, or else the machine's memory. Nodes of release ecff041c do not start with this or pauseQueries.
+# Default: resources.limits.memory, or else the machine's memory.
 memoryLimit: ""
 
 # The nodes pause all queries when they start. RESUME QUERY continues each.

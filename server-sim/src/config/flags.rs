@@ -143,7 +143,7 @@ pub struct Arguments {
     #[arg(long, env = "HSTREAM_COUNT_DELAYED_RECORDS", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) count_delayed_records: Option<bool>,
     /// SQL dialect of statements without WITH (DIALECT = …): 2 is standard SQL, and 1 is the SQL of release
-    /// bcdba41e [default: 2]
+    /// 0.6 Views [default: 2]
     #[arg(long, value_name = "1|2", env = "HSTREAM_SQL_DIALECT")]
     pub(super) sql_dialect: Option<u32>,
     /// Start even if the log is damaged; readers are told which batches are lost

@@ -1,4 +1,4 @@
-//! Tests of `--sql-dialect` and of the option `DIALECT`. The results in dialect 1 are those of release `bcdba41e`.
+//! Tests of `--sql-dialect` and of the option `DIALECT`. The results in dialect 1 are those of release 0.6 Views.
 
 use crate::with_tokens::{ADMIN, Server};
 use crate::{TIMEOUT, results};

@@ -27,7 +27,7 @@ async fn a_query_that_lost_its_correlation_is_aborted_until_it_is_replaced() {
     let folder = TempDir::new().unwrap();
     let server = start(folder.path(), 0);
     let client = Client::connect(&server.url()).await.unwrap();
-    // Release ecff041c read `t.k` in this subquery as `x.k`, so it stored the same state for both statements.
+    // Release 0.6 Joins read `t.k` in this subquery as `x.k`, so it stored the same state for both statements.
     let faulty =
         "SELECT k, MAX(v) AS v FROM t WHERE v >= (SELECT MAX(x.v) FROM t x WHERE x.k = x.k) GROUP BY k";
     run(&client, &["CREATE STREAM t;", "CREATE VIEW total AS SELECT SUM(v) AS v FROM t;"]).await;

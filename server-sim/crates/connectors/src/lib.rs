@@ -43,7 +43,7 @@
 //! | `process` | starts, monitors and stops child processes |
 //! | `task_log` | the log file of one connector |
 //!
-//! The hidden modules are public only because `hstream_server::io` exported them in release c9aebe4.
+//! The hidden modules are public only because `hstream_server::io` exported them in release 0.6 Connectors.
 #![warn(missing_docs)]
 
 #[doc(hidden)]

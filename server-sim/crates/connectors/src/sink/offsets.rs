@@ -81,7 +81,7 @@ pub(super) async fn load(
     offsets.retain(|shard, _| stream.shard(*shard).is_some());
     let undated = offsets.iter_mut().filter(|(_, reached)| reached.latest_ms == 0);
     let reads = undated.map(|(shard, reached)| async move {
-        // Release c9aebe4 did not store this field. Its append times never went backwards, so the last
+        // Release 0.6 Connectors did not store this field. Its append times never went backwards, so the last
         // is the highest.
         let chunk = log.read(*shard, reached.lsn, ONE_BATCH).await?;
         let last = chunk.batches.first().filter(|batch| batch.lsn == reached.lsn);

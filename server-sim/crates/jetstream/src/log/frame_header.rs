@@ -170,7 +170,7 @@ impl FrameHeader {
 }
 
 /// Corrects times that are ahead of the server timestamp `taken_ms`. A node's clock may have been fast, and up to
-/// release c9aebe4 all later frames of the shard inherited that time.
+/// release 0.6 Connectors all later frames of the shard inherited that time.
 pub fn dated(mut frame_header: FrameHeader, taken_ms: u64) -> FrameHeader {
     match &mut frame_header {
         FrameHeader::Frame(frame) => {
@@ -343,7 +343,7 @@ mod tests {
         assert_eq!(dated(mark(later), 0), mark(later), "the servers' time is not known");
     }
 
-    /// Release c9aebe4 cannot read a frame whose time is below that of the previous batch.
+    /// Release 0.6 Connectors cannot read a frame whose time is below that of the previous batch.
     #[test]
     fn backward_time_step_is_encoded_readably_for_all_releases() {
         let FrameHeader::Frame(frame) = frame() else { unreachable!() };

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 /// resend.
 const MIN_STREAK: u32 = 8;
 /// Maximum time between two frames with the shard precondition. Only that one detects a purged shard, which a node of
-/// release c9aebe4 may have deleted.
+/// release 0.6 Connectors may have deleted.
 const MAX_STREAK_AGE: Duration = Duration::from_secs(1);
 
 /// The header for the expected last sequence of a subject.

@@ -17,9 +17,9 @@ use tonic::Code;
 pub(super) const DEFINITIONS: &str = "subscription/";
 /// Prefix of all checkpoints.
 pub(super) const CHECKPOINTS: &str = "checkpoint/";
-/// Prefix of the records that a seek skips in the first batch. Releases up to `ecff041c` also store acknowledgements there.
+/// Prefix of the records that a seek skips in the first batch. Releases up to 0.6 Joins also store acknowledgements there.
 pub(super) const ACKNOWLEDGED: &str = "acknowledged/";
-/// Prefix of the snapshots of ack windows. Releases before `ecff041c` neither read nor remove them.
+/// Prefix of the snapshots of ack windows. Releases before 0.6 Joins neither read nor remove them.
 pub(super) const SNAPSHOTS: &str = "retries/";
 /// Prefix of the lists of scheduled records. Releases before 0.8 neither read nor remove them.
 pub(super) const SCHEDULES: &str = "scheduled/";

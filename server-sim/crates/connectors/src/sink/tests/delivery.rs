@@ -64,7 +64,7 @@ async fn record_order_keeps_increasing_after_a_clock_was_ahead() {
         now.store(NOW + ahead_ms, Ordering::Relaxed);
         node.fill(&stream, 7..8, 1).await;
         if run == 3 {
-            // The format of release c9aebe4.
+            // The format of release 0.6 Connectors.
             let kept = node.saved().get("offsets/s").await.unwrap().expect("it was kept");
             let mut kept: Value = serde_json::from_slice(&kept).unwrap();
             kept.as_object_mut().unwrap().values_mut().for_each(|shard| {

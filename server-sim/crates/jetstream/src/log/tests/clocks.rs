@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 const DAY: u64 = 86_400_000;
 
-/// Stores a frame as release c9aebe4 did, in which later frames inherited the time of a fast clock.
+/// Stores a frame as release 0.6 Connectors did, in which later frames inherited the time of a fast clock.
 async fn store_as_before(shard: &Shard, text: &'static str, ahead_ms: u64) -> u64 {
     let known = shard.known().unwrap();
     let batch =

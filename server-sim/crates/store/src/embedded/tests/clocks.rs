@@ -48,7 +48,7 @@ async fn retention_continues_past_a_future_dated_batch() {
     }
 }
 
-/// Up to release c9aebe4, all later batches inherited the future time.
+/// Up to release 0.6 Connectors, all later batches inherited the future time.
 #[tokio::test]
 async fn fully_future_dated_directory_continues_with_correct_times() {
     let (now, timed) = clocked();

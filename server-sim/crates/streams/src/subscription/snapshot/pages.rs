@@ -1,6 +1,6 @@
 //! Divides a snapshot into metadata values of bounded size.
 //!
-//! The first page is JSON, and is by itself a snapshot that `ecff041c` reads. The others are compact. Pages must be
+//! The first page is JSON, and is by itself a snapshot that 0.6 Joins reads. The others are compact. Pages must be
 //! written in order: after a crash, earlier records then have the newer state, so a record is never redelivered
 //! without the later ones of its key. Each page has the head of the schedule, and the oldest one applies.
 
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn the_snapshot_of_ecff041c_is_a_first_page() {
+    fn the_snapshot_of_release_0_6_is_a_first_page() {
         let text =
             r#"{"end":[9,2],"open":[{"lsn":5,"indexes":{"start":1,"end":3},"attempts":2,"due_ms":77}]}"#;
         let open =
