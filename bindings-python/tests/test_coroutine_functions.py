@@ -17,6 +17,8 @@ from server_process import run
 from subscription_case import SubscriptionCase, optional
 from timing import HANG_SECONDS, LONG_MS
 
+needs_tasks = unittest.skipIf(sys.version_info < (3, 10), "a future is a coroutine from Python 3.10")
+
 
 class ProducerCase(SubscriptionCase):
     def stored_by(self, program: Callable[[Any], Awaitable[object]], **options: Any) -> List[bytes]:
@@ -103,6 +105,7 @@ class Methods(ProducerCase):
 
 
 class Results(ProducerCase):
+    @needs_tasks
     def test_tasks_keep_the_order_of_the_calls(self) -> None:
         async def program(producer: Any) -> None:
             appends = [producer.append(b"%d" % number) for number in range(3)]
@@ -124,6 +127,14 @@ class Results(ProducerCase):
 
         self.assertEqual(self.stored_by(program), [b"1"])
 
+    def test_a_future_is_not_wrapped_in_a_task(self) -> None:
+        async def program(producer: Any) -> None:
+            append = producer.append(b"1")
+            self.assertIs(asyncio.ensure_future(append), append)
+            self.assertEqual(await append, await asyncio.wait_for(append, 0))
+
+        self.stored_by(program)
+
     def test_wait_returns_the_futures_themselves(self) -> None:
         async def program(producer: Any) -> None:
             for collection in (list, set, dict.fromkeys):
@@ -132,6 +143,7 @@ class Results(ProducerCase):
 
         self.stored_by(program)
 
+    @needs_tasks
     def test_cancelling_a_task_cancels_its_call(self) -> None:
         async def program(producer: Any) -> None:
             for has_begun in (False, True):
@@ -145,6 +157,7 @@ class Results(ProducerCase):
 
         self.assertEqual(self.stored_by(program, batch_max_age_ms=LONG_MS, delivery_timeout_ms=2 * LONG_MS), [])
 
+    @needs_tasks
     def test_a_failure_is_unseen_until_its_task_is_asked(self) -> None:
         async def program(producer: Any, asks: bool = False) -> None:
             task = asyncio.create_task(producer.append(bytes(2 << 20)))
@@ -156,6 +169,7 @@ class Results(ProducerCase):
         self.assertRaises(hstreamdb.InvalidArgumentError, self.stored_by, program)
         self.stored_by(functools.partial(program, asks=True))
 
+    @needs_tasks
     def test_a_handler_can_stop_its_consumer_in_a_task(self) -> None:
         async def main() -> None:
             stops: List[Any] = []

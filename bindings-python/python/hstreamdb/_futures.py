@@ -92,6 +92,10 @@ if TYPE_CHECKING:
         def throw(self, *exception: Any) -> Any: ...
         def close(self) -> None: ...
 
+elif sys.version_info < (3, 10):
+    # There, `ensure_future` and `wait_for` would wrap a coroutine in a task even if it is a future.
+    Future = _PlainFuture
+
 else:
     _set_class = vars(object)["__class__"].__set__
 
@@ -114,5 +118,6 @@ else:
             _set_class(self, _PlainFuture)
             return hash(self)
 
-    # asyncio's messages show the name.
-    _PlainFuture.__name__ = "Future"
+
+# asyncio's messages show the name.
+_PlainFuture.__name__ = "Future"
