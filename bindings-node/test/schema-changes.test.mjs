@@ -8,7 +8,7 @@ import * as yup from 'yup'
 import { z } from 'zod'
 import { z as z3 } from 'zod/v3'
 
-import { Decimal, storeDefaults, strictCodec } from '../dist/index.js'
+import { Decimal, lenientCodec, storeDefaults, strictCodec } from '../dist/index.js'
 import { readBack } from './queue.mjs'
 
 /** Returns a function that asserts the warnings since its last call. */
@@ -53,7 +53,7 @@ test('a default that is not stored causes one warning', async (t) => {
   warned(/default of field "currency" is not stored.*storeDefaults/)
 })
 
-test('a reader takes null for an optional field, and a missing field for a nullable one', async () => {
+test('only a lenient codec takes null for an optional field, and a missing field for a nullable one', async () => {
   const [note, tip] = [z.string().optional(), z.number().nullable()]
   for (const schema of [
     z.object({ note, tip }),
@@ -62,10 +62,12 @@ test('a reader takes null for an optional field, and a missing field for a nulla
     z3.object({ note: z3.string().optional(), tip: z3.number().nullable() }),
     v.object({ note: v.exactOptional(v.string()), tip: v.nullable(v.number()) }),
   ]) {
-    assert.deepEqual((await readBack({ note: null }, null, schema)).value, { tip: null })
-    await assert.rejects(readBack({ note: null }, schema), /would not read/)
+    assert.deepEqual((await readBack({ note: null }, null, lenientCodec(schema))).value, { tip: null })
+    const refused = await readBack({ note: null }, null, schema)
+    assert.throws(() => refused.value, /is invalid.*lenientCodec/)
+    await assert.rejects(readBack({ note: null }, lenientCodec(schema)), /would not read/)
   }
-  const record = await readBack({ note: null }, null, z.object({ note: z.string().default('none') }))
+  const record = await readBack({ note: null }, null, lenientCodec(z.object({ note: z.string().default('none') })))
   assert.throws(() => record.value, /is invalid/)
 })
 
@@ -97,4 +99,16 @@ test('without a codec, the first Decimal causes a warning', async (t) => {
   warned()
   assert.deepEqual((await readBack({ price, tip: price })).value, { price: '2.50', tip: '2.50' })
   warned(/field "price" has a Decimal/)
+})
+
+test('without a codec, the first label in a value causes a warning', async (t) => {
+  const warned = warningsOf(t)
+  const ordinary = { link: { $ref: 'a' }, day: { $date: 'never' }, size: { $numberDouble: 1 }, n: { $numberLong: 'x' } }
+  assert.deepEqual((await readBack(ordinary)).value, ordinary)
+  const labelled = { times: [{ $timestamp: '2026-01-31T13:00:00Z' }] }
+  const record = await readBack(labelled)
+  assert.deepEqual(record.json(), labelled)
+  warned()
+  assert.deepEqual([record.value, (await readBack(labelled)).value], [labelled, labelled])
+  warned(/read with type labels/)
 })

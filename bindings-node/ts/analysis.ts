@@ -13,10 +13,10 @@ const MAX_PARTS = 1000
 export type Describer = (schema: never, analysis: Analysis) => Shape | undefined
 
 /**
- * An `append` checks its record by the schema's own rules. A `read` also takes the forms of other writers for an absent
- * field, and watches event types. A `retry` converts values for the hidden types.
+ * An `append` checks its record by the schema's own rules. A `read` also watches event types, and a `lenientRead` also
+ * takes the forms of other writers for an absent field. A `retry` converts values for the hidden types.
  */
-export type Purpose = 'append' | 'read' | 'retry'
+export type Purpose = 'append' | 'read' | 'lenientRead' | 'retry'
 
 export class Analysis {
   readonly shape: Shape
@@ -46,7 +46,11 @@ export class Analysis {
     this.#purpose = purpose
     this.#describe = describe
     const shape = this.of(schema)
-    this.shape = purpose === 'read' ? watchingNames(shape) : shape
+    this.shape = this.#isRead ? watchingNames(shape) : shape
+  }
+
+  get #isRead(): boolean {
+    return this.#purpose === 'read' || this.#purpose === 'lenientRead'
   }
 
   /** Returns the shape of a part. */
@@ -102,7 +106,7 @@ export class Analysis {
     for (const name of Object.keys(fields)) this.fieldNames.add(name)
     const shapes = new Map(Object.entries(fields).map(([name, schema]) => [name, this.of(schema)]))
     const shape = object(shapes, rest === undefined ? undefined : this.of(rest))
-    return this.#purpose === 'read' ? convertingAbsence(shape, shapes) : shape
+    return this.#purpose === 'lenientRead' ? convertingAbsence(shape, shapes) : shape
   }
 
   /** Returns the shape of a part that replaces a missing value. */
@@ -114,7 +118,7 @@ export class Analysis {
   /** Returns the shape of a union of these parts. */
   union(schemas: readonly unknown[], hasDiscriminator: boolean): Shape {
     const members = this.all(schemas)
-    if (hasDiscriminator || this.#purpose !== 'read') return union(members)
+    if (hasDiscriminator || !this.#isRead) return union(members)
     // The application's code must not run again, so then the types alone decide.
     const accepts = (index: number, stored: unknown) => {
       const standard = (schemas[index] as StandardSchema<unknown>)['~standard']

@@ -62,8 +62,10 @@ export interface Conversions {
   store(value: unknown): unknown
 }
 
-/** The schema and the rules behind each result of `strictCodec` and `storeDefaults`. */
-const adjusted = new WeakMap<object, [StandardSchema<unknown>, AppendRules]>()
+type Rules = AppendRules & { isLenient?: boolean }
+
+/** The schema and the rules behind each result of `withRules`. */
+const adjusted = new WeakMap<object, [StandardSchema<unknown>, Rules]>()
 
 /**
  * Returns a codec that refuses every value that the schema would not read back equal. The schema alone also accepts
@@ -81,7 +83,15 @@ export function storeDefaults<T>(schema: StandardSchema<T>): StandardSchema<T> {
   return withRules('storeDefaults', schema, { storesDefaults: true })
 }
 
-function withRules<T>(call: string, schema: StandardSchema<T>, rules: AppendRules): StandardSchema<T> {
+/**
+ * Returns a codec that reads `null` for an optional field without a default, and a missing field for a nullable one, as
+ * other languages and SQL write them. It needs zod or valibot, and does not change appends.
+ */
+export function lenientCodec<T>(schema: StandardSchema<T>): StandardSchema<T> {
+  return withRules('lenientCodec', schema, { isLenient: true })
+}
+
+function withRules<T>(call: string, schema: StandardSchema<T>, rules: Rules): StandardSchema<T> {
   if (!isSchema(schema)) throw refuse(`${call} takes a Standard Schema, not this ${describe(schema)}`)
   const [original, earlier] = adjusted.get(schema) ?? [schema, {}]
   const codec = { '~standard': schema['~standard'] }
@@ -117,7 +127,7 @@ function withSchema(schema: StandardSchema<unknown>): Conversions {
   const [original, rules] = adjusted.get(schema) ?? [schema, {}]
   const codec = SchemaCodec.of(original, 'append')
   const encode = refusing((value) => codec.encode(value, rules), throwSchemaException)
-  const decode = validator(SchemaCodec.of(original, 'read'))
+  const decode = validator(original, rules)
   const store = refusing((value) => codec.store(value))
   if (!codec.mayWait) return { encode, decode, store }
   const validations = new Validations()
@@ -183,7 +193,19 @@ function decoder(codec: Codec<unknown>): Decoder {
   }
 }
 
-function validator(codec: SchemaCodec): Decoder {
+function validator(schema: StandardSchema<unknown>, { isLenient }: Rules): Decoder {
+  const codec = SchemaCodec.of(schema, isLenient ? 'lenientRead' : 'read')
+  const valueOf = (record: Stored, result: Validation<unknown>): unknown => {
+    if (!result.issues) return result.value
+    const needsLeniency = !isLenient && SchemaCodec.of(schema, 'lenientRead').convertsAbsenceOf(record.json())
+    const advice = needsLeniency ? '; lenientCodec(schema) reads null and a missing field alike' : ''
+    throw invalid(record, textOfIssues(result.issues) + advice, result.issues)
+  }
+  const valueLater = (record: Stored, result: Promise<Validation<unknown>>) =>
+    result.then(
+      (result) => valueOf(record, result),
+      (error: unknown) => Promise.reject(unchecked(record, error)),
+    )
   return (record) => {
     let result: Validation<unknown> | Promise<Validation<unknown>>
     try {
@@ -194,18 +216,6 @@ function validator(codec: SchemaCodec): Decoder {
     }
     return isThenable(result) ? new AsyncValue(valueLater(record, result)) : valueOf(record, result)
   }
-}
-
-function valueLater(record: Stored, result: Promise<Validation<unknown>>): Promise<unknown> {
-  return result.then(
-    (result) => valueOf(record, result),
-    (error: unknown) => Promise.reject(unchecked(record, error)),
-  )
-}
-
-function valueOf(record: Stored, result: Validation<unknown>): unknown {
-  if (result.issues) throw invalid(record, textOfIssues(result.issues), result.issues)
-  return result.value
 }
 
 /** The exception of a decoder, in the place of a value. */

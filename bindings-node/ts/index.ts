@@ -6,7 +6,7 @@
 export { ReceivedBatch } from './batch.js'
 export type * from './calls.js'
 export { HStreamClient, connect, type ConnectOptions, type DirectOptions, type Token } from './client.js'
-export { storeDefaults, strictCodec, type Codec, type CodecOption, type ProtobufType } from './codec.js'
+export { lenientCodec, storeDefaults, strictCodec, type Codec, type CodecOption, type ProtobufType } from './codec.js'
 export { Consumer, type ConsumerStats, type StopReport } from './consumer.js'
 export { Decimal } from './decimal.js'
 export {

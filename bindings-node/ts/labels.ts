@@ -101,6 +101,13 @@ export function labelNameOf(object: object): string | undefined {
   return found
 }
 
+/** Whether the fields or items of stored JSON have a label, at any depth. */
+export function hasLabels(stored: unknown): boolean {
+  if (typeof stored !== 'object' || stored === null) return false
+  const isLabel = (value: unknown) => isPlain(value) && labelNameOf(value) !== undefined && !isPlain(nativeOf(value))
+  return Object.values(stored).some((value) => isLabel(value) || hasLabels(value))
+}
+
 /** Returns stored JSON with native values for its labels. */
 export function nativeOf(stored: unknown): unknown {
   if (typeof stored !== 'object' || stored === null) return stored

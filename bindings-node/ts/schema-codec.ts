@@ -9,6 +9,7 @@ import { withCause } from './errors.js'
 import { encodeFields, hrecordJson, type Encoded } from './fields.js'
 import { HiddenTypes } from './hidden-types.js'
 import { labelNameOf, nativeContentOf, unstorable, withLabels } from './labels.js'
+import { Fit } from './shapes.js'
 import {
   pathOf,
   textOfIssues,
@@ -40,7 +41,11 @@ export interface AppendRules {
   storesDefaults?: boolean
 }
 
-const codecs = { append: new WeakMap<object, SchemaCodec>(), read: new WeakMap<object, SchemaCodec>() }
+const codecs = {
+  append: new WeakMap<object, SchemaCodec>(),
+  read: new WeakMap<object, SchemaCodec>(),
+  lenientRead: new WeakMap<object, SchemaCodec>(),
+}
 
 export class SchemaCodec {
   readonly #analysis: Analysis
@@ -81,6 +86,11 @@ export class SchemaCodec {
     const dates = rememberedDates()
     const input = this.#read(stored)
     return this.#analysis.hasHiddenTypes ? this.#validateTwice(stored, input, dates) : this.#validate(input, dates)
+  }
+
+  /** Whether a record fits the types only after a conversion between null and a missing field. */
+  convertsAbsenceOf(stored: unknown): boolean {
+    return this.#analysis.shape.fit(stored) === Fit.OtherAbsence
   }
 
   #read(stored: unknown): unknown {

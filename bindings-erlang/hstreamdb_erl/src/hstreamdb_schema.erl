@@ -68,17 +68,18 @@ check_member(Path, Member) ->
 
 %% `decode' converts the fields of a record, in the form `precise'. `encode' converts a value to native values that
 %% are read back equal. `convert' also takes those that are read back in the form of their type.
--spec cast(encode | convert | decode, language(), hstreamdb_codec:type(), term()) -> {ok, map()} | {error, binary()}.
-cast(Direction, Language, Schema, Value) ->
-    Result =
-        case attempt(Direction, Language, [], Schema, Value) of
-            {error, _} when Direction =:= decode -> attempt(decode, Language, [], widened(Schema), Value);
-            First -> First
-        end,
-    case Result of
+%% `lenient' is like `decode', but floats and strings also read labelled values.
+-spec cast(encode | convert | decode | lenient, language(), hstreamdb_codec:type(), term()) -> {ok, map()} | {error, binary()}.
+cast(lenient, Language, Schema, Value) ->
+    case attempt(decode, Language, [], Schema, Value) of
         {ok, _} = Converted -> Converted;
-        {error, {Path, Reason}} -> {error, describe(Path, Reason)}
-    end.
+        {error, _} -> described(attempt(decode, Language, [], widened(Schema), Value))
+    end;
+cast(Direction, Language, Schema, Value) ->
+    described(attempt(Direction, Language, [], Schema, Value)).
+
+described({ok, _} = Converted) -> Converted;
+described({error, {Path, Reason}}) -> {error, describe(Path, Reason)}.
 
 %% Returns a type whose floats and strings also read labelled values. A union prefers the members that do not need that.
 widened(Type) when Type =:= float; Type =:= string; element(1, Type) =:= union -> {widened, Type};

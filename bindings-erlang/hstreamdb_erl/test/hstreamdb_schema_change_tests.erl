@@ -45,11 +45,13 @@ an_unused_default_of_a_struct_is_logged_once_test() ->
     assert_warnings([], [#{currency => nil}], Schema),
     assert_warnings(["field currency was read as nil"], [#{}, #{}], Schema).
 
-floats_and_strings_read_labelled_values_test() ->
+only_lenient_floats_and_strings_read_labelled_values_test() ->
+    {error, #{message := Message}} = read(#{a => {decimal, <<"12.50">>}}, #{a => float}),
+    ?assertNotEqual(nomatch, string:find(Message, "{lenient, Schema}")),
     [
         ?assertEqual(
             {ok, #{a => Read, b => 100.0, c => <<>>}},
-            read(#{a => Stored, b => {decimal, <<"100">>}}, #{a => Type, b => {default, float, 0.0}, c => {default, string, <<>>}})
+            read(#{a => Stored, b => {decimal, <<"100">>}}, {lenient, #{a => Type, b => {default, float, 0.0}, c => {default, string, <<>>}}})
         )
      || {Stored, Type, Read} <- [
             {[{decimal, <<"12.50">>}, {decimal, <<"0.00000010">>}], [float], [12.5, 1.0e-7]},
@@ -59,7 +61,7 @@ floats_and_strings_read_labelled_values_test() ->
             {{decimal, <<"7">>}, {union, [float, integer]}, 7}
         ]
     ],
-    ?assertMatch({error, _}, read(#{a => {decimal, <<"0.12345678901234567890">>}}, #{a => float})).
+    ?assertMatch({error, _}, read(#{a => {decimal, <<"0.12345678901234567890">>}}, {strict, {lenient, #{a => float}}})).
 
 a_guessed_event_type_is_logged_once_test() ->
     Event = {union, [#{order => integer, coupon => {optional, string}}, #{order => integer}]},

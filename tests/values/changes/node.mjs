@@ -1,6 +1,6 @@
 // Writes and reads with old and new schemas of zod. `expected.py` describes them.
 import { createRequire } from 'node:module'
-import { CodecError, connect, Decimal, storeDefaults } from '../../../bindings-node/dist/index.js'
+import { CodecError, connect, Decimal, lenientCodec, storeDefaults } from '../../../bindings-node/dist/index.js'
 
 const { z } = createRequire(new URL('../../../bindings-node/', import.meta.url))('zod')
 
@@ -47,7 +47,7 @@ const values = [
 async function read(client, reading) {
   const [stream, model] = reading.split(':')
   const [codec, summary = (value) => value.id] = models[model]
-  for await (const batch of await client.streamReader(stream, { until: 'latest', codec })) {
+  for await (const batch of await client.streamReader(stream, { until: 'latest', codec: lenientCodec(codec) })) {
     for (const record of batch) {
       try {
         console.log(`${reading} ${summary(record.value)}`)
