@@ -7,7 +7,7 @@ import fastapi
 import httpx
 import tenacity
 from server_process import run
-from test_coroutine_functions import ProducerCase
+from test_coroutine_functions import ProducerCase, needs_tasks
 from timing import LONG_MS
 
 
@@ -35,6 +35,7 @@ class Libraries(ProducerCase):
         retry = tenacity.retry(stop=tenacity.stop_after_attempt(2), after=lambda _: self.client.create_stream(name))
         self.assertEqual(run(main()).name, name)
 
+    @needs_tasks
     def test_task_groups_of_anyio(self) -> None:
         async def program(producer: Any) -> None:
             async with anyio.create_task_group() as group:
