@@ -1,8 +1,9 @@
 //! Writes the line of a call when the call ends.
 
 use super::change::Change;
-use crate::routing::forwarded_identity::is_forwarded;
+use crate::auth::Principal;
 use crate::node_state::access::Access;
+use crate::routing::forwarded_identity::is_forwarded;
 use hstreamdb_proto::api::ErrorCode;
 use hstreamdb_proto::error_body::ErrorBody;
 use tonic::metadata::{MetadataMap, MetadataValue};
@@ -19,7 +20,7 @@ pub(crate) struct Entry(Option<Box<Call>>);
 
 #[derive(Debug)]
 struct Call {
-    token: String,
+    caller: Principal,
     change: Change,
     is_forwarded: bool,
 }
@@ -27,8 +28,7 @@ struct Call {
 impl Entry {
     /// Begins a call. Without a change, the entry logs nothing and allocates nothing.
     pub(crate) fn begin(node: &Access, change: Option<Change>) -> Entry {
-        let call =
-            |change| Box::new(Call { token: node.caller().name().to_owned(), change, is_forwarded: false });
+        let call = |change| Box::new(Call { caller: node.caller().clone(), change, is_forwarded: false });
         Entry(change.map(call))
     }
 
@@ -41,10 +41,7 @@ impl Entry {
     }
 
     /// Ends a call with its outcome, which may come from another node.
-    pub(crate) fn end<T>(
-        mut self,
-        mut outcome: Result<Response<T>, Status>,
-    ) -> Result<Response<T>, Status> {
+    pub(crate) fn end<T>(mut self, mut outcome: Result<Response<T>, Status>) -> Result<Response<T>, Status> {
         let Some(call) = self.0.take() else { return outcome };
         let (code, is_redirected, keys) = match &mut outcome {
             Ok(response) => (Code::Ok, false, response.metadata_mut()),
@@ -76,8 +73,10 @@ impl Drop for Entry {
 impl Call {
     /// The outcome is only a status code, because the text of an error can quote a connector's configuration.
     fn write(&self, outcome: Code) {
-        let Call { token, change: Change { operation, resource, .. }, .. } = self;
+        let Call { caller, change: Change { operation, resource, .. }, .. } = self;
         let parameters = self.change.parameters(outcome == Code::Ok);
-        tracing::info!(token, %operation, resource, ?outcome, %parameters, "audit");
+        let (token, client) =
+            (caller.name(), caller.address().map(|address| address.to_string()).unwrap_or_default());
+        tracing::info!(token, %operation, resource, ?outcome, %parameters, client, "audit");
     }
 }

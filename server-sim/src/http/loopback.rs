@@ -3,6 +3,8 @@
 //! HTTP handlers use it to get the same limits, authentication, errors and forwarding as any other client.
 
 use super::caller::Caller;
+use crate::auth::client_address;
+use crate::cluster::ownership::CallKey;
 use crate::connection::{Connection, Peer};
 use crate::store::memory::scaled;
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
@@ -58,12 +60,13 @@ impl Loopback {
         connect(self.connections.clone(), self.from)
     }
 
-    /// Builds a request with the caller's token.
+    /// Builds a request with the caller's token and address.
     pub(crate) fn request<T>(caller: &Caller, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(Ok(token)) = caller.token.as_ref().map(|value| value.as_bytes().try_into()) {
             request.metadata_mut().insert("authorization", token);
         }
+        client_address::attach(request.metadata_mut(), &CallKey::own(), caller.principal.address());
         request
     }
 }

@@ -14,8 +14,9 @@ use axum::response::{IntoResponse as _, Response};
 /// Middleware that rejects requests without a valid token, and stores the token for the request's gRPC calls.
 pub(super) async fn check(State(context): State<HttpContext>, mut request: Request, next: Next) -> Response {
     let header = request.headers().get(AUTHORIZATION).and_then(|header| header.to_str().ok());
+    let from = request.extensions().get::<ConnectionInfo>().and_then(|arrival| arrival.from);
     let Some((token, principal)) = accepted(&context.tokens, header) else {
-        match request.extensions().get::<ConnectionInfo>().and_then(|arrival| arrival.from) {
+        match from {
             Some(from) => context.tokens.note_refused(from),
             None => context.tokens.note_refused("an unknown address"),
         }
@@ -24,7 +25,7 @@ pub(super) async fn check(State(context): State<HttpContext>, mut request: Reque
         return Problem::new(StatusCode::UNAUTHORIZED, text).into_response();
     };
     let token = token.and_then(|token| HeaderValue::from_str(&format!("Basic {token}")).ok());
-    request.extensions_mut().insert(Caller { token, principal });
+    request.extensions_mut().insert(Caller { token, principal: principal.with_address(from) });
     next.run(request).await
 }
 

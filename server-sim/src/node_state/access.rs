@@ -62,7 +62,7 @@ impl Access {
             );
             ServerError::new(Class::ServerNotAvailable, text)
         })?;
-        Ok(Access { node: self.node.clone(), caller })
+        Ok(Access { node: self.node.clone(), caller: caller.with_address(self.caller.address()) })
     }
 
     /// Resolves with the reason when the caller no longer passes `check`, the check that admitted a long call. Other errors of the

@@ -4,7 +4,7 @@
 //! node's lease in the metadata store. The caller's token never leaves the node that received it, and only
 //! cluster members can make such calls.
 
-use crate::auth::Principal;
+use crate::auth::{Principal, client_address};
 use crate::cluster::NodeId;
 use crate::cluster::ownership::{CallKey, SIGNATURE};
 use crate::error::{Class, ServerError};
@@ -45,6 +45,7 @@ pub(crate) fn attach_identity(
         Some(key) => {
             keys.remove(AUTHORIZATION);
             keys.insert_bin(CALLER, encode(&key, to, caller));
+            client_address::attach(keys, &key, caller.address());
             Ok(())
         }
         None if address == internal.to_string() => Ok(()),
@@ -96,7 +97,8 @@ pub(crate) fn verify_identity(node: &NodeContext, keys: &MetadataMap) -> Result<
     };
     let header = keys.get_bin(CALLER).ok_or_else(refused)?;
     let header = header.to_bytes().map_err(|_| refused())?;
-    read(&CallKey::own(), node.me(), &header).ok_or_else(refused)
+    let caller = read(&CallKey::own(), node.me(), &header).ok_or_else(refused)?;
+    Ok(caller.with_address(client_address::attached(keys)))
 }
 
 fn read(key: &CallKey, me: NodeId, header: &[u8]) -> Option<Principal> {

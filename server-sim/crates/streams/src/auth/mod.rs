@@ -7,10 +7,13 @@
 //! | `tokens` | the set of valid tokens, and its reloading |
 //! | `rights` | the permissions that a token grants |
 //! | `principal` | an authenticated caller and its rights |
+//! | `client_address` | passes a caller's address to the node that runs its call |
 //! | `maker` | the rights of work that continues after its call |
 //!
 //! The server checks rights in `node::access`, where it resolves names to resources.
 
+#[doc(hidden)]
+pub mod client_address;
 mod maker;
 mod principal;
 mod rights;

@@ -3,18 +3,28 @@
 use super::rights::{Right, Rights, StreamPattern, refusal};
 use crate::error::{Class, ServerError};
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 
 /// The SHA-256 hash of a token. The server does not keep the token itself.
 pub(super) type Hash = [u8; 32];
 
 /// A caller's name and rights. Cheap to clone.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Eq)]
 pub struct Principal {
     name: Arc<str>,
     rights: Rights,
     /// Hash of the token presented to this node. `None` if another node checked it, or authentication is off.
     token: Option<Hash>,
+    /// The address that the call came from.
+    address: Option<SocketAddr>,
+}
+
+/// A caller is the same on every connection.
+impl PartialEq for Principal {
+    fn eq(&self, other: &Principal) -> bool {
+        (&self.name, &self.rights, &self.token) == (&other.name, &other.rights, &other.token)
+    }
 }
 
 impl fmt::Debug for Principal {
@@ -29,12 +39,12 @@ impl fmt::Debug for Principal {
 impl Principal {
     /// Creates a principal with a name and rights.
     pub fn new(name: &str, rights: Rights) -> Principal {
-        Principal { name: name.into(), rights, token: None }
+        Principal { name: name.into(), rights, token: None, address: None }
     }
 
     /// Creates the principal for a token.
     pub(super) fn holding(token: Hash, name: &str, rights: Rights) -> Principal {
-        Principal { name: name.into(), rights, token: Some(token) }
+        Principal { name: name.into(), rights, token: Some(token), address: None }
     }
 
     pub(super) fn token(&self) -> Option<&Hash> {
@@ -61,6 +71,19 @@ impl Principal {
     /// Returns the name given with the token, or the token's fingerprint if it has no name.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Sets the address that the call came from.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_address(self, address: Option<SocketAddr>) -> Principal {
+        Principal { address, ..self }
+    }
+
+    /// Returns the address that the call came from, if it is known.
+    #[doc(hidden)]
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.address
     }
 
     /// Returns the caller's rights.

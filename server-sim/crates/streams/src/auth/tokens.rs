@@ -1,5 +1,6 @@
 //! The set of valid tokens, from options and from a reloadable file.
 
+use super::client_address;
 use super::principal::{Hash, Principal};
 use super::rights::Rights;
 use super::token::{Entry, hash};
@@ -236,12 +237,13 @@ impl fmt::Debug for Tokens {
 /// Adds the [`Principal`] to the request's extensions.
 impl Interceptor for Tokens {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        let principal =
-            self.check(request.metadata()).inspect_err(|_| match request.extensions().get::<Peer>() {
-                Some(peer) => self.note_refused(peer.address),
-                None => self.note_refused("an unknown address"),
-            })?;
-        request.extensions_mut().insert(principal);
+        let peer = || request.extensions().get::<Peer>().map(|peer| peer.address);
+        let address = client_address::attached(request.metadata()).or_else(peer);
+        let principal = self.check(request.metadata()).inspect_err(|_| match address {
+            Some(address) => self.note_refused(address),
+            None => self.note_refused("an unknown address"),
+        })?;
+        request.extensions_mut().insert(principal.with_address(address));
         Ok(request)
     }
 }
