@@ -7,10 +7,24 @@ use crate::api::ErrorCode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+/// The codes of `hstream-server` for causes that upstream's [`ErrorCode`] lacks.
+pub mod code {
+    /// The node has too little memory left for a statement.
+    pub const QUERY_OUT_OF_MEMORY: i32 = 450;
+    /// The rows or the state of a statement exceed a limit.
+    pub const QUERY_LIMIT_EXCEEDED: i32 = 451;
+    /// The stored state of a query cannot be decoded.
+    pub const QUERY_STATE_UNREADABLE: i32 = 452;
+    /// A node's release lacks something that a statement needs.
+    pub const QUERY_NEEDS_UPGRADE: i32 = 453;
+    /// The SQL engine has failed.
+    pub const QUERY_ENGINE_FAILED: i32 = 454;
+}
+
 /// Body of a failed call.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ErrorBody {
-    /// The numeric [`ErrorCode`], or 0 if the error has no specific code.
+    /// The numeric [`ErrorCode`], one of [`code`], or 0 if the error has no specific code.
     pub error: i32,
     /// The name of the error class, or a fixed phrase for a few errors.
     pub message: String,

@@ -1,7 +1,7 @@
 //! Creates connectors, and validates and changes their configuration.
 
 use super::airbyte::{self, Description};
-use super::connector::{Connector, failed, refused};
+use super::connector::{Connector, failed, program_failed, refused};
 use super::context::ConnectorsStart;
 use super::definition::Definition;
 use super::manager::{ConnectorInfo, Connectors, PAUSE_TIMEOUT};
@@ -30,7 +30,7 @@ impl Connectors {
     /// - [`Class::InvalidConnectorType`], [`Class::ConnectorUnimplemented`] or
     ///   [`Class::ConnectorExists`].
     /// - [`Class::ConnectorCheckFailed`], with an object that gives the reason.
-    /// - [`Class::UnexpectedError`] if the program could not be run.
+    /// - [`Class::ConnectorProgramFailed`] if the program could not be run.
     /// - An error of the store.
     pub async fn create(
         &self,
@@ -185,7 +185,7 @@ impl Connectors {
         };
         // The program's text is already masked. Do not mask the server's text: a password may be a
         // substring of "postgresql".
-        let error = |Failure { why, final_ }| if final_ { refused(why) } else { failed(why) };
+        let error = |Failure { why, final_ }| if final_ { refused(why) } else { program_failed(why) };
         let new = new.and_then(|new| serde_json::from_slice(&new).ok()).unwrap_or_default();
         (checked.map_err(error), new)
     }
@@ -194,7 +194,11 @@ impl Connectors {
         if webhook::is(program) {
             return Ok(webhook::spec());
         }
-        self.context.specs.get(program, self.context.scratch_dir()).await.map_err(|error| failed(error.why))
+        self.context
+            .specs
+            .get(program, self.context.scratch_dir())
+            .await
+            .map_err(|error| program_failed(error.why))
     }
 
     /// Returns the program with a name in the registry, as a definition stores it.
@@ -217,7 +221,7 @@ impl Connectors {
     ///
     /// # Errors
     /// [`Class::InvalidConnectorType`] or [`Class::ConnectorUnimplemented`], or
-    /// [`Class::UnexpectedError`] if the program could not be run.
+    /// [`Class::ConnectorProgramFailed`] if the program could not be run.
     pub async fn spec(&self, kind: &str, target: &str) -> Result<String> {
         if target == "*" {
             let (kind, context) = (parse_kind(kind)?, &self.context);

@@ -222,6 +222,11 @@ pub(super) fn refused(why: String) -> ServerError {
 }
 
 /// Returns the error for a program that could not be run.
+pub(super) fn program_failed(why: String) -> ServerError {
+    ServerError::new(Class::ConnectorProgramFailed, why)
+}
+
+/// Returns the error for a failure of the node's own files or store.
 pub(super) fn failed(why: impl Into<String>) -> ServerError {
     ServerError::new(Class::UnexpectedError, why.into())
 }

@@ -1,6 +1,7 @@
 //! Tests configurations and lists the streams of sources, without starting a run.
 
 use super::airbyte::{self, Catalog};
+use super::connector::program_failed;
 use super::connector::{failed, not_a_source, not_found, refused};
 use super::definition::Definition;
 use super::manager::Connectors;
@@ -184,7 +185,7 @@ impl Connectors {
         scratch_dir.clear().await;
         let update = update.and_then(|update| serde_json::from_slice(&update).ok()).unwrap_or_default();
         self.apply_update(inspection, update).await?;
-        catalog.map_err(|Failure { why, final_ }| if final_ { refused(why) } else { failed(why) })
+        catalog.map_err(|Failure { why, final_ }| if final_ { refused(why) } else { program_failed(why) })
     }
 
     /// Applies a configuration update from the program. It may replace a single-use token, so a connector must store it.

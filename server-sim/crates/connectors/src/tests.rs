@@ -393,7 +393,7 @@ async fn refused_connector_leaves_no_keys_or_folders() {
         ("no", "[]", Class::ConnectorCheckFailed),
         ("no", r#"{"config": {}, "colour": "blue"}"#, Class::ConnectorCheckFailed),
         ("no", r#"{"password": "**********"}"#, Class::ConnectorCheckFailed),
-        ("dies", "{}", Class::UnexpectedError),
+        ("dies", "{}", Class::ConnectorProgramFailed),
         ("none", "{}", Class::ConnectorUnimplemented),
     ] {
         let error =

@@ -1,6 +1,7 @@
 //! Errors that end a query run.
 
 use crate::engine::SqlError;
+use crate::engine::cause::Cause;
 use hstream_store::{ShardId, StoreError};
 
 /// The reason why a run ended. No failure loses or duplicates a result.
@@ -29,7 +30,7 @@ pub enum Failure {
     Store(#[from] StoreError),
 }
 
-/// A failure of the engine that has no position in a statement.
+/// A fault of the engine or of its threads.
 pub(crate) fn engine_failure(text: String) -> Failure {
-    Failure::Engine(SqlError { class: "Codegen", at: None, text })
+    Failure::Engine(Cause::Internal.error(text))
 }

@@ -3,7 +3,8 @@
 //! An entry holds changes to the [state table](super::state_table) and the results that they produce. It is durable before it
 //! takes effect. An entry larger than a batch is split into pieces. Replay ignores an entry whose last piece is missing.
 
-use crate::failure::{Failure, engine_failure};
+use crate::engine::cause::Cause;
+use crate::failure::Failure;
 use crate::memory::{Holder, wait_for_buffer};
 use crate::status::{QueryStats, Retry};
 use bytes::Bytes;
@@ -342,9 +343,8 @@ fn pack(entry: &Entry) -> Result<(Bytes, bool), Failure> {
     // Replay would refuse the entry.
     if content.len() > MAX_ENTRY_BYTES {
         let bytes = content.len();
-        return Err(engine_failure(format!(
-            "one step produced {bytes} bytes; the limit is {MAX_ENTRY_BYTES}"
-        )));
+        let text = format!("one step produced {bytes} bytes; the limit is {MAX_ENTRY_BYTES}");
+        return Err(Cause::Limit.error(text).into());
     }
     Ok((compress(CompressionType::Zstd, Some(ZSTD_LEVEL), content).map_err(damaged)?, true))
 }

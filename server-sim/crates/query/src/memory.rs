@@ -4,6 +4,7 @@
 //! and how much to keep free for tables that double.
 
 use crate::engine::SqlError;
+use crate::engine::cause::Cause;
 use hstream_records::internal::MemoryPool;
 use hstream_store::memory::{self, MemoryLimit};
 use parking_lot::Mutex;
@@ -24,8 +25,6 @@ const SAMPLE_LIFETIME: Duration = Duration::from_millis(100);
 
 /// A smaller allocation is not checked in advance, because the reserve covers it.
 const MIN_CHECKED_BYTES: usize = 1 << 20;
-/// The words by which [`is_shortage`] recognises an error.
-const SHORTAGE: &str = "needs more memory than the node has left";
 
 /// The estimated state of all holders, and of the statements among them.
 static HELD_BYTES: AtomicUsize = AtomicUsize::new(0);
@@ -102,17 +101,12 @@ fn refuse(holder: Holder, bytes: usize) -> SqlError {
         Holder::Recovery => ("restoring the state", ""),
     };
     let text = format!(
-        "{subject} {SHORTAGE}: it has reached {} MiB, and the node's memory limit is {}. Raise the limit or drop other \
-         queries{retry}",
+        "{subject} needs more memory than the node has left: it has reached {} MiB, and the node's memory \
+         limit is {}. Raise the limit or drop other queries{retry}",
         bytes.div_ceil(1 << 20),
         memory::limit(),
     );
-    SqlError { class: "Codegen", at: None, text }
-}
-
-/// Returns whether an error says that the node has too little memory.
-pub fn is_shortage(error: &SqlError) -> bool {
-    error.text.contains(SHORTAGE)
+    Cause::Memory.error(text)
 }
 
 /// Returns the size of the largest new allocation that an rlimit allows, less a part of the reserve.

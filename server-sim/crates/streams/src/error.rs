@@ -7,7 +7,7 @@
 use hstream_cluster::ownership::ClaimError;
 use hstream_store::{StampError, StoreError};
 use hstreamdb_proto::api::ErrorCode;
-use hstreamdb_proto::error_body::ErrorBody;
+use hstreamdb_proto::error_body::{ErrorBody, code};
 use hstreamdb_proto::metadata::{OTHER_CLUSTER, producer_error};
 use serde_json::Value;
 
@@ -37,7 +37,7 @@ pub enum ServerError {
 }
 
 macro_rules! classes {
-    ($($(#[$doc:meta])* $name:ident => $status:ident, $code:ident, $message:expr;)*) => {
+    ($($(#[$doc:meta])* $name:ident => $status:ident, $code:ident $(as $number:ident)?, $message:expr;)*) => {
         /// Error classes, named as on the wire.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         #[non_exhaustive]
@@ -52,6 +52,15 @@ macro_rules! classes {
             }
 
             /// Returns the `error` field of the JSON body.
+            #[doc(hidden)]
+            pub fn number(self) -> i32 {
+                match self {
+                    $($(Class::$name => code::$number,)?)*
+                    _ => self.code() as i32,
+                }
+            }
+
+            /// Returns upstream's code for the class.
             pub fn code(self) -> ErrorCode {
                 match self { $(Class::$name => ErrorCode::$code,)* }
             }
@@ -209,6 +218,21 @@ classes! {
     ProducerNameNotFound => NotFound, InternalError, "ProducerNameNotFound";
     /// The node has no memory for more idempotency keys of a stream.
     IdempotencyKeysFull => ResourceExhausted, InternalError, producer_error::KEYS_FULL;
+    /// The program of a connector could not be started, or failed before it answered.
+    ConnectorProgramFailed => Internal, InternalError, "ConnectorProgramFailed";
+
+    // Clients choose the exception class and the retries by the status, so these share that of `InvalidQuerySql`.
+
+    /// The node has too little memory left for the statement.
+    QueryOutOfMemory => InvalidArgument, QueryInvalidSql as QUERY_OUT_OF_MEMORY, "QueryOutOfMemory";
+    /// The rows or the state of the statement exceed a limit.
+    QueryLimitExceeded => InvalidArgument, QueryInvalidSql as QUERY_LIMIT_EXCEEDED, "QueryLimitExceeded";
+    /// The stored state of a query cannot be decoded.
+    QueryStateUnreadable => InvalidArgument, QueryInvalidSql as QUERY_STATE_UNREADABLE, "QueryStateUnreadable";
+    /// A node's release lacks something that the statement needs.
+    QueryNeedsUpgrade => InvalidArgument, QueryInvalidSql as QUERY_NEEDS_UPGRADE, "QueryNeedsUpgrade";
+    /// The SQL engine has failed.
+    QueryEngineFailed => InvalidArgument, QueryInvalidSql as QUERY_ENGINE_FAILED, "QueryEngineFailed";
 }
 
 impl ServerError {
@@ -234,7 +258,11 @@ impl ServerError {
     pub fn to_wire(&self) -> (Code, String) {
         match self {
             ServerError::Classified { class, extra } => {
-                let body = ErrorBody::new(class.code(), class.message(), extra.clone());
+                let body = ErrorBody {
+                    error: class.number(),
+                    message: class.message().into(),
+                    extra: extra.clone(),
+                };
                 (class.status(), body.to_json())
             }
             ServerError::Plain { status, text } => (*status, text.clone()),

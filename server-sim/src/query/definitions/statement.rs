@@ -6,6 +6,7 @@ use crate::error::{Class, ServerError};
 use crate::stream::StreamId;
 use hstream_query::Engine;
 use hstream_query::engine::{Command, Context, Dialect, Options, Query, SqlError, Statement};
+use hstream_query::internal::Cause;
 use std::time::Duration;
 
 /// Default retention of a stream that is created for a query.
@@ -54,14 +55,24 @@ pub(crate) enum QueryTarget {
     View,
 }
 
-/// Converts the error of an invalid or unsupported statement for the client.
+/// Converts an error of the engine for the client. It gets the class of its cause.
 pub(crate) fn invalid_sql(error: &SqlError) -> ServerError {
-    ServerError::new(Class::InvalidQuerySql, error.to_string())
+    let class = match Cause::of(error) {
+        None | Some(Cause::Plan | Cause::Evaluation) => {
+            return ServerError::new(Class::InvalidQuerySql, error.to_string());
+        }
+        Some(Cause::Memory) => Class::QueryOutOfMemory,
+        Some(Cause::Limit) => Class::QueryLimitExceeded,
+        Some(Cause::State) => Class::QueryStateUnreadable,
+        Some(Cause::Release) => Class::QueryNeedsUpgrade,
+        Some(Cause::Internal) => Class::QueryEngineFailed,
+    };
+    ServerError::new(class, error.text.as_str())
 }
 
 /// Refuses a valid statement for a reason that the engine cannot see.
 pub(crate) fn refused(text: String) -> ServerError {
-    invalid_sql(&SqlError { class: "Codegen", at: None, text })
+    invalid_sql(&Cause::Plan.error(text))
 }
 
 /// Refuses a view or a table with the name of this one.
@@ -162,5 +173,34 @@ impl NewStatement {
     pub fn repeats(&self, engine: &dyn Engine, stored: &Definition) -> bool {
         (self.context.dialect, &self.context.parameters) == (stored.dialect(), &stored.context().parameters)
             && stored.parse(engine).is_ok_and(|(query, _)| is_same_select(&query, &self.query))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::Code;
+    use hstreamdb_proto::error_body::ErrorBody;
+
+    #[test]
+    fn each_cause_has_its_code_and_the_status_that_released_clients_expect() {
+        for (error, code, name, detail) in [
+            (
+                SqlError { class: "Codegen", at: None, text: "x".into() },
+                402,
+                "InvalidQuerySql",
+                "Codegen exception: x",
+            ),
+            (Cause::Plan.error("x"), 402, "InvalidQuerySql", "Plan exception: x"),
+            (Cause::Evaluation.error("x"), 402, "InvalidQuerySql", "Evaluation exception: x"),
+            (Cause::Memory.error("x"), 450, "QueryOutOfMemory", "x"),
+            (Cause::Limit.error("x"), 451, "QueryLimitExceeded", "x"),
+            (Cause::State.error("x"), 452, "QueryStateUnreadable", "x"),
+            (Cause::Release.error("x"), 453, "QueryNeedsUpgrade", "x"),
+            (Cause::Internal.error("x"), 454, "QueryEngineFailed", "x"),
+        ] {
+            let body = ErrorBody { error: code, message: name.into(), extra: detail.into() };
+            assert_eq!(invalid_sql(&error).to_wire(), (Code::InvalidArgument, body.to_json()));
+        }
     }
 }

@@ -9,11 +9,12 @@ use crate::auth::Principal;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::{Input, ViewCopy, flatten};
-use crate::query::definitions::statement::refused;
+use crate::query::definitions::statement::{invalid_sql, refused};
 use crate::query::running::context::QueryContext;
 use crate::query::running::manager::Queries;
 use crate::store::{Lsn, ShardId};
 use crate::task::DesiredState;
+use hstream_query::engine::SqlError;
 use hstream_query::{Failure, ViewState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -178,7 +179,8 @@ fn not_copied(view: &Definition, failure: Failure) -> ServerError {
         Failure::Store(error) => error.into(),
         Failure::Lost | Failure::NoJournal => changed_during_copy(name),
         Failure::Engine(error) => {
-            refused(format!("the rows of view {name} cannot be copied: {}", error.text))
+            let text = format!("the rows of view {name} cannot be copied: {}", error.text);
+            invalid_sql(&SqlError { text, ..error })
         }
         _ => {
             let text = format!("the rows of view {name} cannot be copied: {failure}; create the view again");

@@ -14,6 +14,7 @@ use crate::stream::Streams;
 use crate::subscription::Subscriptions;
 use crate::task::CheckpointStore;
 use hstream_query::engine::{Dialect, Operator, SqlError};
+use hstream_query::internal::Cause;
 use hstream_query::{Engine, Failure, QueryStats, QuiesceGate, RunStart};
 use std::sync::Arc;
 
@@ -64,7 +65,7 @@ impl QueryContext {
 
     /// Plans a stored query in its own dialect, and returns an operator with empty state.
     pub(in crate::query) fn plan(&self, definition: &Definition) -> Result<Box<dyn Operator>, SqlError> {
-        let no_engine = |error: ServerError| SqlError { class: "Codegen", at: None, text: error.to_string() };
+        let no_engine = |error: ServerError| Cause::Internal.error(error.to_string());
         let engine = self.engine().map_err(no_engine)?;
         engine.plan(&definition.parse(&**engine)?.0, &definition.plan_context(&**engine)?)
     }

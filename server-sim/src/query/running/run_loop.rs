@@ -9,7 +9,7 @@ use crate::store::{StoreError, now_ms};
 use crate::task::{Activity, Progress, StopSignal, backoff_delay};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::{
-    InputHold, Partitioner, RunHooks, SourceLog, flush_journal, is_shortage, serve_with_hold,
+    Cause, InputHold, Partitioner, RunHooks, SourceLog, flush_journal, serve_with_hold,
 };
 use hstream_query::{DeadLetters, Failure, QueryStats, RunStart, Shards, SnapshotRead};
 use std::sync::Arc;
@@ -200,7 +200,7 @@ impl RunLoop {
                      with a new source"
                 ))
             }
-            Failure::Engine(error) if is_shortage(error) => {
+            Failure::Engine(error) if Cause::of(error) == Some(Cause::Memory) => {
                 let retry = if definition.is_push() { "run the query again" } else { "resume the query" };
                 RunError { why: format!("{failure}, and {retry}"), is_shortage: true, ..failure.into() }
             }

@@ -1,5 +1,6 @@
 //! Ends the cycle between the default of a deprecated engine method and that of its successor.
 
+use super::cause::Cause;
 use super::error::SqlError;
 use std::any::TypeId;
 use std::cell::RefCell;
@@ -33,7 +34,7 @@ pub(super) fn without_recursion<E: ?Sized + 'static, T>(
     let id = (TypeId::of::<E>(), std::ptr::from_ref(engine).addr(), successor);
     if CALLS.with_borrow(|calls| calls.contains(&id)) {
         let text = format!("this engine does not implement Engine::{successor}");
-        return Err(SqlError { class: "Codegen", at: None, text });
+        return Err(Cause::Internal.error(text));
     }
     CALLS.with_borrow_mut(|calls| calls.push(id));
     let _guard = CallGuard;

@@ -1,5 +1,6 @@
 //! The interface of a query engine, which parses statements and turns rows into results.
 
+pub(crate) mod cause;
 pub(crate) mod conformer;
 mod context;
 mod error;
@@ -26,6 +27,7 @@ pub use row_set::RowSet;
 pub use statement::{Command, Kind, Options, Query, Statement};
 pub use step::{Output, RowError, Rows, ShardProgress, Step};
 
+use cause::Cause;
 use fallback::without_recursion;
 use feature::FeatureNames;
 use hstream_records::internal::Schema;
@@ -53,7 +55,7 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
             Command::Statement(statement) => Ok(statement),
             _ => {
                 let text = "Engine::read cannot return this kind of statement: use Engine::parse".to_owned();
-                Err(SqlError { class: "Codegen", at: None, text })
+                Err(Cause::Plan.error(text))
             }
         }
     }
@@ -141,7 +143,7 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// # Errors
     /// An expression fails.
     fn evaluate(&self, _select: &Query, _context: &Context) -> Result<Box<dyn RowSet>, SqlError> {
-        Err(SqlError { class: "Codegen", at: None, text: "a SELECT needs a FROM clause".to_owned() })
+        Err(Cause::Plan.error("a SELECT needs a FROM clause"))
     }
 
     /// Plans a `SELECT` that reads the current contents of its sources, and then ends.
@@ -157,7 +159,7 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
         _max_bytes: usize,
     ) -> Result<Box<dyn FiniteQuery>, SqlError> {
         let text = "this engine cannot read stored records: end the statement with EMIT CHANGES".to_owned();
-        Err(SqlError { class: "Codegen", at: None, text })
+        Err(Cause::Plan.error(text))
     }
 
     /// Returns whether [`Operator::snapshot`] of the only source can answer this `SELECT`, given that the source is a view.
@@ -240,7 +242,7 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// A column has an unknown type.
     #[doc(hidden)]
     fn conformer(&self, _schema: &Schema) -> Result<conformer::Conformer, SqlError> {
-        Err(SqlError { class: "Codegen", at: None, text: "this engine has no declared columns".to_owned() })
+        Err(Cause::Plan.error("this engine has no declared columns"))
     }
 
     /// Internal. Returns the definition of the table that a query maintains, if it maintains one.

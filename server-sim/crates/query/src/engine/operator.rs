@@ -1,5 +1,6 @@
 //! The interface of a continuous query.
 
+use super::cause::Cause;
 use super::context::Context;
 use super::error::SqlError;
 use super::row_set::{EncodedRows, RowSet};
@@ -52,11 +53,7 @@ pub trait Operator: Send {
     /// # Errors
     /// The operator is not a view, or cannot answer this query.
     fn select(&self, _select: &Query) -> Result<Vec<Bytes>, SqlError> {
-        Err(SqlError {
-            class: "Codegen",
-            at: None,
-            text: "only a view can be read without EMIT CHANGES".to_owned(),
-        })
+        Err(Cause::Plan.error("only a view can be read without EMIT CHANGES"))
     }
 
     /// Like [`Operator::select`], with a dialect and parameters, for results of any size.

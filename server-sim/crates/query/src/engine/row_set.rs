@@ -1,5 +1,6 @@
 //! The result of a read from a view.
 
+use super::cause::Cause;
 use super::error::SqlError;
 use super::watcher::Warning;
 use bytes::Bytes;
@@ -43,7 +44,7 @@ impl EncodedRows {
         if bytes > max_bytes {
             let text =
                 format!("the result has {bytes} bytes, and the limit is {max_bytes}; select fewer rows");
-            return Err(SqlError { class: "Codegen", at: None, text });
+            return Err(Cause::Limit.error(text));
         }
         let decoded = rows.iter().filter_map(|row| prost_types::Struct::decode(row.clone()).ok());
         let columns: BTreeSet<String> = decoded.flat_map(|row| row.fields.into_keys()).collect();

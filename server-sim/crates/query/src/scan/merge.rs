@@ -1,7 +1,8 @@
 //! Reads the spans of several shards in order of append time.
 
 use super::span::ShardSpan;
-use crate::failure::{Failure, engine_failure};
+use crate::engine::cause::Cause;
+use crate::failure::Failure;
 use crate::input::unreadable;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_store::append_time::is_ahead;
@@ -172,11 +173,12 @@ impl Merge {
         }
         self.buffered_bytes += bytes;
         if self.buffered_bytes > self.max_bytes.max(2 * BUFFER_BYTES) {
-            return Err(engine_failure(format!(
+            let text = format!(
                 "reading {} shards in order of append time exceeds the memory limit of {} MiB; read fewer streams, or restrict @time",
                 self.readers.len(),
                 self.max_bytes >> 20
-            )));
+            );
+            return Err(Cause::Limit.error(text).into());
         }
         Ok(())
     }

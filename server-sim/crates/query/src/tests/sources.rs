@@ -221,7 +221,7 @@ impl Operator for Countdown {
     }
 
     fn step(&mut self, rows: &[Rows<'_>], _: u64) -> Result<Step, SqlError> {
-        let failed = SqlError { class: "Codegen", at: None, text: "failed".into() };
+        let failed = SqlError { class: "Internal", at: None, text: "failed".into() };
         self.steps_left = self.steps_left.checked_sub(1).ok_or(failed)?;
         assert_eq!(rows.is_empty(), self.is_busy());
         self.left = texts_of(rows).first().map_or(self.left, |row| row.parse().unwrap()) - 1;

@@ -38,7 +38,7 @@ impl Operator for Limited {
         assert!(count <= self.max_rows && !self.shards.is_empty());
         let mut steps = self.steps.lock().unwrap();
         if self.fails_at == Some(steps.len()) {
-            return Err(SqlError { class: "Codegen", at: None, text: "failed".into() });
+            return Err(SqlError { class: "Internal", at: None, text: "failed".into() });
         }
         steps.push((count, std::mem::take(&mut self.shards)));
         self.numbers.step(rows, watermark_ms)

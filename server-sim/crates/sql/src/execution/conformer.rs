@@ -1,15 +1,14 @@
 //! Converts the records of a declared stream for readers outside SQL.
 
-use crate::operators::results::refused;
 use crate::values::declared::{DeclaredColumn, conform};
 use crate::values::record::{self, Records};
 use hstream_query::engine::{Rows, SqlError};
-use hstream_query::internal::{Conformer, Schema};
+use hstream_query::internal::{Cause, Conformer, Schema};
 
 /// See [`Engine::conformer`](hstream_query::Engine::conformer).
 pub(crate) fn conformer(schema: &Schema) -> Result<Conformer, SqlError> {
     let columns: Result<Vec<_>, _> = schema.columns.iter().map(DeclaredColumn::try_from).collect();
-    let columns = columns.map_err(|why| refused(&why))?;
+    let columns = columns.map_err(|why| Cause::State.error(why))?;
     Ok(Box::new(move |stored, out| {
         let batch = [Rows {
             source: 0,

@@ -1,9 +1,8 @@
 //! Ends a continuous query after a number of results.
 
-use crate::operators::results::refused;
 use bytes::Bytes;
 use hstream_query::engine::{Operator, Rows, ShardProgress, SqlError, Step};
-use hstream_query::internal::Holdup;
+use hstream_query::internal::{Cause, Holdup};
 use hstream_query::part_of;
 use std::time::Duration;
 
@@ -28,8 +27,9 @@ impl Operator for Limit {
         if key != KEY {
             return self.input.restore(key, state);
         }
-        let count =
-            state.try_into().map_err(|_| refused("the stored row count of this query cannot be read"))?;
+        let count = state
+            .try_into()
+            .map_err(|_| Cause::State.error("the stored row count of this query cannot be read"))?;
         self.emitted = u64::from_be_bytes(count);
         Ok(true)
     }

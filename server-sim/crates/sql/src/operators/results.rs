@@ -8,6 +8,7 @@ use crate::values::record::{self, RecordPosition};
 use crate::values::struct_codec;
 use bytes::Bytes;
 use hstream_query::engine::{Output, RowError, SqlError, Step};
+use hstream_query::internal::Cause;
 use hstream_query::internal::step_limit;
 use std::sync::LazyLock;
 
@@ -101,7 +102,7 @@ impl Results {
 pub(crate) fn check_step_bytes(bytes: usize) -> Result<(), SqlError> {
     match bytes <= *MAX_STEP_BYTES {
         true => Ok(()),
-        false => Err(refused(&step_too_large("the results", *MAX_STEP_BYTES))),
+        false => Err(Cause::Limit.error(step_too_large("the results", *MAX_STEP_BYTES))),
     }
 }
 
@@ -113,12 +114,12 @@ pub(crate) fn write_field(out: &mut Vec<u8>, name: &str, value: &Value<'_>) -> R
     struct_codec::write_field(out, name, value).map_err(|error| (NO_RECORD, format!("{name}: {error}")))
 }
 
-/// Creates the error for a query that cannot start or continue.
+/// Creates the error for a statement that cannot be planned.
 pub(crate) fn refused(text: &str) -> SqlError {
-    SqlError { class: "Codegen", at: None, text: text.to_owned() }
+    Cause::Plan.error(text)
 }
 
 /// Creates the error for a state entry that cannot be decoded.
 pub(crate) fn unreadable_state() -> SqlError {
-    refused("a stored state of this query cannot be read: perhaps a later release has written it")
+    Cause::State.error("a stored state of this query cannot be read: perhaps a later release has written it")
 }

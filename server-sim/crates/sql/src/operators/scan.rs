@@ -2,10 +2,11 @@
 
 use crate::expressions::Expression;
 use crate::expressions::evaluator::{Chunk, Evaluated, Evaluator, MAX_CHUNK_BYTES};
-use crate::operators::results::{NO_VALUE, Results, WHERE_FAILED, refused};
+use crate::operators::results::{NO_VALUE, Results, WHERE_FAILED};
 use crate::values::record::{Column, Columns, Records};
 use crate::values::struct_codec::FieldOrder;
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Cause;
 use std::ops::Range;
 
 /// In a smaller chunk, learning the order of the fields costs more than it saves.
@@ -105,7 +106,7 @@ impl Scan {
             let reason = if failure.is_filter { WHERE_FAILED } else { NO_VALUE };
             results.leave_out(reason, records.place(whole[failure.row]), failure.why);
         });
-        let mut evaluated = evaluated.map_err(|error| refused(&error))?;
+        let mut evaluated = evaluated.map_err(|error| Cause::Limit.error(error))?;
         evaluated.rows.iter_mut().for_each(|row| *row = whole[*row]);
         take(&evaluated, results)
     }

@@ -2,10 +2,9 @@
 
 use super::queue::RowQueue;
 use crate::execution::view_read::memory_error;
-use crate::operators::results::refused;
 use bytes::Bytes;
 use hstream_query::engine::{FiniteQuery, RowSet, SqlError};
-use hstream_query::internal::scaled;
+use hstream_query::internal::{Cause, scaled};
 
 /// Bounds the work, which the caller cannot cancel. A join of a few short lists can have billions of rows.
 const MAX_STEPS: usize = 32;
@@ -34,7 +33,7 @@ pub(crate) fn evaluate(
     for _ in 0..max_steps() {
         result.rows.extend(query.next_page(usize::MAX)?.unwrap_or_default());
         if let Some((_, _, why)) = query.failures().first() {
-            return Err(refused(why));
+            return Err(Cause::Evaluation.error(why));
         }
         if result.held_bytes() > max_bytes {
             return Err(memory_error(max_bytes, "add a WHERE condition or a LIMIT"));
@@ -44,7 +43,7 @@ pub(crate) fn evaluate(
             return Ok(Box::new(result));
         }
     }
-    Err(refused(
+    Err(Cause::Limit.error(
         "this SELECT computes too many rows for one that reads no stream, table or view: use shorter series or lists, or join fewer of them",
     ))
 }

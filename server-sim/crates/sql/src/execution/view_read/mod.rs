@@ -20,7 +20,7 @@ use crate::operators::view_rows::{RowVisitor, Source};
 use crate::values::Value;
 use crate::values::record::Column;
 use hstream_query::engine::{Context, Query, RowSet, SqlError};
-use hstream_query::internal::Schema;
+use hstream_query::internal::{Cause, Schema};
 use lookups::Lookups;
 use output::{Output, check_memory};
 use request::{Request, resolve_aliases};
@@ -114,7 +114,7 @@ fn run_over(
         }
     }
     match failures.first() {
-        Some(why) if source.is_none() => Err(refused(why)),
+        Some(why) if source.is_none() => Err(Cause::Evaluation.error(why)),
         _ => Ok(Box::new(output.finish(failures))),
     }
 }

@@ -4,12 +4,12 @@ use super::request::Request;
 use super::snapshot::Snapshot;
 use crate::expressions::aggregates::exact_codec;
 use crate::operators::failures::Failures;
-use crate::operators::results::refused;
 use crate::operators::sort::Sorter;
 use crate::state::key_set::KeySet;
 use crate::state::state_codec;
 use crate::values::Value;
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Cause;
 use smallvec::SmallVec;
 use std::ops::ControlFlow;
 
@@ -25,7 +25,7 @@ pub(super) fn check_memory(bytes: usize, max_bytes: usize, advice: &str) -> Resu
 pub(crate) fn memory_error(max_bytes: usize, advice: &str) -> SqlError {
     let limit =
         if max_bytes >= 1 << 20 { format!("{} MiB", max_bytes >> 20) } else { format!("{max_bytes} bytes") };
-    refused(&format!("this SELECT needs more than {limit} of memory: {advice}"))
+    Cause::Limit.error(format!("this SELECT needs more than {limit} of memory: {advice}"))
 }
 
 /// Turns rows or groups into the rows of a snapshot.

@@ -5,8 +5,9 @@ use super::table::Table;
 use crate::expressions::window::Span;
 use crate::operators::flow::{self, END, Input, Origin};
 use crate::operators::node::Outcome;
-use crate::operators::results::{Refusal, Results, refused};
+use crate::operators::results::{Refusal, Results};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Cause;
 
 /// The kind of flow that a grouped operator emits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,5 +101,5 @@ pub(super) fn step_time(input: &Input<'_>, previous: i64) -> i64 {
 
 /// Returns the only input of an operator.
 pub(super) fn only<'i, 'a>(inputs: &'i [Input<'a>]) -> Result<&'i Input<'a>, SqlError> {
-    inputs.first().ok_or_else(|| refused("GROUP BY has no input"))
+    inputs.first().ok_or_else(|| Cause::Internal.error("GROUP BY has no input"))
 }

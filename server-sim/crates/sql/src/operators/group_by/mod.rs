@@ -35,7 +35,7 @@ use clock::Clock;
 use closed_windows::ClosedWindows;
 use eviction::Retention;
 use hstream_query::engine::{self, Context, Operator, Query, RowSet, ShardProgress, SqlError, Step};
-use hstream_query::internal::scaled;
+use hstream_query::internal::{Cause, scaled};
 use hstream_query::{part_of, split_state_prefix};
 use identity::IdentityOf;
 use input::{Input, Target};
@@ -216,7 +216,8 @@ impl GroupBy {
             MAX_HELD_BYTES => "2 GiB".to_owned(),
             bytes => format!("{bytes} bytes"),
         };
-        refused(&format!("the groups of this query take more than {limit}: {}", self.memory_advice()))
+        Cause::Limit
+            .error(format!("the groups of this query take more than {limit}: {}", self.memory_advice()))
     }
 
     fn memory_advice(&self) -> String {

@@ -4,14 +4,13 @@ use super::table::Table;
 use crate::expressions::evaluator::{Chunk, Evaluated, Evaluator, MAX_CHUNK_BYTES};
 use crate::expressions::window::Span;
 use crate::logical::select::{Grouping, Item};
-use crate::operators::results::{
-    HAVING_FAILED, NO_VALUE, Refusal, Results, check_step_bytes, refused, write_field,
-};
+use crate::operators::results::{HAVING_FAILED, NO_VALUE, Refusal, Results, check_step_bytes, write_field};
 use crate::operators::select_list::{SelectList, Source};
 use crate::values::Value;
 use crate::values::record;
 use chrono::DateTime;
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Cause;
 
 /// The columns of a group: the `GROUP BY` values, the window bounds if any, and the aggregates.
 #[derive(Debug, Clone, Copy)]
@@ -157,7 +156,7 @@ impl Output {
                 let reason = if failure.is_filter { HAVING_FAILED } else { NO_VALUE };
                 sink.report(reason, named(table, now[failure.row], &failure.why));
             });
-            let evaluated = evaluated.map_err(|error| refused(&error))?;
+            let evaluated = evaluated.map_err(|error| Cause::Limit.error(error))?;
             let mut accepted = evaluated.rows.iter().enumerate().peekable();
             for (row, group) in now.iter().copied().enumerate() {
                 let Some((index, _)) = accepted.next_if(|(_, accepted)| **accepted == row) else {

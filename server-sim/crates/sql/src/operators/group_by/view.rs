@@ -9,12 +9,12 @@ use crate::expressions::Expression;
 use crate::expressions::evaluator::MAX_CHUNK_ROWS;
 use crate::expressions::window::Span;
 use crate::logical::select::{Grouping, Item};
-use crate::operators::results::refused;
 use crate::operators::view_rows::{Key, RowVisitor, Source};
 use crate::state::state_codec;
 use crate::values::{Types, Value};
 use chrono::Utc;
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Cause;
 use hstream_query::part_of;
 use std::ops::ControlFlow;
 
@@ -97,7 +97,7 @@ impl<'a> ViewRows<'a> {
         mut each: impl FnMut(&Table) -> Result<ControlFlow<()>, SqlError>,
     ) -> Result<(), SqlError> {
         let Some(closed_windows) = self.closed_windows else { return Ok(()) };
-        let damaged = || refused("a closed window of this view cannot be decoded");
+        let damaged = || Cause::State.error("a closed window of this view cannot be decoded");
         let mut chunk = self.table.another();
         for (stored, state) in closed_windows.iter().filter(|(stored, _)| wanted(stored)) {
             chunk.restore(group_id(stored).ok_or_else(damaged)?, state, self.schema).ok_or_else(damaged)?;

@@ -7,9 +7,9 @@
 //! | [`MARKS`], side, number | One bit for each of these rows |
 //! | [`TABLE_ROW`], side, id | A row of an updating side |
 
-use crate::operators::results::refused;
 use crate::state::changes::Changes;
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Cause;
 use hstream_query::part_of;
 
 const VERSION: u8 = 1;
@@ -52,6 +52,7 @@ impl Progress {
 /// Converts the outcome of decoding an entry to that of [`Node::restore`](crate::operators::node::Node::restore).
 pub(super) fn restored(outcome: Option<()>) -> Result<bool, SqlError> {
     outcome.map(|()| true).ok_or_else(|| {
-        refused("the stored state of a join cannot be read: perhaps a later release has written it")
+        Cause::State
+            .error("the stored state of a join cannot be read: perhaps a later release has written it")
     })
 }

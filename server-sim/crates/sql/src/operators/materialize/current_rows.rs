@@ -4,12 +4,12 @@ use super::key_index::KeyIndex;
 use super::rows::{Row, StoredRows};
 use crate::expressions::sort_key::{Direction, compare_rows};
 use crate::logical::table::write_id;
-use crate::operators::results::refused;
 use crate::operators::view_rows::{Key, RowVisitor, Source};
 use crate::values::record::{hidden_field, read_field};
 use crate::values::{Types, Value, struct_codec};
 use hashbrown::HashMap;
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Cause;
 
 /// How the encoded values of the key lead to rows.
 #[derive(Clone, Copy)]
@@ -61,7 +61,7 @@ impl<'a> CurrentRows<'a> {
 fn read<'r>(row: Row<'r>, wanted: &HashMap<&str, usize>, values: &mut [Value<'r>]) -> Result<(), SqlError> {
     for (name, value) in struct_codec::members(row.fields).map_while(|member| member) {
         if let Some(index) = wanted.get(name) {
-            values[*index] = read_field(name, value).map_err(|why| refused(&why))?;
+            values[*index] = read_field(name, value).map_err(|why| Cause::State.error(why))?;
         }
     }
     Ok(())

@@ -11,7 +11,7 @@ use super::truncation::{TRUNCATION, Truncation};
 use crate::logical::table::{TablePlan, field, partition_key, write_id};
 use crate::operators::flow::{END, Input, Origin};
 use crate::operators::node::{MAX_OUTPUT_BYTES, Node, Outcome};
-use crate::operators::results::{NO_ROW, Refusal, refused, unreadable_state, write_field};
+use crate::operators::results::{NO_ROW, Refusal, unreadable_state, write_field};
 use crate::operators::view_rows::Source;
 use crate::values::change::{Action, Change, Fields, is_truncation};
 use crate::values::record::{Records, WRONG_TYPE};
@@ -19,6 +19,7 @@ use crate::values::{Value, struct_codec};
 use chrono::DateTime;
 use hashbrown::HashSet;
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Cause;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::ops::Range;
@@ -280,7 +281,7 @@ impl Node for Table {
                 Err((reason, why)) => outcome.errors.leave_out(reason, origin.position, why),
             }
             if self.held_bytes() > max_bytes {
-                return Err(refused(&format!(
+                return Err(Cause::Limit.error(format!(
                     "the rows of table {} take more than 2 GiB: {}",
                     self.plan.name,
                     self.memory_advice()

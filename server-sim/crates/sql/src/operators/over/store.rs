@@ -10,11 +10,11 @@
 use super::row::{NewRow, Row, Stage};
 use super::slab::Slab;
 use super::slot_index::SlotIndex;
-use crate::operators::results::refused;
 use crate::state::changes::Changes;
 use crate::state::state_codec::{signed, sized, write_signed, write_sized};
 use crate::values::struct_codec::{varint, write_varint};
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Cause;
 use hstream_query::part_of;
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
@@ -82,7 +82,8 @@ pub(super) struct Store<T> {
 
 /// The error for an entry that cannot be decoded.
 pub(super) fn unreadable() -> SqlError {
-    refused("a stored state of a window function cannot be read: perhaps a later release has written it")
+    Cause::State
+        .error("a stored state of a window function cannot be read: perhaps a later release has written it")
 }
 
 impl<T: Default> Store<T> {

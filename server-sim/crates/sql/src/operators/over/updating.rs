@@ -14,9 +14,9 @@ use super::{describe_ttl, wait_until};
 use crate::logical::operator_plans::OverPlan;
 use crate::operators::flow::Input;
 use crate::operators::node::{Node, Outcome};
-use crate::operators::results::refused;
 use hashbrown::HashSet;
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Cause;
 use std::collections::VecDeque;
 
 /// Maximum size of a partition that is evaluated in full after every change.
@@ -91,7 +91,7 @@ impl Updating {
         let sorted = &store.partitions[partition].state.sorted;
         let count = self.table.top.map_or(sorted.len(), |top| top.count(&store.rows, sorted.iter()));
         if count > MAX_RECOMPUTED_ROWS && self.table.top.is_none() && !self.reach.is_local() {
-            return Err(refused(&format!(
+            return Err(Cause::Limit.error(format!(
                 "{} is computed again after every change, and a partition has more than {MAX_RECOMPUTED_ROWS} rows: \
                  limit a rank with QUALIFY, use a frame such as ROWS 9 PRECEDING, or use smaller partitions",
                 self.text

@@ -5,7 +5,7 @@ use crate::operators::results::refused;
 use crate::operators::view_rows::ReadView;
 use crate::values::record;
 use hstream_query::engine::{Context, Operator, Output, Query, RowSet, Rows, ShardProgress, SqlError, Step};
-use hstream_query::internal::Holdup;
+use hstream_query::internal::{Cause, Holdup};
 use std::time::Duration;
 
 /// Memory limit for the state of all operators.
@@ -100,7 +100,9 @@ impl Operator for Continuous {
         }
         if !batches.is_empty() && self.pipeline.held_bytes() > MAX_HELD_BYTES {
             let advice = self.pipeline.memory_advice();
-            return Err(refused(&format!("the state of this query takes more than 2 GiB: {advice}")));
+            return Err(
+                Cause::Limit.error(format!("the state of this query takes more than 2 GiB: {advice}"))
+            );
         }
         Ok(step)
     }

@@ -2,9 +2,9 @@
 
 use crate::operators::flow::{END, Input, Origin};
 use crate::operators::node::{Node, Outcome};
-use crate::operators::results::refused;
 use crate::values::record;
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Cause;
 use hstream_query::part_of;
 
 /// The state key of [`Union::numbered`].
@@ -64,7 +64,8 @@ impl Node for Union {
     }
 
     fn restore(&mut self, _: &[u8], state: &[u8]) -> Result<bool, SqlError> {
-        let count = state.try_into().map_err(|_| refused("the stored state of a UNION cannot be read"))?;
+        let count =
+            state.try_into().map_err(|_| Cause::State.error("the stored state of a UNION cannot be read"))?;
         self.numbered = u64::from_be_bytes(count);
         Ok(true)
     }

@@ -2,8 +2,8 @@
 
 use crate::operators::flow::Input;
 use crate::operators::node::{MAX_OUTPUT_BYTES, Node, Outcome};
-use crate::operators::results::refused;
 use hstream_query::engine::{ShardProgress, SqlError};
+use hstream_query::internal::Cause;
 use hstream_query::{PARTS, part_of};
 
 /// The state key of [`ViewCopy::next_part`]. The state of a view has no such key.
@@ -45,7 +45,7 @@ impl Node for ViewCopy {
     fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError> {
         match (key, state) {
             (KEY, [part]) => self.next_part = u32::from(*part),
-            (KEY, _) => return Err(refused("the stored state of a view's copy cannot be read")),
+            (KEY, _) => return Err(Cause::State.error("the stored state of a view's copy cannot be read")),
             _ => return self.view.restore(key, state),
         }
         Ok(true)

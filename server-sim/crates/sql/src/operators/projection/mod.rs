@@ -7,12 +7,12 @@ use crate::logical::operator_plans::{Encoding, ProjectionPlan, Star};
 use crate::logical::select::Select;
 use crate::operators::flow::{Input, Origin};
 use crate::operators::node::{Node, Outcome};
-use crate::operators::results::{NO_ROW, Results, refused};
+use crate::operators::results::{NO_ROW, Results};
 use crate::operators::scan::Scan;
 use crate::values::record::{HIDDEN, Records};
 use bytes::Bytes;
 use hstream_query::engine::{Operator, Rows, SqlError, Step};
-use hstream_query::internal::step_limit;
+use hstream_query::internal::{Cause, step_limit};
 use shape::{Scratch, Shape};
 use std::sync::LazyLock;
 
@@ -117,7 +117,7 @@ impl Node for Projection {
                     Err((reason, why)) => errors.leave_out(reason, origin.position, why),
                 }
                 if output.bytes() > *MAX_STEP_BYTES {
-                    return Err(refused(&step_too_large("the rows", *MAX_STEP_BYTES)));
+                    return Err(Cause::Limit.error(step_too_large("the rows", *MAX_STEP_BYTES)));
                 }
             }
             Ok(())

@@ -8,13 +8,14 @@ pub(crate) use sorter::Sorter;
 use crate::logical::operator_plans::SortPlan;
 use crate::operators::flow::{END, Input, Origin, Output};
 use crate::operators::node::{MAX_OUTPUT_BYTES, Node, Outcome};
-use crate::operators::results::{NO_ROW, Results, refused};
+use crate::operators::results::{NO_ROW, Results};
 use crate::operators::scan::Scan;
 use crate::state::state_codec::{text, write_sized};
 use crate::values::record::Records;
 use crate::values::struct_codec::{varint, write_varint};
 use distinct::Distinct;
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Cause;
 use smallvec::SmallVec;
 
 /// Beyond this size, the sorter spends more time to keep fewer surplus rows.
@@ -119,7 +120,7 @@ fn emit(mut stored: &[u8], output: &mut Output) -> Option<()> {
 /// Emits rows from the index `next` on. Returns the stage that follows.
 fn emit_page(sorter: Sorter, mut next: u64, output: &mut Output) -> Result<Stage, SqlError> {
     for row in sorter.rows(next) {
-        emit(row, output).ok_or_else(|| refused("a sorted row is corrupt"))?;
+        emit(row, output).ok_or_else(|| Cause::Internal.error("a sorted row is corrupt"))?;
         next += 1;
         if output.bytes() >= *MAX_OUTPUT_BYTES {
             break;
@@ -131,7 +132,7 @@ fn emit_page(sorter: Sorter, mut next: u64, output: &mut Output) -> Result<Stage
 
 impl Node for Sort {
     fn step(&mut self, inputs: &[Input<'_>], outcome: &mut Outcome) -> Result<i64, SqlError> {
-        let [input] = inputs else { return Err(refused("a sort needs one input")) };
+        let [input] = inputs else { return Err(Cause::Internal.error("a sort needs one input")) };
         self.add(input, outcome)?;
         let has_ended = input.watermark == END;
         self.stage = match std::mem::replace(&mut self.stage, Stage::Finished) {

@@ -6,7 +6,7 @@ mod queue;
 use crate::logical::operator_plans::UnnestPlan;
 use crate::operators::flow::{Input, Origin};
 use crate::operators::node::{Node, Outcome};
-use crate::operators::results::{NO_ROW, refused};
+use crate::operators::results::NO_ROW;
 use crate::operators::scan::Scan;
 use crate::values::Value;
 use crate::values::record::{Records, hidden_field};
@@ -14,6 +14,7 @@ use crate::values::struct_codec;
 use expander::{COUNT, Expander, Sink};
 use hashbrown::HashSet;
 use hstream_query::engine::SqlError;
+use hstream_query::internal::Cause;
 use queue::{Action, ArrayRow, Change, Queue};
 
 /// The name of a hidden field that the results omit. Copying the array to the row of each element takes quadratic time.
@@ -152,7 +153,8 @@ impl Node for Unnest {
             _ => self.work.queue.restore(key, state),
         };
         restored.map(|()| true).ok_or_else(|| {
-            refused("a stored state of UNNEST cannot be read: perhaps a later release has written it")
+            Cause::State
+                .error("a stored state of UNNEST cannot be read: perhaps a later release has written it")
         })
     }
 

@@ -297,7 +297,7 @@ fn states_of_a_later_release_are_refused() {
     step(&mut *operator(QUERIES[3]), &mut states, &RIDES);
     let (schema, group) = (states.pop_first().unwrap(), states.pop_last().unwrap());
     let refused = |result: Result<bool, SqlError>| result.unwrap_err().to_string();
-    let expected = "Codegen exception: a stored state of this query cannot be read: perhaps a later release has written it";
+    let expected = "State exception: a stored state of this query cannot be read: perhaps a later release has written it";
     let mut operator = operator(QUERIES[3]);
     // A group cannot be decoded without the schema.
     assert_eq!(refused(operator.restore(&group.0, &group.1)), expected);
