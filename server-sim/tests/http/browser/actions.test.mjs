@@ -361,6 +361,17 @@ test('the SQL editor shows resources as tables', async () => {
     assert.deepEqual((await cells(name).allInnerTexts()).slice(0, expected.length), expected)
   }
   await cells('field note').first().waitFor()
+
+  await call('POST', 'sql', { sql: "CREATE TABLE parts (id BIGINT PRIMARY KEY, label TEXT DEFAULT 'none')" })
+  for (const [statement, name, expected] of [
+    ['DESCRIBE parts', 'column id', 'BIGINT NOT NULL'],
+    ['DESCRIBE parts', 'column label', 'TEXT (has a default)'],
+    ['DESCRIBE parts', 'primary key', 'id'],
+    ['DESCRIBE SELECT label AS title FROM parts', 'column title', 'TEXT'],
+  ]) {
+    await runSql(statement)
+    await cells(name).getByText(expected, { exact: true }).waitFor()
+  }
 })
 
 test('a search by condition shows the stored digits, and deleting a source names its queries', async () => {

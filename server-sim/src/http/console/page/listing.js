@@ -5,6 +5,7 @@ import { duration } from './text.js'
 /** @import { Row } from './statement.js' */
 
 /** @typedef {[title: string, field: string, format?: (value: any) => unknown]} Column */
+/** @typedef {{ type?: string | null, notNull?: boolean, expression?: string }} ColumnDescription */
 
 const state = (/** @type {string} */ status) => status.replace(/^TASK_/, '')
 const time = (/** @type {string} */ seconds) => new Date(Number(seconds) * 1000).toISOString()
@@ -64,12 +65,37 @@ export function unnested(row) {
   const [value, columns] = [JSON.parse(json), LISTS.get(label)]
   if (columns !== undefined && Array.isArray(value)) return value.map((thing) => listed(thing, columns))
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return [row]
-  const { settings = {}, fields = [], columns: expressions = [], ...others } = value
+  const { settings = {}, fields = [], columns: results = [], declaredColumns = [], ...others } = value
+  const { primaryKey = [], defaultColumns = [], ...properties } = others
+  /** @type {Map<string, ColumnDescription>} */
+  const described = new Map()
+  for (const column of [...declaredColumns, ...(value.isTable ? [] : results)]) {
+    described.set(column.name, { ...described.get(column.name), ...column })
+  }
   return [
-    ...Object.entries({ ...others, ...settings }),
+    ...[...described].map(([name, column]) => [`column ${name}`, definition(column, defaultColumns.includes(name))]),
+    ...(primaryKey.length > 0 ? [['primary key', primaryKey.join(', ')]] : []),
     ...fields.map((/** @type {any} */ { name, types }) => [`field ${name}`, types.join(', ')]),
-    ...expressions.map((/** @type {any} */ { name, expression }) => [`column ${name}`, expression]),
+    ...Object.entries({ ...properties, ...settings }).map(([name, shown]) => [name, inWords(shown)]),
   ].map(([name, shown]) => new Map(Object.entries({ Property: JSON.stringify(name), Value: JSON.stringify(shown) })))
+}
+
+/**
+ * Describes a column as in a declaration, such as `BIGINT NOT NULL`, followed by the expression that computes it.
+ * @param {ColumnDescription} column
+ * @param {boolean} hasDefault
+ */
+function definition({ type, notNull, expression }, hasDefault) {
+  const declared = [type, notNull && 'NOT NULL', hasDefault && '(has a default)'].filter(Boolean).join(' ')
+  return [declared, expression].filter(Boolean).join(' = ')
+}
+
+/**
+ * Joins a list of names or messages. Other values stay as they are.
+ * @param {unknown} value
+ */
+function inWords(value) {
+  return Array.isArray(value) && value.every((item) => typeof item === 'string') ? value.join(', ') : value
 }
 
 /**
