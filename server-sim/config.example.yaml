@@ -48,6 +48,10 @@ hserver:
   tls-cert-path: /etc/hstream/server.pem
   # CA certificates. Clients must then present a certificate signed by one of them.
   tls-ca-path: /etc/hstream/clients.pem
+  # Accept signed webhook requests without a client certificate. Default: false.
+  webhooks-without-client-cert: false
+  # Reload certificates and tokens on SIGHUP, instead of stopping. Default: false.
+  reload-on-sighup: true
   # critical, fatal, warning, info, debug, trace
   log-level: info
   # text, or json for one object per line.

@@ -6,7 +6,7 @@ use crate::local_cluster::TestCluster;
 use crate::net::descriptors;
 use crate::node::{Node, NodeConfig};
 use crate::signals::Signals;
-use crate::{backup, log_output, manual, memory, query, test_server};
+use crate::{backup, log_output, manual, memory, query, test_server, tls};
 use clap::error::ErrorKind;
 use hstream_query::Engine;
 use hstream_query::internal::WithDefaultDialect;
@@ -79,6 +79,8 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
             pauses_queries,
             pauses_connectors,
             counts_delayed_records,
+            reloads_on_hangup,
+            webhooks_without_client_cert,
         },
     ) = match arguments.settle_process() {
         Ok(settings) => settings,
@@ -89,6 +91,9 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     hstream_records::internal::expect_batches_of(settings.node.max_record_size as usize);
     if counts_delayed_records {
         hstream_streams::subscription::Subscriptions::count_delayed_records();
+    }
+    if webhooks_without_client_cert {
+        tls::admit_webhook_senders();
     }
     if pauses_queries {
         query::pause_at_start();
@@ -129,17 +134,14 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     memory::log_limit(limit, memory_limit);
     let logs_error = settings.log.file.is_some() || log_format == LogFormat::Json;
     descriptors::raise_limit();
-    let outcome = serve(settings.nodes, settings.node, is_supervised);
+    let outcome = serve(settings.nodes, settings.node, is_supervised, reloads_on_hangup);
     // Also log the error, or it would only be plain text on stderr.
     if let (true, Err(text)) = (logs_error, &outcome) {
         tracing::error!("{text}");
     }
     // Flush the log first, so that the error is the last line on stderr.
     drop(log);
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(text) => fail(&text),
-    }
+    outcome.unwrap_or_else(|text| fail(&text))
 }
 
 /// Disables core dumps, which would contain tokens, keys and records. `prlimit --core=unlimited --pid …`
@@ -153,16 +155,23 @@ fn forbid_core_dumps() {
 }
 
 /// Serves until a signal arrives.
-fn serve(nodes: Option<u32>, config: NodeConfig, is_supervised: bool) -> Result<(), String> {
+fn serve(
+    nodes: Option<u32>,
+    config: NodeConfig,
+    is_supervised: bool,
+    reloads_on_hangup: bool,
+) -> Result<ExitCode, String> {
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     memory::limit_threads(&mut runtime);
     let runtime = runtime.enable_all().build().map_err(|error| format!("cannot start threads: {error}"))?;
     runtime.spawn(memory::keep_releasing());
     let outcome = runtime.block_on(async {
+        let mut signals = Signals::with_hangup(reloads_on_hangup)?;
         match nodes {
-            None => serve_one(config, is_supervised).await,
-            Some(nodes) => serve_many(nodes, config, is_supervised).await,
+            None => serve_one(config, is_supervised, &mut signals).await?,
+            Some(nodes) => serve_many(nodes, config, is_supervised, &mut signals).await?,
         }
+        Ok(signals.exit_code())
     });
     // Remaining tasks already had their grace period in `Node::shutdown`.
     runtime.shutdown_timeout(Duration::from_secs(1));
@@ -174,8 +183,7 @@ fn fail(text: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-async fn serve_one(config: NodeConfig, is_supervised: bool) -> Result<(), String> {
-    let mut signals = Signals::new()?;
+async fn serve_one(config: NodeConfig, is_supervised: bool, signals: &mut Signals) -> Result<(), String> {
     let node = tokio::select! {
         started = Node::start(config) => started.map_err(|error| error.to_string())?,
         signal = signals.next() => return stopped_early(signal),
@@ -200,8 +208,12 @@ fn stopped_early(signal: &str) -> Result<(), String> {
 }
 
 /// Runs several nodes on one store, for development and tests.
-async fn serve_many(nodes: u32, config: NodeConfig, is_supervised: bool) -> Result<(), String> {
-    let mut signals = Signals::new()?;
+async fn serve_many(
+    nodes: u32,
+    config: NodeConfig,
+    is_supervised: bool,
+    signals: &mut Signals,
+) -> Result<(), String> {
     let shared = match config.store {
         Some(_) => "all nodes end with this process",
         None => "all nodes end with this process, and all data with this disk",

@@ -2,10 +2,13 @@
 #![cfg(unix)]
 
 mod configurations;
+#[cfg(target_os = "linux")]
+mod hangup;
 mod http_manual;
 mod machine;
 mod support;
 mod test_folders;
+mod webhook_tls;
 
 use hstream_testkit::{ServerOptions, ServerProcess, Store};
 use hstreamdb_proto::api::*;
@@ -49,6 +52,15 @@ fn run(flags: &[&str], directory: &Path) -> Output {
         std::thread::sleep(Duration::from_millis(10));
     }
     child.wait_with_output().unwrap()
+}
+
+/// Waits until a running process has logged all of `words` and returns its output.
+async fn logged(log: &Path, words: &[&str]) -> String {
+    hstream_testkit::eventually("the log says it", DEADLINE, || {
+        let text = std::fs::read_to_string(log).unwrap_or_default();
+        async move { words.iter().all(|word| text.contains(word)).then_some(text) }
+    })
+    .await
 }
 
 /// A child process that is killed on drop.
@@ -375,15 +387,6 @@ mod command_line {
         let this = &cluster.server_nodes[0];
         assert_eq!((this.id, &*this.host, this.port), (9, "a.test", u32::from(extra)));
         assert!(data_dir.exists());
-    }
-
-    /// Waits until a running process has logged all of `words` and returns its output.
-    async fn logged(log: &Path, words: &[&str]) -> String {
-        hstream_testkit::eventually("the log says it", DEADLINE, || {
-            let text = std::fs::read_to_string(log).unwrap_or_default();
-            async move { words.iter().all(|word| text.contains(word)).then_some(text) }
-        })
-        .await
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -103,6 +103,8 @@ tls:
   secret: ""
   # Require a client certificate signed by ca.crt of that Secret.
   clientCertificates: false
+  # Exempt signed webhook requests from clientCertificates. Nodes before 0.8 do not start with this.
+  webhooksWithoutClientCertificate: false
   # Lets cert-manager create and renew that Secret.
   certManager:
     # Name of an issuer that can sign cluster-internal names. Default: none, and you provide the Secret.

@@ -200,6 +200,9 @@ def test_optional_server_settings_get_into_the_configuration() -> None:
     assert server({"memoryLimit": "512Mi"})["memory-limit"] == "512Mi"
     assert server({"pauseQueries": True})["pause-queries"] is True
     assert server({"pauseConnectors": True})["pause-connectors"] is True
+    mutual = {"secret": "tls", "clientCertificates": True}
+    assert "webhooks-without-client-cert" not in server({"tls": mutual})
+    assert server({"tls": {**mutual, "webhooksWithoutClientCertificate": True}})["webhooks-without-client-cert"] is True
     io = server({"connectors": {"allowedHosts": ["db:5432"], "exportPath": "/exports"}})["hstream-io"]
     assert (io["allowed-hosts"], io["export-path"]) == (["db:5432"], "/exports")
     assert not {"allowed-hosts", "export-path"} & set(server({})["hstream-io"])

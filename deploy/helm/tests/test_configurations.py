@@ -39,7 +39,7 @@ OTHERS = {
     "logFormat": "json",
     "sqlDialect": 1,
     "httpHosts": ["console.example.com"],
-    "tls": {"secret": "hstream-tls", "clientCertificates": True},
+    "tls": {"secret": "hstream-tls", "clientCertificates": True, "webhooksWithoutClientCertificate": True},
     "store": {"streamReplicas": 1, "minStreamReplicas": 1},
     "config": {"hserver": {"log-level": "warning"}},
 }

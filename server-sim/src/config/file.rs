@@ -90,6 +90,8 @@ section! {
         tls_key_path: PathBuf,
         tls_cert_path: PathBuf,
         tls_ca_path: PathBuf,
+        webhooks_without_client_cert: bool,
+        reload_on_sighup: bool,
         log_level: String,
         log_format: String,
         log_with_color: bool,

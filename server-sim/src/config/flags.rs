@@ -171,6 +171,12 @@ pub struct Arguments {
     /// PEM file with CA certificates; clients must then present a certificate signed by one of them
     #[arg(long, value_name = "FILE")]
     pub(super) tls_ca_path: Option<PathBuf>,
+    /// Accept signed webhook requests without the client certificate that --tls-ca-path requires
+    #[arg(long, env = "HSTREAM_WEBHOOKS_WITHOUT_CLIENT_CERT", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
+    pub(super) webhooks_without_client_cert: Option<bool>,
+    /// Reload certificates and tokens on SIGHUP, instead of stopping
+    #[arg(long, env = "HSTREAM_RELOAD_ON_SIGHUP", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
+    pub(super) reload_on_sighup: Option<bool>,
     /// Log level: critical, fatal, warning, info, debug or trace [default: info]
     #[arg(long)]
     pub(super) log_level: Option<String>,

@@ -63,6 +63,8 @@ pub(crate) struct ProcessSettings {
     pub pauses_queries: bool,
     pub pauses_connectors: bool,
     pub counts_delayed_records: bool,
+    pub reloads_on_hangup: bool,
+    pub webhooks_without_client_cert: bool,
 }
 
 /// Logging settings.
@@ -127,6 +129,11 @@ impl Arguments {
             memory_limit: self.memory_limit.or(file.hserver.memory_limit).map(|size| size.0),
             pauses_queries: self.pause_queries.or(file.hserver.pause_queries).unwrap_or_default(),
             pauses_connectors: self.pause_connectors.or(file.hserver.pause_connectors).unwrap_or_default(),
+            reloads_on_hangup: self.reload_on_sighup.or(file.hserver.reload_on_sighup).unwrap_or_default(),
+            webhooks_without_client_cert: self
+                .webhooks_without_client_cert
+                .or(file.hserver.webhooks_without_client_cert)
+                .unwrap_or_default(),
             counts_delayed_records: self
                 .count_delayed_records
                 .or(file.hserver.count_delayed_records)

@@ -21,4 +21,6 @@ pub(super) enum Transport {
     Tls,
     /// Plain TCP, on a port that expects TLS.
     LacksTls,
+    /// TLS without a client certificate, on a port that expects one except for signed webhooks.
+    LacksCertificate,
 }

@@ -4,7 +4,8 @@
 //! cross-origin requests, and requests for a host name that an attacker may control ([`super::hosts`]). Other
 //! HTTP clients are not affected.
 //!
-//! Webhook senders use the host name of a tunnel or proxy. Their requests pass as [`Foreign`], and then need a signature.
+//! Webhook senders use the host name of a tunnel or proxy, and have no client certificate. Their requests pass as
+//! [`Foreign`], and then need a signature.
 
 use super::connection_info::{ConnectionInfo, Transport};
 use super::context::HttpContext;
@@ -38,7 +39,7 @@ const MAX_SHOWN_HOST_CHARS: usize = 80;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Foreign;
 
-/// Middleware that rejects cross-site requests, and plaintext requests on a TLS port.
+/// Middleware that rejects cross-site requests, and requests without the TLS or the certificate that the port requires.
 pub(super) async fn request(
     State(context): State<HttpContext>,
     mut request: Request,
@@ -53,7 +54,7 @@ pub(super) async fn request(
     next.run(request).await
 }
 
-/// Returns whether a request goes to a webhook, over the transport that the port requires.
+/// Returns whether a request goes to a webhook, over TLS if the port requires it.
 fn may_be_signed(request: &Request) -> bool {
     let extensions = request.extensions();
     request.method() == Method::POST
@@ -79,6 +80,12 @@ fn check(request: &Request, hosts: &Hosts) -> Result<(), Problem> {
     let arrival = request.extensions().get::<ConnectionInfo>().copied().unwrap_or_default();
     if arrival.transport == Transport::LacksTls {
         return Err(Problem::new(StatusCode::BAD_REQUEST, "this port requires TLS: use https://"));
+    }
+    if arrival.transport == Transport::LacksCertificate {
+        return Err(Problem::new(
+            StatusCode::FORBIDDEN,
+            "this port requires a client certificate, except for signed webhooks",
+        ));
     }
     let headers = request.headers();
     // HTTP/2 has the host in the URI. Requests without a host are not from browsers.

@@ -8,6 +8,7 @@ use super::upload::Upload;
 use crate::limits::LogThrottle;
 use crate::net::{Listener, Socket};
 use crate::store::{background, memory};
+use crate::tls::HttpAcceptor;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
@@ -23,7 +24,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
 
@@ -43,7 +43,7 @@ const TLS_HANDSHAKE: u8 = 0x16;
 pub(crate) struct HttpSocket {
     pub(crate) socket: Listener,
     pub(crate) address: SocketAddr,
-    pub(crate) tls: Option<TlsAcceptor>,
+    pub(crate) tls: Option<HttpAcceptor>,
 }
 
 impl std::fmt::Debug for HttpSocket {
@@ -123,7 +123,7 @@ async fn serve(listener: HttpSocket, router: Router, stop: CancellationToken) {
 
 async fn connection(
     socket: Socket,
-    tls: Option<TlsAcceptor>,
+    tls: Option<HttpAcceptor>,
     info: ConnectionInfo,
     router: Router,
     stop: CancellationToken,
@@ -137,7 +137,8 @@ async fn connection(
         return answer(socket, ConnectionInfo { transport: Transport::LacksTls, ..info }, router, stop).await;
     }
     let stream = timeout(HANDSHAKE_TIMEOUT, tls.accept(socket)).await??;
-    answer(stream, ConnectionInfo { transport: Transport::Tls, ..info }, router, stop).await
+    let transport = if tls.lacks_certificate(&stream) { Transport::LacksCertificate } else { Transport::Tls };
+    answer(stream, ConnectionInfo { transport, ..info }, router, stop).await
 }
 
 async fn answer<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(

@@ -1,6 +1,7 @@
-//! Reloads certificates and tokens when their files change.
+//! Reloads certificates and tokens when their files change, or when a signal asks for it.
 
 use crate::auth::Tokens;
+use crate::signals;
 use crate::tls::Certificates;
 use std::fmt::Display;
 use std::sync::Arc;
@@ -26,7 +27,14 @@ impl CredentialReload {
         }
         self.warn_of_tokens();
         let (mut of_certificates, mut of_tokens) = (LastError::default(), LastError::default());
-        while tokio::time::timeout(POLL_INTERVAL, stop.cancelled()).await.is_err() {
+        let mut requests = signals::reloads();
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
+                // The operator expects an answer, so a known error is logged again.
+                Ok(()) = requests.changed() => (of_certificates, of_tokens) = Default::default(),
+            }
             let (certificates, tokens) = (self.certificates.clone(), self.tokens.clone());
             let read = move || {
                 (certificates.map_or(Ok(false), |certificates| certificates.renew()), tokens.reload())

@@ -7,7 +7,7 @@ use crate::http::HttpSocket;
 use crate::listener::{Address, Advertised, check_ports};
 use crate::net::{Datagrams, Listener, Net};
 use crate::node_state::config::{HttpListen, NodeConfig};
-use crate::tls::{self, CertificateExpiry, Certificates};
+use crate::tls::{self, CertificateExpiry, Certificates, HttpAcceptor};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
@@ -152,7 +152,7 @@ fn open_http(
     certificates: Option<&Certificates>,
     net: &Net,
 ) -> Result<Option<HttpSocket>, StartError> {
-    let tls = certificates.map(|certificates| certificates.acceptor(tls::HTTP)).transpose()?;
+    let tls = certificates.map(HttpAcceptor::new).transpose()?;
     let opened = net.listen(listen.address).and_then(|socket| Ok((socket.local_addr()?, socket)));
     match opened {
         Ok((address, socket)) => Ok(Some(HttpSocket { socket, address, tls })),

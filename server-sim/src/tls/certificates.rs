@@ -104,12 +104,29 @@ impl Certificates {
     /// # Errors
     /// Fails if the crypto provider supports no TLS version.
     pub(crate) fn acceptor(&self, protocols: &[&[u8]]) -> Result<TlsAcceptor, TlsError> {
+        self.build_acceptor(protocols, true)
+    }
+
+    /// Returns whether clients must present a certificate.
+    pub(super) fn verifies_clients(&self) -> bool {
+        self.authorities.is_some()
+    }
+
+    /// Without `is_mandatory`, the handshake also succeeds if the client presents no certificate.
+    pub(super) fn build_acceptor(
+        &self,
+        protocols: &[&[u8]],
+        is_mandatory: bool,
+    ) -> Result<TlsAcceptor, TlsError> {
         let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| TlsError(format!("TLS cannot be used: {error}")))?;
         let builder = match &self.authorities {
             None => builder.with_no_client_auth(),
-            Some(authorities) => builder.with_client_cert_verifier(Arc::new(Verifier(authorities.clone()))),
+            Some(authorities) => builder.with_client_cert_verifier(Arc::new(Verifier {
+                authorities: authorities.clone(),
+                is_mandatory,
+            })),
         };
         let mut config = builder.with_cert_resolver(Arc::new(Resolver(self.key.clone())));
         config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
@@ -197,9 +214,16 @@ impl ResolvesServerCert for Resolver {
 
 /// Verifies client certificates against the current CAs.
 #[derive(Debug)]
-struct Verifier(Arc<Current<dyn ClientCertVerifier>>);
+struct Verifier {
+    authorities: Arc<Current<dyn ClientCertVerifier>>,
+    is_mandatory: bool,
+}
 
 impl ClientCertVerifier for Verifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_mandatory
+    }
+
     /// Sends no hints, so that a client presents its certificate even if its CA was added recently.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
@@ -211,7 +235,7 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, RustlsError> {
-        self.0.get().verify_client_cert(end_entity, intermediates, now)
+        self.authorities.get().verify_client_cert(end_entity, intermediates, now)
     }
 
     fn verify_tls12_signature(
@@ -220,7 +244,7 @@ impl ClientCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, RustlsError> {
-        self.0.get().verify_tls12_signature(message, cert, dss)
+        self.authorities.get().verify_tls12_signature(message, cert, dss)
     }
 
     fn verify_tls13_signature(
@@ -229,10 +253,10 @@ impl ClientCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, RustlsError> {
-        self.0.get().verify_tls13_signature(message, cert, dss)
+        self.authorities.get().verify_tls13_signature(message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.get().supported_verify_schemes()
+        self.authorities.get().supported_verify_schemes()
     }
 }

@@ -4,18 +4,18 @@ mod certificates;
 mod error;
 mod expiry;
 mod files;
+mod http_acceptor;
 
 pub(crate) use certificates::Certificates;
 pub use error::TlsError;
 pub(crate) use expiry::CertificateExpiry;
 pub use files::TlsFiles;
+pub(crate) use http_acceptor::{HttpAcceptor, admit_webhook_senders};
 
 use tokio_rustls::TlsAcceptor;
 
 /// The ALPN protocols of gRPC listeners.
 pub(crate) const GRPC: &[&[u8]] = &[b"h2"];
-/// The ALPN protocols of the HTTP port.
-pub(crate) const HTTP: &[&[u8]] = &[b"h2", b"http/1.1"];
 
 impl TlsFiles {
     /// Reads the files and builds an acceptor. Unlike a node's listeners, this acceptor never reloads them.

@@ -18,7 +18,8 @@ const ON_A_DATA_DIRECTORY: &[&str] = &[
     "--advertised-address 127.0.0.1 --http-port none --max-connections 20 --max-record-size 4096 --sql-dialect 1",
     "--advertised-listeners a:hstream://a.test:7003,b:hstream://b.test:7004 --listeners-security-protocol-map b:tls \
      --tls-key-path key.pem --tls-cert-path cert.pem",
-    "--enable-tls --tls-key-path key.pem --tls-cert-path cert.pem --tls-ca-path ca.pem --token-path tokens",
+    "--enable-tls --tls-key-path key.pem --tls-cert-path cert.pem --tls-ca-path ca.pem --token-path tokens \
+     --webhooks-without-client-cert",
     "--token secret --token 'other name=app read:orders-*' --config-path other.yaml",
     "--data-dir data/node --copy-name staging --verify-log --serve-damaged-log --no-sync",
     "--server-id 7 --seed-nodes hs-1 --internal-port 7001 --gossip-address 127.0.0.1 --cluster-name other \
@@ -26,7 +27,7 @@ const ON_A_DATA_DIRECTORY: &[&str] = &[
     "--io-connector 'source faker /opt/faker/bin/source-faker' --io-tasks-path tasks",
     "--io-allowed-hosts db.test:5432,s3.test --io-export-path exports",
     "--log-format json --log-level debug --file-log-path logs/server.log --file-log-size 1000 --file-log-num 2",
-    "--log-with-color --log-flush-immediately",
+    "--log-with-color --log-flush-immediately --reload-on-sighup",
     "--memory-limit 256MiB --pause-queries --pause-connectors --count-delayed-records",
     "--for-tests --log-level warning",
     "--supervised 7000",

@@ -2,7 +2,7 @@
 //! with SIGTERM. `deploy/helm/tests/test_configurations.py` does the same for the Helm chart.
 
 mod configuration;
-mod credentials;
+pub mod credentials;
 mod deployment;
 mod documented;
 mod flags;

@@ -41,6 +41,9 @@
 {{- end -}}
 {{- if .Values.tls.clientCertificates -}}
 {{- $_ := set $server "tls-ca-path" "/etc/hstream/tls/ca.crt" -}}
+{{- if .Values.tls.webhooksWithoutClientCertificate -}}
+{{- $_ := set $server "webhooks-without-client-cert" true -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}
 {{- $config := dict "hserver" $server -}}

@@ -29,7 +29,7 @@ pub struct Request<'a> {
     pub headers: &'a HeaderMap,
     /// Its body, exactly as it was sent.
     pub body: &'a [u8],
-    /// Whether a web page may have sent it, or it names an unknown host. It then needs a signature.
+    /// Whether a web page may have sent it, it names an unknown host, or it lacks a required client certificate. It then needs a signature.
     pub is_foreign: bool,
 }
 
@@ -190,8 +190,8 @@ fn authenticate(config: &Config, request: Request<'_>) -> Result<(), String> {
             verifier.verify(request.headers, request.body, now_ms() / 1000).map_err(|why| why.to_string())
         }
         None if request.is_foreign => {
-            Err("it is unsigned, and came from a web page or for an unknown host name; \
-                                           use a signature, or start the server with --http-host NAME"
+            Err("it is unsigned, and came from a web page, without a required client certificate or for an unknown host name; \
+                 use a signature, or for a host name start the server with --http-host NAME"
                 .to_owned())
         }
         None => Ok(()),
