@@ -10,8 +10,8 @@ use tokio::time::Instant;
 /// Number of consecutive frames after which the lane precondition is used. Any interleaved message then forces a
 /// resend.
 const MIN_STREAK: u32 = 8;
-/// Maximum time between two frames with the shard precondition. Only that one detects a purged shard, which a node of
-/// release 0.6 Connectors may have deleted.
+/// Maximum time between two frames with the shard precondition. Only that one detects a purged shard if no message
+/// has followed the purge.
 const MAX_STREAK_AGE: Duration = Duration::from_secs(1);
 
 /// The header for the expected last sequence of a subject.
