@@ -3,16 +3,16 @@
 use super::append_batches::{append_annotated, append_batches};
 use super::open_producer::open_producer;
 use super::push_query::push_query;
+use super::select::select;
 use super::service::Api;
-use super::{audit, streaming_read};
+use super::{audit, sql, streaming_read};
 use crate::cluster::ownership::Kind;
 use crate::node_state::access::Access;
 use crate::operations::{connector, connector_inspection, stream};
 use crate::operations::{producer_names, queues, storage, stream_settings, subscriptions};
+use crate::routing::call::Call;
 use crate::routing::forwarding::OwnedCall;
 use crate::routing::peer::untyped_client;
-use crate::statement;
-use crate::statement::select::select;
 use futures::stream::BoxStream;
 use hstream_streams::status::status;
 use hstreamdb_proto::api::{CommandQueryResponse, ReadStreamResponse, Stream};
@@ -67,30 +67,31 @@ service! {
             = |node, request| push_query(node, request).await.map_err(status);
         select(Streaming<wire::SelectRequest>) -> Self::SelectStream = |node, request| select(node, request).await;
         execute_with_parameters(wire::ExecuteWithParametersRequest) -> CommandQueryResponse
-            = |node, request| statement::execute_with_parameters(node, request).await;
+            = |node, request| sql::execute_with_parameters(node, request).await;
 
         test_connector(wire::InspectConnectorRequest) -> wire::TestConnectorResponse = |node, request| {
             let call = OwnedCall::new(Kind::Connector, &request.get_ref().name, &request);
-            connector_call(node, call, wire::TEST_CONNECTOR, connector_inspection::test(node, request).await).await
+            let outcome = connector_inspection::test(node, &Call::of(&request), request.into_inner()).await;
+            owner_call(node, call, wire::TEST_CONNECTOR, outcome).await
         };
         list_source_streams(wire::InspectConnectorRequest) -> wire::ListSourceStreamsResponse = |node, request| {
             let call = OwnedCall::new(Kind::Connector, &request.get_ref().name, &request);
-            let outcome = connector_inspection::source_streams(node, request).await;
-            connector_call(node, call, wire::LIST_SOURCE_STREAMS, outcome).await
+            let outcome = connector_inspection::source_streams(node, &Call::of(&request), request.into_inner()).await;
+            owner_call(node, call, wire::LIST_SOURCE_STREAMS, outcome).await
         };
         reset_connector_stream(wire::ResetConnectorStreamRequest) -> () = |node, request| {
             let call = OwnedCall::new(Kind::Connector, &request.get_ref().name, &request);
-            let outcome = response(connector::reset_stream(node, request.into_inner()).await);
-            connector_call(node, call, wire::RESET_CONNECTOR_STREAM, outcome).await
+            let outcome = connector::reset_stream(node, request.into_inner()).await;
+            owner_call(node, call, wire::RESET_CONNECTOR_STREAM, outcome).await
         };
         run_connector(wire::RunConnectorRequest) -> wire::RunConnectorResponse = |node, request| {
             let call = OwnedCall::new(Kind::Connector, &request.get_ref().name, &request);
-            let outcome = response(connector::run(node, request.into_inner()).await);
-            connector_call(node, call, wire::RUN_CONNECTOR, outcome).await
+            let outcome = connector::run(node, request.into_inner()).await;
+            owner_call(node, call, wire::RUN_CONNECTOR, outcome).await
         };
 
         get_subscription_lag(management::GetSubscriptionLagRequest) -> management::SubscriptionLag
-            = |node, request| response(subscriptions::lag(node, request).await);
+            = |node, request| response(subscriptions::lag(node, &Call::of(&request), request.into_inner()).await);
         seek_subscription(management::SeekSubscriptionRequest) -> management::SeekSubscriptionResponse
             = |node, request| {
             let call = OwnedCall::new(Kind::Subscription, &request.get_ref().subscription_id, &request);
@@ -112,7 +113,7 @@ service! {
             management_call(node, call, subscriptions::alter(node, request.into_inner()).await).await
         };
         get_subscription_status(management::GetSubscriptionStatusRequest) -> management::SubscriptionStatus
-            = |node, request| response(subscriptions::status(node, request).await);
+            = |node, request| response(subscriptions::status(node, &Call::of(&request), request.into_inner()).await);
 
         create_queue(management::CreateQueueRequest) -> management::CreateQueueResponse
             = |node, request| response(queues::create(node, request.get_ref()).await);
@@ -149,16 +150,16 @@ fn response<R>(outcome: crate::error::Result<R>) -> Outcome<R> {
     outcome.map(Response::new).map_err(status)
 }
 
-/// Completes a connector call, if necessary on the owner. `path` is one that all releases with the call serve.
-async fn connector_call<Q: Message + Clone + 'static, R: Message + Default>(
+/// Completes the call with this path, if necessary on the owner.
+async fn owner_call<Q: Message + Clone + 'static, R: Message + Default>(
     node: &Access,
     call: OwnedCall<Q>,
     path: &'static str,
-    outcome: Outcome<R>,
+    outcome: crate::error::Result<R>,
 ) -> Outcome<R> {
     let send =
         |channel, request| async move { call_unary(&mut untyped_client(channel), path, request).await };
-    call.forward_if_refused(node, outcome, send).await
+    call.forward_if_refused(node, response(outcome), send).await
 }
 
 /// Completes a management call, if necessary on the owner.
@@ -167,6 +168,5 @@ async fn management_call<C: ManagementCall>(
     call: OwnedCall<C>,
     outcome: crate::error::Result<C::Response>,
 ) -> Outcome<C::Response> {
-    let send = |channel, request| management::call(untyped_client(channel), request);
-    call.forward_if_refused(node, response(outcome), send).await
+    owner_call(node, call, C::PATH, outcome).await
 }

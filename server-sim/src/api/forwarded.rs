@@ -1,6 +1,7 @@
 //! Serves the calls that only other nodes make: forwarded client calls, and requests for statistics.
 
 use super::audit;
+use super::connector_logs::charged;
 use super::fetch::fetch_forwarded;
 use crate::cluster::gossip::{CallsForOthers, FetchStream};
 use crate::node_state::access::Access;
@@ -51,7 +52,8 @@ impl CallsForOthers for ForwardedCalls {
     ) -> Result<Response<wire::Connector>, Status> {
         let node = self.check(&request)?;
         let entry = audit::begin(&node, &request);
-        entry.end(connector::create_here(&node, request.into_inner()).await)
+        entry
+            .end(connector::create_here(&node, request.into_inner()).await.map(Response::new).map_err(status))
     }
 
     async fn get_connector_spec(
@@ -59,7 +61,7 @@ impl CallsForOthers for ForwardedCalls {
         request: Request<wire::GetConnectorSpecRequest>,
     ) -> Result<Response<wire::GetConnectorSpecResponse>, Status> {
         let node = self.check(&request)?;
-        connector::spec_here(&node, request.into_inner()).await
+        connector::spec_here(&node, request.into_inner()).await.map(Response::new).map_err(status)
     }
 
     async fn get_connector_logs(
@@ -67,7 +69,7 @@ impl CallsForOthers for ForwardedCalls {
         request: Request<wire::GetConnectorLogsRequest>,
     ) -> Result<Response<wire::GetConnectorLogsResponse>, Status> {
         let node = self.check(&request)?;
-        connector::logs_here(&node, request.into_inner()).await
+        charged(&node, connector::logs_here(&node, request.into_inner())).await
     }
 
     async fn get_figures(&self, request: Request<FiguresRequest>) -> Result<Response<Figures>, Status> {

@@ -3,13 +3,13 @@
 //! As on upstream servers, they do not check that the resource exists, so they need no right to it.
 
 use super::cluster::reached;
-use crate::routing::placement;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::listener::ListenerKey;
 use crate::node_state::access::Access;
 use crate::node_state::context::NodeContext;
+use crate::routing::placement;
 use crate::stream::check_lookup_id;
 use hstreamdb_proto::api::{self as wire, ResourceType};
 

@@ -1,4 +1,4 @@
-//! The gRPC API: converts between protocol messages and the domain, with one file per group of RPCs.
+//! The gRPC API: converts requests and their metadata to operations and statements, and their outcomes to responses.
 //!
 //! [`hstream_streams::status`] converts domain errors to gRPC statuses.
 
@@ -8,7 +8,7 @@ mod append_batches;
 mod audit;
 mod capabilities;
 mod cluster;
-mod encoded_rows;
+mod connector_logs;
 mod extensions;
 mod fetch;
 mod forwarded;
@@ -22,7 +22,9 @@ mod response_stream;
 mod select;
 mod service;
 mod shard_reader;
+mod sql;
 mod stats;
+mod stream_metadata;
 mod streaming_read;
 pub mod subscription;
 mod whole_result;
@@ -30,8 +32,5 @@ mod whole_result;
 pub(crate) use forwarded::ForwardedCalls;
 pub(crate) use raw_service::{RawService, SERVICES, route};
 pub(crate) use response_encoder::with_encoded_body;
-pub(crate) use select::{Pages, ReadOrigin, Selection, Streams};
 pub use service::Api;
-pub(crate) use statement::{run as run_statement, runs_with_parameters};
 pub(crate) use stats::{QUERY_COUNTERS, VIEW_READS};
-pub(crate) use view_feeds::ClusterFeeds;

@@ -1,12 +1,12 @@
 //! `PushQuery`: starts, reads, resumes and closes a push query in one call. `docs/reference/interfaces/protocol.md` describes the messages.
 
-use crate::operations::detached::run_detached;
 use super::response_stream::responses;
 use super::streaming_read::{BUFFERED_RESPONSES, Responses, asks, begin, with_ids};
 use super::subscription::first_of;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
+use crate::operations::detached::run_detached;
 use crate::query::{PushId, PushResults};
 use crate::reader::{self, ReadPlan, run};
 use crate::store::background;

@@ -4,13 +4,12 @@
 
 use super::append;
 use super::audit::{self, Audited};
-use super::encoded_rows::{EXECUTE_IN_NAMESPACE, EXECUTE_QUERY, EXECUTE_VIEW_QUERY};
 use super::extensions::ExtensionApi;
 use super::response_encoder::with_encoded_body;
 use super::service::Api;
-use crate::statement;
-use crate::operations::view;
+use super::sql;
 use crate::node_state::access::Access;
+use crate::routing::paths::{EXECUTE_QUERY, EXECUTE_VIEW_QUERY_WITH_NAMESPACE};
 use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
 use hstream_streams::status::status;
 use hstreamdb_proto::api::h_stream_api_server::{self, HStreamApiServer};
@@ -29,6 +28,7 @@ use tonic_prost::ProstCodec;
 use tower::{ServiceExt as _, service_fn};
 
 const APPEND: &str = "/hstream.server.HStreamApi/Append";
+const EXECUTE_VIEW_QUERY: &str = "/hstream.server.HStreamApi/ExecuteViewQuery";
 const EXTENSIONS_PREFIX: &str = "/hstream.extension.Extensions/";
 
 /// The services that [`RawService`] implements.
@@ -134,11 +134,11 @@ impl Service<http::Request<Body>> for RawService {
             APPEND => self.unary(request, |node, request| async move {
                 append::append(&node, request).await.map_err(status)
             }),
-            EXECUTE_QUERY => self.unary(request, |node, request| async move {
-                statement::execute_encoded(&node, request).await
-            }),
-            EXECUTE_VIEW_QUERY | EXECUTE_IN_NAMESPACE => self
-                .unary(request, |node, request| async move { view::execute_encoded(&node, request).await }),
+            EXECUTE_QUERY => {
+                self.unary(request, |node, request| async move { sql::execute_encoded(&node, request).await })
+            }
+            EXECUTE_VIEW_QUERY | EXECUTE_VIEW_QUERY_WITH_NAMESPACE => self
+                .unary(request, |node, request| async move { sql::read_view_encoded(&node, request).await }),
             path if path.starts_with(EXTENSIONS_PREFIX) => {
                 self.extensions.call(request).map_ok(with_encoded_body).boxed()
             }

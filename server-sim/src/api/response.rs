@@ -139,6 +139,19 @@ impl CallDeadline {
     }
 }
 
+/// Gives a request of another protocol the deadline of a unary call.
+///
+/// # Errors
+/// The status of a call that takes longer than `time`.
+pub(crate) async fn within<T>(
+    time: Duration,
+    shared_store: bool,
+    call: impl Future<Output = T>,
+) -> Result<T, Status> {
+    let limit = CallDeadline::new(time, shared_store);
+    tokio::time::timeout(limit.after, call).await.map_err(|_| limit.status())
+}
+
 /// Returns the timeout that the client has set for a call.
 pub(super) fn timeout_of(keys: &MetadataMap) -> Option<Duration> {
     timeout(keys.get(TIMEOUT)?.to_str().ok()?)

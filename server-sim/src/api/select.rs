@@ -1,19 +1,17 @@
 //! `Select`: sends a finite result page by page, as the client grants credit. `docs/reference/interfaces/protocol.md` describes the messages.
 
-use crate::statement::select::pages::Pages;
-use crate::statement::select::selection::{ReadOrigin, Selection};
-use crate::statement::select::sources::Streams;
-use crate::routing::forwarded_identity::default_dialect;
-use crate::operations::query::queries;
+use super::sql::{options, wrong_call};
 use super::subscription::first_of;
 use crate::error::{Class, Result, ServerError};
 use crate::limits::{Charge, hand_over};
 use crate::node_state::access::Access;
 use crate::query::SqlText;
+use crate::routing::call::Call;
+use crate::routing::forwarded_identity::default_dialect;
+use crate::statement::{Options, Outcome, OutcomeKind, Pages, Prepared, Streams, follows_streams};
 use crate::store::background;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
-use hstream_query::engine::{Command, Dialect, Statement};
 use hstream_streams::status::status;
 use hstreamdb_proto::extension::{SelectRequest, SelectResponse};
 use prost::Message as _;
@@ -27,16 +25,29 @@ pub(super) async fn select(
     node: &Access,
     request: Request<Streaming<SelectRequest>>,
 ) -> Result<Response<Responses>, Status> {
-    let (call, default_dialect) = (ReadOrigin::of(&request), default_dialect(node, request.metadata()));
+    let (call, options) = (Call::of(&request), options(&request));
+    let default_dialect = default_dialect(node, request.metadata());
     let mut requests = request.into_inner();
-    let first = first_of(&mut requests).await.map_err(status)?;
-    let (credit, streams) =
-        (first.credit, if first.detect_push_query { Streams::Advise } else { Streams::Scan });
-    let Some(selection) = classify(node, first, default_dialect).await.map_err(status)? else {
-        let response = SelectResponse { is_push_query: true, end: true, ..SelectResponse::default() };
-        return Ok(Response::new(stream::iter([Ok(response)]).boxed()));
-    };
-    let (page, rest) = selection.open(node, &call, streams).await?;
+    let SelectRequest { sql, parameters, credit, detect_push_query, .. } =
+        first_of(&mut requests).await.map_err(status)?;
+    let text = SqlText { parameters: &parameters, ..SqlText::new(&sql, default_dialect) };
+    if detect_push_query && follows_streams(node, text).await.map_err(status)? {
+        return Ok(push_query_detected());
+    }
+    let statement = Prepared::new(node, text).await.map_err(status)?;
+    match statement.kind() {
+        OutcomeKind::Rows => {}
+        OutcomeKind::Changes if detect_push_query => return Ok(push_query_detected()),
+        OutcomeKind::Changes => {
+            return Err(wrong_call("SELECT … EMIT CHANGES never ends: run it with client.query"));
+        }
+        OutcomeKind::Reply => {
+            return Err(wrong_call("this call runs only a SELECT; ExecuteQuery runs other statements"));
+        }
+    }
+    let options =
+        Options { streams: if detect_push_query { Streams::Advise } else { Streams::Scan }, ..options };
+    let (page, rest) = statement.run(&call, options).await.and_then(Outcome::into_rows).map_err(status)?;
     let charge = node.responses.reserve(page.encoded_len()).await;
     let (sender, mut receiver) = mpsc::channel(1);
     if let Some(pages) = rest {
@@ -62,39 +73,9 @@ pub(super) async fn select(
     Ok(Response::new(pages.boxed()))
 }
 
-/// Parses the statement. Returns `None` for a push query that the client wants to have detected.
-async fn classify(
-    node: &Access,
-    request: SelectRequest,
-    default_dialect: Option<Dialect>,
-) -> Result<Option<Selection>> {
-    let SelectRequest { sql, parameters, detect_push_query, .. } = request;
-    let queries = queries(node)?;
-    if detect_push_query && let Some(sources) = queries.push_sources(node.caller(), &sql, &parameters) {
-        // A stream hides a view of the same name here, because earlier releases of the client read only streams.
-        for name in &sources {
-            let is_stream = node.as_server().streams.by_name(name).is_some()
-                && node.can_see(name)
-                && queries.view_as_source(name).is_none();
-            if is_stream
-                || queries.view(name).await.is_err_and(|error| error.class() == Some(Class::ViewNotFound))
-            {
-                return Ok(None);
-            }
-        }
-    }
-    let statement = SqlText { parameters: &parameters, ..SqlText::new(&sql, default_dialect) };
-    let text = match queries.parse_text(node.caller(), statement).await? {
-        (Command::Statement(Statement::Select { query, emits: false, .. }), context) => {
-            return Ok(Some(Selection { sql, query, context, namespace: String::new() }));
-        }
-        (Command::Statement(Statement::Select { .. }), _) if detect_push_query => return Ok(None),
-        (Command::Statement(Statement::Select { .. }), _) => {
-            "SELECT … EMIT CHANGES never ends: run it with client.query"
-        }
-        _ => "this call runs only a SELECT; ExecuteQuery runs other statements",
-    };
-    Err(ServerError::new(Class::InvalidSqlStatement, text))
+fn push_query_detected() -> Response<Responses> {
+    let response = SelectResponse { is_push_query: true, end: true, ..SelectResponse::default() };
+    Response::new(stream::iter([Ok(response)]).boxed())
 }
 
 async fn send_rest(
@@ -117,8 +98,8 @@ async fn send_rest(
             }
             sender.reserve().await.map_err(|_| Status::cancelled("the client has disconnected"))
         };
-        let permit = pages.wait_for(ready).await??;
-        let page = pages.next().await?;
+        let permit = pages.wait_for(ready).await.map_err(status)??;
+        let page = pages.next().await.map_err(status)?;
         let (is_last, charge) = (page.end, node.responses.reserve(page.encoded_len()).await);
         permit.send(Ok((page, charge)));
         if is_last {

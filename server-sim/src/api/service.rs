@@ -1,14 +1,17 @@
 //! The `HStreamApi` service: maps each RPC to its handler.
 
-use crate::routing::forwarding::{OwnedCall, to_named_node};
-use crate::routing::peer::api_client;
-use super::{admin, append, audit, cluster, fetch, lookup, shard_reader, stats, streaming_read, subscription};
-use crate::operations::{connector, counts, query, stream, trim, view};
-use crate::statement;
+use super::{
+    admin, append, audit, cluster, connector_logs, fetch, lookup, shard_reader, sql, stats, stream_metadata,
+    streaming_read, subscription,
+};
 use crate::cluster::ownership::Kind;
 use crate::error::Result;
 use crate::node_state::access::Access;
 use crate::node_state::context::NodeContext;
+use crate::operations::{connector, counts, query, stream, view};
+use crate::routing::call::Call;
+use crate::routing::forwarding::{OwnedCall, to_named_node};
+use crate::routing::peer::api_client;
 use futures::stream::BoxStream;
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
@@ -62,6 +65,10 @@ macro_rules! service {
             $($whole:ident($whole_request:ty) -> $whole_response:ty
                 = $whole_handler:path $([$($whole_route:tt)*])? $(, $check:path)?;)*
         }
+        forwarding {
+            $($forwarding:ident($forwarding_request:ident) -> $forwarding_response:ty
+                = $forwarding_handler:path $([$($forwarding_route:tt)*])?;)*
+        }
         passed {
             $($passed:ident($passed_request:ident) -> $passed_response:ty
                 = $passed_handler:path $([$($passed_route:tt)*])?;)*
@@ -106,6 +113,18 @@ macro_rules! service {
                     entry.end(routed!(node, request, $whole, {
                         $whole_handler(&node, request).await.map_err(status)
                     } $(, $($whole_route)*)?))
+                }
+            )*
+            $(
+                async fn $forwarding(
+                    &self,
+                    request: Request<wire::$forwarding_request>,
+                ) -> Result<Response<$forwarding_response>, Status> {
+                    let (node, call) = (self.of(&request), Call::of(&request));
+                    let entry = audit::begin(&node, &request);
+                    entry.end(routed!(node, request, $forwarding, {
+                        call.respond($forwarding_handler(&node, &call, request.into_inner()).await)
+                    } $(, $($forwarding_route)*)?))
                 }
             )*
             $(
@@ -209,33 +228,35 @@ service! {
             = lookup::shard_reader;
     }
     whole {
-        create_stream(wire::Stream) -> wire::Stream = stream::create;
+        create_stream(wire::Stream) -> wire::Stream = stream_metadata::create;
         append(wire::AppendRequest) -> wire::AppendResponse = append::append_decoded;
         create_subscription(wire::Subscription) -> wire::Subscription = subscription::create_at, counts::check_subscription;
         get_subscription(wire::GetSubscriptionRequest) -> wire::GetSubscriptionResponse
             = subscription::get [Subscription(id)];
-        trim_stream(wire::TrimStreamRequest) -> () = trim::stream;
-        trim_shard(wire::TrimShardRequest) -> () = trim::shard;
-        trim_shards(wire::TrimShardsRequest) -> wire::TrimShardsResponse = trim::shards;
+        trim_stream(wire::TrimStreamRequest) -> () = stream_metadata::trim_stream;
+        trim_shard(wire::TrimShardRequest) -> () = stream_metadata::trim_shard;
+        trim_shards(wire::TrimShardsRequest) -> wire::TrimShardsResponse = stream_metadata::trim_shards;
         echo(wire::EchoRequest) -> wire::EchoResponse = cluster::echo;
         create_shard_reader(wire::CreateShardReaderRequest) -> wire::CreateShardReaderResponse
             = shard_reader::create;
         read_shard(wire::ReadShardRequest) -> wire::ReadShardResponse = shard_reader::read [ShardReader(reader_id)];
         describe_cluster(()) -> wire::DescribeClusterResponse = cluster::describe;
     }
-    passed {
-        send_admin_command(AdminCommandRequest) -> wire::AdminCommandResponse = admin::command;
+    forwarding {
         create_connector(CreateConnectorRequest) -> wire::Connector = connector::create [Connector(name)];
         get_connector_spec(GetConnectorSpecRequest) -> wire::GetConnectorSpecResponse = connector::spec;
-        get_connector_logs(GetConnectorLogsRequest) -> wire::GetConnectorLogsResponse = connector::logs;
-        create_query(CreateQueryRequest) -> wire::Query = query::create [Query(query_name)];
-        create_query_with_namespace(CreateQueryWithNamespaceRequest) -> wire::Query
-            = query::create_in_namespace [Query(query_name)];
-        execute_query(CommandQuery) -> wire::CommandQueryResponse = statement::execute;
         delete_view(DeleteViewRequest) -> () = view::delete;
-        execute_view_query(ExecuteViewQueryRequest) -> wire::ExecuteViewQueryResponse = view::execute;
+    }
+    passed {
+        send_admin_command(AdminCommandRequest) -> wire::AdminCommandResponse = admin::command;
+        get_connector_logs(GetConnectorLogsRequest) -> wire::GetConnectorLogsResponse = connector_logs::logs;
+        create_query(CreateQueryRequest) -> wire::Query = sql::create_query;
+        create_query_with_namespace(CreateQueryWithNamespaceRequest) -> wire::Query
+            = sql::create_query_in_namespace;
+        execute_query(CommandQuery) -> wire::CommandQueryResponse = sql::execute;
+        execute_view_query(ExecuteViewQueryRequest) -> wire::ExecuteViewQueryResponse = sql::read_view;
         execute_view_query_with_namespace(ExecuteViewQueryWithNamespaceRequest)
-            -> wire::ExecuteViewQueryResponse = view::execute_in_namespace;
+            -> wire::ExecuteViewQueryResponse = sql::read_view_in_namespace;
     }
     streams {
         read_shard_stream: ReadShardStreamStream(wire::ReadShardStreamRequest)

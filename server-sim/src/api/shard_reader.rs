@@ -1,14 +1,14 @@
 //! The shard reader RPCs: named readers that clients poll.
 
-use crate::operations::detached::run_detached;
-use crate::routing::placement;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::limits::charge_response;
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
+use crate::operations::detached::run_detached;
 use crate::reader::{NewReader, Offset};
+use crate::routing::placement;
 use crate::stream::check_name;
 use hstreamdb_proto::{api as wire, metadata};
 use std::time::Duration;

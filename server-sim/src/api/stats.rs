@@ -5,6 +5,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::io::ConnectorCounters;
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
+use crate::operations::node_stats::series;
 use crate::query::QueryDetails;
 use crate::stats::{Counter, MAX_INTERVAL, StreamStats, SubscriptionStats};
 use hstreamdb_proto::api::{self as wire, stat_type::Stat};
@@ -170,11 +171,6 @@ pub(super) async fn of_queries(node: &Access, counter: QueryCounter) -> Vec<(Str
 pub(super) async fn of_views(node: &Access) -> Vec<(String, u64)> {
     let views = own_queries(node).await.map(|query| query.definition).filter(|query| query.is_view);
     views.map(|view| (view.result.name.clone(), node.as_server().queries.view_reads(&view.id))).collect()
-}
-
-/// Finds a time series by name or alias.
-pub(super) fn series(series: &[(&str, usize)], name: &str) -> Option<usize> {
-    series.iter().find(|(known, _)| *known == name).map(|(_, series)| *series)
 }
 
 /// Returns a counter for every stream, with 0 for streams that have no statistics.

@@ -6,6 +6,7 @@ use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
+use crate::operations::subscriptions::check_deletable_here;
 use crate::routing::placement;
 use crate::stream::check_name;
 use crate::subscription::{
@@ -209,18 +210,6 @@ pub(super) async fn delete(node: &Access, request: DeleteSubscriptionRequest) ->
     subscriptions.get(&id)?;
     check_deletable_here(node, &id).await?;
     subscriptions.delete(&id, request.force).await
-}
-
-/// Fails with `WrongServer` if another node has to delete the subscription.
-pub(super) async fn check_deletable_here(node: &Access, id: &str) -> Result<()> {
-    match placement::here(node, Kind::Subscription, id).await {
-        // Until a node claims the subscription, nodes with different member lists disagree about its owner.
-        // Any of them may delete it then.
-        Err(error) if error.class() == Some(Class::WrongServer) && !node.is_isolated() => {
-            node.ownership.stored_owner_of(Kind::Subscription, id).await?.map_or(Ok(()), |_| Err(error))
-        }
-        placed => placed,
-    }
 }
 
 /// Receives a consumer's first message, which names its subscription. Later messages acknowledge records.

@@ -1,14 +1,13 @@
 //! Collects a whole result for the unary RPCs of the upstream protocol.
 
-use crate::statement::select::selection::{Opened, ReadOrigin};
-use super::encoded_rows::EncodedRows;
-use crate::error::{Class, ServerError};
+use crate::error::{Class, Result, ServerError};
 use crate::limits::charge_response;
 use crate::node_state::access::Access;
+use crate::routing::remote_result::EncodedRows;
+use crate::statement::Opened;
 use bytes::Bytes;
-use hstream_streams::status::status;
 use tokio::time::Instant;
-use tonic::{Response, Status};
+use tonic::Response;
 
 /// Maximum size of the rows: slightly less than the default limit of our clients.
 const MAX_RESPONSE_BYTES: usize = 30 << 20;
@@ -18,13 +17,13 @@ const ADVICE: &str =
 /// Collects the rows of all pages. `wrap` converts each row.
 ///
 /// # Errors
-/// [`Class::ResourceExhausted`] if the result is too large or a scan takes too long; those of [`Pages::next`](super::Pages::next).
+/// [`Class::ResourceExhausted`] if the result is too large or a scan takes too long; those of [`Pages::next`](crate::statement::Pages::next).
 pub(super) async fn whole_result(
     node: &Access,
-    call: &ReadOrigin,
+    deadline: Option<Instant>,
     (mut page, rest): Opened,
     wrap: fn(Bytes) -> Bytes,
-) -> Result<Response<EncodedRows>, Status> {
+) -> Result<Response<EncodedRows>> {
     let Some(mut pages) = rest else {
         return Ok(Response::new(EncodedRows { rows: page.rows.into_iter().map(wrap).collect() }));
     };
@@ -45,14 +44,14 @@ pub(super) async fn whole_result(
                 "the result exceeds {} MiB, the limit of this call; {ADVICE}",
                 MAX_RESPONSE_BYTES >> 20
             );
-            return Err(status(ServerError::new(Class::ResourceExhausted, text)));
+            return Err(ServerError::new(Class::ResourceExhausted, text));
         }
         if let Some(scan) = pages.scan() {
-            scan.kept.resize(held).await.map_err(status)?;
-            if !page.end && call.response_deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+            scan.kept.resize(held).await?;
+            if !page.end && deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                 let text = format!("the SELECT did not end within the timeout of this call; {ADVICE}");
                 // Clients would retry DEADLINE_EXCEEDED, and so repeat the scan.
-                return Err(status(ServerError::new(Class::ResourceExhausted, text)));
+                return Err(ServerError::new(Class::ResourceExhausted, text));
             }
         }
         if page.end {

@@ -2,16 +2,14 @@
 
 use super::change::Change;
 use crate::auth::Principal;
+use crate::error::{Class, ServerError};
 use crate::node_state::access::Access;
+use crate::routing::call::{self, LOGGED};
 use crate::routing::forwarded_identity::is_forwarded;
 use hstreamdb_proto::api::ErrorCode;
 use hstreamdb_proto::error_body::ErrorBody;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Response, Status};
-
-/// Response metadata that tells a forwarding node that the call is already in a log. Earlier releases do not send it,
-/// so the forwarding node then writes the line.
-const LOGGED: &str = "x-hstream-audit-logged";
 
 /// A call in progress. It is logged as cancelled if it is dropped before its end, although its change may continue.
 #[derive(Debug, Default)]
@@ -40,7 +38,16 @@ impl Entry {
         self
     }
 
-    /// Ends a call with its outcome, which may come from another node.
+    /// Ends a request of any protocol.
+    pub(crate) fn finish<T>(mut self, routed: &call::Call, outcome: &Result<T, ServerError>) {
+        let Some(call) = self.0.take() else { return };
+        let error = outcome.as_ref().err();
+        if routed.claim_audit_line() && error.and_then(ServerError::class) != Some(Class::WrongServer) {
+            call.write(error.map_or(Code::Ok, ServerError::code));
+        }
+    }
+
+    /// Ends a gRPC call with its outcome, which may come from another node.
     pub(crate) fn end<T>(mut self, mut outcome: Result<Response<T>, Status>) -> Result<Response<T>, Status> {
         let Some(call) = self.0.take() else { return outcome };
         let (code, is_redirected, keys) = match &mut outcome {

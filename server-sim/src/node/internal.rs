@@ -2,7 +2,6 @@
 
 use super::listeners::ACCEPT_QUEUE_LEN;
 use super::startup_gate::MAX_REQUEST_BYTES;
-use crate::routing::forwarded_identity::VerifyForwarded;
 use crate::api::response::ResponseLayer;
 use crate::api::{Api, ForwardedCalls, RawService, SERVICES, route, with_encoded_body};
 use crate::cluster::gossip::InternalService;
@@ -11,6 +10,7 @@ use crate::connection::{Acceptor, ListenSocket};
 use crate::limits::{CallLimits, Limits};
 use crate::net::Listener;
 use crate::node_state::context::NodeContext;
+use crate::routing::forwarded_identity::VerifyForwarded;
 use crate::store::background;
 use hstream_streams::transport::{self, Keepalive, Services, Serving};
 use hstreamdb_proto::internal::statistics_server::StatisticsServer;

@@ -26,7 +26,7 @@ use startup_gate::ClientServer;
 use stores::open_embedded;
 pub(crate) use stores::{OwnStore, location_of, open_own};
 
-use crate::api::{ClusterFeeds, ForwardedCalls};
+use crate::api::ForwardedCalls;
 use crate::cluster::bootstrap;
 use crate::cluster::ownership::Ownership;
 use crate::cluster::{Members, NodeId, Peers};
@@ -38,6 +38,7 @@ use crate::node_state::context::{GuardedResources, NodeContext};
 use crate::node_state::resources::Resources;
 use crate::query::{Queries, QueryContext, QueryReaders, Scans};
 use crate::reader::PolledReaders;
+use crate::statement::ClusterFeeds;
 use crate::stats::{CountedLog, Stats};
 use crate::store::disk::Disk;
 use crate::store::{StoreError, StoreId};

@@ -64,7 +64,8 @@ impl CallCounts {
         Arc::new(CallCounts { grpc, http: Mutex::default() })
     }
 
-    fn add_grpc(&self, method: &str, code: Code) {
+    /// Counts a gRPC call, or a REST request that takes its place.
+    pub(crate) fn add_grpc(&self, method: &str, code: Code) {
         let mut grpc = self.grpc.lock();
         if code == Code::Ok && !grpc.contains_key(method) {
             grpc.insert(method.to_owned(), Default::default());

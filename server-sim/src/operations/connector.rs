@@ -1,25 +1,20 @@
-//! The connector RPCs: validates names and converts messages.
+//! Creates, describes, changes and deletes connectors.
 
 use super::detached::run_detached;
-use crate::routing::peer::{Peer, forward};
-use crate::routing::placement;
 use super::structure::structure;
-use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result};
 use crate::io::{ConnectorInfo, ConnectorStatus as _};
-use crate::limits::{Charge, charge_response};
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
+use crate::routing::call::Call;
+use crate::routing::forwarding::{Destination, Role};
+use crate::routing::peer::Peer;
+use crate::routing::{paths, placement};
 use crate::store::now_ms;
 use crate::stream::check_name;
-use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
 use hstreamdb_proto::extension::{ResetConnectorStreamRequest, RunConnectorRequest, RunConnectorResponse};
-use tonic::{Code, Request, Response, Status};
-
-/// Maximum bytes of log text in one response.
-const MAX_LOG_BYTES: usize = 1 << 20;
 
 /// Rejects invalid names, and connectors that another node serves.
 pub(crate) async fn to_change(node: &Access, name: &str) -> Result<()> {
@@ -32,18 +27,16 @@ pub(crate) async fn to_change(node: &Access, name: &str) -> Result<()> {
 /// the program, so a node that lacks it forwards the call to a node that has it.
 pub(crate) async fn create(
     node: &Access,
-    request: Request<wire::CreateConnectorRequest>,
-) -> Result<Response<wire::Connector>, Status> {
-    let wire::CreateConnectorRequest { name, r#type, target, .. } = request.get_ref();
-    check_name(Class::InvalidConnectorName, name).map_err(status)?;
-    let Resources { connectors, .. } = node.programs().map_err(status)?;
-    placement::here(node, Kind::Connector, name).await.map_err(status)?;
-    match other(node, connectors.elsewhere(name, r#type, target), "has the program") {
-        Some(to) => {
-            forward(&to, request, |mut client, request| async move { client.create_connector(request).await })
-                .await
-        }
-        None => create_here(node, request.into_inner()).await,
+    call: &Call,
+    request: wire::CreateConnectorRequest,
+) -> Result<wire::Connector> {
+    let wire::CreateConnectorRequest { name, r#type, target, .. } = &request;
+    check_name(Class::InvalidConnectorName, name)?;
+    node.programs()?;
+    placement::here(node, Kind::Connector, name).await?;
+    match node_with_program(node, name, r#type, target)? {
+        Some(to) => call.forward(node, to, paths::CREATE_CONNECTOR, request).await,
+        None => create_here(node, request).await,
     }
 }
 
@@ -51,18 +44,24 @@ pub(crate) async fn create(
 pub(crate) async fn create_here(
     node: &Access,
     request: wire::CreateConnectorRequest,
-) -> Result<Response<wire::Connector>, Status> {
-    check_name(Class::InvalidConnectorName, &request.name).map_err(status)?;
+) -> Result<wire::Connector> {
+    check_name(Class::InvalidConnectorName, &request.name)?;
     let shown = run_detached(node, async move |node| {
         let wire::CreateConnectorRequest { name, r#type, target, config } = request;
         node.programs()?.connectors.create(node.caller(), &name, &r#type, &target, &config).await
     });
-    shown.await.map(|shown| Response::new(to_wire(shown))).map_err(status)
+    shown.await.map(to_wire)
 }
 
-/// Returns the peer with this id, if this node knows it.
-fn other(node: &Access, id: Option<NodeId>, does: &'static str) -> Option<Peer> {
-    Peer::find(node, id?, does)
+/// Returns a node that has a program, if this node lacks it. `key` chooses among several.
+pub(super) fn node_with_program(
+    node: &Access,
+    key: &str,
+    kind: &str,
+    target: &str,
+) -> Result<Option<Destination>> {
+    let found = node.programs()?.connectors.elsewhere(key, kind, target);
+    Ok(found.map(|node| Destination { node, role: Role::Program }))
 }
 
 /// Lists connectors in name order.
@@ -80,20 +79,13 @@ pub(crate) async fn get(node: &Access, request: wire::GetConnectorRequest) -> Re
 
 pub(crate) async fn spec(
     node: &Access,
-    request: Request<wire::GetConnectorSpecRequest>,
-) -> Result<Response<wire::GetConnectorSpecResponse>, Status> {
-    let wire::GetConnectorSpecRequest { r#type, target } = request.get_ref();
-    let Resources { connectors, .. } = node.programs().map_err(status)?;
-    match other(node, connectors.elsewhere(target, r#type, target), "has the program") {
-        Some(to) => {
-            forward(
-                &to,
-                request,
-                |mut client, request| async move { client.get_connector_spec(request).await },
-            )
-            .await
-        }
-        None => spec_here(node, request.into_inner()).await,
+    call: &Call,
+    request: wire::GetConnectorSpecRequest,
+) -> Result<wire::GetConnectorSpecResponse> {
+    let wire::GetConnectorSpecRequest { r#type, target } = &request;
+    match node_with_program(node, target, r#type, target)? {
+        Some(to) => call.forward(node, to, paths::GET_CONNECTOR_SPEC, request).await,
+        None => spec_here(node, request).await,
     }
 }
 
@@ -101,66 +93,48 @@ pub(crate) async fn spec(
 pub(crate) async fn spec_here(
     node: &Access,
     request: wire::GetConnectorSpecRequest,
-) -> Result<Response<wire::GetConnectorSpecResponse>, Status> {
+) -> Result<wire::GetConnectorSpecResponse> {
     // Detached, because other callers may be waiting for the same result.
     let spec = run_detached(node, async move |node| {
         node.programs()?.connectors.spec(&request.r#type, &request.target).await
     });
-    let spec = spec.await.map_err(status)?;
-    Ok(Response::new(wire::GetConnectorSpecResponse { spec }))
+    let spec = spec.await?;
+    Ok(wire::GetConnectorSpecResponse { spec })
 }
 
 /// Returns log lines of the last run, from the node that ran it.
 pub(crate) async fn logs(
     node: &Access,
-    request: Request<wire::GetConnectorLogsRequest>,
-) -> Result<Response<wire::GetConnectorLogsResponse>, Status> {
-    let wire::GetConnectorLogsRequest { name, begin, count } = request.get_ref().clone();
-    let Resources { connectors, .. } = node.connector(&name).await.map_err(status)?;
-    let at = connectors.logged_at(&name).await.map_err(status)?;
+    call: &Call,
+    request: wire::GetConnectorLogsRequest,
+) -> Result<wire::GetConnectorLogsResponse> {
+    let wire::GetConnectorLogsRequest { name, begin, count } = request.clone();
+    let Resources { connectors, .. } = node.connector(&name).await?;
+    let at = connectors.logged_at(&name).await?;
     if at == node.me() {
-        return logs_here(node, request.into_inner()).await;
+        return logs_here(node, request).await;
     }
-    let left = |why: &str| {
-        let logs = match begin {
-            1 if count > 0 => format!("[the log of the last run is on node {at}, {why}]\n"),
-            _ => String::new(),
-        };
-        Ok(Response::new(wire::GetConnectorLogsResponse { logs }))
+    if Peer::find(node, at, "has the log").is_some() {
+        return call
+            .forward(node, Destination { node: at, role: Role::Log }, paths::GET_CONNECTOR_LOGS, request)
+            .await;
+    }
+    let logs = match begin {
+        1 if count > 0 => format!("[the log of the last run is on node {at}, which is gone]\n"),
+        _ => String::new(),
     };
-    let Some(to) = other(node, Some(at), "has the log") else { return left("which is gone") };
-    let charge = node.responses.reserve(MAX_LOG_BYTES).await;
-    let passed =
-        forward(&to, request, |mut client, request| async move { client.get_connector_logs(request).await });
-    match passed.await {
-        Ok(response) => Ok(charged(response.into_inner(), charge)),
-        Err(status) if status.code() == Code::Unimplemented => {
-            left("which is of a release without connectors now")
-        }
-        Err(status) => Err(status),
-    }
+    Ok(wire::GetConnectorLogsResponse { logs })
 }
 
 /// Returns lines of the log stored on this node.
 pub(crate) async fn logs_here(
     node: &Access,
     request: wire::GetConnectorLogsRequest,
-) -> Result<Response<wire::GetConnectorLogsResponse>, Status> {
+) -> Result<wire::GetConnectorLogsResponse> {
     let line = |number: i32| u64::try_from(number).unwrap_or(0);
-    let charge = node.responses.reserve(MAX_LOG_BYTES).await;
-    let Resources { connectors, .. } = node.connector(&request.name).await.map_err(status)?;
+    let Resources { connectors, .. } = node.connector(&request.name).await?;
     let logs = connectors.logs(&request.name, line(request.begin), line(request.count));
-    Ok(charged(wire::GetConnectorLogsResponse { logs: logs.await.map_err(status)? }, charge))
-}
-
-fn charged(
-    answer: wire::GetConnectorLogsResponse,
-    mut charge: Charge,
-) -> Response<wire::GetConnectorLogsResponse> {
-    charge.shrink(answer.logs.len());
-    let mut response = Response::new(answer);
-    charge_response(&mut response, charge);
-    response
+    Ok(wire::GetConnectorLogsResponse { logs: logs.await? })
 }
 
 pub(crate) async fn pause(node: &Access, request: wire::PauseConnectorRequest) -> Result<()> {

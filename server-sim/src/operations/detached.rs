@@ -1,10 +1,9 @@
 //! Runs changes that must finish even if the caller disconnects.
 
-use crate::error::{Result, ServerError};
+use crate::error::{Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::store::background;
 use std::future::Future;
-use tonic::Code;
 
 /// Runs a change to completion even if the caller disconnects, so that memory and store stay consistent.
 pub(crate) async fn run_detached<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(

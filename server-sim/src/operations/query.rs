@@ -1,22 +1,19 @@
-//! The query RPCs: validates names and converts messages.
+//! Creates, describes, changes and deletes queries.
 
 use super::detached::run_detached;
-use crate::routing::forwarded_identity::default_dialect;
-use crate::routing::peer::{Peer, forward_as_client};
-use crate::routing::placement;
 use super::query_progress::live_query;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::query::{Definition, NewQuery, Queries, QueryDetails};
+use crate::routing::call::Call;
+use crate::routing::{paths, placement};
 use crate::store::now_ms;
 use crate::stream::check_name;
 use hstream_query::engine::{Command, Statement};
-use hstream_streams::status::status;
 use hstreamdb_proto::api::{self as wire, QueryType, TaskStatusPb};
 use serde_json::Value;
 use std::sync::Arc;
-use tonic::{Request, Response, Status};
 
 /// Returns the query manager, or an error if the server has no SQL engine.
 pub(crate) fn queries(node: &Access) -> Result<&Arc<Queries>> {
@@ -34,80 +31,34 @@ async fn to_change(node: &Access, id: &str) -> Result<()> {
     placement::here(node, Kind::Query, id).await
 }
 
-pub(crate) async fn create(
-    node: &Access,
-    request: Request<wire::CreateQueryRequest>,
-) -> Result<Response<wire::Query>, Status> {
-    let wire::CreateQueryRequest { sql, query_name } = request.get_ref().clone();
-    let new = new_query(node, &request, query_name, sql, String::new());
-    match replaced_elsewhere(node, &new).await.map_err(status)? {
-        Some(to) => {
-            forward_as_client(&to, request, |mut client, request| async move {
-                client.create_query(request).await
-            })
-            .await
-        }
-        None => create_here(node, new).await.map(Response::new).map_err(status),
-    }
-}
-
-pub(crate) async fn create_in_namespace(
-    node: &Access,
-    request: Request<wire::CreateQueryWithNamespaceRequest>,
-) -> Result<Response<wire::Query>, Status> {
-    let wire::CreateQueryWithNamespaceRequest { sql, query_name, namespace } = request.get_ref().clone();
-    let new = new_query(node, &request, query_name, sql, namespace);
-    match replaced_elsewhere(node, &new).await.map_err(status)? {
-        Some(to) => {
-            let call = |mut client: wire::h_stream_api_client::HStreamApiClient<_>, request| async move {
-                client.create_query_with_namespace(request).await
-            };
-            forward_as_client(&to, request, call).await
-        }
-        None => create_here(node, new).await.map(Response::new).map_err(status),
-    }
-}
-
-fn new_query<T>(node: &Access, request: &Request<T>, id: String, sql: String, namespace: String) -> NewQuery {
-    let default_dialect = default_dialect(node, request.metadata());
-    NewQuery { id, sql, namespace, parameters: String::new(), default_dialect }
-}
-
-/// Returns the peer that must handle a `CREATE OR REPLACE`, if any. The statement applies to the query that
-/// writes the stream, regardless of the requested query name, so that query's owner handles it.
-async fn replaced_elsewhere(node: &Access, new: &NewQuery) -> Result<Option<Peer>> {
+/// Creates a query on its owner. `CREATE OR REPLACE` applies to the query that writes the result, whatever name `new` has.
+pub(crate) async fn create(node: &Access, call: &Call, new: NewQuery) -> Result<wire::Query> {
     let queries = queries(node)?;
     check_name(Class::InvalidQueryId, &new.id)?;
     if new.sql.trim().is_empty() {
         return Err(ServerError::new(Class::InvalidQuerySql, "the statement is empty"));
     }
     queries.refresh_names().await;
-    let Some(replaced) = queries.replaced_by(node.caller(), new.text()) else {
-        let outcome = placement::here(node, Kind::Query, &new.id).await;
-        // The service forwards a call that is refused with this error.
-        if outcome.as_ref().is_err_and(|error| error.class() == Some(Class::WrongServer)) {
-            queries.check_forwarding(
-                node.caller(),
-                placement::owner(node, Kind::Query, &new.id).await?,
-                new.text(),
-            )?;
-        }
-        return outcome.map(|()| None);
+    let id = queries.replaced_by(node.caller(), new.text()).unwrap_or_else(|| new.id.clone());
+    let owner = match call.other_owner(node, Kind::Query, &id).await? {
+        Some(owner) => owner,
+        None => match create_or_replace(node, new.clone()).await {
+            // Another node has claimed the name first.
+            Err(error) if error.class() == Some(Class::WrongServer) => {
+                call.other_owner(node, Kind::Query, &id).await?.ok_or(error)?
+            }
+            created => return created.map(|shown| to_wire(&shown)),
+        },
     };
-    let owner = owner_elsewhere(node, &replaced).await?;
-    owner.iter().try_for_each(|owner| queries.check_forwarding(node.caller(), owner.id, new.text()))?;
-    Ok(owner)
-}
-
-/// Returns the peer that serves a query, or `None` if this node does.
-async fn owner_elsewhere(node: &Access, id: &str) -> Result<Option<Peer>> {
-    let owner = placement::owner(node, Kind::Query, id).await?;
-    Ok(Peer::find(node, owner, "serves the query").filter(|_| owner != node.me()))
-}
-
-/// Creates a query on this node, or replaces the statement of an existing one.
-pub(crate) async fn create_here(node: &Access, new: NewQuery) -> Result<wire::Query> {
-    create_or_replace(node, new).await.map(|shown| to_wire(&shown))
+    queries.check_forwarding(node.caller(), owner.node, new.text())?;
+    let NewQuery { id: query_name, sql, namespace, .. } = new;
+    if namespace.is_empty() {
+        return call
+            .forward(node, owner, paths::CREATE_QUERY, wire::CreateQueryRequest { sql, query_name })
+            .await;
+    }
+    let request = wire::CreateQueryWithNamespaceRequest { sql, query_name, namespace };
+    call.forward(node, owner, paths::CREATE_QUERY_WITH_NAMESPACE, request).await
 }
 
 async fn create_or_replace(node: &Access, new: NewQuery) -> Result<QueryDetails> {
@@ -119,7 +70,7 @@ async fn create_or_replace(node: &Access, new: NewQuery) -> Result<QueryDetails>
     created.await
 }
 
-/// Like [`create_here`], for a query that is named after its result, `new.id`. The name gets a random suffix if it is taken.
+/// Creates a query on this node that is named after its result, `new.id`. The name gets a random suffix if it is taken.
 pub(crate) async fn create_named(node: &Access, mut new: NewQuery) -> Result<QueryDetails> {
     let queries = queries(node)?;
     if queries.has_leftover(node.caller(), &new).await? {
@@ -135,21 +86,16 @@ pub(crate) async fn create_named(node: &Access, mut new: NewQuery) -> Result<Que
 }
 
 /// Terminates and deletes a query on its owner. Termination fails if the query is already terminated.
-pub(crate) async fn delete_leftover(node: &Access, id: &str) -> Result<(), Status> {
+pub(crate) async fn delete_leftover(node: &Access, id: &str) -> Result<()> {
     let terminated = wire::TerminateQueryRequest { query_id: id.to_owned() };
     let deleted = wire::DeleteQueryRequest { id: id.to_owned() };
-    let Some(to) = owner_elsewhere(node, id).await.map_err(status)? else {
+    let call = Call::default();
+    let Some(owner) = call.other_owner(node, Kind::Query, id).await? else {
         let _ = terminate(node, terminated).await;
-        return delete(node, deleted).await.map_err(status);
+        return delete(node, deleted).await;
     };
-    let _ = forward_as_client(&to, Request::new(terminated), |mut client, request| async move {
-        client.terminate_query(request).await
-    })
-    .await;
-    let forwarded = forward_as_client(&to, Request::new(deleted), |mut client, request| async move {
-        client.delete_query(request).await
-    });
-    forwarded.await.map(drop)
+    let _: Result<()> = call.forward(node, owner, paths::TERMINATE_QUERY, terminated).await;
+    call.forward(node, owner, paths::DELETE_QUERY, deleted).await
 }
 
 /// Lists queries in name order.
@@ -249,7 +195,7 @@ pub(crate) fn to_json(shown: &QueryDetails) -> Value {
         "lagMs": u64::try_from(shown.behind.age(now_ms()).as_millis()).unwrap_or(u64::MAX),
         "lagIsEstimate": shown.is_estimate,
         "heldBytes": report.held_bytes,
-        "dialect": shown.definition.dialect().0,
+        "dialect": shown.definition.dialect_number(),
         "notice": shown.definition.notice,
     })
 }

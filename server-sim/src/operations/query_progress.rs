@@ -3,31 +3,26 @@
 //! An owner stores its report only every few seconds, and not at all while the store is full. An old position would also be
 //! compared with a new tail. The stored report is therefore used only if the owner does not answer.
 
-use crate::routing::origin::Origin;
-use crate::routing::peer::{Peer, api_client};
 use crate::cluster::NodeId;
+use crate::cluster::ownership::Kind;
 use crate::error::Result;
 use crate::node_state::access::Access;
 use crate::query::{QueryDetails, Report};
+use crate::routing::call::Call;
+use crate::routing::forwarding::{Destination, Role};
+use crate::routing::paths;
 use crate::store::Lag;
 use crate::task::DesiredState;
 use futures::future::join_all;
-use hstreamdb_proto::api::AdminCommandRequest;
-use hstreamdb_proto::internal::statistics_client::StatisticsClient;
-use hstreamdb_proto::internal::{
-    QueryProgress, QueryProgressRequest, QueryProgressResponse, is_missing_call,
-};
-use serde::{Deserialize, Serialize};
+use hstreamdb_proto::internal::{QueryProgress, QueryProgressRequest, QueryProgressResponse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::timeout;
-use tonic::Request;
 
 /// Maximum wait for the answer of an owner, which may wait a second for its store.
 const OWNER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The progress of one query on its owner.
-#[derive(Serialize, Deserialize)]
 struct Progress {
     report: Report,
     rows_behind: u64,
@@ -67,11 +62,6 @@ pub(crate) async fn as_message(node: &Access, id: Option<&str>) -> Result<QueryP
     Ok(QueryProgressResponse { queries: of_this_node(node, id).await?.into_iter().map(query).collect() })
 }
 
-/// Answers the admin command `query progress`, which nodes of `ecff041c` send instead.
-pub(crate) async fn as_text(node: &Access, id: Option<&str>) -> Result<String> {
-    Ok(serde_json::json!(of_this_node(node, id).await?).to_string())
-}
-
 /// Returns the progress of one query, or of all that this node serves.
 async fn of_this_node(node: &Access, id: Option<&str>) -> Result<ProgressByTask> {
     let queries = match id {
@@ -109,36 +99,17 @@ async fn update(node: &Access, queries: &mut [QueryDetails], id: Option<&str>) {
     }
 }
 
-/// Returns `None` if the owner fails, or if its release does not report progress.
+/// Returns `None` if the owner fails.
 async fn ask(node: &Access, owner: NodeId, id: Option<&str>) -> Option<ProgressByTask> {
-    let peer = Peer::find(node, owner, "serves the query")?;
-    let origin = Origin::of(&Request::new(()));
+    let owner = Destination { node: owner, role: Role::Owner(Kind::Query) };
     let request = QueryProgressRequest { query_id: id.map(str::to_owned) };
-    let asked = peer.on_channel(&origin, request, |channel, request| async move {
-        StatisticsClient::new(channel).max_decoding_message_size(usize::MAX).get_query_progress(request).await
-    });
+    let response: QueryProgressResponse =
+        Call::default().forward(node, owner, paths::GET_QUERY_PROGRESS, request).await.ok()?;
     let progress = |QueryProgress { task, report, rows_behind, oldest_ms, is_estimate }| {
         Some((
             task,
             Progress { report: serde_json::from_str(&report).ok()?, rows_behind, oldest_ms, is_estimate },
         ))
     };
-    match asked.await {
-        Ok(response) => response.into_inner().queries.into_iter().map(progress).collect(),
-        Err(status) if is_missing_call(&status) => ask_by_command(&peer, &origin, id).await,
-        Err(_) => None,
-    }
-}
-
-/// Asks a node of `ecff041c`.
-async fn ask_by_command(peer: &Peer, origin: &Origin, id: Option<&str>) -> Option<ProgressByTask> {
-    let mut command = "server query progress".to_owned();
-    if let Some(id) = id {
-        command.extend([" --id=", &shlex::try_quote(id).ok()?]);
-    }
-    let asked = peer.on_channel(origin, AdminCommandRequest { command }, |channel, request| async move {
-        api_client(channel).send_admin_command(request).await
-    });
-    let answer: serde_json::Value = serde_json::from_str(&asked.await.ok()?.into_inner().result).ok()?;
-    serde_json::from_str(answer.get("content")?.as_str()?).ok()
+    response.queries.into_iter().map(progress).collect()
 }

@@ -1,9 +1,9 @@
-//! The stream and shard RPCs.
+//! Creates, lists and deletes streams, and describes their shards.
 
 use super::counts::{self, as_signed};
 use super::detached::run_detached;
 use crate::auth::Right;
-use crate::error::{Class, Result, ServerError};
+use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::node_state::dead_letter_users::DeadLetterUsers;
 use crate::node_state::resources::Resources;
@@ -13,32 +13,15 @@ use futures::FutureExt as _;
 use hstream_query::internal::Schema;
 use hstreamdb_proto::api as wire;
 use hstreamdb_proto::management::CreateLimitedStreamRequest;
-use hstreamdb_proto::metadata::REPLICATION_CHOSEN;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
-use tonic::{Code, Request, Response};
 
 /// Maximum time a deletion waits for the subscriptions that end with the stream.
 const SUBSCRIPTION_CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum size limit. JSON numbers are exact up to it.
 const MAX_RETENTION_BYTES: u64 = (1 << 53) - 1;
-
-pub(crate) async fn create(node: &Access, request: Request<wire::Stream>) -> Result<Response<wire::Stream>> {
-    let is_chosen = request.metadata().contains_key(REPLICATION_CHOSEN);
-    let stream = request.into_inner();
-    let request = CreateLimitedStreamRequest {
-        stream_name: stream.stream_name,
-        // Released clients also send 1 as their default.
-        replication_factor: Some(stream.replication_factor).filter(|copies| is_chosen || *copies != 1),
-        backlog_duration_secs: stream.backlog_duration,
-        shard_count: stream.shard_count,
-        retention_bytes: 0,
-        idempotency_window_secs: None,
-    };
-    create_limited(node, request).await.map(Response::new)
-}
 
 pub(crate) fn check_size_limit(bytes: u64) -> Result<()> {
     if bytes > MAX_RETENTION_BYTES {

@@ -2,12 +2,12 @@
 //!
 //! A change fails with `WrongServer` on any node but the owner. The caller then forwards it.
 
-use crate::routing::forwarding::OwnedCall;
-use crate::routing::peer::untyped_client;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
+use crate::routing::call::Call;
+use crate::routing::placement;
 use crate::stream::check_name;
 use crate::subscription::{
     Definition, MeasuredLag, Policy, PolicyChange, Position, QueueSettings, SettingsChange, ShardLag,
@@ -18,7 +18,6 @@ use hstreamdb_proto::management::{self as wire, seek_subscription_request::To};
 use hstreamdb_proto::parse::time;
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::Request;
 
 /// The time after which a lag is estimated without the newest appends of other nodes.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,18 +29,46 @@ fn checked<'a>(node: &'a Access, right: Right, id: &str) -> Result<&'a Arc<Subsc
     Ok(&node.subscription(right, id)?.subscriptions)
 }
 
+/// Fails with `WrongServer` if another node has to delete the subscription.
+pub(crate) async fn check_deletable_here(node: &Access, id: &str) -> Result<()> {
+    match placement::here(node, Kind::Subscription, id).await {
+        // Until a node claims the subscription, nodes with different member lists disagree about its owner.
+        // Any of them may delete it then.
+        Err(error) if error.class() == Some(Class::WrongServer) && !node.is_isolated() => {
+            node.ownership.stored_owner_of(Kind::Subscription, id).await?.map_or(Ok(()), |_| Err(error))
+        }
+        placed => placed,
+    }
+}
+
+/// Returns the response of the subscription's owner, or `None` if this node must answer.
+async fn ask_owner<C: wire::ManagementCall>(
+    node: &Access,
+    call: &Call,
+    id: &str,
+    request: &C,
+) -> Option<Result<C::Response>> {
+    if call.is_forwarded || node.is_isolated() {
+        return None;
+    }
+    Some(match call.other_owner(node, Kind::Subscription, id).await.transpose()? {
+        Ok(owner) => call.forward(node, owner, C::PATH, request.clone()).await,
+        Err(error) => Err(error),
+    })
+}
+
 /// Asks the owner, because only it knows the records in flight. Without its answer, estimates from the checkpoints.
 pub(crate) async fn lag(
     node: &Access,
-    request: Request<wire::GetSubscriptionLagRequest>,
+    call: &Call,
+    request: wire::GetSubscriptionLagRequest,
 ) -> Result<wire::SubscriptionLag> {
-    let id = &request.get_ref().subscription_id;
+    let id = &request.subscription_id;
     let subscriptions = checked(node, Right::Describe, id)?;
     let mut is_owner_missing = false;
     if subscriptions.exists(id) {
-        let send = |channel, request| wire::call(untyped_client(channel), request);
-        match OwnedCall::new(Kind::Subscription, id, &request).forward(node, send).await {
-            Some(Ok(lag)) => return Ok(lag.into_inner()),
+        match ask_owner(node, call, id, &request).await {
+            Some(Ok(lag)) => return Ok(lag),
             failed => is_owner_missing = failed.is_some(),
         }
     }
@@ -72,15 +99,15 @@ async fn sees_all_appends(node: &Access, id: &str) -> bool {
 /// Asks the owner, like [`lag`].
 pub(crate) async fn status(
     node: &Access,
-    request: Request<wire::GetSubscriptionStatusRequest>,
+    call: &Call,
+    request: wire::GetSubscriptionStatusRequest,
 ) -> Result<wire::SubscriptionStatus> {
-    let id = &request.get_ref().subscription_id;
+    let id = &request.subscription_id;
     let subscriptions = checked(node, Right::Describe, id)?;
     let mut is_owner_missing = false;
     if subscriptions.exists(id) {
-        let send = |channel, request| wire::call(untyped_client(channel), request);
-        match OwnedCall::new(Kind::Subscription, id, &request).forward(node, send).await {
-            Some(Ok(status)) => return Ok(status.into_inner()),
+        match ask_owner(node, call, id, &request).await {
+            Some(Ok(status)) => return Ok(status),
             failed => is_owner_missing = failed.is_some(),
         }
     }

@@ -1,32 +1,28 @@
-//! The trim RPCs: by stream, by shard and by record id.
+//! Trims by stream, by shard and by record id.
 
 use super::detached::run_detached;
 use crate::auth::Right;
-use crate::error::{Class, Result, ServerError};
+use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
 use crate::reader::Offset;
 use crate::store::{LogStore, Lsn, ShardId, concurrently};
 use crate::stream::{Stream, check_name};
-use hstreamdb_proto::{api as wire, metadata};
+use hstreamdb_proto::api as wire;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tonic::metadata::{Ascii, MetadataValue};
-use tonic::{Code, Request, Response};
 
-pub(crate) async fn stream(node: &Access, request: Request<wire::TrimStreamRequest>) -> Result<Response<()>> {
-    let (force, request) = (is_forced(&request)?, request.into_inner());
+pub(crate) async fn stream(node: &Access, request: wire::TrimStreamRequest, force: bool) -> Result<()> {
     check_name(Class::InvalidStreamName, &request.stream_name)?;
     let point = Offset::of_stream(request.trim_point)?.ok_or_else(no_point)?;
     let Resources { log, streams, .. } = node.stream(Right::Manage, &request.stream_name)?;
     let stream = streams.find(&request.stream_name).await?;
     let stream = stream.ok_or_else(|| ServerError::new(Class::StreamNotFound, request.stream_name))?;
     let shards = stream.shards.iter().map(|shard| shard.id).collect();
-    trim(node, stream, resolve(&**log, shards, point).await?, force).await.map(Response::new)
+    trim(node, stream, resolve(&**log, shards, point).await?, force).await
 }
 
-pub(crate) async fn shard(node: &Access, request: Request<wire::TrimShardRequest>) -> Result<Response<()>> {
-    let (force, request) = (is_forced(&request)?, request.into_inner());
+pub(crate) async fn shard(node: &Access, request: wire::TrimShardRequest, force: bool) -> Result<()> {
     let (shard, point) = (request.shard_id, Offset::of_shard(request.trim_point)?.ok_or_else(no_point)?);
     let Resources { log, streams, .. } = node.shard(Right::Manage, shard)?;
     log.tail(shard)?;
@@ -40,14 +36,7 @@ pub(crate) async fn shard(node: &Access, request: Request<wire::TrimShardRequest
         (None, Some((_, up_to))) => node.shard(Right::Manage, shard)?.log.trim(shard, up_to).await?,
         (None, None) => {}
     }
-    Ok(Response::new(()))
-}
-
-fn is_forced<T>(request: &Request<T>) -> Result<bool> {
-    let Some(value) = request.metadata().get(metadata::TRIM_FORCE) else { return Ok(false) };
-    value.to_str().ok().and_then(|text| text.parse().ok()).ok_or_else(|| {
-        ServerError::new(Class::InvalidRequest, format!("{} must be true or false", metadata::TRIM_FORCE))
-    })
+    Ok(())
 }
 
 fn no_point() -> ServerError {
@@ -84,13 +73,13 @@ async fn trim(node: &Access, stream: Arc<Stream>, points: Vec<(ShardId, Lsn)>, f
     .await
 }
 
-/// Trims before the given records, or before the time in the metadata. Both bounds are exclusive.
+/// Trims before the given records, or before `time`. Both bounds are exclusive.
 pub(crate) async fn shards(
     node: &Access,
-    request: Request<wire::TrimShardsRequest>,
-) -> Result<Response<wire::TrimShardsResponse>> {
-    let time = request.metadata().get(metadata::TRIM_BEFORE).map(time).transpose()?;
-    let (force, request) = (is_forced(&request)?, request.into_inner());
+    request: wire::TrimShardsRequest,
+    time: Option<u64>,
+    force: bool,
+) -> Result<wire::TrimShardsResponse> {
     check_name(Class::InvalidStreamName, &request.stream_name)?;
     let ids = request
         .record_ids
@@ -102,14 +91,7 @@ pub(crate) async fn shards(
         None => before_records(node, &request.stream_name, ids, force).await?,
     };
     let trim_points = points.into_iter().map(|(shard, id)| (shard, id.to_string())).collect();
-    Ok(Response::new(wire::TrimShardsResponse { trim_points }))
-}
-
-/// Parses a trim time. A time before 1970 precedes every record.
-fn time(value: &MetadataValue<Ascii>) -> Result<u64> {
-    let ms = value.to_str().ok().and_then(|text| text.parse::<i64>().ok());
-    let ms = ms.ok_or_else(|| ServerError::new(Class::InvalidTrimPoint, "the time is not a number"))?;
-    Ok(u64::try_from(ms).unwrap_or(0))
+    Ok(wire::TrimShardsResponse { trim_points })
 }
 
 /// Trims the shards in `named`, or all shards if it is empty, before the first batch appended at or after

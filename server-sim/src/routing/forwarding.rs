@@ -1,7 +1,7 @@
-//! Forwards a unary call to the owner of its resource, or to the node that its metadata names.
+//! Forwards unary calls. All of them pass [`forward`], which probes the other node first.
 //!
-//! The called node runs the handler first, so it reports missing rights and missing resources itself. Only a call that
-//! the handler refuses with `WrongServer` is forwarded, and at most once: two nodes can disagree about the owner.
+//! With an [`OwnedCall`], the called node runs the handler first, so it reports missing rights and missing resources itself. Only
+//! a call that the handler refuses with `WrongServer` is forwarded, and at most once: two nodes can disagree about the owner.
 
 use super::forwarded_identity::is_forwarded;
 use super::origin::Origin;
@@ -24,6 +24,61 @@ use tonic::{Code, Request, Response, Status};
 const MAX_UNCHARGED_BYTES: usize = 16 * 1024;
 
 type Outcome<R> = Result<Response<R>, Status>;
+
+/// The node that must serve a call.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Destination {
+    pub node: NodeId,
+    pub role: Role,
+}
+
+/// The reason why a node must serve a call.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Role {
+    /// It owns the resource.
+    Owner(Kind),
+    /// It has a connector program that this node lacks.
+    Program,
+    /// It has the log of a connector's last run.
+    Log,
+    /// The metadata of the call names it.
+    Named,
+}
+
+impl Role {
+    fn clause(self) -> &'static str {
+        match self {
+            Role::Owner(_) => "serves it",
+            Role::Program => "has the program",
+            Role::Log => "has the log",
+            Role::Named => "the call names",
+        }
+    }
+
+    /// Returns the error of a call that was not sent. Its JSON body tells clients that nothing was applied.
+    fn unsent(self, why: &str) -> Status {
+        let Role::Owner(kind) = self else { return status(ServerError::new(Class::ServerNotAvailable, why)) };
+        let mut refusal = status(placement::unreachable_owner(kind, why));
+        refusal.metadata_mut().insert(OWNER_UNREACHABLE, 1.into());
+        refusal
+    }
+}
+
+/// Makes a call on another node, once that node has answered a liveness probe.
+///
+/// # Errors
+/// That node's error. If it is silent, `WrongServer` for an owner and otherwise `ServerNotAvailable`: the call was not sent.
+/// UNAVAILABLE without a JSON body if it was lost later: the call may have been applied.
+pub(super) async fn forward<Q, R, F: Future<Output = Outcome<R>>>(
+    node: &Access,
+    to: Destination,
+    origin: &Origin,
+    message: Q,
+    send: impl FnOnce(Channel, Request<Q>) -> F,
+) -> Outcome<R> {
+    let peer = Peer::responding(node, to.node, to.role.clause()).await.map_err(|why| to.role.unsent(&why))?;
+    peer.on_channel(origin, message, send).await
+}
 
 /// A copy of a call that only the owner of a resource can serve.
 pub(crate) struct OwnedCall<Q> {
@@ -49,35 +104,15 @@ impl<Q: Clone> OwnedCall<Q> {
         outcome: Outcome<R>,
         send: impl FnOnce(Channel, Request<Q>) -> F,
     ) -> Outcome<R> {
-        match outcome {
-            Err(refusal) if is_wrong_server(&refusal) => {
-                self.forward(node, send).await.unwrap_or(Err(refusal))
-            }
-            outcome => outcome,
-        }
-    }
-
-    /// Makes the call on the owner. Returns `None` if that is this node, or if the call must not be forwarded.
-    pub(crate) async fn forward<R: Message, F: Future<Output = Outcome<R>>>(
-        self,
-        node: &Access,
-        send: impl FnOnce(Channel, Request<Q>) -> F,
-    ) -> Option<Outcome<R>> {
         // An isolated node cannot know the current owner.
-        let (origin, message) = self.request.filter(|_| !node.is_isolated())?;
-        let owner = match placement::owner(node, self.kind, &self.id).await {
-            Ok(owner) if owner == node.me() => return None,
-            Ok(owner) => owner,
-            Err(error) => return Some(Err(status(error))),
-        };
-        Some(match Peer::responding(node, owner, "serves it").await {
-            Ok(peer) => send_to(&peer, &origin, message, send).await,
-            Err(why) => {
-                let mut refusal = status(placement::unreachable_owner(self.kind, &why));
-                refusal.metadata_mut().insert(OWNER_UNREACHABLE, 1.into());
-                Err(refusal)
-            }
-        })
+        let is_refused = outcome.as_ref().is_err_and(is_wrong_server) && !node.is_isolated();
+        let Some((origin, message)) = self.request.filter(|_| is_refused) else { return outcome };
+        let owner = placement::owner(node, self.kind, &self.id).await.map_err(status)?;
+        if owner == node.me() {
+            return outcome;
+        }
+        let to = Destination { node: owner, role: Role::Owner(self.kind) };
+        charged(node, forward(node, to, &origin, message, send).await).await
     }
 }
 
@@ -104,27 +139,20 @@ pub(crate) async fn to_named_node<Q: Clone, R: Message, F: Future<Output = Outco
     if node.members().get(id).is_none() {
         return refused(Class::ServerNotAvailable, format!("node {} knows no node {id}", node.me()));
     }
-    match Peer::responding(node, id, "the call names").await {
-        Ok(peer) => Some(send_to(&peer, &Origin::of(request), request.get_ref().clone(), send).await),
-        Err(why) => refused(Class::ServerNotAvailable, why),
-    }
+    let to = Destination { node: id, role: Role::Named };
+    Some(charged(node, forward(node, to, &Origin::of(request), request.get_ref().clone(), send).await).await)
 }
 
-async fn send_to<Q, R: Message, F: Future<Output = Outcome<R>>>(
-    peer: &Peer,
-    origin: &Origin,
-    message: Q,
-    send: impl FnOnce(Channel, Request<Q>) -> F,
-) -> Outcome<R> {
-    let mut response = peer.on_channel(origin, message, send).await?;
+async fn charged<R: Message>(node: &Access, outcome: Outcome<R>) -> Outcome<R> {
+    let mut response = outcome?;
     let bytes = response.get_ref().encoded_len();
     if bytes > MAX_UNCHARGED_BYTES {
-        charge_response(&mut response, peer.node.responses.reserve(bytes).await);
+        charge_response(&mut response, node.responses.reserve(bytes).await);
     }
     Ok(response)
 }
 
-pub(crate) fn is_wrong_server(status: &Status) -> bool {
+fn is_wrong_server(status: &Status) -> bool {
     status.code() == Code::FailedPrecondition
         && ErrorBody::parse(status.message()).is_some_and(|body| body.code() == Some(ErrorCode::WrongServer))
 }

@@ -1,4 +1,4 @@
-//! Forwards a client's call to another node of the cluster.
+//! Another node of the cluster, as the receiver of forwarded calls.
 
 use super::forwarded_identity::attach_identity;
 use super::origin::Origin;
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tonic::client::Grpc;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Request, Status};
 
 /// Maximum wait for the liveness probe that precedes a forwarded call.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -45,14 +45,14 @@ impl Peer {
     ///
     /// # Errors
     /// The reason why the peer is unreachable, as a sentence.
-    pub(crate) async fn responding(node: &Access, id: NodeId, role: &'static str) -> Result<Peer, String> {
+    pub(super) async fn responding(node: &Access, id: NodeId, role: &'static str) -> Result<Peer, String> {
         let peer = Peer::find(node, id, role).ok_or_else(|| format!("node {id}, which {role}, is down"))?;
         let mut probe = Request::new(EchoRequest::default());
         *probe.metadata_mut() = peer.identity_metadata(&Origin::of(&probe))?;
-        match timeout(PROBE_TIMEOUT, peer.as_client()?.echo(probe)).await {
+        match timeout(PROBE_TIMEOUT, api_client(peer.channel()?).echo(probe)).await {
             Err(_) => Err(peer.unreachable_reason(&format!("it has not responded within {PROBE_TIMEOUT:?}"))),
-            Ok(Err(status)) if matches!(status.code(), Code::Unimplemented | Code::Unauthenticated) => {
-                Err(peer.unreachable_reason("it accepts no forwarded calls; call that node itself"))
+            Ok(Err(status)) if status.code() == Code::Unauthenticated => {
+                Err(peer.unreachable_reason("it does not accept the signature of this node"))
             }
             Ok(Err(status)) => peer.transport_failure(&status).map_or(Ok(peer), Err),
             Ok(Ok(_)) => Ok(peer),
@@ -77,19 +77,11 @@ impl Peer {
         self.node.peers.channel(self.internal).map_err(|error| self.unreachable_reason(&error.to_string()))
     }
 
-    /// Returns a client for the public API on the peer's internal port.
+    /// Opens a streaming read on behalf of the caller.
     ///
     /// # Errors
-    /// The reason why the peer is unreachable, as a sentence.
-    fn as_client(&self) -> Result<HStreamApiClient<Channel>, String> {
-        self.channel().map(api_client)
-    }
-
-    /// Makes a read that the generated clients do not have, on behalf of the caller.
-    ///
-    /// # Errors
-    /// Those of [`forward`].
-    pub(crate) async fn call<T, R, F: Future<Output = Result<R, Status>>>(
+    /// The peer's error. UNAVAILABLE without a JSON body if the peer is lost.
+    pub(super) async fn open_read<T, R, F: Future<Output = Result<R, Status>>>(
         &self,
         origin: &Origin,
         message: T,
@@ -99,18 +91,20 @@ impl Peer {
         self.unless_lost(call(calls, self.request(origin, message)?)).await
     }
 
-    /// Makes a call of any service on behalf of the caller.
+    /// Makes a unary call on behalf of the caller. Only the forwarder uses this.
     ///
     /// # Errors
-    /// Those of [`forward`].
-    pub(crate) async fn on_channel<T, R, F: Future<Output = Result<R, Status>>>(
+    /// The peer's error. UNAVAILABLE without a JSON body if the peer is lost.
+    pub(super) async fn on_channel<T, R, F: Future<Output = Result<R, Status>>>(
         &self,
         origin: &Origin,
         message: T,
         call: impl FnOnce(Channel, Request<T>) -> F,
     ) -> Result<R, Status> {
         let channel = self.channel().map_err(unavailable)?;
-        self.outcome(call(channel, self.request(origin, message)?)).await
+        let unknown =
+            |why| unavailable(format!("{why}; the call was sent to that node and may have been applied"));
+        self.response_or_loss(call(channel, self.request(origin, message)?)).await.map_err(unknown)?
     }
 
     fn request<T>(&self, origin: &Origin, message: T) -> Result<Request<T>, Status> {
@@ -122,19 +116,12 @@ impl Peer {
     /// Awaits a response from the peer.
     ///
     /// # Errors
-    /// Those of [`forward`].
-    pub(crate) async fn unless_lost<R>(
+    /// The peer's error. UNAVAILABLE without a JSON body if the peer is lost.
+    pub(super) async fn unless_lost<R>(
         &self,
         response: impl Future<Output = Result<R, Status>>,
     ) -> Result<R, Status> {
         self.response_or_loss(response).await.map_err(unavailable)?
-    }
-
-    /// Like [`Peer::unless_lost`], for a call that may change something.
-    async fn outcome<R>(&self, response: impl Future<Output = Result<R, Status>>) -> Result<R, Status> {
-        let unknown =
-            |why| unavailable(format!("{why}; the call was sent to that node and may have been applied"));
-        self.response_or_loss(response).await.map_err(unknown)?
     }
 
     /// Returns the peer's own response, or the reason why none will come.
@@ -202,42 +189,6 @@ pub(crate) fn api_client(channel: Channel) -> HStreamApiClient<Channel> {
 /// Returns an untyped client for another node.
 pub(crate) fn untyped_client(channel: Channel) -> PeerCalls {
     Grpc::new(channel).max_decoding_message_size(usize::MAX)
-}
-
-/// Forwards a call with its client's metadata, and returns the peer's response.
-///
-/// # Errors
-/// The peer's error. If the peer is unreachable, UNAVAILABLE without a JSON body, which tells clients that
-/// the call may have been applied.
-pub(crate) async fn forward<T, R, F: Future<Output = Result<Response<R>, Status>>>(
-    to: &Peer,
-    request: Request<T>,
-    call: impl FnOnce(PeerClient, Request<T>) -> F,
-) -> Result<Response<R>, Status> {
-    pass(to, to.client(), request, call).await
-}
-
-/// Like [`forward`], for a call of the public API.
-///
-/// # Errors
-/// Those of [`forward`].
-pub(crate) async fn forward_as_client<T, R, F: Future<Output = Result<Response<R>, Status>>>(
-    to: &Peer,
-    request: Request<T>,
-    call: impl FnOnce(HStreamApiClient<Channel>, Request<T>) -> F,
-) -> Result<Response<R>, Status> {
-    pass(to, to.as_client(), request, call).await
-}
-
-async fn pass<C, T, R, F: Future<Output = Result<Response<R>, Status>>>(
-    to: &Peer,
-    client: Result<C, String>,
-    request: Request<T>,
-    call: impl FnOnce(C, Request<T>) -> F,
-) -> Result<Response<R>, Status> {
-    let client = client.map_err(unavailable)?;
-    let passed = to.request(&Origin::of(&request), request.into_inner())?;
-    to.outcome(call(client, passed)).await
 }
 
 fn unavailable(text: String) -> Status {

@@ -1,27 +1,22 @@
 //! `DROP … CASCADE`: checks everything first, then drops the dependents one at a time, and the resource itself last.
 
 use super::catalog::is_missing;
-use crate::operations::query::queries;
-use crate::operations::stream;
+use super::outcome::Reply;
+use super::prepared::run_step;
 use crate::auth::Right;
-use crate::error::{Class, Result, ServerError};
+use crate::error::{Class, Code, Result, ServerError};
 use crate::io::ConnectorKind;
 use crate::node_state::access::Access;
 use crate::node_state::dead_letter_users::DeadLetterUsers;
+use crate::operations::query::queries;
+use crate::operations::stream;
 use crate::query::{Definition, Dependency};
 use crate::stream::{Stream, check_name};
-use futures::future::BoxFuture;
 use hstream_query::engine::Kind;
 use hstream_query::internal::quoted_name;
-use hstream_streams::status::status;
 use hstreamdb_proto::api::DeleteStreamRequest;
-use hstreamdb_proto::error_body::ErrorBody;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use tonic::{Code, Status};
-
-/// Runs a statement as the caller, on the node that owns its target and with a line in the audit log.
-pub(super) type RunStatement = for<'a> fn(&'a Access, String) -> BoxFuture<'a, Result<(), Status>>;
 
 /// The resources that a statement drops.
 struct Cascade {
@@ -38,11 +33,10 @@ pub(super) async fn drop_cascade(
     (kind, name): (Kind, &str),
     if_exists: bool,
     statement: &str,
-    run: RunStatement,
-) -> Result<Vec<Value>, Status> {
+) -> Result<Reply> {
     let cascade = match Cascade::of(node, kind, name, statement).await {
-        Err(error) if if_exists && is_missing(&error) => return Ok(Vec::new()),
-        cascade => cascade.map_err(status)?,
+        Err(error) if if_exists && is_missing(&error) => return Ok(Reply::default()),
+        cascade => cascade?,
     };
     let mut dropped = Vec::new();
     for query in &cascade.queries {
@@ -51,16 +45,15 @@ pub(super) async fn drop_cascade(
             true => ("view", &query.result.name),
             false => ("query", &query.id),
         };
-        drop_query(node, query, run).await.map_err(|error| interrupted(error, &dropped))?;
+        drop_query(node, query).await.map_err(|error| interrupted(error, &dropped))?;
         dropped.push((kind, name));
     }
     if let Some(stream) = &cascade.stream {
-        drop_stream(node, stream).await.map_err(|error| interrupted(status(error), &dropped))?;
+        drop_stream(node, stream).await.map_err(|error| interrupted(error, &dropped))?;
         dropped.push(("stream", &stream.name));
     }
     let dropped: Value = dropped.iter().map(|(kind, name)| json!({"kind": kind, "name": name})).collect();
-    let warnings = cascade.warnings.iter().map(|warning| json!({"warning": warning}));
-    Ok([json!({"dropped": dropped})].into_iter().chain(warnings).collect())
+    Ok(Reply::row("dropped", dropped).with_warnings(cascade.warnings))
 }
 
 impl Cascade {
@@ -154,20 +147,20 @@ impl Cascade {
     }
 }
 
-async fn drop_query(node: &Access, query: &Definition, run: RunStatement) -> Result<(), Status> {
+async fn drop_query(node: &Access, query: &Definition) -> Result<()> {
     if query.is_view {
         let kind = if query.is_table() { "TABLE" } else { "VIEW" };
-        return run(node, format!("DROP {kind} {} IF EXISTS;", quoted_name(&query.result.name))).await;
+        return run_step(node, format!("DROP {kind} {} IF EXISTS;", quoted_name(&query.result.name))).await;
     }
     let id = quoted_name(&query.id);
     if !query.terminated {
-        match run(node, format!("TERMINATE QUERY {id};")).await {
+        match run_step(node, format!("TERMINATE QUERY {id};")).await {
             // Another statement has terminated or dropped it.
             Err(error) if matches!(error.code(), Code::Aborted | Code::NotFound) => {}
             terminated => terminated?,
         }
     }
-    run(node, format!("DROP QUERY {id} IF EXISTS;")).await
+    run_step(node, format!("DROP QUERY {id} IF EXISTS;")).await
 }
 
 async fn drop_stream(node: &Access, stream: &Stream) -> Result<()> {
@@ -184,13 +177,11 @@ async fn drop_stream(node: &Access, stream: &Stream) -> Result<()> {
 }
 
 /// Adds the progress to an error. The result has no JSON body, because a body tells clients that nothing was applied.
-fn interrupted(error: Status, dropped: &[(&str, &String)]) -> Status {
-    let cause = ErrorBody::parse(error.message()).map(|body| format!("{}: {}", body.message, body.extra));
+fn interrupted(error: ServerError, dropped: &[(&str, &String)]) -> ServerError {
     let dropped: Vec<String> = dropped.iter().map(|(kind, name)| format!("{kind} {name}")).collect();
     let text = format!(
-        "the statement is incomplete; repeat it to drop the rest: {}; dropped so far: {}",
-        cause.as_deref().unwrap_or(error.message()),
+        "the statement is incomplete; repeat it to drop the rest: {error}; dropped so far: {}",
         if dropped.is_empty() { "nothing".to_owned() } else { dropped.join(", ") }
     );
-    status(ServerError::plain(error.code(), text))
+    ServerError::plain(error.code(), text)
 }

@@ -2,18 +2,19 @@
 
 use super::columns::columns_json;
 use super::fields;
+use super::outcome::Reply;
+use crate::error::{Class, Result, ServerError};
+use crate::node_state::access::Access;
 use crate::operations::query::{self, queries};
 use crate::operations::query_progress::{live_queries, live_query};
 use crate::operations::{connector, stream, view};
-use crate::error::{Class, Result, ServerError};
-use crate::node_state::access::Access;
 use crate::query::{Definition, QueryDetails, invalid_sql};
 use hstream_query::engine::{Context, Kind, Query};
 use hstream_query::internal::SchemaKind;
 use hstreamdb_proto::api::{self as wire, TaskStatusPb};
 use serde_json::{Value, json};
 
-pub(super) async fn show(node: &Access, kind: Kind) -> Result<Value> {
+pub(super) async fn show(node: &Access, kind: Kind) -> Result<Reply> {
     let (label, all): (_, Vec<Value>) = match kind {
         Kind::Stream => {
             let streams = stream::list(node, wire::ListStreamsRequest {}).await?.streams;
@@ -26,10 +27,10 @@ pub(super) async fn show(node: &Access, kind: Kind) -> Result<Value> {
             ("connectors", connectors.iter().map(connector_json).collect())
         }
     };
-    Ok(json!({label: all}))
+    Ok(Reply::row(label, all))
 }
 
-pub(super) fn functions(node: &Access) -> Result<Value> {
+pub(super) fn functions(node: &Access) -> Result<Reply> {
     let functions = queries(node)?.context().engine()?.functions().into_iter().map(|function| {
         json!({
             "name": function.name,
@@ -38,12 +39,12 @@ pub(super) fn functions(node: &Access) -> Result<Value> {
             "description": function.description,
         })
     });
-    Ok(json!({"functions": functions.collect::<Value>()}))
+    Ok(Reply::row("functions", functions.collect::<Value>()))
 }
 
 /// Describes a resource. Without a kind, it is the first stream, view, query or connector of that name that the caller
 /// may see.
-pub(super) async fn describe(node: &Access, kind: Option<Kind>, name: &str) -> Result<Value> {
+pub(super) async fn describe(node: &Access, kind: Option<Kind>, name: &str) -> Result<Reply> {
     if let Some(kind) = kind {
         return describe_kind(node, kind, name).await;
     }
@@ -63,7 +64,7 @@ pub(super) async fn describe(node: &Access, kind: Option<Kind>, name: &str) -> R
     Err(refusal.unwrap_or_else(|| ServerError::new(Class::StreamNotFound, text)))
 }
 
-async fn describe_kind(node: &Access, kind: Kind, name: &str) -> Result<Value> {
+async fn describe_kind(node: &Access, kind: Kind, name: &str) -> Result<Reply> {
     let description = match kind {
         Kind::Stream => {
             let found = stream::get(node, wire::GetStreamRequest { name: name.to_owned() }).await?.stream;
@@ -106,18 +107,18 @@ async fn describe_kind(node: &Access, kind: Kind, name: &str) -> Result<Value> {
             json!({"kind": "connector", "name": name, "settings": connector_json(&found)})
         }
     };
-    Ok(json!({"description": description}))
+    Ok(Reply::row("description", description))
 }
 
 /// Describes the result of a `SELECT`. It lists no columns unless all sources are declared, and visible to the caller.
-pub(super) fn describe_select(node: &Access, query: &Query, context: &Context) -> Result<Value> {
+pub(super) fn describe_select(node: &Access, query: &Query, context: &Context) -> Result<Reply> {
     let schema = queries(node)?
         .context()
         .engine()?
         .result_schema(query, context)
         .map_err(|error| invalid_sql(&error))?;
     let columns = columns_json(schema.as_ref().filter(|schema| schema.is_declared()));
-    Ok(json!({"description": {"kind": "select", "columns": columns}}))
+    Ok(Reply::row("description", json!({"kind": "select", "columns": columns})))
 }
 
 fn describe_query(node: &Access, definition: &Definition, kind: &str, name: &str) -> Result<Value> {
@@ -170,7 +171,7 @@ fn view_json(shown: &QueryDetails) -> Value {
         "sql": view.sql,
         "schema": view.schema,
         "queryName": view.query_name,
-        "dialect": shown.definition.dialect().0,
+        "dialect": shown.definition.dialect_number(),
     });
     if shown.definition.is_table() {
         settings["isTable"] = true.into();

@@ -1,7 +1,7 @@
 //! `ALTER STREAM` of declared columns, and their form in result rows.
 
 use super::fields;
-use crate::operations::query::queries;
+use super::outcome::Reply;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::io::ConnectorKind;
@@ -23,10 +23,10 @@ pub(super) fn columns_json(schema: Option<&Schema>) -> Value {
         .collect()
 }
 
-/// Changes the declaration of a stream. Further rows warn about records that do not fit, and about readers of the earlier columns.
-pub(super) async fn alter_columns(node: &Access, name: &str, changes: &[ColumnChange]) -> Result<Vec<Value>> {
+/// Changes the declaration of a stream. It warns about records that do not fit, and about readers of the earlier columns.
+pub(super) async fn alter_columns(node: &Access, name: &str, changes: &[ColumnChange]) -> Result<Reply> {
     check_name(Class::InvalidStreamName, name)?;
-    let (streams, queries) = (&node.stream(Right::Manage, name)?.streams, queries(node)?);
+    let streams = &node.stream(Right::Manage, name)?.streams;
     let refused = |why: String| ServerError::new(Class::InvalidQuerySql, format!("stream {name}: {why}"));
     // The declaration that the last attempt found, and its warnings.
     let outcome = Mutex::new((None, Vec::new()));
@@ -35,9 +35,6 @@ pub(super) async fn alter_columns(node: &Access, name: &str, changes: &[ColumnCh
             return Err(refused("it holds the changes of a table: use ALTER TABLE".to_owned()));
         }
         let (new, warnings) = changed_schema(old, changes).map_err(refused)?;
-        if new.is_some() {
-            queries.check_schema_nodes("a declaration of columns")?;
-        }
         *outcome.lock() = (old.cloned(), warnings);
         Ok(new)
     });
@@ -52,8 +49,8 @@ pub(super) async fn alter_columns(node: &Access, name: &str, changes: &[ColumnCh
             }
         }
     }
-    let row = json!({"altered_stream": {"streamName": name, "columns": columns_json(schema.as_deref())}});
-    Ok([row].into_iter().chain(warnings.into_iter().map(|warning| json!({"warning": warning}))).collect())
+    let row = json!({"streamName": name, "columns": columns_json(schema.as_deref())});
+    Ok(Reply::row("altered_stream", row).with_warnings(warnings))
 }
 
 async fn consequences(

@@ -2,15 +2,14 @@
 
 use super::catalog::stream_json;
 use super::columns::columns_json;
-use crate::operations::query::queries;
-use crate::operations::stream;
-use crate::auth::Right;
+use super::outcome::Reply;
 use crate::error::{Class, Result};
 use crate::node_state::access::Access;
+use crate::operations::query::queries;
+use crate::operations::stream;
 use hstream_query::engine::Options;
 use hstream_query::internal::Schema;
 use hstreamdb_proto::management::{ChosenStreamSettings, Comparison, CreateLimitedStreamRequest};
-use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// Default retention of a stream created by SQL, in seconds.
@@ -24,7 +23,7 @@ pub(super) async fn create_stream(
     retention_bytes: Option<u64>,
     schema: Option<Arc<Schema>>,
     if_not_exists: bool,
-) -> Result<Vec<Value>> {
+) -> Result<Reply> {
     let chosen = ChosenStreamSettings {
         replication_factor: options.replicate,
         backlog_duration_secs: options
@@ -43,23 +42,18 @@ pub(super) async fn create_stream(
         idempotency_window_secs: None,
     };
     let namesake = queries(node)?.check_stream_name(node.caller(), &name)?;
-    if schema.is_some() {
-        node.stream(Right::Manage, &name)?;
-        queries(node)?.check_schema_nodes("a declaration of columns")?;
-    }
     match stream::create_declared(node, request, schema.clone()).await {
         Ok(created) => {
             let mut created = stream_json(&created);
             if schema.is_some() {
                 created["columns"] = columns_json(schema.as_deref());
             }
-            let warning = namesake.map(|text| json!({"warning": text}));
-            Ok([json!({"created_stream": created})].into_iter().chain(warning).collect())
+            Ok(Reply::row("created_stream", created).with_warnings(namesake))
         }
         Err(error) if if_not_exists && error.class() == Some(Class::StreamExists) => {
             // The creation has checked the caller's rights and fetched the stream.
             let streams = &node.as_server().streams;
-            let Some(existing) = streams.by_name(&name) else { return Ok(Vec::new()) };
+            let Some(existing) = streams.by_name(&name) else { return Ok(Reply::default()) };
             let settings = match chosen.compare(
                 &stream::describe(&existing),
                 streams.retention_bytes(&existing),
@@ -71,7 +65,7 @@ pub(super) async fn create_stream(
             };
             let columns =
                 schema.and_then(|wanted| other_columns(&name, &wanted, streams.schema(&existing).as_deref()));
-            Ok(settings.into_iter().chain(columns).map(|text| json!({"warning": text})).collect())
+            Ok(Reply::default().with_warnings(settings).with_warnings(columns))
         }
         Err(error) => Err(error),
     }

@@ -1,10 +1,10 @@
 //! Infers the fields of a stream from a sample of its newest records, and checks them against its declared columns.
 
 use super::proposal::{self, Inferred};
-use crate::operations::query::queries;
 use crate::auth::Right;
-use crate::error::{Class, Result, ServerError};
+use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
+use crate::operations::query::queries;
 use crate::records::content::Content;
 use crate::records::decoder::Unpacked;
 use crate::shard_tail::{largest, newest};
@@ -16,7 +16,6 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tonic::Code;
 
 /// Maximum records in a sample.
 const MAX_RECORDS: usize = 100;

@@ -1,19 +1,18 @@
 //! `INSERT … VALUES`: appends the rows with one batch per shard.
 
-use crate::operations::query::queries;
+use super::outcome::Reply;
 use crate::auth::Right;
-use crate::error::{Class, Result, ServerError};
+use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::{Access, no_shard};
 use crate::node_state::append::append;
+use crate::operations::query::queries;
 use crate::records::encoder::{Batch, added_len};
 use crate::store::ShardId;
 use futures::StreamExt as _;
-use hstream_query::engine::{Dialect, Output};
+use hstream_query::engine::{Context, Output};
 use hstream_query::internal::SchemaKind;
 use hstreamdb_proto::api::RecordId;
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use tonic::Code;
 
 /// Maximum number of shards with an append in progress.
 const MAX_CONCURRENT_SHARDS: usize = 32;
@@ -26,18 +25,13 @@ struct RowBatch {
 }
 
 /// Appends the rows, and returns their record ids in statement order. The shards are not written atomically.
-pub(super) async fn insert(
-    node: &Access,
-    name: &str,
-    rows: &[Output],
-    dialect: Dialect,
-) -> Result<Vec<Value>> {
+pub(super) async fn insert(node: &Access, name: &str, rows: &[Output], context: &Context) -> Result<Reply> {
     let streams = &node.stream(Right::Write, name)?.streams;
     let Some(stream) = streams.find(name).await? else {
         return Err(ServerError::new(Class::StreamNotFound, name));
     };
     // The first dialect knows no columns, so the engine has not checked the values.
-    if dialect == Dialect::FIRST
+    if !context.rules().knows_columns
         && let Some(schema) = streams.schema(&stream).filter(|schema| schema.kind == SchemaKind::Stream)
     {
         let engine = queries(node)?.context().engine()?;
@@ -67,7 +61,7 @@ pub(super) async fn insert(
     let stored: BTreeMap<usize, RecordId> = stored.into_iter().flatten().collect();
     // An error without a class may have been applied, so it takes precedence.
     match errors.into_iter().flatten().min_by_key(|error| error.class().is_some()) {
-        None => Ok(stored.values().map(|id| json!({"record_id": id.to_string()})).collect()),
+        None => Ok(Reply::rows("record_id", stored.values().map(RecordId::to_string))),
         Some(error) if stored.is_empty() => Err(error),
         Some(error) => {
             // No JSON body, because a body tells clients that nothing was applied.

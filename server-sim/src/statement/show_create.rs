@@ -1,9 +1,10 @@
 //! `SHOW CREATE`: the statements that recreate a resource.
 
-use crate::operations::query::queries;
+use super::outcome::Reply;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
+use crate::operations::query::queries;
 use crate::query::Definition;
 use crate::stream::check_name;
 use hstream_query::engine::Kind;
@@ -14,8 +15,8 @@ use serde_json::{Value, json};
 /// The units of `DURATION`, in seconds.
 const UNITS: [(&str, u32); 3] = [("DAY", 86_400), ("HOUR", 3600), ("MINUTE", 60)];
 
-/// Returns a row for each statement, and then the warnings.
-pub(super) async fn show_create(node: &Access, kind: Kind, name: &str) -> Result<Vec<Value>> {
+/// Returns a row for each statement.
+pub(super) async fn show_create(node: &Access, kind: Kind, name: &str) -> Result<Reply> {
     let id = match kind {
         Kind::Stream => return of_stream(node, name).await,
         Kind::Connector => return of_connector(node, name).await,
@@ -25,11 +26,11 @@ pub(super) async fn show_create(node: &Access, kind: Kind, name: &str) -> Result
     of_query(node, &node.visible_query(&id).await?.definition)
 }
 
-fn statement(sql: String) -> Value {
-    json!({"create_statement": sql})
+fn statement(sql: String) -> Reply {
+    Reply::row("create_statement", sql)
 }
 
-async fn of_stream(node: &Access, name: &str) -> Result<Vec<Value>> {
+async fn of_stream(node: &Access, name: &str) -> Result<Reply> {
     check_name(Class::InvalidStreamName, name)?;
     let (streams, queries) = (&node.stream(Right::Describe, name)?.streams, queries(node)?);
     let schema = streams.current_schema(name).await?;
@@ -42,23 +43,26 @@ async fn of_stream(node: &Access, name: &str) -> Result<Vec<Value>> {
     };
     let maker = queries.context().catalog.read().definitions().find(is_maker).cloned();
     if let Some(maker) = maker.filter(|maker| maker.check_see(node.caller()).is_ok()) {
-        let mut rows = of_query(node, &maker)?;
+        let mut reply = of_query(node, &maker)?;
         if schema != queries.result_declaration(&maker) {
             let added =
                 schema.map(|schema| format!(", ADD COLUMNS {}", schema.column_list())).unwrap_or_default();
-            rows.insert(1, statement(format!("ALTER STREAM {} DROP ALL COLUMNS{added};", quoted_name(name))));
+            reply.values.insert(
+                1,
+                Value::from(format!("ALTER STREAM {} DROP ALL COLUMNS{added};", quoted_name(name))),
+            );
         }
-        return Ok(rows);
+        return Ok(reply);
     }
     let columns = schema.map(|schema| format!(" {}", schema.column_list())).unwrap_or_default();
     let size_limit = size_limit(streams.retention_bytes(&stream));
-    Ok(vec![statement(format!(
+    Ok(statement(format!(
         "CREATE STREAM {}{columns} WITH (SHARDS = {}, REPLICATE = {}, DURATION = {}{size_limit});",
         quoted_name(name),
         stream.shards.len(),
         stream.replication_factor,
         duration(stream.backlog_secs),
-    ))])
+    )))
 }
 
 fn duration(secs: u32) -> String {
@@ -83,31 +87,28 @@ fn changed_retention(node: &Access, query: &Definition) -> Option<String> {
     })
 }
 
-fn of_query(node: &Access, query: &Definition) -> Result<Vec<Value>> {
+fn of_query(node: &Access, query: &Definition) -> Result<Reply> {
     let (queries, context) = (queries(node)?, query.context());
     let last = code(&query.sql).filter(|token| !token.is(";")).last();
     let sql = last
         .and_then(|last| query.sql.get(..last.start + last.text.len()))
         .unwrap_or(&query.sql)
         .trim_start();
-    let is_default = context.dialect == queries.default_dialect().unwrap_or_else(|| queries.dialect());
-    let dialect = if is_default { String::new() } else { format!(" WITH (DIALECT = {})", context.dialect.0) };
+    let dialect = queries.dialect_option(&context);
     let hold = if query.holds_records { " WITH (HOLD_RECORDS = TRUE)" } else { "" };
-    let mut rows = vec![statement(format!("{sql}{hold}{dialect};"))];
-    rows.extend(changed_retention(node, query).map(statement));
+    let mut reply = statement(format!("{sql}{hold}{dialect};"));
+    reply.values.extend(changed_retention(node, query).map(Value::from));
     if !context.parameters.is_empty() {
-        rows.push(
-            json!({"warning": format!("the statement ran with the parameters {}", context.parameters)}),
-        );
+        reply.warnings.push(format!("the statement ran with the parameters {}", context.parameters));
     }
     if !code(sql).filter_map(|token| token.name()).any(|name| name == query.result.name) {
         let text = format!("the statement ran in a namespace, which made its result {}", query.result.name);
-        rows.push(json!({"warning": text}));
+        reply.warnings.push(text);
     }
-    Ok(rows)
+    Ok(reply)
 }
 
-async fn of_connector(node: &Access, name: &str) -> Result<Vec<Value>> {
+async fn of_connector(node: &Access, name: &str) -> Result<Reply> {
     let definition = node.connector(name).await?.connectors.get(name).await?.definition;
     let config = definition.shown();
     let settings = config.as_object().into_iter().flatten();
@@ -117,19 +118,19 @@ async fn of_connector(node: &Access, name: &str) -> Result<Vec<Value>> {
         settings.push(format!("config = {}", constant(&json!({}))));
     }
     let kind = definition.kind.name();
-    let mut rows = vec![statement(format!(
+    let mut reply = statement(format!(
         "CREATE {kind} CONNECTOR {} {} {} WITH ({});",
         quoted_name(name),
         if kind == "SOURCE" { "FROM" } else { "TO" },
         quoted_name(definition.type_name()),
         settings.join(", "),
-    ))];
+    ));
     if config != definition.config.join() {
-        rows.push(
-            json!({"warning": "the secrets are masked: replace the asterisks before you run the statement"}),
-        );
+        reply
+            .warnings
+            .push("the secrets are masked: replace the asterisks before you run the statement".to_owned());
     }
-    Ok(rows)
+    Ok(reply)
 }
 
 /// Formats a JSON value as a constant of any dialect.

@@ -1,19 +1,16 @@
 //! Gives connectors access to the feeds of views, whose queries may belong to other nodes.
 
-use crate::operations::query::{delete_leftover, queries};
-use crate::operations::query_progress::live_query;
-use super::execute;
+use super::prepared::run_step;
 use crate::auth::Principal;
-use crate::error::{Class, Result, ServerError};
+use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::node_state::context::NodeContext;
+use crate::operations::query::{delete_leftover, queries};
+use crate::operations::query_progress::live_query;
 use crate::stream::check_name;
 use hstream_connectors::view_feed::ViewFeeds;
 use hstream_query::internal::{Conformer, Schema, SchemaColumn};
-use hstreamdb_proto::api::CommandQuery;
-use hstreamdb_proto::error_body::ErrorBody;
 use std::sync::Weak;
-use tonic::{Code, Request};
 
 /// The feeds of the cluster. The reference is weak, because the node owns its connectors.
 #[derive(Debug)]
@@ -26,7 +23,7 @@ impl ClusterFeeds {
     }
 }
 
-#[tonic::async_trait]
+#[async_trait::async_trait]
 impl ViewFeeds for ClusterFeeds {
     async fn key(&self, caller: &Principal, view: &str) -> Result<Option<Vec<String>>> {
         queries(&self.access(caller.clone())?)?.feed_key(caller, view).await
@@ -43,13 +40,12 @@ impl ViewFeeds for ClusterFeeds {
     }
 
     async fn set_hold(&self, caller: &Principal, feed: &str, holds_records: bool) -> Result<()> {
-        let stmt_text = format!("ALTER QUERY `{feed}` SET (HOLD_RECORDS = {holds_records});");
-        match execute(&self.access(caller.clone())?, Request::new(CommandQuery { stmt_text })).await {
-            Err(status) if status.code() != Code::NotFound => {
-                let why = ErrorBody::parse(status.message()).map(|body| body.extra).unwrap_or_default();
-                let why = why.as_str().unwrap_or(status.message());
+        let sql = format!("ALTER QUERY `{feed}` SET (HOLD_RECORDS = {holds_records});");
+        match run_step(&self.access(caller.clone())?, sql).await {
+            Err(error) if error.code() != Code::NotFound => {
+                let why = error.detail();
                 let text = format!("\"hold_records\" cannot be applied to query {feed}: {why}");
-                Err(ServerError::plain(status.code(), text))
+                Err(ServerError::plain(error.code(), text))
             }
             _ => Ok(()),
         }
@@ -91,11 +87,8 @@ impl ViewFeeds for ClusterFeeds {
             return Ok(());
         }
         match delete_leftover(&node, feed).await {
-            Err(status) if status.code() != Code::NotFound => {
-                let text = format!(
-                    "query {feed} is not deleted yet, and the server keeps trying: {}",
-                    status.message()
-                );
+            Err(error) if error.code() != Code::NotFound => {
+                let text = format!("query {feed} is not deleted yet, and the server keeps trying: {error}");
                 Err(ServerError::plain(Code::Unavailable, text))
             }
             _ => Ok(()),

@@ -290,7 +290,6 @@ async fn stats_and_meta_commands_show_only_queries_visible_to_the_caller() {
         let entry: Value = serde_json::from_str(content(&client, command).await.as_str().unwrap()).unwrap();
         assert_eq!(entry["queryText"], COUNTS[1], "{command}");
     }
-    assert_eq!(content(&other, "query progress").await, "{}");
     let metrics = server.http(ADMIN, "GET /metrics", "").await.rest().await;
     let reads = metrics.lines().find(|line| line.starts_with("hstream_exporter_view_total_execute_queries{"));
     assert!(reads.is_some_and(|line| line.ends_with(" 2")), "{reads:?}");

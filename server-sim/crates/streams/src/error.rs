@@ -46,6 +46,8 @@ macro_rules! classes {
         }
 
         impl Class {
+            const ALL: &[Class] = &[$(Class::$name,)*];
+
             /// gRPC status of the class.
             pub fn status(self) -> Code {
                 match self { $(Class::$name => Code::$status,)* }
@@ -254,6 +256,33 @@ impl ServerError {
         }
     }
 
+    /// Returns the status code.
+    pub fn code(&self) -> Code {
+        match self {
+            ServerError::Classified { class, .. } => class.status(),
+            ServerError::Plain { status, .. } => *status,
+        }
+    }
+
+    /// Returns the detail if it is a text, and otherwise the whole message.
+    pub fn detail(&self) -> String {
+        match self {
+            ServerError::Classified { extra: Value::String(text), .. } => text.clone(),
+            other => other.to_string(),
+        }
+    }
+
+    /// Reverses [`ServerError::to_wire`]. The message of an unknown class stays as it is, so it can be passed on.
+    pub fn from_wire(status: Code, message: &str) -> Self {
+        let classified = ErrorBody::parse(message).and_then(|body| {
+            let sent = (status, body.code()?, body.message.as_str());
+            let class =
+                Class::ALL.iter().find(|class| (class.status(), class.code(), class.message()) == sent)?;
+            Some(ServerError::new(*class, body.extra))
+        });
+        classified.unwrap_or_else(|| ServerError::plain(status, message))
+    }
+
     /// Returns the gRPC status code and message to send.
     pub fn to_wire(&self) -> (Code, String) {
         match self {
@@ -344,6 +373,16 @@ mod tests {
     fn errors_without_detail_have_a_null_extra_field() {
         let (_, message) = ServerError::new(Class::EmptyBatchedRecord, Value::Null).to_wire();
         assert_eq!(message, r#"{"error":206,"extra":null,"message":"BatchedRecord shouldn't be Nothing"}"#);
+    }
+
+    #[test]
+    fn errors_of_another_node_keep_their_class() {
+        let unknown =
+            ServerError::plain(Code::Aborted, r#"{"error":0,"extra":1,"message":"OfALaterRelease"}"#);
+        for error in Class::ALL.iter().map(|class| ServerError::new(*class, "x")).chain([unknown]) {
+            let (status, message) = error.to_wire();
+            assert_eq!(ServerError::from_wire(status, &message), error);
+        }
     }
 
     #[test]

@@ -42,7 +42,7 @@ fn effect(command: &str) -> Option<Effect> {
         "stats" | "lookup" | "status" | "check" | "ready" => Reads,
         "stream list" | "stream describe" | "stream storage" | "stream check" => Reads,
         "sub list" | "sub describe" | "sub check" | "sub policies" | "sub lag" => Reads,
-        "query list" | "query status" | "query describe" | "query progress" | "view list" => Reads,
+        "query list" | "query status" | "query describe" | "view list" => Reads,
         "connector list" | "connector describe" => Reads,
         "meta list" | "meta get" | "meta get-task" | "meta info" => Reads,
         _ => return None,

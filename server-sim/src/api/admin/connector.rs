@@ -1,6 +1,5 @@
 //! The `connector` admin commands.
 
-use crate::routing::placement;
 use super::name::Name;
 use super::output::CommandOutput;
 use crate::cluster::ownership::Kind;
@@ -8,6 +7,7 @@ use crate::error::Result;
 use crate::io::{ConnectorInfo, ConnectorStatus as _};
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
+use crate::routing::placement;
 use crate::store::now_ms;
 use chrono::{DateTime, SecondsFormat, Utc};
 use clap::Subcommand;

@@ -2,12 +2,12 @@
 
 use super::output::CommandOutput;
 use super::sub;
-use crate::operations::query::{state, to_json};
 use crate::auth::Right;
 use crate::cluster::ownership::Kind as Owned;
 use crate::error::{Class, Result};
 use crate::io::{ConnectorInfo, ConnectorStatus as _};
 use crate::node_state::access::Access;
+use crate::operations::query::{state, to_json};
 use crate::query::QueryDetails;
 use crate::subscription::Definition;
 use clap::{Args, Subcommand, ValueEnum};

@@ -21,15 +21,15 @@ mod view;
 
 use output::CommandOutput;
 
-use crate::audit::{Change, Entry};
 use super::cluster::listener;
-use crate::routing::forwarding::{OwnedCall, to_named_node};
-use crate::routing::peer::api_client;
+use crate::audit::{Change, Entry};
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Result, ServerError};
 use crate::listener::ListenerKey;
 use crate::node_state::access::Access;
+use crate::routing::forwarding::{OwnedCall, to_named_node};
+use crate::routing::peer::api_client;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;

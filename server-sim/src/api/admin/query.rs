@@ -2,10 +2,9 @@
 
 use super::name::Name;
 use super::output::CommandOutput;
-use crate::operations::query::{self, state};
-use crate::operations::query_progress::as_text;
 use crate::error::{Class, Result};
 use crate::node_state::access::Access;
+use crate::operations::query::{self, state};
 use crate::query::QueryDetails;
 use clap::Subcommand;
 use hstreamdb_proto::api::{ResumeQueryRequest, TaskStatusPb};
@@ -20,12 +19,6 @@ pub(super) enum Query {
     Describe(Name),
     /// Resume a query
     Resume(Name),
-    /// Report the progress of this node's queries as JSON, for nodes before 0.7
-    #[command(hide = true)]
-    Progress {
-        #[arg(long)]
-        id: Option<String>,
-    },
 }
 
 impl Query {
@@ -78,7 +71,6 @@ impl Query {
                 ];
                 Ok(CommandOutput::table(headers, [row]))
             }
-            Query::Progress { id } => as_text(node, id.as_deref()).await.map(CommandOutput::Plain),
             Query::Resume(name) => {
                 find(node, &name).await?;
                 query::resume(node, ResumeQueryRequest { id: name.as_str().to_owned() }).await?;

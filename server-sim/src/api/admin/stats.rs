@@ -2,7 +2,7 @@
 
 use super::super::stats::{
     CONNECTOR_COUNTERS, QUERY_COUNTERS, VIEW_READS, check_intervals, connector_counter, counter, names,
-    of_connectors, of_queries, of_streams, of_subscriptions, of_views, quote, series,
+    of_connectors, of_queries, of_streams, of_subscriptions, of_views, quote,
 };
 use super::interval::Interval;
 use super::output::CommandOutput;
@@ -10,6 +10,7 @@ use crate::auth::Right;
 use crate::error::Result;
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
+use crate::operations::node_stats::series;
 use crate::stats::{HANDLER_SERIES, HISTOGRAMS, StreamStats, SubscriptionStats};
 use clap::{Args, ValueEnum};
 use std::time::Duration;

@@ -1,13 +1,10 @@
 //! The `stream` admin commands.
 
-use super::super::{
-    management::{storage, streams},
-    stream as calls,
-};
 use super::output::CommandOutput;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
+use crate::operations::{storage, stream as calls, stream_settings};
 use clap::Subcommand;
 use hstreamdb_proto::{api as wire, management};
 
@@ -106,7 +103,7 @@ impl Stream {
                     retention_bytes,
                     idempotency_window_secs: idempotency_window,
                 };
-                let altered = streams::alter(node, request).await?;
+                let altered = stream_settings::alter(node, request).await?;
                 let row = [
                     name,
                     altered.backlog_duration_secs.to_string(),
@@ -140,14 +137,14 @@ impl Stream {
             }
             Stream::RaiseReplicas { name, replication_factor } => {
                 let request = management::RaiseReplicasRequest { stream_name: name, replication_factor };
-                streams::raise_replicas(node, request).await.map(changed_table)
+                stream_settings::raise_replicas(node, request).await.map(changed_table)
             }
             Stream::LowerReplicas { name, replication_factor } => {
                 let request = management::LowerReplicasRequest { stream_name: name, replication_factor };
-                streams::lower_replicas(node, request).await.map(changed_table)
+                stream_settings::lower_replicas(node, request).await.map(changed_table)
             }
             Stream::Check => {
-                let rows = streams::check(node)?.notices.into_iter().map(|notice| {
+                let rows = stream_settings::check(node)?.notices.into_iter().map(|notice| {
                     let streams = notice.streams.to_string();
                     [if notice.is_reachable { "Yes" } else { "No" }.to_owned(), streams, notice.text]
                 });

@@ -1,17 +1,17 @@
 //! The `sub` admin commands.
 
-use crate::operations::counts;
-use crate::api::subscription as calls;
 use super::output::CommandOutput;
 use super::sub_extensions::SubExtension;
-use crate::routing::forwarding::OwnedCall;
-use crate::routing::peer::api_client;
+use crate::api::subscription as calls;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind;
 use crate::error::{Result, ServerError};
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
+use crate::operations::counts;
 use crate::records::decoder::timestamp;
+use crate::routing::forwarding::OwnedCall;
+use crate::routing::peer::api_client;
 use crate::subscription::Definition;
 use clap::{Subcommand, ValueEnum};
 use hstream_store::concurrently;

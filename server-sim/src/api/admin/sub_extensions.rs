@@ -1,15 +1,15 @@
 //! The `sub` admin commands that upstream servers do not have. Each converts to and from a management call.
 
 use super::output::CommandOutput;
-use crate::operations::subscriptions;
 use crate::auth::Right;
 use crate::error::Result;
 use crate::node_state::access::Access;
+use crate::operations::subscriptions;
+use crate::routing::call::Call;
 use clap::Subcommand;
 use hstreamdb_proto::api::{RecordId, SpecialOffset};
 use hstreamdb_proto::management::{self as wire, seek_subscription_request::To};
 use hstreamdb_proto::parse::time::{self, Zone};
-use tonic::Request;
 
 const ID: &str = "Subscription ID";
 const REDELIVERY: [&str; 3] = ["Redeliver On Disconnect", "Max Deliveries", "Dead Letter Stream"];
@@ -120,8 +120,8 @@ impl SubExtension {
                 Ok(policies_table(subscriptions::policies(node, request).await?.policies))
             }
             SubExtension::Lag { id, oldest } => {
-                let request = Request::new(wire::GetSubscriptionLagRequest { subscription_id: id });
-                Ok(lag_table(subscriptions::lag(node, request).await?.shards, oldest))
+                let request = wire::GetSubscriptionLagRequest { subscription_id: id };
+                Ok(lag_table(subscriptions::lag(node, &Call::default(), request).await?.shards, oldest))
             }
             SubExtension::Redrive { id } => {
                 let request = wire::RedriveSubscriptionRequest { subscription_id: id };

@@ -1,8 +1,8 @@
 //! The `view` admin commands.
 
 use super::output::CommandOutput;
-use crate::operations::view::to_wire;
 use crate::node_state::access::Access;
+use crate::operations::view::to_wire;
 use clap::Subcommand;
 use hstreamdb_proto::api::TaskStatusPb;
 

@@ -1,10 +1,10 @@
 //! A consumer's `StreamingFetch` call, and serving it on this node.
 
 use crate::api::capabilities::with_capabilities;
-use crate::routing::origin::Origin;
 use crate::api::subscription;
 use crate::error::{Class, ServerError};
 use crate::node_state::access::Access;
+use crate::routing::origin::Origin;
 use crate::subscription::{Caller, Serving};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;

@@ -8,13 +8,13 @@ mod relay;
 
 pub(super) use call::Responses;
 
-use crate::routing::placement;
 use super::response_encoder::encoded;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind;
 use crate::error::ServerError;
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
+use crate::routing::placement;
 use crate::subscription::{Claiming, NotServed};
 use call::{Call, unavailable};
 use futures::future::{BoxFuture, Shared};

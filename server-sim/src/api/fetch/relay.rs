@@ -4,11 +4,11 @@
 //! memory budget. A consumer that stops reading therefore applies back-pressure only to its own call on the
 //! owner. The call ends when either side ends it, or as soon as the owner is declared dead.
 
-use crate::routing::peer::Peer;
 use super::call::{Call, Requests, Responses, unavailable};
 use crate::cluster::NodeId;
 use crate::limits::{Charge, hand_over};
 use crate::node_state::access::Access;
+use crate::routing::peer::Peer;
 use crate::store::background;
 use futures::StreamExt as _;
 use hstreamdb_proto::api::{StreamingFetchRequest, StreamingFetchResponse};

@@ -1,14 +1,18 @@
 //! Makes gRPC calls on behalf of an HTTP request, to this node, which forwards them to the owner of their resource.
 
 use super::grpc_status::status_to_problem;
+use crate::api::response;
 use crate::cluster::NodeId;
 use crate::http::caller::Caller;
 use crate::http::context::HttpContext;
 use crate::http::loopback::Loopback;
 use crate::http::problem::Problem;
 use crate::node_state::access::Access;
+use crate::routing::call::Call;
+use crate::statement::{Options, Outcome, Prepared, Reply};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use hstream_streams::status::status;
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
 use hstreamdb_proto::api::{GetStreamRequest, ListShardsRequest, Shard};
 use hstreamdb_proto::internal::call_unary;
@@ -110,6 +114,20 @@ impl Calls {
     ) -> Result<R, Problem> {
         let call = |channel, request| async move { call_unary(&mut untyped(channel), path, request).await };
         self.within(CONNECTOR_CALL_TIMEOUT, message, call).await
+    }
+
+    /// Runs a statement other than a `SELECT`. It has the limits and the counter of the RPC `method`, like other REST requests.
+    ///
+    /// # Errors
+    /// The statement's error.
+    pub(super) async fn statement(&self, method: &str, statement: Prepared) -> Result<Reply, Problem> {
+        let (node, call) = (self.context.node()?, Call::default());
+        let run = node.calls.run_as(method, Box::pin(statement.run(&call, Options::default())));
+        // The statement may have to wait for a connector program.
+        let outcome = response::within(CONNECTOR_CALL_TIMEOUT, node.config.store.is_some(), run).await;
+        let reply = outcome.and_then(|outcome| outcome.and_then(Outcome::into_reply).map_err(status));
+        self.context.call_counts.add_grpc(method, reply.as_ref().map_or_else(Status::code, |_| Code::Ok));
+        reply.map_err(status_to_problem)
     }
 
     /// Makes a management call.

@@ -1,7 +1,9 @@
 //! Converts gRPC errors to HTTP errors.
 
+use crate::error::ServerError;
 use crate::http::problem::Problem;
 use axum::http::StatusCode;
+use hstream_streams::status::status;
 use hstreamdb_proto::api::ErrorCode;
 use hstreamdb_proto::error_body::ErrorBody;
 use serde_json::Value;
@@ -43,6 +45,11 @@ pub(in crate::http) fn status_to_problem(status: Status) -> Problem {
     }
 }
 
+/// Converts an error that has not passed gRPC in the same way.
+pub(super) fn error_to_problem(error: ServerError) -> Problem {
+    status_to_problem(status(error))
+}
+
 /// Renames the field in a message of the form `FIELD is VALUE…`.
 fn with_rest_field(text: &str) -> String {
     let renamed = text.split_once(" is ").and_then(|(field, rest)| {
@@ -70,8 +77,7 @@ fn http_status(code: Code) -> StatusCode {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::{Class, ServerError};
-    use hstream_streams::status::status;
+    use crate::error::Class;
 
     #[test]
     fn grpc_errors_map_to_http_status_code_and_message() {

@@ -43,7 +43,6 @@ mod queries;
 mod queues;
 mod read;
 mod record;
-mod row;
 mod sql;
 mod storage;
 mod stream_changes;

@@ -1,21 +1,19 @@
 //! REST endpoints for continuous queries.
 
 use super::calls::{Calls, Client};
-use super::grpc_status::status_to_problem;
+use super::grpc_status::error_to_problem;
 use super::input::{JsonBody, PathParams, bad_request};
-use super::sql::{execute, read};
 use super::streams::{Done, done, format_time};
-use crate::operations::query_progress::{live_queries, live_query};
 use crate::error::{Class, ServerError};
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use crate::node_state::access::Access;
+use crate::operations::query_progress::{live_queries, live_query};
 use crate::query::QueryDetails;
 use crate::records::decoder::timestamp;
+use crate::statement::Prepared;
 use crate::stream::check_name;
 use axum::Json;
-use hstream_query::engine::{Command, Statement};
-use hstream_streams::status::status;
 use hstreamdb_proto::api::{
     CreateQueryRequest, DeleteQueryRequest, GetQueryRequest, PauseQueryRequest, ResumeQueryRequest,
     TaskStatusPb, TerminateQueryRequest,
@@ -136,12 +134,8 @@ impl From<QueryDetails> for QueryInfo {
 fn node(calls: &Calls) -> Result<Access, Problem> {
     let node = calls.access()?;
     let has_sql = node.cluster().and_then(|node| node.as_server().queries.context().engine());
-    has_sql.map_err(problem)?;
+    has_sql.map_err(error_to_problem)?;
     Ok(node)
-}
-
-fn problem(error: ServerError) -> Problem {
-    status_to_problem(status(error))
 }
 
 async fn show(node: &Access, name: &str) -> Result<QueryInfo, ServerError> {
@@ -163,13 +157,8 @@ async fn create_query(
     JsonBody(NewQuery { name, sql }): JsonBody<NewQuery>,
 ) -> Result<Json<QueryInfo>, Problem> {
     let node = node(&calls)?;
-    let makes_none = |command| {
-        !matches!(
-            command,
-            Command::Statement(Statement::CreateStreamAs { .. } | Statement::InsertSelect { .. })
-        )
-    };
-    if read(&node, &sql).await.is_some_and(makes_none) {
+    let statement = Prepared::with_defaults(&node, &sql, "").await;
+    if statement.as_ref().is_ok_and(|statement| !statement.creates_stream_query()) {
         let text = "sql: a query is made by CREATE STREAM … AS SELECT … or INSERT INTO … SELECT …; /v1/sql takes all statements";
         return Err(bad_request(text));
     }
@@ -180,8 +169,8 @@ async fn create_query(
             calls.here(message, call).await?
         }
         None => {
-            let rows = execute(&calls, sql).await?;
-            let id = rows.iter().find_map(|row| row.text("stream_query_id"));
+            let reply = calls.statement("ExecuteQuery", statement.map_err(error_to_problem)?).await?;
+            let id = reply.values.first().and_then(|id| id.as_str());
             let message = GetQueryRequest { id: id.unwrap_or_default().to_owned() };
             let call = |mut client: Client, request| async move { client.get_query(request).await };
             calls.here(message, call).await?
@@ -189,14 +178,14 @@ async fn create_query(
     };
     let status = state_name(created.status());
     // If another node runs the query, it has not reported a status yet.
-    Ok(Json(QueryInfo { status, ..show(&node, &created.id).await.map_err(problem)? }))
+    Ok(Json(QueryInfo { status, ..show(&node, &created.id).await.map_err(error_to_problem)? }))
 }
 
 /// Describes a query.
 #[utoipa::path(get, path = "/v1/queries/{query}", tag = "Queries", params(("query" = String, Path)),
     responses((status = OK, body = QueryInfo)))]
 async fn get_query(calls: Calls, PathParams(name): PathParams<String>) -> Result<Json<QueryInfo>, Problem> {
-    show(&node(&calls)?, &name).await.map(Json).map_err(problem)
+    show(&node(&calls)?, &name).await.map(Json).map_err(error_to_problem)
 }
 
 /// Deletes a query that is not running. The records that it wrote remain.

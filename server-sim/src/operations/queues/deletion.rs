@@ -1,13 +1,13 @@
 //! Deletes a job queue.
 
 use super::parts::{conflict, dead_letter_name, find_subscription};
-use crate::operations::stream;
-use crate::api::subscription;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::node_state::dead_letter_users::DeadLetterUsers;
 use crate::node_state::resources::Resources;
+use crate::operations::stream;
+use crate::operations::subscriptions::check_deletable_here;
 use crate::stream::Stream;
 use crate::subscription::{Definition, StatusRequest};
 use hstreamdb_proto::api::DeleteStreamRequest;
@@ -28,7 +28,7 @@ pub(crate) async fn delete(node: &Access, request: &DeleteQueueRequest) -> Resul
         node.stream(Right::Manage, &stream.name)?;
         resources.queries.check_not_table_stream(node.caller(), &stream.name).await?;
     }
-    subscription::check_deletable_here(node, name).await?;
+    check_deletable_here(node, name).await?;
     if !request.force {
         check_unused(node, &definition, &streams).await?;
     }

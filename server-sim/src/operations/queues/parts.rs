@@ -1,6 +1,6 @@
 //! The parts of a job queue, and their settings.
 
-use crate::error::{Class, Result, ServerError};
+use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::resources::Resources;
 use crate::stream::check_name;
 use crate::subscription::{Definition, NewSubscription, PolicyChange, QueueSettings};
@@ -8,7 +8,6 @@ use hstreamdb_proto::api::SpecialOffset;
 use hstreamdb_proto::management::{CreateLimitedStreamRequest, CreateQueueRequest};
 use hstreamdb_proto::parse::name::MAX_CHARS;
 use std::sync::Arc;
-use tonic::Code;
 
 const DEAD_LETTER_SUFFIX: &str = "-dead-letters";
 /// With this back-off, the last attempt follows the first after 68 to 86 minutes.

@@ -4,7 +4,7 @@
 
 use super::scan_memory::{Reservation, ScanBudget};
 use super::warnings;
-use crate::error::{Class, Result, ServerError};
+use crate::error::{Class, Code, Result, ServerError};
 use crate::limits::Limits;
 use crate::query::definitions::definition::Definition;
 use crate::query::running::manager::Queries;
@@ -15,7 +15,6 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_query::Failure;
 use hstream_query::engine::{Context, Dialect, FiniteQuery, Query, ScanRange, Source, SqlError};
 use hstream_query::scan::{KeyPlacement, ReadAhead, Scan, ScanInput, ShardSpan, StreamShard};
-use hstream_streams::status::status;
 use hstreamdb_proto::extension::{QueryWarning, ScanProgress, SelectResponse};
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -23,7 +22,6 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
-use tonic::{Code, Status};
 
 /// Target size of the rows of one step. A page ends when it has half as much.
 const STEP_BYTES: usize = 256 * 1024;
@@ -46,7 +44,7 @@ impl Scans {
 }
 
 /// The pages of all rows of a view. The read begins when the first page is polled.
-pub type ViewPages = BoxStream<'static, Result<SelectResponse, Status>>;
+pub type ViewPages = BoxStream<'static, Result<SelectResponse>>;
 
 /// A source that the caller may read.
 pub enum ScanSource {
@@ -220,7 +218,7 @@ struct ScanTask {
     progress: ScanProgress,
 }
 
-type Updates = mpsc::Sender<Result<SelectResponse, Status>>;
+type Updates = mpsc::Sender<Result<SelectResponse>>;
 
 impl ScanTask {
     async fn run(mut self, read: impl FnOnce() -> ReadAhead, updates: Updates) {
@@ -231,12 +229,8 @@ impl ScanTask {
     }
 
     /// Returns the last update.
-    async fn steps(
-        &mut self,
-        read: impl FnOnce() -> ReadAhead,
-        updates: &Updates,
-    ) -> Result<SelectResponse, Status> {
-        self.memory.resize(ReadAhead::MIN_BYTES).await.map_err(status)?;
+    async fn steps(&mut self, read: impl FnOnce() -> ReadAhead, updates: &Updates) -> Result<SelectResponse> {
+        self.memory.resize(ReadAhead::MIN_BYTES).await?;
         let mut stored = read();
         loop {
             let input =
@@ -246,14 +240,17 @@ impl ScanTask {
                 return Ok(update);
             }
             let held = self.scan.query().map_or(0, |query| query.held_bytes());
-            self.memory.resize_with_state(stored.held_bytes(), held).await.map_err(status)?;
-            updates.send(Ok(update)).await.map_err(|_| Status::cancelled("the client has disconnected"))?;
+            self.memory.resize_with_state(stored.held_bytes(), held).await?;
+            updates
+                .send(Ok(update))
+                .await
+                .map_err(|_| ServerError::plain(Code::Cancelled, "the client has disconnected"))?;
         }
     }
 
-    async fn input(&mut self, stored: &mut ReadAhead) -> Result<ScanInput, Status> {
+    async fn input(&mut self, stored: &mut ReadAhead) -> Result<ScanInput> {
         let unfinished =
-            || status(ServerError::plain(Code::Internal, "the SELECT has not ended after its last record"));
+            || ServerError::plain(Code::Internal, "the SELECT has not ended after its last record");
         let Some((source, pages)) = self.views.front_mut() else {
             return stored.next().await.map_err(|failure| self.failed(failure))?.ok_or_else(unfinished);
         };
@@ -302,20 +299,20 @@ impl ScanTask {
         })
     }
 
-    fn failed(&self, failure: Failure) -> Status {
-        status(match failure {
+    fn failed(&self, failure: Failure) -> ServerError {
+        match failure {
             Failure::Engine(error) => self.queries.sql_error(&error),
             Failure::NoSource(shard) => store_error(&self.streams, StoreError::ShardNotFound(shard)),
             Failure::Store(error) => error.into(),
             failure => ServerError::new(Class::ServerNotAvailable, failure.to_string()),
-        })
+        }
     }
 }
 
 /// The handle of a scan. Dropping it cancels the scan.
 #[derive(Debug)]
 pub struct RunningScan {
-    updates: mpsc::Receiver<Result<SelectResponse, Status>>,
+    updates: mpsc::Receiver<Result<SelectResponse>>,
     task: JoinHandle<()>,
     /// The columns, until the first page takes them.
     columns: Vec<String>,
@@ -330,7 +327,7 @@ impl RunningScan {
     ///
     /// # Errors
     /// The scan has failed.
-    pub async fn page(&mut self) -> Result<SelectResponse, Status> {
+    pub async fn page(&mut self) -> Result<SelectResponse> {
         let mut page =
             SelectResponse { columns: std::mem::take(&mut self.columns), ..SelectResponse::default() };
         let (due, mut bytes) = (Instant::now() + PAGE_INTERVAL, 0);
@@ -339,8 +336,9 @@ impl RunningScan {
             && Instant::now() < due
             && let Ok(update) = timeout_at(due, self.updates.recv()).await
         {
-            let update =
-                update.ok_or_else(|| Status::internal("the SELECT has failed; see the server's log"))??;
+            let update = update.ok_or_else(|| {
+                ServerError::plain(Code::Internal, "the SELECT has failed; see the server's log")
+            })??;
             bytes += update.rows.iter().map(|row| row.len() + 2).sum::<usize>();
             page.rows.extend(update.rows);
             page.end = update.end;

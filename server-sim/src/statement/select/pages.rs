@@ -1,16 +1,14 @@
 //! The pages of an open result.
 
-use crate::routing::remote_result::RemoteResult;
 use super::snapshot::Snapshot;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::query::RunningScan;
+use crate::routing::remote_result::RemoteResult;
 use futures::future::BoxFuture;
-use hstream_streams::status::status;
 use hstreamdb_proto::extension::SelectResponse;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use tonic::Status;
 
 /// A result is abandoned if its client takes no page for this long, even if no other read needs the memory.
 const MAX_STALL: Duration = Duration::from_secs(600);
@@ -37,7 +35,7 @@ impl Pages {
         node: &Access,
         check: impl Fn(&Access) -> Result<()> + Send + Sync + 'static,
         source: Source,
-    ) -> Result<(SelectResponse, Option<Pages>), Status> {
+    ) -> Result<(SelectResponse, Option<Pages>)> {
         let mut pages = Pages { node: node.clone(), source, ended: Box::pin(node.ends_read(check)) };
         let first = pages.next().await?;
         let rest = (!first.end).then_some(pages);
@@ -48,7 +46,7 @@ impl Pages {
     ///
     /// # Errors
     /// A scan has failed, the caller has lost its right, or this node or the view's owner is no longer available.
-    pub(crate) async fn next(&mut self) -> Result<SelectResponse, Status> {
+    pub(crate) async fn next(&mut self) -> Result<SelectResponse> {
         let page = async {
             match &mut self.source {
                 Source::Local(snapshot) => {
@@ -62,13 +60,13 @@ impl Pages {
         };
         tokio::select! {
             biased;
-            error = &mut self.ended => Err(status(error)),
+            error = &mut self.ended => Err(error),
             page = page => page,
         }
     }
 
     /// Returns the scan, unless this is a view read.
-    pub(super) fn scan(&mut self) -> Option<&mut RunningScan> {
+    pub(crate) fn scan(&mut self) -> Option<&mut RunningScan> {
         match &mut self.source {
             Source::Scan(scan) => Some(scan),
             Source::Local(_) | Source::Remote(_) => None,
@@ -79,7 +77,7 @@ impl Pages {
     ///
     /// # Errors
     /// The client takes too long, the caller has lost its right, or this node stops.
-    pub(super) async fn wait_for<T>(&mut self, client: impl Future<Output = T>) -> Result<T, Status> {
+    pub(crate) async fn wait_for<T>(&mut self, client: impl Future<Output = T>) -> Result<T> {
         let (node, began) = (&self.node, Instant::now());
         let budgets = match self.source {
             Source::Local(_) => vec![&node.snapshots],
@@ -105,6 +103,6 @@ impl Pages {
                 ServerError::new(Class::ResourceExhausted, text)
             }
         };
-        Err(status(error))
+        Err(error)
     }
 }

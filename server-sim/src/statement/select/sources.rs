@@ -3,19 +3,17 @@
 use super::pages::{Pages, Source};
 use super::selection::{Opened, ReadOrigin, Selection};
 use super::views::{ViewRead, open_all};
-use crate::operations::query::queries;
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
+use crate::operations::query::queries;
 use crate::query::{RunningScan, ScanSource};
-use hstream_streams::status::status;
-use tokio::time::timeout_at;
-use tonic::Status;
 
 /// The treatment of a source that is a stream.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Streams {
     /// Read its stored records.
+    #[default]
     Scan,
     /// Fail, and say how to read it.
     Advise,
@@ -35,28 +33,18 @@ impl Selection {
     ///
     /// # Errors
     /// The statement's error. [`Class::ServerNotAvailable`] with the reason if a view or the store does not answer in time.
-    pub(crate) async fn open(
-        &self,
-        node: &Access,
-        call: &ReadOrigin,
-        streams: Streams,
-    ) -> Result<Opened, Status> {
+    pub(crate) async fn open(&self, node: &Access, call: &ReadOrigin, streams: Streams) -> Result<Opened> {
         // Another node forwards only view reads.
         if self.query.sources.is_empty() || call.is_forwarded {
             return self.read_view(node, call).await;
         }
-        let queries = queries(node).map_err(status)?;
-        let late = |_| {
-            status(ServerError::new(Class::ServerNotAvailable, "the store did not answer in time; try again"))
-        };
-        let named =
-            timeout_at(call.deadline, self.resolve(node, streams)).await.map_err(late)?.map_err(status)?;
-        let engine = queries.context().engine().map_err(status)?;
+        let queries = queries(node)?;
+        let named = call.await_store(self.resolve(node, streams)).await?;
+        let engine = queries.context().engine()?;
         if matches!(named[..], [ScanSource::View(_)]) && engine.is_view_read(&self.query, &self.context) {
             return self.read_view(node, call).await;
         }
-        let scan =
-            timeout_at(call.deadline, self.scan(node, call, &named)).await.map_err(late)?.map_err(status)?;
+        let scan = call.await_store(self.scan(node, call, &named)).await?;
         let check = move |node: &Access| named.iter().try_for_each(|source| check_source(node, source));
         Pages::open(node, check, Source::Scan(Box::new(scan))).await
     }

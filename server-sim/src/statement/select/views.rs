@@ -5,9 +5,9 @@
 use super::pages::{Pages, Source};
 use super::selection::{Opened, ReadOrigin, Selection};
 use super::snapshot::Snapshot;
-use crate::operations::query::queries;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
+use crate::operations::query::queries;
 use crate::query::{Definition, HeldViews, SqlText, Tails, ViewPages};
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -19,7 +19,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
-use tonic::Status;
 
 /// Maximum time for which a statement holds views, including its wait for other statements.
 const MAX_HOLD: Duration = Duration::from_secs(2);
@@ -36,11 +35,8 @@ impl ViewRead {
     /// Prepares the read of a part of a view, with a statement that a client could send.
     pub(super) fn new(node: &Access, view: Arc<Definition>, fetch: ViewFetch) -> Result<ViewRead> {
         let (queries, name) = (queries(node)?, &view.result.name);
-        // A node of an earlier release may give a condition another meaning, and cannot choose a dialect.
-        let is_current = queries.has_only_current_nodes();
-        let ViewFetch { items, filter, parameters } = if is_current { fetch } else { ViewFetch::default() };
-        let option =
-            if is_current && queries.default_dialect().is_some() { " WITH (DIALECT = 2)" } else { "" };
+        let ViewFetch { items, filter, parameters } = fetch;
+        let option = if queries.default_dialect().is_some() { " WITH (DIALECT = 2)" } else { "" };
         let sql = format!("SELECT {items} FROM \"{}\"{filter}{option};", name.replace('"', "\"\""));
         let text = SqlText { parameters: &parameters, ..SqlText::new(&sql, queries.default_dialect()) };
         let (Command::Statement(Statement::Select { query, .. }), context) =
@@ -129,7 +125,7 @@ fn with_warning(pages: ViewPages, held: Option<HeldViews>) -> ViewPages {
     pages.boxed()
 }
 
-async fn next_page(pages: Option<Pages>) -> Result<Option<Opened>, Status> {
+async fn next_page(pages: Option<Pages>) -> Result<Option<Opened>> {
     let Some(mut pages) = pages else { return Ok(None) };
     let page = pages.next().await?;
     let rest = (!page.end).then_some(pages);

@@ -12,6 +12,7 @@ use hstream_store::memory::scaled;
 use http_body::Body as HttpBody;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use tokio::sync::OwnedSemaphorePermit;
 use tonic::body::Body;
 use tonic::server::NamedService;
 use tower::{BoxError, Layer, Service};
@@ -93,6 +94,37 @@ impl CallLimits {
         }
     }
 
+    /// Runs a request of another protocol under the limits of the unary RPC `method`.
+    ///
+    /// # Errors
+    /// Those of `call`; [`Class::ResourceExhausted`] if the node has too many calls.
+    #[doc(hidden)]
+    pub async fn run_as<T>(
+        &self,
+        method: &str,
+        call: impl Future<Output = Result<T, ServerError>>,
+    ) -> Result<T, ServerError> {
+        let _permit = self.permit(method)?;
+        let _list = match LIST_CALLS.contains(&method) {
+            true => Some(self.lists.reserve(scaled(LIST_BYTES)).await),
+            false => None,
+        };
+        call.await
+    }
+
+    fn permit(&self, method: &str) -> Result<OwnedSemaphorePermit, ServerError> {
+        let (calls, kind) = match (LONG_CALLS.contains(&method), method) {
+            (true, "ReadStreamByKey") => (&self.key_reads, "reads by key"),
+            (true, _) => (&self.long, "reads and consumers"),
+            (false, _) => (&self.short, "short calls"),
+        };
+        calls.take().ok_or_else(|| {
+            let max = calls.capacity();
+            let text = format!("this node has reached its limit of {max} {kind}; try again later");
+            ServerError::new(Class::ResourceExhausted, text)
+        })
+    }
+
     /// Returns the usage of each limit.
     pub fn usage(&self) -> [Usage; 5] {
         [
@@ -141,20 +173,12 @@ where
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let limits = &self.limits;
         let method = request.uri().path().rsplit('/').next().unwrap_or_default();
-        let long = LONG_CALLS.contains(&method);
         let list = LIST_CALLS.contains(&method);
         let (streaming, append) = (STREAMING_CALLS.contains(&method), method == "Append");
         let holding = REQUEST_HOLDING_CALLS.contains(&method);
-        let (calls, kind) = match (long, method) {
-            (true, "ReadStreamByKey") => (&limits.key_reads, "reads by key"),
-            (true, _) => (&limits.long, "reads and consumers"),
-            (false, _) => (&limits.short, "short calls"),
-        };
-        let Some(call) = calls.take() else {
-            let max = calls.capacity();
-            let text = format!("this node has reached its limit of {max} {kind}; try again later");
-            let refused = crate::status::status(ServerError::new(Class::ResourceExhausted, text));
-            return Box::pin(async move { Ok(refused.into_http()) });
+        let call = match limits.permit(method) {
+            Ok(call) => call,
+            Err(refusal) => return Box::pin(async move { Ok(crate::status::status(refusal).into_http()) }),
         };
         let connection = request.extensions().get::<Peer>().map(|peer| peer.close.clone());
         let charges = Arc::default();

@@ -1,20 +1,17 @@
 //! Streams the results of `SELECT … EMIT CHANGES` as newline-delimited JSON.
 
 use super::rows::{plain, unwritable, warning_json};
-use crate::auth::Right;
 use crate::error::{Class, ServerError};
 use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
-use crate::http::rest::grpc_status::status_to_problem;
+use crate::http::rest::grpc_status::error_to_problem;
 use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
-use crate::node_state::access::Access;
-use crate::query::Transient;
 use crate::query::warnings::about_transient;
+use crate::statement::Changes;
 use axum::body::Body;
-use hstream_query::engine::{Context, Options, Output, Query};
+use hstream_query::engine::Output;
 use hstream_query::{Failure, QueryStats, TransientQuery};
-use hstream_streams::status::status;
 use hstreamdb_proto::api::HStreamRecord;
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -29,42 +26,19 @@ const YIELD_AFTER_BYTES: usize = 64 * 1024;
 /// Minimum interval between lines with warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A parsed `SELECT … EMIT CHANGES`.
-pub(super) struct Changes {
-    pub query: Query,
-    pub context: Context,
-    pub options: Options,
-    /// Whether the response has lines with warnings between its rows.
-    pub with_warnings: bool,
-}
-
-/// Runs a transient query and streams its results until it reaches its `LIMIT` or the client disconnects. The query
-/// leaves no state behind.
-///
-/// # Errors
-/// The statement's error.
-pub(super) async fn follow(node: &Access, changes: Changes, memory: ResponseMemory) -> Result<Body, Problem> {
-    let Changes { query, context, options, with_warnings } = changes;
-    let watch = node.as_server().queries.open_transient(node.caller(), &query, &context, &options).await;
-    let Transient { query: watch, streams, view_change } =
-        watch.map_err(|error| status_to_problem(status(error)))?;
-    let denied = node
-        .ends_read(move |node| streams.iter().try_for_each(|name| node.stream(Right::Read, name).map(drop)));
-    let ended = async move {
-        tokio::select! {
-            error = denied => error,
-            error = view_change => error,
-        }
-    };
+/// Streams the results until the query reaches its `LIMIT` or the client disconnects. With `with_warnings`, there are lines with
+/// warnings between the rows.
+pub(super) fn follow(changes: Changes, with_warnings: bool, memory: ResponseMemory) -> Body {
+    let Changes { query: watch, ended } = changes;
     let warnings = with_warnings.then(|| Warnings { stats: watch.stats(), written: Vec::new() });
-    Ok(streaming_body::written(|mut writer| async move {
+    streaming_body::written(|mut writer| async move {
         match write(watch, warnings, ended, &memory, &mut writer).await {
             Ok(()) => {}
             Err(End::Gone) => return Err(Disconnected),
             Err(End::Error(error)) => writer.write(line(&json!({ "error": error }).to_string())).await?,
         }
         writer.end().await
-    }))
+    })
 }
 
 /// The warnings of a query, and those that the client already has.
@@ -120,7 +94,7 @@ async fn write(
         let results = loop {
             tokio::select! {
                 biased;
-                error = &mut ended => return Err(status_to_problem(status(error)).into()),
+                error = &mut ended => return Err(error_to_problem(error).into()),
                 () = sleep_until(warnings_due), if warnings.is_some() => warnings_due = Instant::now() + WARNING_INTERVAL,
                 results = &mut next => break results.map_err(|failure| problem(&failure))?,
             }
@@ -169,7 +143,7 @@ fn line(json: &str) -> Text {
 fn problem(failure: &Failure) -> Problem {
     match failure {
         Failure::NoSource(_) => Problem::not_found(&failure.to_string()),
-        Failure::Engine(error) => status_to_problem(status(crate::query::invalid_sql(error))),
-        _ => status_to_problem(status(ServerError::new(Class::ServerNotAvailable, failure.to_string()))),
+        Failure::Engine(error) => error_to_problem(crate::query::invalid_sql(error)),
+        _ => error_to_problem(ServerError::new(Class::ServerNotAvailable, failure.to_string())),
     }
 }

@@ -3,26 +3,23 @@
 mod changes;
 mod rows;
 
-use super::calls::{Calls, Client};
-use super::grpc_status::status_to_problem;
+use super::calls::Calls;
+use super::grpc_status::{error_to_problem, status_to_problem};
 use super::input::{bad_request, bytes, check_encoding, content_type, parse};
 use super::read::NDJSON;
-use super::row::Object;
-use crate::api::{ReadOrigin, Selection, run_statement, runs_with_parameters};
 use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use crate::node_state::access::Access;
+use crate::routing::call::Call;
+use crate::statement::{Options, Outcome, OutcomeKind, Prepared};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::Uri;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
-use changes::Changes;
 use futures::FutureExt as _;
-use hstream_query::engine::{Command, Statement};
-use hstream_streams::status::status;
-use hstreamdb_proto::api::CommandQuery;
+use hstreamdb_proto::label::PlainStruct;
 use hstreamdb_proto::parse::encoding;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -69,31 +66,26 @@ async fn run_sql(
     let Sql { sql, params, warnings } = statement(request, &context).await?;
     let (node, memory) = (calls.access()?, context.memory);
     let parameters = parameters(params.as_deref())?;
-    let parsed =
-        async { node.cluster()?.as_server().queries.parse(node.caller(), &sql, parameters).await }.await;
-    let (command, context) = parsed.map_err(|error| status_to_problem(status(error)))?;
-    match command {
-        Command::Statement(Statement::Select { query, emits: true, options }) => {
-            let changes = Changes { query, context, options, with_warnings: warnings };
-            let lines = as_read(node, async move |node| {
-                Ok(([(CONTENT_TYPE, NDJSON)], changes::follow(&node, changes, memory).await?).into_response())
-            });
-            lines.await
-        }
-        Command::Statement(Statement::Select { query, .. }) => {
-            let selection = Selection { sql, query, context, namespace: String::new() };
-            let call = ReadOrigin::of(&calls.request(()));
-            as_read(node, async move |node| rows::respond(&node, &selection, &call, warnings).await).await
-        }
-        _ if parameters.is_empty() => Ok(Json(execute(&calls, sql).await?).into_response()),
-        _ if runs_with_parameters(&command) => {
-            let rows = run_statement(&node, command, sql, &context).await.map_err(status_to_problem)?;
-            Ok(Json(rows).into_response())
-        }
-        _ => Err(bad_request(
+    let statement = Prepared::with_defaults(&node, &sql, parameters).await.map_err(error_to_problem)?;
+    if !parameters.is_empty() && !statement.takes_parameters() {
+        return Err(bad_request(
             "params: only SELECT, INSERT … VALUES, UPDATE, DELETE, DESCRIBE SELECT and EXPLAIN take parameters",
-        )),
+        ));
     }
+    if statement.kind() == OutcomeKind::Reply {
+        let method = if parameters.is_empty() { "ExecuteQuery" } else { "ExecuteWithParameters" };
+        let rows = Vec::from_iter(calls.statement(method, statement).await?.into_rows());
+        return Ok(Json(Vec::from_iter(rows.iter().map(PlainStruct))).into_response());
+    }
+    let respond = async move {
+        match statement.run(&Call::default(), Options::default()).await.map_err(error_to_problem)? {
+            Outcome::Changes(changes) => {
+                Ok(([(CONTENT_TYPE, NDJSON)], changes::follow(*changes, warnings, memory)).into_response())
+            }
+            outcome => rows::respond(outcome.into_rows().map_err(error_to_problem)?, warnings).await,
+        }
+    };
+    as_read(&node, respond).await
 }
 
 /// Returns the parameters as text, so that long numbers keep their digits. The text is empty if there are none.
@@ -110,13 +102,13 @@ fn parameters(params: Option<&RawValue>) -> Result<&str, Problem> {
 ///
 /// # Errors
 /// Those of `respond`; 429 if the node is at that limit.
-async fn as_read<F>(node: Access, respond: impl FnOnce(Access) -> F) -> Result<Response, Problem>
+async fn as_read<F>(node: &Access, respond: F) -> Result<Response, Problem>
 where
     F: Future<Output = Result<Response, Problem>> + Send + 'static,
 {
     // The layer needs a service that can be cloned, and calls it at most once.
     let limits = node.calls.clone();
-    let response = std::sync::Arc::new(parking_lot::Mutex::new(Some(respond(node).boxed())));
+    let response = std::sync::Arc::new(parking_lot::Mutex::new(Some(respond.boxed())));
     let service = service_fn(move |_| {
         let response = response.lock().take();
         async move { response.ok_or_else(|| rows::unwritable(&"the response was requested twice"))?.await }
@@ -148,22 +140,4 @@ async fn statement(request: Request, context: &HttpContext) -> Result<Sql, Probl
     } else {
         Ok(Sql { sql: text.into_owned(), params: None, warnings: false })
     }
-}
-
-/// Parses a statement. Returns `None` if it is invalid or the node has no SQL engine; running it then reports
-/// the error.
-pub(super) async fn read(node: &Access, sql: &str) -> Option<Command> {
-    Some(node.as_server().queries.parse(node.caller(), sql, "").await.ok()?.0)
-}
-
-/// Runs a statement other than a `SELECT`.
-///
-/// # Errors
-/// The node's error.
-pub(super) async fn execute(calls: &Calls, sql: String) -> Result<Vec<Object>, Problem> {
-    let message = CommandQuery { stmt_text: sql };
-    let call = |mut client: Client, request| async move { client.execute_query(request).await };
-    // The statement may have to wait for a connector program.
-    let answer = calls.connector(message, call).await?;
-    Ok(answer.result_set.into_iter().map(Object).collect())
 }

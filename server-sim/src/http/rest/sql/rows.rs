@@ -1,11 +1,10 @@
 //! Sends the finite result of a `SELECT` as one JSON array, page by page.
 
-use crate::api::{Pages, ReadOrigin, Selection, Streams};
 use crate::http::problem::Problem;
-use crate::http::rest::grpc_status::status_to_problem;
+use crate::http::rest::grpc_status::error_to_problem;
 use crate::http::rest::streaming_body::{self, BodyWriter, Disconnected};
 use crate::http::rest::text::Text;
-use crate::node_state::access::Access;
+use crate::statement::{Opened, Pages};
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, StatusCode};
@@ -21,24 +20,18 @@ const MAX_WARNINGS_BYTES: usize = 3072;
 /// The response begins when the rows have this size, or have ended.
 const MAX_BUFFERED_BYTES: usize = 128 * 1024;
 
-/// Runs the statement. A failure after the first [`MAX_BUFFERED_BYTES`] aborts the response, so the array stays unclosed.
+/// Sends the rows. A failure after the first [`MAX_BUFFERED_BYTES`] aborts the response, so the array stays unclosed.
 ///
 /// With `with_warnings`, a result that has warnings ends with an element that lists them.
 ///
 /// # Errors
 /// The statement's error.
-pub(super) async fn respond(
-    node: &Access,
-    selection: &Selection,
-    call: &ReadOrigin,
-    with_warnings: bool,
-) -> Result<Response, Problem> {
-    let (mut first, mut rest) = selection.open(node, call, Streams::Scan).await.map_err(status_to_problem)?;
+pub(super) async fn respond((mut first, mut rest): Opened, with_warnings: bool) -> Result<Response, Problem> {
     // A small result gets its status and its warnings right, however long its scan takes.
     let size = |page: &SelectResponse| page.rows.iter().map(|row| row.len() + 2).sum::<usize>();
     let mut bytes = size(&first);
     while let Some(pages) = rest.as_mut().filter(|_| !first.end && bytes < MAX_BUFFERED_BYTES) {
-        let page = pages.next().await.map_err(status_to_problem)?;
+        let page = pages.next().await.map_err(error_to_problem)?;
         bytes += size(&page);
         first.rows.extend(page.rows);
         first = SelectResponse { rows: first.rows, ..page };
@@ -65,7 +58,7 @@ async fn write(
     writer.write(first).await?;
     loop {
         writer.flush().await?;
-        let page = pages.next().await.map_err(status_to_problem);
+        let page = pages.next().await.map_err(error_to_problem);
         let (text, is_last) =
             page.and_then(|page| Ok((array.elements(&page, "")?, page.end))).map_err(|problem| {
                 tracing::warn!(

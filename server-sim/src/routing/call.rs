@@ -1,0 +1,96 @@
+//! Routes the request of a client, whatever its protocol: messages and server errors go in and out.
+
+use super::forwarded_identity::is_forwarded;
+use super::forwarding::{Destination, Role, forward};
+use super::origin::Origin;
+use super::peer::untyped_client;
+use super::placement;
+use crate::cluster::ownership::Kind;
+use crate::error::{Result, ServerError};
+use crate::node_state::access::Access;
+use hstream_streams::status::status;
+use hstreamdb_proto::internal::call_unary;
+use hstreamdb_proto::metadata::OWNER_UNREACHABLE;
+use prost::Message;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tonic::{Request, Response, Status};
+
+/// Response metadata that tells a forwarding node that the call is already in an audit log.
+pub(crate) const LOGGED: &str = "x-hstream-audit-logged";
+
+/// The routing state of one request. The default is a request that starts on this node.
+#[derive(Debug, Default)]
+pub(crate) struct Call {
+    /// Whether another node has forwarded it.
+    pub is_forwarded: bool,
+    is_logged: AtomicBool,
+    is_owner_unreachable: AtomicBool,
+}
+
+impl Call {
+    /// Begins a gRPC call. [`Call::respond`] ends it.
+    pub(crate) fn of<T>(request: &Request<T>) -> Call {
+        Call { is_forwarded: is_forwarded(request.metadata()), ..Call::default() }
+    }
+
+    /// Returns the owner of a resource, unless it is this node.
+    ///
+    /// # Errors
+    /// `WrongServer` if this node is isolated, or if the request would be forwarded a second time; those of [`placement::owner`].
+    pub(crate) async fn other_owner(
+        &self,
+        node: &Access,
+        kind: Kind,
+        id: &str,
+    ) -> Result<Option<Destination>> {
+        if self.is_forwarded || node.is_isolated() {
+            return placement::here(node, kind, id).await.map(|()| None);
+        }
+        let owner = placement::owner(node, kind, id).await?;
+        Ok((owner != node.me()).then_some(Destination { node: owner, role: Role::Owner(kind) }))
+    }
+
+    /// Lets another node serve the request, as the unary call `path`.
+    ///
+    /// # Errors
+    /// Those of [`forward`].
+    pub(crate) async fn forward<Q: Message + 'static, R: Message + Default>(
+        &self,
+        node: &Access,
+        to: Destination,
+        path: &'static str,
+        message: Q,
+    ) -> Result<R> {
+        let send =
+            |channel, request| async move { call_unary(&mut untyped_client(channel), path, request).await };
+        let origin = Origin::of(&Request::new(()));
+        // Most requests are not forwarded, and their futures stay small.
+        let outcome = Box::pin(forward(node, to, &origin, message, send)).await;
+        let keys = outcome.as_ref().map_or_else(Status::metadata, Response::metadata);
+        self.is_logged.store(keys.contains_key(LOGGED), Ordering::Relaxed);
+        self.is_owner_unreachable.store(keys.contains_key(OWNER_UNREACHABLE), Ordering::Relaxed);
+        outcome.map(Response::into_inner).map_err(server_error)
+    }
+
+    /// Returns whether this node must write the audit line, because no other node has. A forwarding node is told not to.
+    pub(crate) fn claim_audit_line(&self) -> bool {
+        !self.is_logged.swap(self.is_forwarded, Ordering::Relaxed)
+    }
+
+    /// Converts the outcome for gRPC, with the metadata that clients and forwarding nodes act on.
+    pub(crate) fn respond<R>(&self, outcome: Result<R>) -> Result<Response<R>, Status> {
+        let mut outcome = outcome.map(Response::new).map_err(status);
+        let keys = outcome.as_mut().map_or_else(Status::metadata_mut, Response::metadata_mut);
+        for (key, is_set) in [(LOGGED, &self.is_logged), (OWNER_UNREACHABLE, &self.is_owner_unreachable)] {
+            if is_set.load(Ordering::Relaxed) {
+                keys.insert(key, 1.into());
+            }
+        }
+        outcome
+    }
+}
+
+/// Converts the status of a call to another node.
+pub(super) fn server_error(status: Status) -> ServerError {
+    ServerError::from_wire(status.code(), status.message())
+}

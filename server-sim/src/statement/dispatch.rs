@@ -1,0 +1,163 @@
+//! Maps each statement other than `SELECT` to its implementation on this node.
+
+use super::catalog::{self, is_missing};
+use super::create_query::{create_if_missing, create_query};
+use super::create_stream::create_stream;
+use super::outcome::{Reply, unsupported};
+use super::{cascade, columns, hold, insert, show_create};
+use crate::error::{Code, Result};
+use crate::node_state::access::Access;
+use crate::operations::query::{self, queries};
+use crate::operations::{connector, stream, stream_settings, table};
+use crate::query::TableChange;
+use crate::routing::call::Call;
+use hstream_query::engine::{Command, Context, Kind, Statement};
+use hstream_query::internal::CatalogCommand;
+use hstreamdb_proto::api as wire;
+use hstreamdb_proto::management::AlterStreamRequest;
+use serde_json::json;
+
+/// Runs a statement whose target has no other owner.
+pub(super) async fn run(
+    node: &Access,
+    call: &Call,
+    command: Command,
+    text: &str,
+    context: &Context,
+) -> Result<Reply> {
+    match command {
+        Command::Statement(statement) => run_statement(node, call, statement, text, context).await,
+        Command::IfNotExists(Statement::CreateStream { name, options }) => {
+            create_stream(node, name, &options, None, None, true).await
+        }
+        Command::CreateLimitedStream { name, options, retention_bytes, if_not_exists } => {
+            create_stream(node, name, &options, Some(retention_bytes), None, if_not_exists).await
+        }
+        Command::Catalog(CatalogCommand::CreateDeclaredStream {
+            name,
+            schema,
+            options,
+            retention_bytes,
+            if_not_exists,
+        }) => create_stream(node, name, &options, retention_bytes, Some(schema), if_not_exists).await,
+        Command::Catalog(CatalogCommand::AlterColumns(name, changes)) => {
+            columns::alter_columns(node, &name, &changes).await
+        }
+        Command::Catalog(CatalogCommand::DescribeSelect(query)) => {
+            catalog::describe_select(node, &query, context)
+        }
+        Command::Catalog(CatalogCommand::ShowCreate(kind, name)) => {
+            show_create::show_create(node, kind, &name).await
+        }
+        Command::Catalog(CatalogCommand::DropCascade { kind, name, if_exists }) => {
+            cascade::drop_cascade(node, (kind, &name), if_exists, text).await
+        }
+        Command::IfNotExists(statement) => create_if_missing(node, &statement, text, context).await,
+        Command::InsertRows { stream, records } => insert::insert(node, &stream, &records, context).await,
+        Command::Describe(kind, name) => catalog::describe(node, kind, &name).await,
+        Command::AlterTable { name, statement, previous, dropped } => {
+            let reply = Reply::row("altered_table", name.as_str());
+            let altered = table::alter(node, TableChange { name, statement, previous, dropped }).await;
+            altered.map(|warnings| reply.with_warnings(warnings))
+        }
+        Command::SetHold { kind, name, holds_records } => {
+            hold::set_hold(node, kind, name, holds_records).await
+        }
+        Command::ShowFunctions => catalog::functions(node),
+        Command::AlterStream { name, duration_secs, retention_bytes } => {
+            alter_stream(
+                node,
+                AlterStreamRequest {
+                    stream_name: name,
+                    backlog_duration_secs: duration_secs,
+                    retention_bytes,
+                    idempotency_window_secs: None,
+                },
+            )
+            .await
+        }
+        _ => Err(unsupported()),
+    }
+}
+
+async fn run_statement(
+    node: &Access,
+    call: &Call,
+    statement: Statement,
+    text: &str,
+    context: &Context,
+) -> Result<Reply> {
+    let done = |outcome: Result<()>| outcome.map(|()| Reply::default());
+    match statement {
+        Statement::CreateStream { name, options } => {
+            create_stream(node, name, &options, None, None, false).await
+        }
+        Statement::CreateStreamAs { .. } | Statement::InsertSelect { .. } | Statement::CreateView { .. } => {
+            create_query(node, &statement, text, context).await
+        }
+        Statement::CreateConnector { name, is_source, target, if_not_exists, config } => {
+            let r#type = if is_source { "SOURCE" } else { "SINK" }.to_owned();
+            let request = wire::CreateConnectorRequest { name, r#type, target, config };
+            done(match connector::create(node, call, request).await {
+                Err(error) if if_not_exists && error.code() == Code::AlreadyExists => Ok(()),
+                created => created.map(drop),
+            })
+        }
+        Statement::Insert { stream, record } => insert::insert(node, &stream, &[record], context).await,
+        Statement::Show(kind) => catalog::show(node, kind).await,
+        Statement::Drop { kind, name, if_exists } => {
+            done(match drop_resource(node, kind, name, text).await {
+                Err(error) if if_exists && is_missing(&error) => Ok(()),
+                dropped => dropped,
+            })
+        }
+        Statement::Terminate(id) => {
+            query::terminate(node, wire::TerminateQueryRequest { query_id: id.clone() }).await?;
+            Ok(Reply::row("terminated", json!([id])).with_warnings(queries(node)?.stop_warning(&id)))
+        }
+        Statement::Pause(Kind::Connector, name) => {
+            connector::pause(node, wire::PauseConnectorRequest { name: name.clone() }).await?;
+            let warning = node.connector(&name).await?.connectors.pause_warning(&name);
+            Ok(Reply::default().with_warnings(warning))
+        }
+        Statement::Resume(Kind::Connector, name) => {
+            done(connector::resume(node, wire::ResumeConnectorRequest { name }).await)
+        }
+        Statement::Pause(_, id) => {
+            query::pause(node, wire::PauseQueryRequest { id: id.clone() }).await?;
+            Ok(Reply::default().with_warnings(queries(node)?.stop_warning(&id)))
+        }
+        Statement::Resume(_, id) => done(query::resume(node, wire::ResumeQueryRequest { id }).await),
+        Statement::Explain(query) => {
+            let (plan, warnings) = queries(node)?.explain(node.caller(), text, &query, context).await?;
+            Ok(Reply::row("explain", plan).with_warnings(warnings))
+        }
+        Statement::Select { .. } => Err(unsupported()),
+    }
+}
+
+/// Changes the retention of a stream. It warns if the change applies only to new records.
+async fn alter_stream(node: &Access, request: AlterStreamRequest) -> Result<Reply> {
+    let name = request.stream_name.clone();
+    let altered = stream_settings::alter(node, request).await?;
+    let row = json!({
+        "streamName": name,
+        "backlogDuration": altered.backlog_duration_secs,
+        "retentionBytes": altered.retention_bytes,
+        "newRecordsOnly": altered.new_records_only,
+    });
+    Ok(Reply::row("altered_stream", row).with_warnings(altered.notice))
+}
+
+async fn drop_resource(node: &Access, kind: Kind, name: String, text: &str) -> Result<()> {
+    match kind {
+        Kind::Stream => {
+            let (ignore_non_exist, force) = (false, false);
+            stream::delete(node, wire::DeleteStreamRequest { stream_name: name, ignore_non_exist, force })
+                .await
+        }
+        Kind::Query => query::delete(node, wire::DeleteQueryRequest { id: name }).await,
+        Kind::View => table::drop_view(node, &name, text).await,
+        Kind::Connector => connector::delete(node, wire::DeleteConnectorRequest { name }).await,
+    }
+}

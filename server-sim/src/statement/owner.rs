@@ -1,0 +1,112 @@
+//! Runs a statement other than `SELECT` on the node that owns its target.
+
+use super::dispatch;
+use super::outcome::Reply;
+use crate::cluster::ownership::Kind as Owned;
+use crate::error::{Class, Result};
+use crate::node_state::access::Access;
+use crate::operations::query::queries;
+use crate::query::SqlText;
+use crate::routing::call::Call;
+use crate::routing::forwarding::Destination;
+use crate::routing::paths;
+use hstream_query::engine::{Command, Context, Kind, Statement};
+use hstreamdb_proto::api::{CommandQuery, CommandQueryResponse};
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// Maximum attempts to create a query whose name has an owner that this node does not know yet, and the delay between them.
+const MAX_CREATE_ATTEMPTS: u32 = 20;
+const CREATE_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+pub(super) async fn run(
+    node: &Access,
+    call: &Call,
+    command: Command,
+    sql: &str,
+    context: &Context,
+) -> Result<Reply> {
+    let text = SqlText::parsed_as(sql, context);
+    if let Some((kind, id)) = target(node, &command, text).await?
+        && let Some(owner) = call.other_owner(node, kind, &id).await?
+    {
+        return forward(node, call, owner, text).await;
+    }
+    let Some(id) = created_query(&command).filter(|_| !call.is_forwarded) else {
+        return dispatch::run(node, call, command, sql, context).await;
+    };
+    // A new query runs on this node, unless another node has claimed its name in a concurrent or an interrupted statement.
+    let mut attempts = 1;
+    loop {
+        match dispatch::run(node, call, command.clone(), sql, context).await {
+            Err(error) if error.class() == Some(Class::WrongServer) && attempts < MAX_CREATE_ATTEMPTS => {
+                attempts += 1
+            }
+            reply => return reply,
+        }
+        // This node may not have seen the claim yet, or the other statement may have failed and released it.
+        if node.ownership.is_elsewhere(Owned::Query, id)
+            && let Some(owner) = call.other_owner(node, Owned::Query, id).await?
+        {
+            return forward(node, call, owner, text).await;
+        }
+        sleep(CREATE_RETRY_DELAY).await;
+    }
+}
+
+async fn forward(node: &Access, call: &Call, owner: Destination, text: SqlText<'_>) -> Result<Reply> {
+    queries(node)?.check_forwarding(node.caller(), owner.node, text)?;
+    let request = CommandQuery { stmt_text: text.text.to_owned() };
+    let response: CommandQueryResponse = call.forward(node, owner, paths::EXECUTE_QUERY, request).await?;
+    Ok(Reply::from_rows(&response.result_set))
+}
+
+/// Returns the resource whose owner must run the statement, or `None` if any node can.
+async fn target(node: &Access, command: &Command, text: SqlText<'_>) -> Result<Option<(Owned, String)>> {
+    let statement = match command {
+        Command::Statement(statement) => statement,
+        // The owner of a table alters it, as it drops it.
+        Command::AlterTable { name, .. } => {
+            &Statement::Drop { kind: Kind::View, name: name.clone(), if_exists: false }
+        }
+        Command::SetHold { kind, name, .. } => {
+            &Statement::Drop { kind: *kind, name: name.clone(), if_exists: false }
+        }
+        _ => return Ok(None),
+    };
+    let target = match statement {
+        Statement::Drop { kind: Kind::Query, name, .. }
+        | Statement::Terminate(name)
+        | Statement::Pause(Kind::Query, name)
+        | Statement::Resume(Kind::Query, name) => (Owned::Query, name.clone()),
+        Statement::CreateConnector { name, .. }
+        | Statement::Drop { kind: Kind::Connector, name, .. }
+        | Statement::Pause(Kind::Connector, name)
+        | Statement::Resume(Kind::Connector, name) => (Owned::Connector, name.clone()),
+        Statement::CreateStreamAs { or_replace: true, .. }
+        | Statement::CreateView { or_replace: true, .. } => {
+            match queries(node)?.replaced_by(node.caller(), text) {
+                Some(id) => (Owned::Query, id),
+                None => return Ok(None),
+            }
+        }
+        Statement::Drop { kind: Kind::View, name, .. } => match queries(node)?.view(name).await {
+            // This node reports a missing view itself.
+            Err(error) if error.class() == Some(Class::ViewNotFound) => return Ok(None),
+            found => (Owned::Query, found?.id.clone()),
+        },
+        _ => return Ok(None),
+    };
+    Ok(Some(target))
+}
+
+/// Returns the name that a statement gives to its new query, unless that name is taken.
+fn created_query(command: &Command) -> Option<&str> {
+    let (Command::Statement(statement) | Command::IfNotExists(statement)) = command else { return None };
+    match statement {
+        Statement::CreateStreamAs { name, .. }
+        | Statement::CreateView { name, .. }
+        | Statement::InsertSelect { stream: name, .. } => Some(name),
+        _ => None,
+    }
+}

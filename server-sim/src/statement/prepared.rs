@@ -1,0 +1,150 @@
+//! The entry point: parses a statement, and runs it as its caller.
+
+use super::changes::Changes;
+use super::outcome::{Outcome, OutcomeKind};
+use super::select::{ReadOrigin, Selection, Streams};
+use super::{audit, owner};
+use crate::audit::Entry;
+use crate::error::{Class, Result, ServerError};
+use crate::node_state::access::Access;
+use crate::operations::query::queries;
+use crate::query::SqlText;
+use crate::routing::call::Call;
+use futures::future::BoxFuture;
+use hstream_query::engine::{Command, Context, Statement};
+use hstream_query::internal::CatalogCommand;
+use tokio::time::Instant;
+
+/// The options of one run.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Options {
+    /// Shortens the wait of a read for its first rows. It does not apply to changes.
+    pub read_deadline: Option<Instant>,
+    /// The treatment of streams as sources of a finite `SELECT`.
+    pub streams: Streams,
+}
+
+/// A statement with its parameters, parsed for one caller. It has had no effect yet.
+pub(crate) struct Prepared {
+    node: Access,
+    sql: String,
+    namespace: String,
+    has_parameters: bool,
+    command: Command,
+    context: Context,
+}
+
+impl Prepared {
+    /// Parses a statement. Only a finite `SELECT` may have a namespace.
+    ///
+    /// # Errors
+    /// [`Class::InvalidQuerySql`], [`Class::PermissionDenied`]; UNIMPLEMENTED if the node has no SQL engine.
+    pub(crate) async fn new(node: &Access, text: SqlText<'_>) -> Result<Prepared> {
+        let (command, context) = queries(node)?.parse_text(node.caller(), text).await?;
+        let (sql, namespace) = (text.text.to_owned(), text.namespace.to_owned());
+        Ok(Prepared {
+            node: node.clone(),
+            sql,
+            namespace,
+            has_parameters: !text.parameters.is_empty(),
+            command,
+            context,
+        })
+    }
+
+    /// Like [`Prepared::new`], with the default dialect of this node. `parameters` is JSON, or empty.
+    pub(crate) async fn with_defaults(node: &Access, sql: &str, parameters: &str) -> Result<Prepared> {
+        let text = SqlText::new(sql, queries(node)?.default_dialect());
+        Prepared::new(node, SqlText { parameters, ..text }).await
+    }
+
+    /// Returns the kind of the outcome, so that a protocol can refuse the statement or choose its limits.
+    pub(crate) fn kind(&self) -> OutcomeKind {
+        match self.command {
+            Command::Statement(Statement::Select { emits: true, .. }) => OutcomeKind::Changes,
+            Command::Statement(Statement::Select { .. }) => OutcomeKind::Rows,
+            _ => OutcomeKind::Reply,
+        }
+    }
+
+    /// Whether the statement may have parameters. Such statements store no definition.
+    pub(crate) fn takes_parameters(&self) -> bool {
+        matches!(
+            self.command,
+            Command::Statement(Statement::Select { .. } | Statement::Insert { .. } | Statement::Explain(_))
+                | Command::InsertRows { .. }
+                | Command::Catalog(CatalogCommand::DescribeSelect(_))
+        )
+    }
+
+    /// Whether the statement creates a query that writes to a stream.
+    pub(crate) fn creates_stream_query(&self) -> bool {
+        matches!(
+            self.command,
+            Command::Statement(Statement::CreateStreamAs { .. } | Statement::InsertSelect { .. })
+        )
+    }
+
+    /// Runs the statement on the node that must run it, and writes the audit log.
+    ///
+    /// # Errors
+    /// The statement's error, with its class on whichever node it ran. [`Class::WrongServer`] if the owner of its target is silent
+    /// or changing: nothing was applied then.
+    pub(crate) async fn run(self, call: &Call, options: Options) -> Result<Outcome> {
+        if self.has_parameters && !self.takes_parameters() {
+            return Err(ServerError::new(
+                Class::InvalidSqlStatement,
+                "this kind of statement takes no parameters",
+            ));
+        }
+        let Prepared { node, sql, namespace, command, context, .. } = self;
+        let entry = Entry::begin(&node, audit::change(&command, &sql));
+        let read = ReadOrigin::new(call, options.read_deadline);
+        let outcome = match command {
+            Command::Statement(Statement::Select { query, emits: true, options }) => {
+                Box::pin(Changes::open(&node, &query, &context, &options))
+                    .await
+                    .map(Box::new)
+                    .map(Outcome::Changes)
+            }
+            Command::Statement(Statement::Select { query, .. }) => {
+                let selection = Selection { sql, query, context, namespace };
+                selection.open(&node, &read, options.streams).await.map(Box::new).map(Outcome::Rows)
+            }
+            command => {
+                let is_read = reads_catalog(&command);
+                let reply = Box::pin(owner::run(&node, call, command, &sql, &context));
+                // The general error for an expired deadline says that a change may have been applied.
+                let reply = if is_read { read.await_store(reply).await } else { reply.await };
+                reply.map(Outcome::Reply)
+            }
+        };
+        entry.finish(call, &outcome);
+        outcome
+    }
+}
+
+fn reads_catalog(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Statement(Statement::Show(_))
+            | Command::Describe(..)
+            | Command::Catalog(CatalogCommand::ShowCreate(..))
+    )
+}
+
+/// Runs one step of a larger change like a statement of the caller. The future is boxed, because statements call this.
+///
+/// # Errors
+/// The statement's error. An unreachable owner is [`Class::ServerNotAvailable`], because no other node would serve the change better.
+pub(super) fn run_step(node: &Access, sql: String) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let statement = Prepared::with_defaults(node, &sql, "").await?;
+        match statement.run(&Call::default(), Options::default()).await {
+            Err(error) if error.class() == Some(Class::WrongServer) => {
+                Err(ServerError::new(Class::ServerNotAvailable, error.detail()))
+            }
+            outcome => outcome.map(drop),
+        }
+    })
+}
