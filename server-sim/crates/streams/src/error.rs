@@ -275,9 +275,9 @@ impl ServerError {
     /// Reverses [`ServerError::to_wire`]. The message of an unknown class stays as it is, so it can be passed on.
     pub fn from_wire(status: Code, message: &str) -> Self {
         let classified = ErrorBody::parse(message).and_then(|body| {
-            let sent = (status, body.code()?, body.message.as_str());
+            let sent = (status, body.error, body.message.as_str());
             let class =
-                Class::ALL.iter().find(|class| (class.status(), class.code(), class.message()) == sent)?;
+                Class::ALL.iter().find(|class| (class.status(), class.number(), class.message()) == sent)?;
             Some(ServerError::new(*class, body.extra))
         });
         classified.unwrap_or_else(|| ServerError::plain(status, message))
