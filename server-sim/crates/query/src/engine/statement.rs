@@ -2,6 +2,7 @@
 
 use super::step::Output;
 use hstream_records::internal::{ColumnChange, Schema};
+use hstreamdb_proto::management::AlterStreamRequest;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -179,19 +180,23 @@ pub enum Command {
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
 pub enum CatalogCommand {
-    /// `CREATE STREAM [IF NOT EXISTS] name (columns) WITH (…)`.
-    CreateDeclaredStream {
+    /// `CREATE STREAM [IF NOT EXISTS] name` with columns or an idempotency window.
+    CreateStream {
         /// Name of the stream.
         name: String,
         /// The columns.
-        schema: Arc<Schema>,
+        schema: Option<Arc<Schema>>,
         /// The `WITH` options.
         options: Options,
         /// `RETENTION_BYTES`; 0 is unlimited.
         retention_bytes: Option<u64>,
+        /// `IDEMPOTENCY_WINDOW`, in seconds.
+        idempotency_window_secs: Option<u32>,
         /// Whether to leave an existing stream unchanged instead of failing.
         if_not_exists: bool,
     },
+    /// [`Command::AlterStream`] with `IDEMPOTENCY_WINDOW`.
+    AlterStream(AlterStreamRequest),
     /// `ALTER STREAM name ADD COLUMN …` and the like, with the changes in order.
     AlterColumns(String, Vec<ColumnChange>),
     /// `DESCRIBE SELECT …`.

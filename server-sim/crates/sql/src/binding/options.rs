@@ -9,6 +9,9 @@ use crate::syntax::ast::Setting;
 use crate::syntax::suggest::{listed, nearest};
 use crate::values::Value;
 use hstream_query::engine::{Command, Options, SqlError};
+use hstream_query::internal::CatalogCommand;
+use hstreamdb_proto::annotations::MAX_WINDOW_SECS;
+use hstreamdb_proto::management::AlterStreamRequest;
 use hstreamdb_proto::parse::size;
 use sqlparser::ast::Expr;
 use std::time::Duration;
@@ -39,8 +42,16 @@ pub(super) struct Configurable<'q> {
     pub(super) shared: Option<&'q mut TimeOptions>,
 }
 
-pub(super) fn is_size_limit(setting: &Setting) -> bool {
-    setting.name.eq_ignore_ascii_case("RETENTION_BYTES")
+/// The settings of a stream that `ALTER STREAM` can change. `UNLIMITED` is 0.
+pub(super) struct Limits {
+    pub(super) duration_secs: Option<u32>,
+    pub(super) retention_bytes: Option<u64>,
+    pub(super) idempotency_window_secs: Option<u32>,
+}
+
+/// Whether an option is for streams, and not for the queries that create one.
+pub(super) fn is_stream_only(setting: &Setting) -> bool {
+    ["RETENTION_BYTES", "IDEMPOTENCY_WINDOW"].iter().any(|name| setting.name.eq_ignore_ascii_case(name))
 }
 
 /// Whether an option is `DURATION = UNLIMITED`.
@@ -59,10 +70,11 @@ impl Binder<'_> {
         for setting in settings {
             let (name, at) = (setting.name.to_ascii_uppercase(), setting.value.tokens.start);
             let known = if self.rules.standard_syntax { &OPTIONS[..] } else { &OPTIONS[..8] };
-            if is_size_limit(setting) {
-                let message = "RETENTION_BYTES is not an option of a query: give it to a CREATE STREAM without AS, or to \
-                               ALTER STREAM";
-                return Err(self.error(setting.at, message));
+            if is_stream_only(setting) {
+                let message = format!(
+                    "{name} is not an option of a query: give it to a CREATE STREAM without AS, or to ALTER STREAM"
+                );
+                return Err(self.error(setting.at, &message));
             }
             if name == HOLD_RECORDS {
                 let message =
@@ -114,13 +126,20 @@ impl Binder<'_> {
 
     /// Binds `ALTER STREAM`.
     pub(super) fn alter_stream(&mut self, name: String, settings: &[Setting]) -> Result<Command, SqlError> {
-        let (duration_secs, retention_bytes) = self.limits(settings)?;
-        Ok(Command::AlterStream { name, duration_secs, retention_bytes })
+        let Limits { duration_secs, retention_bytes, idempotency_window_secs } = self.limits(settings)?;
+        Ok(match idempotency_window_secs {
+            None => Command::AlterStream { name, duration_secs, retention_bytes },
+            Some(_) => Command::Catalog(CatalogCommand::AlterStream(AlterStreamRequest {
+                stream_name: name,
+                backlog_duration_secs: duration_secs,
+                retention_bytes,
+                idempotency_window_secs,
+            })),
+        })
     }
 
-    /// Binds `DURATION` to seconds and `RETENTION_BYTES` to bytes. The value `UNLIMITED` is 0.
-    pub(super) fn limits(&mut self, settings: &[Setting]) -> Result<(Option<u32>, Option<u64>), SqlError> {
-        let (mut duration_secs, mut retention_bytes) = (None, None);
+    pub(super) fn limits(&mut self, settings: &[Setting]) -> Result<Limits, SqlError> {
+        let (mut duration_secs, mut retention_bytes, mut idempotency_window_secs) = (None, None, None);
         for setting in settings {
             let is_unlimited = matches!(&setting.value.expr, Expr::Identifier(word) if word.value.eq_ignore_ascii_case("UNLIMITED"));
             match setting.name.to_ascii_uppercase().as_str() {
@@ -130,6 +149,10 @@ impl Binder<'_> {
                 "RETENTION_BYTES" if retention_bytes.is_some() => {
                     return Err(self.error(setting.at, "RETENTION_BYTES is given twice"));
                 }
+                "IDEMPOTENCY_WINDOW" if idempotency_window_secs.is_some() => {
+                    return Err(self.error(setting.at, "IDEMPOTENCY_WINDOW is given twice"));
+                }
+                "IDEMPOTENCY_WINDOW" => idempotency_window_secs = Some(self.idempotency_window(setting)?),
                 "DURATION" if is_unlimited => duration_secs = Some(0),
                 "DURATION" => {
                     let settings = std::slice::from_ref(setting);
@@ -147,12 +170,24 @@ impl Binder<'_> {
                     ));
                 }
                 other => {
-                    let text = format!("{other} cannot be changed: expected DURATION or RETENTION_BYTES");
+                    let text = format!(
+                        "{other} cannot be changed: expected DURATION, RETENTION_BYTES or IDEMPOTENCY_WINDOW"
+                    );
                     return Err(self.error(setting.at, &text));
                 }
             }
         }
-        Ok((duration_secs, retention_bytes))
+        Ok(Limits { duration_secs, retention_bytes, idempotency_window_secs })
+    }
+
+    /// An interval, rounded up to seconds.
+    fn idempotency_window(&mut self, setting: &Setting) -> Result<u32, SqlError> {
+        let at = setting.value.tokens.start;
+        let micros = u64::try_from(self.duration(at, &setting.value.expr)?.length_micros()).unwrap_or(0);
+        match u32::try_from(micros.div_ceil(1_000_000)) {
+            Ok(secs @ 1..=MAX_WINDOW_SECS) => Ok(secs),
+            _ => Err(self.error(at, "IDEMPOTENCY_WINDOW must be from 1 second to 7 days")),
+        }
     }
 
     /// A positive number of bytes, or a text such as `'10GB'`.

@@ -1,6 +1,6 @@
 //! Binds statements to the commands of the engine interface.
 
-use super::options::{Configurable, is_size_limit, is_unlimited_time};
+use super::options::{Configurable, Limits, is_stream_only, is_unlimited_time};
 use super::purpose::Purpose;
 use super::scope::Binder;
 use crate::logical::query::{Blocks, VIEW_NEEDS_GROUPS};
@@ -98,10 +98,11 @@ impl Binder<'_> {
         let (columns, if_not_exists) = (create.columns.take(), create.if_not_exists);
         let schema = columns.map(|columns| self.declaration(&columns, SchemaKind::Stream)).transpose()?;
         let is_limit = |setting: &mut Setting| {
-            is_size_limit(setting) || (self.rules.standard_syntax && is_unlimited_time(setting))
+            is_stream_only(setting) || (self.rules.standard_syntax && is_unlimited_time(setting))
         };
         let limits: Vec<Setting> = create.options.extract_if(.., is_limit).collect();
-        let (unlimited_time, retention_bytes) = self.limits(&limits)?;
+        let Limits { duration_secs: unlimited_time, retention_bytes, idempotency_window_secs } =
+            self.limits(&limits)?;
         let (name, mut options) = match self.create(create)? {
             Statement::CreateStream { name, options } => (name, options),
             other => return Ok(Command::Statement(other)),
@@ -109,19 +110,22 @@ impl Binder<'_> {
         if unlimited_time.is_some() && options.duration.replace(Duration::ZERO).is_some() {
             return Err(self.error(limits.first().map_or(0, |limit| limit.at), "DURATION is given twice"));
         }
-        Ok(match (schema.map(Arc::new), retention_bytes) {
-            (Some(schema), _) => Command::Catalog(CatalogCommand::CreateDeclaredStream {
-                name,
-                schema,
-                options,
-                retention_bytes,
-                if_not_exists,
-            }),
-            (None, Some(retention_bytes)) => {
+        Ok(match retention_bytes {
+            _ if schema.is_some() || idempotency_window_secs.is_some() => {
+                Command::Catalog(CatalogCommand::CreateStream {
+                    name,
+                    schema: schema.map(Arc::new),
+                    options,
+                    retention_bytes,
+                    idempotency_window_secs,
+                    if_not_exists,
+                })
+            }
+            Some(retention_bytes) => {
                 Command::CreateLimitedStream { name, options, retention_bytes, if_not_exists }
             }
-            (None, None) if if_not_exists => Command::IfNotExists(Statement::CreateStream { name, options }),
-            (None, None) => Command::Statement(Statement::CreateStream { name, options }),
+            None if if_not_exists => Command::IfNotExists(Statement::CreateStream { name, options }),
+            None => Command::Statement(Statement::CreateStream { name, options }),
         })
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 fn declared(columns: &str) -> Arc<Schema> {
     match statement(&format!("CREATE STREAM s {columns}"), &Context::new(Dialect::STANDARD)) {
-        Ok(Command::Catalog(CatalogCommand::CreateDeclaredStream { schema, .. })) => schema,
+        Ok(Command::Catalog(CatalogCommand::CreateStream { schema: Some(schema), .. })) => schema,
         other => panic!("{columns}: {other:?}"),
     }
 }

@@ -200,6 +200,7 @@ fn the_limits_of_a_stream_are_changed() {
         assert_eq!(parse(options).unwrap(), expected, "{options}");
     }
     for (options, reason) in [
+        ("IDEMPOTENCY_WINDOW = INTERVAL 8 DAY", "from 1 second to 7 days"),
         ("RETENTION_BYTES = -1", "must be a positive integer"),
         ("RETENTION_BYTES = '10.000'", "must be a positive integer"),
         ("RETENTION_BYTES = 'much'", "such as '10GB'"),

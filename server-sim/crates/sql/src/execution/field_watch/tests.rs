@@ -38,7 +38,7 @@ fn warnings(text: &str) -> Vec<String> {
 /// Returns a context in which a stream has these columns.
 fn declaring(stream: &str, columns: &str) -> Context {
     let mut context = Context::new(Dialect::STANDARD);
-    let Ok(Command::Catalog(CatalogCommand::CreateDeclaredStream { schema, .. })) =
+    let Ok(Command::Catalog(CatalogCommand::CreateStream { schema: Some(schema), .. })) =
         Sql.parse(&format!("CREATE STREAM {stream} ({columns})"), &context)
     else {
         panic!("{columns}")
