@@ -23,7 +23,8 @@ pub(super) fn change(command: &Command, sql: &str) -> Option<Change> {
 /// `CASCADE` also logs each statement that drops a dependent.
 fn of_catalog(command: &CatalogCommand) -> Option<Change> {
     Some(match command {
-        CatalogCommand::CreateDeclaredStream { name, .. } => Change::new("create_stream", name),
+        CatalogCommand::CreateStream { name, .. } => Change::new("create_stream", name),
+        CatalogCommand::AlterStream(request) => Change::new("alter_stream", &request.stream_name),
         CatalogCommand::AlterColumns(name, _) => Change::new("alter_stream", name),
         CatalogCommand::DropCascade { kind: Kind::Stream, name, .. } => Change::new("delete_stream", name),
         CatalogCommand::DropCascade { name, .. } => Change::new("delete_view", name),

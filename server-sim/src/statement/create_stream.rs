@@ -21,6 +21,7 @@ pub(super) async fn create_stream(
     name: String,
     options: &Options,
     retention_bytes: Option<u64>,
+    idempotency_window_secs: Option<u32>,
     schema: Option<Arc<Schema>>,
     if_not_exists: bool,
 ) -> Result<Reply> {
@@ -31,7 +32,7 @@ pub(super) async fn create_stream(
             .map(|kept| u32::try_from(kept.as_secs().max(u64::from(!kept.is_zero()))).unwrap_or(u32::MAX)),
         shard_count: options.shards,
         retention_bytes,
-        idempotency_window_secs: None,
+        idempotency_window_secs,
     };
     let request = CreateLimitedStreamRequest {
         stream_name: name.clone(),
@@ -39,7 +40,7 @@ pub(super) async fn create_stream(
         backlog_duration_secs: chosen.backlog_duration_secs.unwrap_or(DEFAULT_RETENTION_SECS),
         shard_count: chosen.shard_count.unwrap_or(1),
         retention_bytes: retention_bytes.unwrap_or(0),
-        idempotency_window_secs: None,
+        idempotency_window_secs,
     };
     let namesake = queries(node)?.check_stream_name(node.caller(), &name)?;
     match stream::create_declared(node, request, schema.clone()).await {
@@ -57,7 +58,7 @@ pub(super) async fn create_stream(
             let settings = match chosen.compare(
                 &stream::describe(&existing),
                 streams.retention_bytes(&existing),
-                None,
+                Some(streams.idempotency_window_secs(&existing)),
             ) {
                 // Released programs rely on the statement succeeding.
                 Comparison::Differs(text) | Comparison::Conflicts(text) => Some(text),

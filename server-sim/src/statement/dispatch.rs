@@ -28,18 +28,30 @@ pub(super) async fn run(
     match command {
         Command::Statement(statement) => run_statement(node, call, statement, text, context).await,
         Command::IfNotExists(Statement::CreateStream { name, options }) => {
-            create_stream(node, name, &options, None, None, true).await
+            create_stream(node, name, &options, None, None, None, true).await
         }
         Command::CreateLimitedStream { name, options, retention_bytes, if_not_exists } => {
-            create_stream(node, name, &options, Some(retention_bytes), None, if_not_exists).await
+            create_stream(node, name, &options, Some(retention_bytes), None, None, if_not_exists).await
         }
-        Command::Catalog(CatalogCommand::CreateDeclaredStream {
+        Command::Catalog(CatalogCommand::CreateStream {
             name,
             schema,
             options,
             retention_bytes,
+            idempotency_window_secs,
             if_not_exists,
-        }) => create_stream(node, name, &options, retention_bytes, Some(schema), if_not_exists).await,
+        }) => {
+            create_stream(
+                node,
+                name,
+                &options,
+                retention_bytes,
+                idempotency_window_secs,
+                schema,
+                if_not_exists,
+            )
+            .await
+        }
         Command::Catalog(CatalogCommand::AlterColumns(name, changes)) => {
             columns::alter_columns(node, &name, &changes).await
         }
@@ -64,6 +76,7 @@ pub(super) async fn run(
             hold::set_hold(node, kind, name, holds_records).await
         }
         Command::ShowFunctions => catalog::functions(node),
+        Command::Catalog(CatalogCommand::AlterStream(request)) => alter_stream(node, request).await,
         Command::AlterStream { name, duration_secs, retention_bytes } => {
             alter_stream(
                 node,
@@ -90,7 +103,7 @@ async fn run_statement(
     let done = |outcome: Result<()>| outcome.map(|()| Reply::default());
     match statement {
         Statement::CreateStream { name, options } => {
-            create_stream(node, name, &options, None, None, false).await
+            create_stream(node, name, &options, None, None, None, false).await
         }
         Statement::CreateStreamAs { .. } | Statement::InsertSelect { .. } | Statement::CreateView { .. } => {
             create_query(node, &statement, text, context).await

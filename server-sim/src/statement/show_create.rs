@@ -6,7 +6,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use crate::query::Definition;
-use crate::stream::check_name;
+use crate::stream::{Stream, Streams, check_name};
 use hstream_query::engine::Kind;
 use hstream_query::internal::quoted_name;
 use hstreamdb_proto::parse::sql::code;
@@ -55,9 +55,9 @@ async fn of_stream(node: &Access, name: &str) -> Result<Reply> {
         return Ok(reply);
     }
     let columns = schema.map(|schema| format!(" {}", schema.column_list())).unwrap_or_default();
-    let size_limit = size_limit(streams.retention_bytes(&stream));
+    let further = further_options(streams, &stream);
     Ok(statement(format!(
-        "CREATE STREAM {}{columns} WITH (SHARDS = {}, REPLICATE = {}, DURATION = {}{size_limit});",
+        "CREATE STREAM {}{columns} WITH (SHARDS = {}, REPLICATE = {}, DURATION = {}{further});",
         quoted_name(name),
         stream.shards.len(),
         stream.replication_factor,
@@ -71,19 +71,24 @@ fn duration(secs: u32) -> String {
     if secs == 0 { "UNLIMITED".to_owned() } else { format!("INTERVAL {} {unit}", secs / length) }
 }
 
-fn size_limit(bytes: u64) -> String {
-    if bytes == 0 { String::new() } else { format!(", RETENTION_BYTES = {bytes}") }
+/// Returns the options that a stream has only if they were set, each after a comma.
+fn further_options(streams: &Streams, stream: &Stream) -> String {
+    let bytes = Some(streams.retention_bytes(stream)).filter(|bytes| *bytes > 0);
+    let size_limit = bytes.map(|bytes| format!(", RETENTION_BYTES = {bytes}"));
+    let window =
+        streams.chosen_window_secs(stream).map(|secs| format!(", IDEMPOTENCY_WINDOW = {}", duration(secs)));
+    size_limit.into_iter().chain(window).collect()
 }
 
-/// Returns the statement that gives the stream of a table or a query its current retention, if that has changed.
-fn changed_retention(node: &Access, query: &Definition) -> Option<String> {
+/// Returns the statement that gives the stream of a table or a query its current settings, if they have changed.
+fn changed_settings(node: &Access, query: &Definition) -> Option<String> {
     let (id, secs) = query.created_stream(&**queries(node).ok()?.context().engine().ok()?)?;
     let streams = &node.as_server().streams;
     let stream = streams.by_id(id).filter(|stream| !stream.archived)?;
-    let bytes = streams.retention_bytes(&stream);
-    ((stream.backlog_secs, bytes) != (secs, 0)).then(|| {
+    let further = further_options(streams, &stream);
+    (stream.backlog_secs != secs || !further.is_empty()).then(|| {
         let (name, duration) = (quoted_name(&stream.name), duration(stream.backlog_secs));
-        format!("ALTER STREAM {name} SET (DURATION = {duration}{});", size_limit(bytes))
+        format!("ALTER STREAM {name} SET (DURATION = {duration}{further});")
     })
 }
 
@@ -97,7 +102,7 @@ fn of_query(node: &Access, query: &Definition) -> Result<Reply> {
     let dialect = queries.dialect_option(&context);
     let hold = if query.holds_records { " WITH (HOLD_RECORDS = TRUE)" } else { "" };
     let mut reply = statement(format!("{sql}{hold}{dialect};"));
-    reply.values.extend(changed_retention(node, query).map(Value::from));
+    reply.values.extend(changed_settings(node, query).map(Value::from));
     if !context.parameters.is_empty() {
         reply.warnings.push(format!("the statement ran with the parameters {}", context.parameters));
     }

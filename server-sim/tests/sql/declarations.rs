@@ -264,6 +264,23 @@ async fn columns_and_values_reach_only_the_tokens_with_the_right() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn show_create_keeps_the_idempotency_window() {
+    let server = Server::start("");
+    let client = server.client(ADMIN).await;
+    let create = "CREATE STREAM s WITH (IDEMPOTENCY_WINDOW = INTERVAL 1 HOUR);";
+    let alter = "ALTER STREAM t SET (IDEMPOTENCY_WINDOW = INTERVAL 90 SECOND);";
+    rows(&client, &[create, "CREATE STREAM t AS SELECT * FROM s;", alter]).await;
+    let other = "CREATE STREAM IF NOT EXISTS s WITH (IDEMPOTENCY_WINDOW = INTERVAL 2 HOUR);";
+    assert!(rows(&client, &[other]).await.to_string().contains("idempotency_window_secs"));
+    for (name, secs) in [("t", 90), ("s", 3600)] {
+        let shown = rows(&client, &[&format!("SHOW CREATE STREAM {name};")]).await;
+        rows(&client, &[&format!("DROP STREAM {name} CASCADE;")]).await;
+        rows(&client, &texts(&shown, "create_statement")).await;
+        assert_eq!(client.stream_storage(name).await.unwrap().idempotency_window_secs, Some(secs));
+    }
+}
+
 mod embedded {
     use super::*;
 
