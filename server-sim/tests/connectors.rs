@@ -31,6 +31,7 @@ mod connectors {
     mod reruns;
     mod restoring;
     mod secrets;
+    mod silent_node;
     mod sink_holds;
     mod sink_resets;
     mod sources;

@@ -57,6 +57,10 @@ async fn start(options: ServerOptions) -> ServerProcess {
 impl Cluster {
     /// Starts nodes 1, 2, … with these programs and short leases, and a client of all of them.
     pub async fn start(nodes: &[AllowedPrograms]) -> Cluster {
+        Cluster::with_lease(nodes, "3000").await
+    }
+
+    pub async fn with_lease(nodes: &[AllowedPrograms], lease_ms: &str) -> Cluster {
         let folder = tempfile::tempdir().expect("a folder");
         let nats = Nats::start(NatsOptions::for_nodes()).expect("a NATS server");
         let internal: Vec<u16> = nodes.iter().map(|_| free_port()).collect();
@@ -69,7 +73,7 @@ impl Cluster {
             (options.port, options.internal_port) = (free_port(), internal[at]);
             options.log = Some(folder.path().join(format!("node-{id}.log")));
             options.flags = flags(nodes[at], &folder.path().join(format!("tasks-{id}")));
-            let more = ["--server-id", &id, "--seed-nodes", &seeds, "--auto-init", "--lease-ms", "3000"];
+            let more = ["--server-id", &id, "--seed-nodes", &seeds, "--auto-init", "--lease-ms", lease_ms];
             options.flags.extend(more.map(str::to_owned));
             options
         };
@@ -98,7 +102,7 @@ impl Cluster {
     }
 
     /// Looks up a connector's node through node `asked`.
-    async fn looked_up(&self, asked: usize, name: &str) -> usize {
+    pub async fn looked_up(&self, asked: usize, name: &str) -> usize {
         let request =
             LookupResourceRequest { res_type: ResourceType::ResConnector as i32, res_id: name.into() };
         let named = self.wire(asked).await.lookup_resource(request).await.expect("there is one");
