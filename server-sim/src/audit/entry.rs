@@ -11,6 +11,9 @@ use hstreamdb_proto::error_body::ErrorBody;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Response, Status};
 
+/// The target of the lines. It stays the same in all releases, because log pipelines select by it.
+const TARGET: &str = "hstream_server::api::audit::entry";
+
 /// A call in progress. It is logged as cancelled if it is dropped before its end, although its change may continue.
 #[derive(Debug, Default)]
 #[must_use = "dropping it logs the call as cancelled"]
@@ -84,6 +87,6 @@ impl Call {
         let parameters = self.change.parameters(outcome == Code::Ok);
         let (token, client) =
             (caller.name(), caller.address().map(|address| address.to_string()).unwrap_or_default());
-        tracing::info!(token, %operation, resource, ?outcome, %parameters, client, "audit");
+        tracing::info!(target: TARGET, token, %operation, resource, ?outcome, %parameters, client, "audit");
     }
 }
