@@ -11,7 +11,6 @@ use crate::error::{Class, ServerError};
 use crate::node_state::context::NodeContext;
 use hstream_query::engine::Dialect;
 use hstream_streams::status::status;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use tonic::metadata::{BinaryMetadataValue, MetadataMap};
 use tonic::service::Interceptor;
@@ -31,26 +30,20 @@ const AUTHORIZATION: &str = "authorization";
 pub(crate) fn attach_identity(
     node: &NodeContext,
     to: NodeId,
-    internal: SocketAddr,
     caller: &Principal,
     keys: &mut MetadataMap,
 ) -> Result<(), String> {
     let unknown = || "this node does not see its lease in the store yet".to_owned();
-    let (address, key) = node.ownership.process(to).ok_or_else(unknown)?;
+    let (_, key) = node.ownership.process(to).ok_or_else(unknown)?;
+    let key = key.ok_or("its release is too old for this cluster")?;
     match default_dialect(node, keys) {
         Some(Dialect(dialect)) => keys.insert(SQL_DIALECT, dialect.into()),
         None => keys.remove(SQL_DIALECT),
     };
-    match key {
-        Some(key) => {
-            keys.remove(AUTHORIZATION);
-            keys.insert_bin(CALLER, encode(&key, to, caller));
-            client_address::attach(keys, &key, caller.address());
-            Ok(())
-        }
-        None if address == internal.to_string() => Ok(()),
-        None => Err(format!("the store has another address of it, {address}")),
-    }
+    keys.remove(AUTHORIZATION);
+    keys.insert_bin(CALLER, encode(&key, to, caller));
+    client_address::attach(keys, &key, caller.address());
+    Ok(())
 }
 
 /// Returns whether another node has forwarded the call. This does not verify the identity.

@@ -143,7 +143,7 @@ impl Peer {
     /// The reason why the peer is unreachable, as a sentence.
     pub(crate) fn identity_metadata(&self, origin: &Origin) -> Result<MetadataMap, String> {
         let mut keys = origin.forwarded_metadata();
-        attach_identity(&self.node, self.id, self.internal, self.node.caller(), &mut keys)
+        attach_identity(&self.node, self.id, self.node.caller(), &mut keys)
             .map_err(|why| self.unreachable_reason(&why))?;
         Ok(keys)
     }

@@ -97,7 +97,7 @@ pub(super) async fn fetch_report(
     let mut request = Request::new(question);
     // Fetch with full rights: all users share the result, and each view filters it.
     let server = Principal::new("console", Rights::ALL);
-    attach_identity(node, member.id, member.internal, &server, request.metadata_mut())?;
+    attach_identity(node, member.id, &server, request.metadata_mut())?;
     let mut client = StatisticsClient::new(channel).max_decoding_message_size(MAX_REPORT_BYTES);
     match timeout(NODE_TIMEOUT, client.get_node_statistics(request)).await {
         Ok(Ok(statistics)) => Ok(statistics.into_inner()),
