@@ -6,6 +6,7 @@ use crate::{
     caller::Caller,
     cancel_safe::{self, PendingBatches},
     codec::Codec,
+    consumer_slot::ConsumerSlot,
     durations::{self, Seconds},
     errors, exit,
     fork_guard::ForkGuard,
@@ -34,9 +35,6 @@ const NOTHING_TO_STOP: StopReport = StopReport { unsent_acks: 0, clean: true, un
 
 /// A span's name, a stream's name, and a host with its port.
 type Origin = (String, Option<String>, Option<(String, u16)>);
-
-/// A consumer of the core, or its builder before the start.
-pub type ConsumerSlot = LazyHandle<ConsumerBuilder, CancelSafe<CoreConsumer>>;
 
 /// Base class of `Consumer` and `SyncConsumer`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Consumer")]

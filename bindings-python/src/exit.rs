@@ -1,6 +1,6 @@
 //! Hooks for interpreter exit and `fork`.
 
-use crate::{child_exit, consumer::ConsumerSlot, gate, lock::lock, logs, runtime, unseen};
+use crate::{child_exit, consumer_slot::ConsumerSlot, gate, lock::lock, logs, runtime, unseen};
 use hstreamdb::bindings::handlers::leave_at_exit;
 use pyo3::prelude::*;
 use std::{

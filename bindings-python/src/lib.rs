@@ -16,6 +16,7 @@ mod classes;
 mod client;
 mod codec;
 mod consumer;
+mod consumer_slot;
 mod dict_decoder;
 mod dict_encoder;
 mod durations;

@@ -1,6 +1,6 @@
 //! Detects binary inputs, such as compressed files and spreadsheets.
 
-use super::record_mapping::Format;
+use super::format::Format;
 use std::path::Path;
 
 /// Number of leading bytes needed to identify a format.

@@ -1,6 +1,6 @@
 //! Applies the declared columns of the stream to the input.
 
-use super::record_mapping::Format;
+use super::format::Format;
 use anyhow::Result;
 use hstreamdb::bindings::declared::{
     FitOptions, Fitter, InputKind, Misfit, MisfitLog, OnMisfit, Target, TargetLookup,

@@ -3,8 +3,9 @@
 use super::annotations::Annotations;
 use super::columns::Columns;
 use super::declared::Check;
+use super::format::Format;
 use super::outbox::{Chunk, Outbox};
-use super::record_mapping::{Format, InvalidInput, Key, MAX_LINE_BYTES, RecordMapping};
+use super::record_mapping::{InvalidInput, Key, MAX_LINE_BYTES, RecordMapping};
 use super::sample::Sampled;
 use super::{binary_formats, json, lines, rows, whole};
 use anyhow::{Context as _, Error, Result, bail};

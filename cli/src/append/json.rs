@@ -1,8 +1,9 @@
 //! Parses JSON input: one value per line, multi-line values, and arrays of objects.
 
+use super::format::Format;
 use super::object;
 use super::outbox::Outbox;
-use super::record_mapping::{Format, Key, MAX_LINE_BYTES, RecordMapping, undecodable};
+use super::record_mapping::{Key, MAX_LINE_BYTES, RecordMapping, undecodable};
 use anyhow::{Result, bail};
 use encoding_rs::Encoding;
 use hstreamdb::Record;

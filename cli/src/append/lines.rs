@@ -1,8 +1,9 @@
 //! Parses inputs with one record per line.
 
+use super::format::Format;
 use super::object;
 use super::outbox::Outbox;
-use super::record_mapping::{Format, Key, MAX_LINE_BYTES, RecordMapping, undecodable};
+use super::record_mapping::{Key, MAX_LINE_BYTES, RecordMapping, undecodable};
 use anyhow::Result;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;

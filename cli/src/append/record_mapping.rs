@@ -1,33 +1,14 @@
 //! Options that control how input is converted to records.
 
+use super::format::Format;
 use super::line_numbers::LineNumbers;
 use super::types::Typing;
-use clap::ValueEnum;
 use encoding_rs::Encoding;
 use std::fmt;
 use std::path::Path;
 
 /// Maximum size of a line or row. No server accepts a larger record.
 pub(super) const MAX_LINE_BYTES: u64 = 8 << 20;
-
-/// An input format.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Format {
-    /// One record per line
-    Lines,
-    /// JSON objects: one per line, spanning several lines, or in an array
-    #[value(alias = "jsonl", alias = "json")]
-    Ndjson,
-    /// JSON values that are stored as their text.
-    #[value(skip)]
-    Json,
-    /// A header line, then one record per row
-    Csv,
-    /// The output of `hstream read -o json`, including keys, attributes and due times
-    Records,
-    /// Each whole input as one record, with its bytes unchanged
-    File,
-}
 
 impl RecordMapping {
     /// Determines the format of the input with this path.
@@ -39,18 +20,6 @@ impl RecordMapping {
             // A line that starts with a key is not JSON.
             (None | Some(Format::Json), Key::Before(_)) => Format::Lines,
             (format, _) => format.unwrap_or(Format::Lines),
-        }
-    }
-}
-
-impl Format {
-    /// Determines the format from the file extension.
-    pub fn of(path: &Path) -> Option<Format> {
-        match path.extension()?.to_str()?.to_ascii_lowercase().as_str() {
-            "csv" | "tsv" => Some(Format::Csv),
-            "ndjson" | "jsonl" => Some(Format::Ndjson),
-            "json" => Some(Format::Json),
-            _ => None,
         }
     }
 }

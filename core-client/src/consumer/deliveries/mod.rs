@@ -18,6 +18,7 @@ mod failure_cost;
 mod gathering;
 mod identity;
 mod job_key;
+mod measurements;
 mod occupied;
 mod open_records;
 mod outcomes;

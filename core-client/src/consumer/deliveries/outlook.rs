@@ -3,6 +3,7 @@
 //! The server compares these times to find the consumer that would start a record first.
 
 use super::Deliveries;
+use super::measurements::elapsed;
 use super::pending_acks::runs_of;
 use super::reports::Kind;
 use super::sending::{Call, Message};
@@ -15,9 +16,6 @@ use tokio::time::Instant;
 const RESOLUTION: Duration = Duration::from_millis(50);
 /// The server moves no record that waits for less than this.
 const SHORT_WAIT: Duration = Duration::from_millis(200);
-/// The least time that jobs count until one has ended. Otherwise a new worker would seem quick, and attract the records
-/// of all others.
-const FIRST_JOB_TIME: Duration = Duration::from_secs(1);
 /// The mean time of a job covers about this many jobs per handler.
 const AVERAGED_JOBS: f64 = 8.0;
 /// After a recall, a consumer with long jobs runs one per handler before it prefetches again. If the next recall follows
@@ -26,46 +24,6 @@ const UNPREFETCHED_JOBS: usize = 16;
 /// The directives for the result of [`Deliveries::waiting_times`].
 const DIRECTIVES: [fn(u64) -> LeaseDirective; 3] =
     [LeaseDirective::LeadTime, LeaseDirective::HandlerWait, LeaseDirective::Waited];
-
-/// The measurements of one session.
-#[derive(Debug, Default)]
-pub(super) struct Outlook {
-    /// When the application last asked for records, and the number of jobs that it has had since.
-    asked: Option<(Instant, usize)>,
-    /// Decaying sums: the time of recent jobs, and their number.
-    busy_seconds: f64,
-    jobs: f64,
-    has_ended_job: bool,
-    /// Since when the oldest call has been waiting for its thread, as of the last tick.
-    queued_since: Option<Instant>,
-    /// When the first piece of the next batch arrived, and how long the last batch took from then.
-    receiving_since: Option<Instant>,
-    transfer_time: Duration,
-    /// The number of jobs to run before records are prefetched again.
-    unprefetched_jobs: usize,
-    /// A recall within this many jobs follows the last one at once.
-    trial_jobs: usize,
-    reported: Option<[Duration; 3]>,
-}
-
-impl Outlook {
-    pub fn piece_arrived(&mut self, now: Instant) {
-        self.receiving_since.get_or_insert(now);
-    }
-
-    pub fn batch_arrived(&mut self, now: Instant) {
-        self.transfer_time = elapsed(self.receiving_since.take(), now);
-    }
-
-    fn job_time(&self) -> Duration {
-        let mean = Duration::try_from_secs_f64(self.busy_seconds / self.jobs).unwrap_or_default();
-        if self.jobs > 0.0 && !self.has_ended_job { mean.max(FIRST_JOB_TIME) } else { mean }
-    }
-}
-
-fn elapsed(since: Option<Instant>, now: Instant) -> Duration {
-    since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
-}
 
 impl Deliveries {
     /// Returns the current session, if the server may move its records.

@@ -1,7 +1,7 @@
 //! Builds the messages of a session: acknowledgements, reports, heartbeats and credit.
 
 use super::credit::{Credit, Pace, Space};
-use super::outlook::Outlook;
+use super::measurements::Outlook;
 use super::redelivery::RedeliveryTracker;
 use super::reports::Bundle;
 use super::transit::Transit;

@@ -4,7 +4,7 @@ use crate::dead_letters::dead_letter;
 use crate::engine::{Operator, Output, RowError, Rows, SqlError, Step};
 use crate::failure::{Failure, engine_failure};
 use crate::input::{Slice, StepInput};
-use crate::state_table::Positions;
+use crate::positions::Positions;
 use std::sync::{Arc, LazyLock};
 use tokio::sync::Semaphore;
 

@@ -4,7 +4,7 @@ use crate::engine::{Operator, RowError, ShardProgress, Step};
 use crate::failure::Failure;
 use crate::feed::Feed;
 use crate::memory::STEP_POOL;
-use crate::state_table::Positions;
+use crate::positions::Positions;
 use crate::step_size::StepSize;
 use crate::time_order::Fill;
 use crate::watermark::{IDLE_LAG_MS, Watermark};

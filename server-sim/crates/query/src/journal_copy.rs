@@ -2,8 +2,9 @@
 
 use crate::failure::Failure;
 use crate::journal::{Entry, Journal};
+use crate::positions::Positions;
 use crate::run::RunStart;
-use crate::state_table::{KeyKind, OFFSET_GUARD, Positions, StateTable};
+use crate::state_table::{KeyKind, OFFSET_GUARD, StateTable};
 use hstream_store::ShardId;
 
 /// Fences all earlier runs of a query, and copies its journal into the empty shard `to`. A later run can use either journal.

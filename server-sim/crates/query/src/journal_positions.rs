@@ -2,7 +2,8 @@
 
 use crate::failure::Failure;
 use crate::journal::Journal;
-use crate::state_table::{Positions, StateTable};
+use crate::positions::Positions;
+use crate::state_table::StateTable;
 use hstream_store::{LogStore, Lsn, ShardId};
 use std::sync::Arc;
 

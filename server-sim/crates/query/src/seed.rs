@@ -3,10 +3,11 @@
 use crate::engine::SqlError;
 use crate::failure::Failure;
 use crate::journal::{Change, Entry, Journal};
+use crate::positions::Positions;
 use crate::recovery::Restorer;
 use crate::restore::entries;
 use crate::run::RunStart;
-use crate::state_table::{KeyKind, Positions, state_prefix, stored_number, stored_position};
+use crate::state_table::{KeyKind, state_prefix, stored_number, stored_position};
 use crate::view_state::ViewState;
 use std::collections::BTreeMap;
 

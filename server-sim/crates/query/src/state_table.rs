@@ -3,15 +3,13 @@
 //! The journal records every change. Compaction rewrites one part of the table at a time, so that older entries can be trimmed.
 
 use crate::journal::{Change, Entry};
+use crate::positions::Positions;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use hstream_store::{Lsn, ShardId};
 use std::collections::BTreeMap;
 
 /// Number of parts into which the state is divided for compaction.
 pub const PARTS: u32 = 64;
-
-/// For each shard, the LSN of a batch and the index of a record in it.
-pub type Positions = BTreeMap<ShardId, (Lsn, u32)>;
 
 /// The first bytes of every [`state_prefix`]. No other state key starts with them.
 const PREFIX_MARK: [u8; 2] = [0xfe, 0xff];

@@ -1,7 +1,7 @@
 //! Progress and statistics of a query.
 
 use crate::engine::watcher::{Holdup, Warning};
-use crate::state_table::Positions;
+use crate::positions::Positions;
 use crate::watermark::IDLE_LAG_MS;
 use hstream_store::{Backoff, Lsn, ShardId};
 use parking_lot::{Mutex, MutexGuard};

@@ -2,7 +2,7 @@
 //!
 //! The keys then outlive a trim, and a node loads them without reading the records.
 
-use super::keyed_batch::KeyedBatch;
+use super::keyed_batch::{KeyPage, KeyedBatch};
 use super::scan::KeyScan;
 use crate::error::Result;
 use crate::stream::{Stream, Streams};
@@ -15,16 +15,6 @@ const MAX_PAGE_BYTES: usize = 256 << 10;
 const PAGE_OVERHEAD: usize = 16;
 /// Maximum number of batches copied from an index while appends wait for it.
 const MAX_COPIED_BATCHES: usize = 16;
-
-/// An entry of the key log.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct KeyPage {
-    /// This page and the earlier ones have all keys of the window up to this LSN.
-    #[prost(fixed64, tag = "1")]
-    pub(super) through: Lsn,
-    #[prost(message, repeated, tag = "2")]
-    pub(super) batches: Vec<KeyedBatch>,
-}
 
 impl Streams {
     /// Trims shards, and keeps the idempotency keys of the removed batches.

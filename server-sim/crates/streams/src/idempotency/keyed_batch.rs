@@ -26,6 +26,16 @@ pub(super) struct KeyedBatch {
     positions: Vec<u32>,
 }
 
+/// An entry of the key log.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct KeyPage {
+    /// This page and the earlier ones have all keys of the window up to this LSN.
+    #[prost(fixed64, tag = "1")]
+    pub(super) through: Lsn,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) batches: Vec<KeyedBatch>,
+}
+
 impl KeyedBatch {
     /// Returns the keys of a batch that has no LSN yet, if there are any.
     pub(super) fn new(annotations: &BatchAnnotations) -> Option<Self> {

@@ -1,7 +1,6 @@
 //! Reads the idempotency keys of a shard in log order, from its key log and from its batches.
 
-use super::key_log::KeyPage;
-use super::keyed_batch::KeyedBatch;
+use super::keyed_batch::{KeyPage, KeyedBatch};
 use crate::error::Result;
 use crate::stream::Streams;
 use hstream_store::memory::scaled;

@@ -81,6 +81,7 @@ mod snapshot;
 mod state;
 mod status;
 mod waiting_batches;
+mod wall_clock;
 mod window_memory;
 
 pub use create::NewSubscription;

@@ -6,7 +6,7 @@ use super::lane_limit::LaneLimit;
 use super::part::Part;
 use super::record_state::Stage;
 use super::schedule::StoredList;
-use super::state::WallClock;
+use super::wall_clock::WallClock;
 use crate::stream::due_times;
 use crate::stream::holds::removals::Reads;
 use hstream_store::{Lsn, StoredBatch};

@@ -30,7 +30,7 @@ pub(super) use attached::ConsumerSettings;
 pub(super) use progress::Progress;
 pub(super) use redelivery::Redelivery;
 pub(super) use settling::Sender;
-pub(super) use storage::{Restored, Start, UnsavedWindow, WallClock};
+pub(super) use storage::{Restored, Start, UnsavedWindow};
 
 use super::ConsumerId;
 use super::ack_window::{AckWindow, Change};
@@ -43,6 +43,7 @@ use super::queue_settings::QueueSettings;
 use super::ready_shards::ReadyShards;
 use super::record_state::{RecordState, Stage};
 use super::shard::{NewRecords, Shard};
+use super::wall_clock::WallClock;
 use super::window_memory::{NodeWindowMemory, WindowMemory};
 use crate::error::ServerError;
 use crate::stats::SubscriptionStats;

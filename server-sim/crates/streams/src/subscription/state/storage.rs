@@ -1,51 +1,17 @@
 //! Restores the state from the store, and selects what has to be stored.
 
 use super::State;
-use crate::stream::MAX_SCHEDULE_MS;
 use crate::subscription::leases::StoredLeases;
 use crate::subscription::part::{AckedAhead, Part};
 use crate::subscription::record_state::{RecordState, Stage};
 use crate::subscription::schedule::{ListUpdate, RestoredList, Schedule};
 use crate::subscription::shard::Shard;
 use crate::subscription::snapshot::{OpenRecords, Snapshot};
-use hstream_store::{Lsn, ShardId, now_ms};
-use hstreamdb_proto::directives::MAX_DELAY_MS;
-use std::time::Duration;
-use tokio::time::Instant;
+use crate::subscription::wall_clock::WallClock;
+use hstream_store::{Lsn, ShardId};
 
 /// A snapshot with more entries than this is not left in the store when it is obsolete.
 const MAX_OBSOLETE_PARTS: usize = 100;
-
-/// Converts between instants and milliseconds since the Unix epoch.
-#[derive(Debug, Clone, Copy)]
-pub(in crate::subscription) struct WallClock {
-    pub(in crate::subscription) instant: Instant,
-    pub(in crate::subscription) ms: u64,
-}
-
-impl WallClock {
-    /// Reads the system's clock. The result is never ahead of it.
-    pub(in crate::subscription) fn now() -> Self {
-        let ms = now_ms();
-        WallClock { instant: Instant::now(), ms }
-    }
-
-    /// Returns the instant at which a millisecond ends, or a past one.
-    pub(in crate::subscription) fn end_of(self, ms: u64) -> Instant {
-        self.instant
-            + Duration::from_millis(ms.saturating_add(1).saturating_sub(self.ms).min(MAX_SCHEDULE_MS))
-    }
-
-    pub(super) fn ms_at(self, at: Instant) -> u64 {
-        let elapsed = at.saturating_duration_since(self.instant).as_millis();
-        self.ms.saturating_add(u64::try_from(elapsed).unwrap_or(u64::MAX))
-    }
-
-    /// Returns `None` for a past time. The limit guards against a previous owner whose clock was far ahead.
-    fn instant_at(self, ms: u64) -> Option<Instant> {
-        (ms > self.ms).then(|| self.instant + Duration::from_millis((ms - self.ms).min(MAX_DELAY_MS)))
-    }
-}
 
 /// The position at which a shard resumes.
 #[derive(Debug, Clone, Default)]
