@@ -1,7 +1,7 @@
 //! The settings and state of one attached consumer.
 
-use super::outlook::Outlook;
 use super::retries::RetryPace;
+use super::waiting_times::Outlook;
 use crate::limits::Budget;
 use crate::subscription::outbox::Outbox;
 use hstream_store::ShardId;

@@ -23,6 +23,7 @@ mod stops;
 mod storage;
 mod temporary_shards;
 mod turns;
+mod waiting_times;
 mod waits;
 mod workloads;
 

@@ -5,6 +5,7 @@
 
 use super::State;
 use super::attached::Attached;
+use super::waiting_times::{MIN_GAIN, Outlook, SETTLING_TIME};
 use crate::subscription::ConsumerId;
 use hstreamdb_proto::directives::MAX_DELAY_MS;
 use hstreamdb_proto::leases::LeaseDirective;
@@ -12,65 +13,10 @@ use std::cmp::Reverse;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The least time that a move must save.
-const MIN_GAIN: Duration = Duration::from_millis(200);
-/// A shorter wait counts after this time plus the lead time. Until then, the consumer's next records may be on their
-/// way to it.
-const SETTLING_TIME: Duration = Duration::from_millis(100);
-/// That time is longer if records were sent, because they may queue on a shared link.
-const SUPPLIED_FACTOR: u32 = 3;
 /// Maximum wait for the effect of one recall before the next.
 const MAX_RECALL_PAUSE: Duration = Duration::from_secs(2);
 /// Minimum interval between two comparisons of the consumers.
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(50);
-
-/// The waiting times that a consumer has reported.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Outlook {
-    /// How long a further record would wait for a handler.
-    handler_wait: Duration,
-    /// The time from sending a record until an idle handler starts it.
-    lead_time: Duration,
-    /// How long its oldest unstarted record has waited.
-    waited: Duration,
-    /// A longer `handler_wait` that it had reported before, and when that ended.
-    settling: Option<(Duration, Instant)>,
-    /// Whether it was sent records since then.
-    pub(super) is_supplied: bool,
-    /// Until when it gets no records, because they could be those that it returns despite an idle handler.
-    returns_until: Option<Instant>,
-}
-
-impl Outlook {
-    /// Returns the outlook of a new consumer. Its idleness counts once its first records could have arrived.
-    fn unknown() -> Self {
-        Outlook { handler_wait: Duration::from_millis(MAX_DELAY_MS), ..Outlook::default() }
-    }
-
-    fn set_handler_wait(&mut self, wait: Duration, now: Instant) {
-        let earlier = std::mem::replace(&mut self.handler_wait, wait);
-        // The wait is repeated with each other time, such as the growing lead time of a slow transfer.
-        if wait != earlier {
-            self.is_supplied &= self.settling_at(now).is_some();
-            self.settling = (wait < earlier).then(|| self.settling_at(now).unwrap_or((earlier, now)));
-        }
-    }
-
-    fn settling_at(self, now: Instant) -> Option<(Duration, Instant)> {
-        let factor = if self.is_supplied { SUPPLIED_FACTOR } else { 1 };
-        self.settling.filter(|(_, since)| now < *since + factor * (SETTLING_TIME + self.lead_time))
-    }
-
-    /// Returns the time in which the consumer would start a record that is sent now.
-    fn start_delay(self, now: Instant) -> Duration {
-        self.lead_time + self.settling_at(now).map_or(self.handler_wait, |(wait, _)| wait)
-    }
-
-    /// Returns whether a record should rather go to a consumer with the start delay `elsewhere` than `wait` in this one.
-    fn is_too_long(self, wait: Duration, elsewhere: Option<Duration>) -> bool {
-        elsewhere.is_some_and(|delay| wait > MIN_GAIN + self.lead_time + 2 * delay)
-    }
-}
 
 /// The result of the last comparison of the consumers.
 #[derive(Debug, Default)]
