@@ -2,7 +2,6 @@
 
 use super::catalog::is_missing;
 use super::outcome::Reply;
-use super::prepared::run_step;
 use crate::auth::Right;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::io::ConnectorKind;
@@ -12,11 +11,15 @@ use crate::operations::query::queries;
 use crate::operations::stream;
 use crate::query::{Definition, Dependency};
 use crate::stream::{Stream, check_name};
+use futures::future::BoxFuture;
 use hstream_query::engine::Kind;
 use hstream_query::internal::quoted_name;
 use hstreamdb_proto::api::DeleteStreamRequest;
 use serde_json::{Value, json};
 use std::sync::Arc;
+
+/// Runs a statement as the caller, on the node that owns its target and with a line in the audit log.
+pub(super) type RunStep = for<'a> fn(&'a Access, String) -> BoxFuture<'a, Result<()>>;
 
 /// The resources that a statement drops.
 struct Cascade {
@@ -33,6 +36,7 @@ pub(super) async fn drop_cascade(
     (kind, name): (Kind, &str),
     if_exists: bool,
     statement: &str,
+    run_step: RunStep,
 ) -> Result<Reply> {
     let cascade = match Cascade::of(node, kind, name, statement).await {
         Err(error) if if_exists && is_missing(&error) => return Ok(Reply::default()),
@@ -45,7 +49,7 @@ pub(super) async fn drop_cascade(
             true => ("view", &query.result.name),
             false => ("query", &query.id),
         };
-        drop_query(node, query).await.map_err(|error| interrupted(error, &dropped))?;
+        drop_query(node, query, run_step).await.map_err(|error| interrupted(error, &dropped))?;
         dropped.push((kind, name));
     }
     if let Some(stream) = &cascade.stream {
@@ -147,7 +151,7 @@ impl Cascade {
     }
 }
 
-async fn drop_query(node: &Access, query: &Definition) -> Result<()> {
+async fn drop_query(node: &Access, query: &Definition, run_step: RunStep) -> Result<()> {
     if query.is_view {
         let kind = if query.is_table() { "TABLE" } else { "VIEW" };
         return run_step(node, format!("DROP {kind} {} IF EXISTS;", quoted_name(&query.result.name))).await;

@@ -1,10 +1,10 @@
-//! Maps each statement other than `SELECT` to its implementation on this node.
+//! Maps each statement other than `SELECT` and `DROP … CASCADE` to its implementation on this node.
 
 use super::catalog::{self, is_missing};
 use super::create_query::{create_if_missing, create_query};
 use super::create_stream::create_stream;
 use super::outcome::{Reply, unsupported};
-use super::{cascade, columns, hold, insert, show_create};
+use super::{columns, hold, insert, show_create};
 use crate::error::{Code, Result};
 use crate::node_state::access::Access;
 use crate::operations::query::{self, queries};
@@ -60,9 +60,6 @@ pub(super) async fn run(
         }
         Command::Catalog(CatalogCommand::ShowCreate(kind, name)) => {
             show_create::show_create(node, kind, &name).await
-        }
-        Command::Catalog(CatalogCommand::DropCascade { kind, name, if_exists }) => {
-            cascade::drop_cascade(node, (kind, &name), if_exists, text).await
         }
         Command::IfNotExists(statement) => create_if_missing(node, &statement, text, context).await,
         Command::InsertRows { stream, records } => insert::insert(node, &stream, &records, context).await,

@@ -3,7 +3,7 @@
 use super::changes::Changes;
 use super::outcome::{Outcome, OutcomeKind};
 use super::select::{ReadOrigin, Selection, Streams};
-use super::{audit, owner};
+use super::{audit, cascade, owner};
 use crate::audit::Entry;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
@@ -110,6 +110,10 @@ impl Prepared {
             Command::Statement(Statement::Select { query, .. }) => {
                 let selection = Selection { sql, query, context, namespace };
                 selection.open(&node, &read, options.streams).await.map(Box::new).map(Outcome::Rows)
+            }
+            Command::Catalog(CatalogCommand::DropCascade { kind, name, if_exists }) => {
+                let reply = cascade::drop_cascade(&node, (kind, &name), if_exists, &sql, run_step);
+                Box::pin(reply).await.map(Outcome::Reply)
             }
             command => {
                 let is_read = reads_catalog(&command);
