@@ -2,7 +2,7 @@
 
 use crate::support::{DEADLINE, Wire, cluster, wire};
 use hstream_query::engine::{Command, Context, Dialect, Engine, Operator, Query, SqlError};
-use hstream_query::internal::{Release, WithDefaultDialect};
+use hstream_query::internal::{FeatureNames, Release, WithDefaultDialect};
 use hstream_server::local_cluster::TestCluster;
 use hstream_sql::Sql;
 use hstream_testkit::eventually;
@@ -12,12 +12,13 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 const NEXT: Release = Release::new(Release::CURRENT.major + 1, 0);
+const FEATURE: &str = "a faster maximum";
 
-/// The SQL engine under another release number. It claims that `ABS` came with the next release.
+/// The SQL engine as the next release. It claims that `ABS` is new, and that it has a [`FEATURE`] for `MAX`.
 #[derive(Debug)]
-struct OfRelease(Release);
+struct NextRelease;
 
-impl Engine for OfRelease {
+impl Engine for NextRelease {
     fn version(&self) -> String {
         Sql.version()
     }
@@ -35,7 +36,15 @@ impl Engine for OfRelease {
     }
 
     fn release(&self) -> Release {
-        self.0
+        NEXT
+    }
+
+    fn features(&self) -> FeatureNames {
+        [FEATURE.to_owned()].into()
+    }
+
+    fn used_features(&self, query: &Query, context: &Context) -> Result<FeatureNames, SqlError> {
+        Ok(if query.text.contains("MAX") { context.features.clone() } else { FeatureNames::new() })
     }
 
     fn newest_function(&self, query: &Query, context: &Context) -> Option<(&'static str, Release)> {
@@ -121,34 +130,10 @@ async fn forwarded_statements_keep_the_dialect_of_the_called_node() {
 }
 
 #[tokio::test]
-async fn a_node_that_cannot_choose_a_dialect_gets_only_statements_with_one_meaning() {
-    let cluster = cluster(2).await;
-    let earlier = restart_with(&cluster, 2, Arc::new(OfRelease(Release::BASE))).await;
-    let node = restart_with(&cluster, 1, with_flag()).await;
-    accepted(&node, "CREATE STREAM s;").await;
-    let view = "v";
-    create_view(&earlier, view, "").await;
-    accepted(&node, &format!("SELECT e FROM {view} WHERE n > 1;")).await;
-    for sql in [
-        format!("SELECT e[0:2] AS e FROM {view};"),
-        format!("SELECT e FROM {view} WITH (DIALECT = 2);"),
-        format!("CREATE OR REPLACE VIEW {view} AS SELECT COUNT(*) AS n FROM s GROUP BY e;"),
-    ] {
-        let refusal = execute(&node, &sql).await.unwrap_err();
-        assert!(refusal.contains("node 2 must run this statement"), "{sql}: {refusal}");
-    }
-    execute(&node, &format!("CREATE OR REPLACE VIEW {view} AS SELECT e, COUNT(*) AS n FROM s GROUP BY e;"))
-        .await
-        .unwrap();
-    execute(&node, &format!("DROP VIEW {view};")).await.unwrap();
-    cluster.shutdown().await;
-}
-
-#[tokio::test]
 async fn a_query_needs_its_functions_on_all_nodes_and_avoids_nodes_that_lose_them() {
     let cluster = cluster(3).await;
-    let first = restart_with(&cluster, 1, Arc::new(OfRelease(NEXT))).await;
-    let second = restart_with(&cluster, 2, Arc::new(OfRelease(NEXT))).await;
+    let first = restart_with(&cluster, 1, Arc::new(NextRelease)).await;
+    let second = restart_with(&cluster, 2, Arc::new(NextRelease)).await;
     let create =
         |name: &str, call: &str| format!("CREATE OR REPLACE STREAM {name} AS SELECT {call} AS b FROM s;");
     let is_refused = async |node: &Wire| {
@@ -163,7 +148,7 @@ async fn a_query_needs_its_functions_on_all_nodes_and_avoids_nodes_that_lose_the
     accepted(&first, &create("old", "SQRT(a)")).await;
     eventually("the error names the node", DEADLINE, async || is_refused(&first).await).await;
 
-    restart_with(&cluster, 3, Arc::new(OfRelease(NEXT))).await;
+    restart_with(&cluster, 3, Arc::new(NextRelease)).await;
     let names: Vec<String> = (0..8).map(|number| format!("new{number}")).collect();
     for name in &names {
         accepted(&first, &create(name, "ABS(a)")).await;
@@ -175,5 +160,42 @@ async fn a_query_needs_its_functions_on_all_nodes_and_avoids_nodes_that_lose_the
         let moved = async || owner_of(&second, name).await.filter(|owner| *owner > 1);
         assert_eq!(eventually("the query has a new owner", DEADLINE, moved).await, 2, "{name}");
     }
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_query_with_a_feature_waits_unchanged_for_a_node_that_has_it() {
+    let cluster = cluster(2).await;
+    let view = |name: &str| format!("CREATE OR REPLACE VIEW {name} AS SELECT MAX(a) AS top FROM s;");
+    let top = async |node: &Wire, view: &str| {
+        accepted(node, &format!("SELECT top FROM {view};")).await["SELECTVIEW"]["top"].as_f64()
+    };
+    let newer = restart_with(&cluster, 1, Arc::new(NextRelease)).await;
+    accepted(&newer, "CREATE STREAM s;").await;
+    let created = accepted(&newer, &view("plain")).await.to_string();
+    assert!(created.contains(&format!("planned without {FEATURE}")), "{created}");
+
+    let other = restart_with(&cluster, 2, Arc::new(NextRelease)).await;
+    accepted(&other, &view("fast")).await;
+    accepted(&other, "INSERT INTO s (a) VALUES (7);").await;
+    let older = restart_with(&cluster, 2, Arc::new(Sql)).await;
+    assert_eq!(top(&newer, "fast").await, Some(7.0));
+    let refusal =
+        execute(&newer, "CREATE VIEW reader AS SELECT MIN(top) AS top FROM fast;").await.unwrap_err();
+    assert!(refusal.contains(FEATURE) && refusal.contains("earlier release: 2"), "{refusal}");
+    accepted(&newer, &view("fast")).await;
+
+    cluster.stop(1).await.unwrap();
+    let is_explained =
+        async || accepted(&older, "DESCRIBE QUERY fast;").await.to_string().contains(FEATURE).then_some(());
+    eventually("the status names the feature", DEADLINE, is_explained).await;
+    let refusal = execute(&older, &view("fast")).await.unwrap_err();
+    assert!(refusal.contains(FEATURE), "{refusal}");
+    assert_eq!(top(&older, "plain").await, Some(7.0));
+
+    cluster.restart(1).await.unwrap();
+    accepted(&older, "INSERT INTO s (a) VALUES (8);").await;
+    let has_continued = async || (top(&older, "fast").await == Some(8.0)).then_some(());
+    eventually("the query continues", DEADLINE, has_continued).await;
     cluster.shutdown().await;
 }

@@ -1,12 +1,9 @@
-//! Tests of queries that read views in a cluster: failover, and nodes that lack the dialect.
+//! Tests of the failover of queries that read views.
 
-use crate::support::{DEADLINE, cluster, wires};
-use hstream_query::test_engine::TestEngine;
+use crate::support::{DEADLINE, cluster};
 use hstream_testkit::eventually;
 use hstreamdb::{Client, Offset, ResourceKind, plain_row};
-use hstreamdb_proto::api::CommandQuery;
 use serde_json::{Value, json};
-use std::sync::Arc;
 
 const COUNTS: [&str; 3] = [
     "CREATE STREAM changes WITH (SHARDS = 2);",
@@ -61,29 +58,6 @@ async fn join_with_a_remote_view_sees_all_earlier_changes_across_failovers() {
             async || Some(results(&client, &name).await).filter(|rows| rows.len() >= expected.len());
         assert_eq!(eventually("each order has its result", DEADLINE, complete).await, expected);
         cluster.restart(killed).await.unwrap();
-    }
-    cluster.shutdown().await;
-}
-
-#[tokio::test]
-async fn joins_and_views_as_sources_are_refused_while_a_node_lacks_their_dialect() {
-    let cluster = cluster(2).await;
-    let node = wires(&cluster).await.remove(0);
-    let execute = async |sql: &str| {
-        let answer = node.clone().execute_query(CommandQuery { stmt_text: sql.to_owned() }).await;
-        answer.map(drop).map_err(|status| status.message().to_owned())
-    };
-    for sql in COUNTS {
-        execute(sql).await.unwrap();
-    }
-    cluster.stop(2).await.unwrap();
-    cluster.reconfigure(2, |config| config.sql = Some(Arc::new(TestEngine))).unwrap();
-    cluster.restart(2).await.unwrap();
-    let is_known = async || execute("SELECT CASE WHEN TRUE THEN 1 END;").await.err();
-    eventually("the first node knows the dialect of the second", DEADLINE, is_known).await;
-    for select in [JOIN, "SELECT c FROM counts"] {
-        let refused = execute(&format!("CREATE STREAM r AS {select};")).await.unwrap_err();
-        assert!(refused.contains("which run an earlier release: 2"), "{refused}");
     }
     cluster.shutdown().await;
 }

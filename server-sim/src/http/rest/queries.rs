@@ -110,7 +110,7 @@ impl From<QueryDetails> for QueryInfo {
         QueryInfo {
             name: definition.id.clone(),
             sql: definition.sql.clone(),
-            dialect: definition.dialect().0,
+            dialect: definition.dialect_number(),
             sources: definition.sources.iter().map(|source| source.name.clone()).collect(),
             result: definition.result.name.clone(),
             creation_time: format_time(Some(timestamp(definition.created_ms))),

@@ -1,8 +1,8 @@
 //! An in-memory mirror of all stored queries, regardless of their owner.
 
-use super::definition::{DEFINITIONS, Definition, is_push};
+use super::capability::{NODES, SqlCapability};
+use super::definition::{DEFINITIONS, Definition};
 use super::pending_holds::{PENDING_HOLDS, PendingHold};
-use super::release::StoredRelease;
 use super::report::Report;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::{Candidate, Fitness};
@@ -11,16 +11,12 @@ use crate::store::{MetaMirror, Mirror, StoreError, Versioned, now_ms};
 use crate::stream::{StreamId, StreamReaders};
 use crate::task::{DesiredState, TaskCatalog, TaskEntries};
 use async_trait::async_trait;
-use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
 
 /// Key prefix of the status reports that query owners write.
 const REPORTS: &str = "query/status/";
-/// Key prefix of the nodes' SQL capabilities.
-const NODES: &str = "query/node/";
 /// Key prefix of the last-use times of temporary and push queries, in milliseconds since 1970.
 const USES: &str = "query/used/";
 /// Prefix of the markers of closed push queries. Any node writes a marker; the owner of the query then deletes the query.
@@ -42,52 +38,6 @@ pub(crate) fn report_key(id: &str) -> String {
 
 pub(crate) fn use_key(id: &str) -> String {
     format!("{USES}{id}")
-}
-
-/// The capabilities that a node with query support publishes. Nodes of earlier releases publish none, and
-/// would let clients trim journals.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SqlCapability {
-    /// The node's session. Entries of earlier sessions are ignored.
-    pub session: u64,
-    /// Whether the node has a SQL engine.
-    pub sql: bool,
-    /// Whether the node's release supports push queries.
-    #[serde(default)]
-    pub push: bool,
-    /// The latest dialect whose statements and state the node can read.
-    #[serde(default = "first_version")]
-    pub dialect: u32,
-    /// The highest format of definitions that the node can read.
-    #[serde(default = "first_version")]
-    pub format: u32,
-    /// The release whose functions the node has. Release 0.6 publishes none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub release: Option<StoredRelease>,
-    /// Whether the node's release has shared subscriptions.
-    #[serde(default)]
-    pub shared_subscriptions: bool,
-    /// Whether the node's release respects the holds of readers.
-    #[serde(default)]
-    pub holds: bool,
-    /// Whether the node's release has idempotency keys and scheduled delivery.
-    #[serde(default)]
-    pub annotations: bool,
-}
-
-fn first_version() -> u32 {
-    1
-}
-
-impl SqlCapability {
-    pub fn key(node: NodeId) -> String {
-        format!("{NODES}{node}")
-    }
-
-    pub fn encode(self) -> Result<Bytes, StoreError> {
-        let text = serde_json::to_vec(&self);
-        text.map(Bytes::from).map_err(|error| StoreError::Io(format!("what this node can run: {error}")))
-    }
 }
 
 /// Definitions and reports by query name, and the capabilities of the nodes.
@@ -210,23 +160,19 @@ impl Catalog {
     pub(in crate::query) fn capability(
         &self,
         Candidate { node, session }: Candidate,
-    ) -> Option<SqlCapability> {
-        self.nodes.get(&node).copied().filter(|capability| Some(capability.session) >= session)
+    ) -> Option<&SqlCapability> {
+        self.nodes.get(&node).filter(|capability| Some(capability.session) >= session)
     }
 
     /// Returns whether a node can run a query, only answer calls about it, or neither.
     pub(in crate::query) fn fitness(&self, id: &str, node: Candidate) -> Fitness {
-        let is_too_new = |capability: SqlCapability, query: &Arc<Definition>| {
-            query.dialect().0 > capability.dialect
-                || query.format() > capability.format
-                || query.release > capability.release
-        };
         match self.capability(node) {
             None => Fitness::Useless,
-            Some(capability) if self.definition(id).is_some_and(|query| is_too_new(capability, query)) => {
+            Some(capability)
+                if self.definition(id).is_some_and(|query| !query.is_supported_by(capability)) =>
+            {
                 Fitness::Useless
             }
-            Some(SqlCapability { push: false, .. }) if is_push(id) => Fitness::Useless,
             Some(SqlCapability { sql: false, .. }) => Fitness::Answers,
             Some(SqlCapability { sql: true, .. }) => Fitness::Serves,
         }

@@ -1,8 +1,9 @@
 //! The stored meaning of the names after `FROM` and `JOIN`: streams, and views of which the query keeps its own copy.
 
+use super::versions::{SecondPlan, check_engine};
 use crate::store::{Lsn, ShardId};
-use hstream_query::engine::{Command, Context, Dialect, Options, Query, Source, SqlError, Statement};
-use hstream_query::internal::Schema;
+use hstream_query::engine::{Command, Context, Options, Query, Source, SqlError, Statement};
+use hstream_query::internal::{FeatureNames, Schema};
 use hstream_query::{Engine, Positions};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -10,23 +11,6 @@ use std::sync::Arc;
 
 /// The columns of streams, tables and views, by name.
 pub(crate) type Schemas = BTreeMap<String, Arc<Schema>>;
-
-/// Marks a query that may use the operators and the meanings which release `ecff041c` lacks.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct SecondPlan {
-    /// The columns that its sources had when it was created, as in [`Context::schemas`].
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub schemas: Schemas,
-}
-
-impl SecondPlan {
-    /// Gives a context this plan, or else the first.
-    pub fn applied_to(plan: Option<&SecondPlan>, mut context: Context) -> Context {
-        context.needs_first_plan = plan.is_none();
-        context.schemas = plan.map(|plan| plan.schemas.clone()).unwrap_or_default();
-        context
-    }
-}
 
 /// A stream or a view that a statement names.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -51,13 +35,16 @@ pub(crate) struct ViewCopy {
     /// The id of the view's state. A view that is rebuilt or created again has another one.
     pub task: String,
     pub sql: String,
-    pub dialect: u32,
+    pub(super) dialect: u32,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub parameters: String,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub chose_first_dialect: bool,
+    pub(super) chose_first_dialect: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub second_plan: Option<SecondPlan>,
+    pub(super) second_plan: Option<SecondPlan>,
+    /// The definition stores these, because release 0.7 drops unknown fields here when it pauses or resumes the query.
+    #[serde(skip)]
+    pub(super) features: FeatureNames,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_table: bool,
     pub generation: u16,
@@ -124,18 +111,11 @@ impl ViewCopy {
             let [one, other] = [self, other].map(|view| parse_stored(engine, &view.sql, &view.context()));
             one.is_ok_and(|(one, _)| other.is_ok_and(|(other, _)| is_same_select(&one, &other)))
         };
-        (&self.task, self.generation, self.dialect, &self.parameters)
-            == (&other.task, other.generation, other.dialect, &other.parameters)
-            && self.second_plan.is_some() == other.second_plan.is_some()
+        (&self.task, self.generation, &self.parameters) == (&other.task, other.generation, &other.parameters)
+            && self.context().has_same_plan(&other.context())
             && (self.sql == other.sql || has_same_select())
             && self.inputs.len() == other.inputs.len()
             && self.inputs.iter().zip(&other.inputs).all(|(one, other)| one.is_same(other, engine))
-    }
-
-    fn context(&self) -> Context {
-        let mut context = Context::new(Dialect(self.dialect)).with_parameters(&self.parameters);
-        context.chose_first_dialect = self.chose_first_dialect;
-        SecondPlan::applied_to(self.second_plan.as_ref(), context)
     }
 
     fn to_source(&self, engine: &dyn Engine, streams: &[&str]) -> Result<Source, SqlError> {
@@ -218,8 +198,8 @@ pub(crate) fn parse_stored(
     context: &Context,
 ) -> Result<(Query, Options), SqlError> {
     let refused = |text: &str| Err(SqlError { class: "Codegen", at: None, text: text.to_owned() });
-    if context.dialect > engine.dialect() {
-        return refused("the query needs a later release than this node has");
+    if let Err(reason) = check_engine(engine, context) {
+        return refused(&reason);
     }
     if let Command::Statement(statement) | Command::IfNotExists(statement) = engine.parse(sql, context)?
         && let Statement::CreateStreamAs { query, options, .. }

@@ -1,5 +1,6 @@
 //! The stored form of queries: definitions, status reports and their catalog.
 
+pub(super) mod capability;
 pub(super) mod catalog;
 pub(super) mod definition;
 pub(super) mod inputs;
@@ -8,3 +9,4 @@ pub(super) mod release;
 pub(super) mod report;
 pub(super) mod rights;
 pub(super) mod statement;
+pub(super) mod versions;

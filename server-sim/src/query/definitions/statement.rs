@@ -2,10 +2,11 @@
 
 use super::definition::Definition;
 use super::inputs::is_same_select;
+use super::versions::DefaultDialect;
 use crate::error::{Class, ServerError};
 use crate::stream::StreamId;
 use hstream_query::Engine;
-use hstream_query::engine::{Command, Context, Dialect, Options, Query, SqlError, Statement};
+use hstream_query::engine::{Command, Context, Options, Query, SqlError, Statement};
 use hstream_query::internal::Cause;
 use std::time::Duration;
 
@@ -23,8 +24,8 @@ pub struct NewQuery {
     pub namespace: String,
     /// The values of the statement's parameters, as in [`Context::parameters`].
     pub parameters: String,
-    /// The default dialect of the node that the client called. `None` is the latest.
-    pub default_dialect: Option<Dialect>,
+    /// The default dialect of the node that the client called.
+    pub default_dialect: DefaultDialect,
 }
 
 /// A parsed statement that creates a query, with the namespace applied to its names.
@@ -171,7 +172,7 @@ impl NewStatement {
 
     /// Returns whether `stored` has the same `SELECT`, dialect and parameters.
     pub fn repeats(&self, engine: &dyn Engine, stored: &Definition) -> bool {
-        (self.context.dialect, &self.context.parameters) == (stored.dialect(), &stored.context().parameters)
+        stored.is_parsed_as(&self.context)
             && stored.parse(engine).is_ok_and(|(query, _)| is_same_select(&query, &self.query))
     }
 }

@@ -6,7 +6,7 @@ use crate::error::{Code, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::Input;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::{Context, Dialect, Statement};
+use hstream_query::engine::{Context, Statement};
 use hstream_query::internal::{Release, quoted_name};
 use std::collections::BTreeSet;
 
@@ -26,7 +26,7 @@ impl Queries {
         let mut warnings = Vec::from_iter(query.notice.clone());
         warnings.extend(self.prepare_holds(query).await.unwrap_or_default());
         warnings.extend(self.unpartitioned_results(query));
-        if query.dialect() == Dialect::FIRST {
+        if !query.rules().warns_of_surprises {
             return warnings;
         }
         if query.is_view && query.notice.is_none() {

@@ -7,7 +7,6 @@ use crate::query::definitions::report::GONE;
 use crate::query::definitions::statement::{NewStatement, refused};
 use crate::query::running::manager::Queries;
 use hstream_query::Engine;
-use hstream_query::engine::Dialect;
 use hstream_query::internal::Replacement;
 
 const GROUPS_DISCARDED: &str = "the new statement groups rows differently, so the query has discarded its groups and counts only new records";
@@ -19,7 +18,7 @@ const STATE_DISCARDED: &str = "the statement or one of its views has changed, so
                                from the current rows of its views and from the unread records of its streams";
 const TYPES_CHANGED: &str = "the declared columns of a source have changed, so the query has discarded its state and counts only \
                              new records";
-const FIRST_PLAN_KEPT: &str = "the query keeps its state, and with it the plan of an earlier release; to get the current plan, \
+const PLAN_KEPT: &str = "the query keeps its state, and with it the plan of an earlier release; to get the current plan, \
                                drop the query and create it again";
 
 /// The effect of a replacement on the state of its query.
@@ -35,7 +34,7 @@ pub(crate) enum Continuation {
 }
 
 impl Queries {
-    /// `after` has the new statement and its sources. It gets the first plan if only the second would cost the query its state.
+    /// `after` has the new statement and its sources. It keeps the plan of `before` if only its new plan would cost the query its state.
     pub(super) async fn continuation(
         &self,
         before: &Definition,
@@ -43,17 +42,15 @@ impl Queries {
         new: &NewStatement,
     ) -> Result<Continuation> {
         let chosen = self.continuation_as(before, after, new).await;
-        if before.has_first_plan()
-            && !after.has_first_plan()
-            && !matches!(chosen, Ok(Continuation::Resume { .. }))
-            && let Some(first) = self.with_first_plan(after)
-            && let Ok(Continuation::Resume { notice: None }) = self.continuation_as(before, &first, new).await
+        if !matches!(chosen, Ok(Continuation::Resume { .. }))
+            && let Some(kept) = self.with_plan_of(before, after)
+            && let Ok(Continuation::Resume { notice: None }) = self.continuation_as(before, &kept, new).await
         {
             if self.can_rebuild(before, after).await? {
                 return Ok(Continuation::Rebuild { keeps_start: true, notice: None });
             }
-            *after = first;
-            return Ok(Continuation::Resume { notice: Some(FIRST_PLAN_KEPT.to_owned()) });
+            *after = kept;
+            return Ok(Continuation::Resume { notice: Some(PLAN_KEPT.to_owned()) });
         }
         chosen
     }
@@ -70,16 +67,17 @@ impl Queries {
         let (select, context) = self.stored(after)?;
         let stored = before.parse(engine).and_then(|old| Ok((old, before.plan_context(engine)?))).ok();
         let old = stored.as_ref().map(|((query, _), context)| (query, context));
-        let compared = old.filter(|_| after.dialect() > Dialect::FIRST);
+        let compared = old.filter(|_| context.rules().compares_replacements);
         let changes = compared.map(|old| engine.replacement(old, (&select, &context))).unwrap_or_default();
         let repeats = has_same_views && new.repeats(engine, before);
         // Such a view is computed from the current rows of its tables, so a rebuild loses nothing.
-        let is_complete =
-            after.is_view && !after.has_first_plan() && new_inputs.iter().all(Input::is_of_tables);
+        let is_complete = after.is_view
+            && context.rules().plans_with_features
+            && new_inputs.iter().all(Input::is_of_tables);
         if is_complete && has_same_views && self.has_lost_changes(before).await? {
             return Ok(Continuation::Rebuild { keeps_start: false, notice: None });
         }
-        if repeats && !changes.changes_types && before.has_first_plan() == after.has_first_plan() {
+        if repeats && !changes.changes_types && before.context().has_same_plan(&context) {
             return Ok(Continuation::Resume { notice: None });
         }
         // A statement that an earlier release accepted by mistake no longer parses, and its state is wrong.

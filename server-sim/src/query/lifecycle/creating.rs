@@ -170,11 +170,10 @@ impl Queries {
         new: &NewQuery,
         read: &NewStatement,
     ) -> Result<(Definition, Resolved)> {
-        self.check_nodes(read.context.dialect)?;
         let table = self.table_of(read);
         let resolved = match &table {
             Some(table) => self.resolve_changes(caller, read, table).await?,
-            None => self.resolve(caller, &read.query, read.context.dialect).await?,
+            None => self.resolve(caller, &read.query, read.context.rules()).await?,
         };
         let mut definition = Definition::new(new.id.clone(), read.sql.clone(), &read.context, now_ms());
         definition.is_table = table.is_some();

@@ -61,7 +61,6 @@ impl Queries {
     /// Starts a push query for a `SELECT`, unless an earlier call has started it.
     ///
     /// # Errors
-    /// [`Class::Unimplemented`] while the cluster has nodes without push queries;
     /// [`Class::ResourceExhausted`]; those of [`Queries::create`].
     pub async fn start_push(
         &self,
@@ -75,7 +74,6 @@ impl Queries {
             Err(error) if error.class() == Some(Class::QueryNotFound) => {}
             found => return found.map(drop),
         }
-        self.check_push_support()?;
         self.check_push_limit(caller)?;
         let default_dialect = self.default_dialect();
         let new =
@@ -83,25 +81,6 @@ impl Queries {
         match self.create(caller, new).await {
             Err(error) if error.class() != Some(Class::QueryExists) => Err(error),
             _ => Ok(()),
-        }
-    }
-
-    /// A client may resume at any node, so all nodes must know push queries.
-    fn check_push_support(&self) -> Result<()> {
-        let present = self.context.ownership.present();
-        let catalog = self.context.catalog.read();
-        match present
-            .into_iter()
-            .find(|node| catalog.capability(*node).is_some_and(|capability| !capability.push))
-        {
-            Some(earlier) => {
-                let text = format!(
-                    "node {} runs an earlier release, which does not have the call PushQuery",
-                    earlier.node
-                );
-                Err(ServerError::new(Class::Unimplemented, text))
-            }
-            None => Ok(()),
         }
     }
 

@@ -17,7 +17,6 @@ use crate::query::running::manager::{FLUSH_TIMEOUT, Queries, STOP_GRACE};
 use crate::query::running::run_loop::flush_results;
 use crate::task::{DesiredState, TaskHandle as _, checkpoint, new_task};
 use hstream_query::ViewState;
-use hstream_query::engine::{Dialect, SqlError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::timeout;
@@ -32,19 +31,11 @@ impl Queries {
         claim: Claim,
     ) -> Result<()> {
         let before = self.manager.find(query.name()).await?;
-        // A query that keeps its dialect makes no new demands on the nodes.
-        let is_upgrade = statement.context.dialect > before.dialect();
-        self.check_nodes(if is_upgrade { statement.context.dialect } else { Dialect::FIRST })?;
-        if statement.context.dialect < before.dialect() {
-            let (id, from, to) = (&before.id, before.dialect().0, statement.context.dialect.0);
-            let text =
-                format!("query {id} has SQL dialect {from}, and gets dialect {to} only if you drop it first");
-            return Err(self.sql_error(&SqlError { class: SqlError::DIALECT, at: None, text }));
-        }
+        self.check_replaceable(&before, &statement.context)?;
         before.check_create(caller)?;
         let mut after = (*before).clone();
         after.set_statement(statement.sql.clone(), &statement.context);
-        let mut resolved = self.resolve(caller, &statement.query, statement.context.dialect).await?;
+        let mut resolved = self.resolve(caller, &statement.query, statement.context.rules()).await?;
         resolved.store_in(&mut after);
         let plan_notice = self.choose_plan(&mut after, resolved.schemas(&statement.namespace))?;
         after.dead_letters = self.dead_letters(caller, &statement).await?;

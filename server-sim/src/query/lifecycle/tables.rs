@@ -35,8 +35,6 @@ impl Queries {
         let (name, streams) = (&read.result, &self.context.streams);
         check_name(Class::InvalidViewId, name)?;
         caller.check(Right::Manage, name)?;
-        self.check_nodes(read.context.dialect)?;
-        self.check_schema_nodes("a table")?;
         self.context.catalog.catch_up().await?;
         if let Some(view) = self.context.catalog.read().view(name) {
             return Err(name_taken(view));

@@ -24,8 +24,8 @@ impl Queries {
     /// Returns the columns that identify a row in a feed of the view, or `None` if the view does not select a key.
     ///
     /// # Errors
-    /// [`Class::ViewNotFound`], [`Class::PermissionDenied`]; [`Class::InvalidQuerySql`] if a stream hides the view or a
-    /// node runs an earlier release; store errors.
+    /// [`Class::ViewNotFound`], [`Class::PermissionDenied`]; [`Class::InvalidQuerySql`] if a stream hides the view;
+    /// store errors.
     pub async fn feed_key(&self, caller: &Principal, view: &str) -> Result<Option<Vec<String>>> {
         let engine = &**self.context.engine()?;
         self.context.catalog.catch_up().await?;
@@ -34,11 +34,6 @@ impl Queries {
         if !definition.is_table && self.context.streams.find(view).await?.is_some() {
             return Err(refused(format!(
                 "a stream is also named {view}, so no query can read the view; rename the view"
-            )));
-        }
-        if let Some(node) = self.earlier_node() {
-            return Err(refused(format!(
-                "node {node} runs an earlier release, which cannot export a view; upgrade it first"
             )));
         }
         let key = definition

@@ -4,8 +4,8 @@
 //! | --- | --- |
 //! | has the option `DIALECT` | that of the option |
 //! | is a `CREATE OR REPLACE` that repeats a stored `SELECT` | that of the stored query |
-//! | computes no rows, and needs a later dialect than the default | the latest that all nodes have |
-//! | any other | the default of the node that the client called, or the latest that all nodes have if that is earlier |
+//! | computes no rows, and needs a later dialect than the default | the latest |
+//! | any other | the default of the node that the client called |
 
 use super::schemas::KnownNames;
 use crate::auth::Principal;
@@ -13,15 +13,12 @@ use crate::cluster::NodeId;
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::rights::check_changed_name;
-use crate::query::definitions::statement::{NewQuery, NewStatement, invalid_sql};
+use crate::query::definitions::statement::{NewQuery, NewStatement, invalid_sql, refused};
+use crate::query::definitions::versions::DefaultDialect;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::{Command, Context, Dialect, Query, SqlError, Statement};
-use hstream_query::internal::Release;
+use hstream_query::engine::{Command, Context, Dialect, Engine, Query, SqlError, Statement};
 use std::borrow::Cow;
 use std::sync::Arc;
-
-/// The first release that has the option `DIALECT`, and that reads a forwarded statement in the dialect of its sender.
-const CHOICE_RELEASE: Release = Release::new(0, 7);
 
 /// A statement as a client sent it.
 #[derive(Debug, Clone, Copy)]
@@ -31,13 +28,13 @@ pub struct SqlText<'a> {
     pub parameters: &'a str,
     /// Prefix for the stream names in the statement.
     pub namespace: &'a str,
-    /// The default dialect of the node that the client called. `None` is the latest.
-    pub default_dialect: Option<Dialect>,
+    /// The default dialect of the node that the client called.
+    pub default_dialect: DefaultDialect,
 }
 
 impl<'a> SqlText<'a> {
     /// A statement without parameters and without a namespace.
-    pub fn new(text: &'a str, default_dialect: Option<Dialect>) -> SqlText<'a> {
+    pub fn new(text: &'a str, default_dialect: DefaultDialect) -> SqlText<'a> {
         SqlText { text, parameters: "", namespace: "", default_dialect }
     }
 
@@ -65,22 +62,42 @@ pub(crate) struct Choice<'a> {
 }
 
 impl Queries {
-    /// Returns the dialect that this node's configuration gives to statements. `None` is the latest.
-    pub fn default_dialect(&self) -> Option<Dialect> {
+    /// Returns the dialect that this node's configuration gives to statements.
+    pub fn default_dialect(&self) -> DefaultDialect {
         let engine = self.context.engine.as_ref()?;
         Some(engine.default_dialect()).filter(|default| *default < engine.dialect())
     }
 
+    /// Returns the latest dialect of this node.
+    fn dialect(&self) -> Dialect {
+        self.context.engine.as_ref().map_or(Dialect::STANDARD, |engine| engine.dialect())
+    }
+
+    /// Returns the suffix with which a statement gets the dialect of a context on this node. It is empty for the default.
+    pub fn dialect_option(&self, context: &Context) -> String {
+        let is_default = context.dialect == self.default_dialect().unwrap_or_else(|| self.dialect());
+        if is_default { String::new() } else { format!(" WITH (DIALECT = {})", context.dialect.0) }
+    }
+
+    /// Refuses to replace a query whose state this node cannot read, or to move a query to an earlier dialect.
+    pub(in crate::query) fn check_replaceable(&self, query: &Definition, new: &Context) -> Result<()> {
+        query.check_engine(&**self.context.engine()?).map_err(refused)?;
+        let (id, from, to) = (&query.id, query.dialect_number(), new.dialect.0);
+        if from <= to {
+            return Ok(());
+        }
+        let text =
+            format!("query {id} has SQL dialect {from}, and gets dialect {to} only if you drop it first");
+        Err(self.sql_error(&SqlError { class: SqlError::DIALECT, at: None, text }))
+    }
+
     /// Converts an error of the engine for the client. If the statement needs a later dialect, it says how to get that.
     pub fn sql_error(&self, error: &SqlError) -> ServerError {
-        let latest = self.context.dialect();
+        let latest = self.dialect();
         if error.class != SqlError::DIALECT || latest == Dialect::FIRST {
             return invalid_sql(error);
         }
-        let advice = match self.nodes_where(|dialect| dialect.is_some_and(|known| known < latest)) {
-            Some(nodes) => format!("upgrade these nodes, which run an earlier release: {nodes}"),
-            None => format!("to use dialect {0}, end the statement with WITH (DIALECT = {0})", latest.0),
-        };
+        let advice = format!("to use dialect {0}, end the statement with WITH (DIALECT = {0})", latest.0);
         ServerError::new(Class::InvalidQuerySql, format!("{error}; {advice}"))
     }
 
@@ -136,7 +153,7 @@ impl Queries {
         let is_view =
             |name: &str| self.context.catalog.read().view(&format!("{}{name}", sql.namespace)).is_some();
         match command {
-            _ if context.dialect == Dialect::FIRST => false,
+            _ if !context.rules().knows_columns => false,
             Command::Statement(Statement::Select { query, emits: false, .. }) => match &query.sources[..] {
                 [] => false,
                 [name] if is_view(name) => {
@@ -151,19 +168,21 @@ impl Queries {
 
     /// Applies the option `DIALECT` of a statement, or else its default.
     pub(super) fn choose<'a>(&self, sql: SqlText<'a>, known: &KnownNames) -> Result<Choice<'a>> {
-        let option = self.context.engine()?.take_dialect(sql.text).map_err(|error| invalid_sql(&error))?;
+        let engine = self.context.engine()?;
+        let option = engine.take_dialect(sql.text).map_err(|error| invalid_sql(&error))?;
         let (latest, has_option) = (self.dialect(), option.is_some());
         let (wanted, text): (_, Cow<'a, str>) = match option {
             Some((dialect, _)) if dialect > latest => {
-                let text = format!("some nodes lack SQL dialect {}", dialect.0);
+                let text = format!("this node lacks SQL dialect {}", dialect.0);
                 return Err(self.sql_error(&SqlError { class: SqlError::DIALECT, at: None, text }));
             }
             Some((dialect, text)) => (Some(dialect), text.into()),
             None => (sql.default_dialect, sql.text.into()),
         };
-        let mut context = new_context(wanted.map_or(latest, |wanted| wanted.min(latest)), sql, known);
+        let mut context =
+            new_context(&**engine, wanted.map_or(latest, |wanted| wanted.min(latest)), sql, known);
         context.chose_first_dialect = wanted == Some(Dialect::FIRST);
-        let hold = self.context.engine()?.take_hold_records(&text).map_err(|error| invalid_sql(&error))?;
+        let hold = engine.take_hold_records(&text).map_err(|error| invalid_sql(&error))?;
         let (holds_records, text) = hold.map_or((None, text), |(holds, rest)| (Some(holds), rest.into()));
         Ok(Choice { text, context, holds_records, has_option })
     }
@@ -184,7 +203,7 @@ impl Queries {
         }
         let choice = self.choose(sql, known)?;
         let (text, chosen) = (&*choice.text, choice.context.dialect);
-        let context = |dialect| new_context(dialect, sql, known);
+        let context = |dialect| new_context(&**engine, dialect, sql, known);
         // This test spares all other statements a second parse.
         if !choice.has_option && text.as_bytes().windows(7).any(|word| word.eq_ignore_ascii_case(b"replace"))
         {
@@ -214,8 +233,7 @@ impl Queries {
         Err(self.sql_error(&error))
     }
 
-    /// Refuses to forward a statement to a node that would give it another meaning, because its release cannot choose a dialect
-    /// or knows no declared columns or holds.
+    /// Refuses to forward a statement to a node whose release knows no holds.
     ///
     /// # Errors
     /// [`Class::InvalidQuerySql`].
@@ -231,34 +249,7 @@ impl Queries {
             );
             return Err(ServerError::new(Class::InvalidQuerySql, text));
         }
-        if !self.nodes_before(CHOICE_RELEASE).contains(&to) {
-            return Ok(());
-        }
-        let (command, ours) = self.parse_chosen(caller, sql)?;
-        let is_declared =
-            |name: &String| ours.context.schemas.get(name).is_some_and(|schema| schema.is_declared());
-        if NewStatement::of(command.clone(), "", &ours.context, "")
-            .is_some_and(|new| new.query.sources.iter().any(is_declared))
-        {
-            self.check_schema_nodes("declared columns")?;
-        }
-        let is_same = |(their_command, theirs): (Command, Context)| match &command {
-            _ if ours.context.dialect == theirs.dialect => true,
-            Command::Statement(Statement::Select { query, .. }) => {
-                self.context.engine().is_ok_and(|engine| engine.is_same_read(query, [&ours.context, &theirs]))
-            }
-            command => !computes_rows(command) && *command == their_command,
-        };
-        if !ours.has_option
-            && self.parse_cached(caller, SqlText { default_dialect: None, ..sql }).is_ok_and(is_same)
-        {
-            return Ok(());
-        }
-        let text = format!(
-            "node {to} must run this statement, and its release cannot choose SQL dialect {}; upgrade that node",
-            ours.context.dialect.0
-        );
-        Err(ServerError::new(Class::InvalidQuerySql, text))
+        Ok(())
     }
 
     /// Returns the query whose statement `new` replaces.
@@ -288,10 +279,11 @@ impl Queries {
 }
 
 /// Returns the context of a new statement. [`Dialect::FIRST`] knows no columns, and has only the first plan.
-fn new_context(dialect: Dialect, sql: SqlText<'_>, known: &KnownNames) -> Context {
+fn new_context(engine: &dyn Engine, dialect: Dialect, sql: SqlText<'_>, known: &KnownNames) -> Context {
     let mut context = Context::new(dialect).with_parameters(sql.parameters);
     if dialect > Dialect::FIRST {
         (context.schemas, context.tables) = (known.schemas.clone(), known.tables.clone());
+        context.features = engine.features();
     } else {
         context.needs_first_plan = true;
     }

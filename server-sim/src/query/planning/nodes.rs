@@ -1,54 +1,29 @@
-//! The dialects and releases of the present nodes. A query is created only if every node can take it over.
+//! The capabilities of the present nodes. A query is created only if every node can take it over.
 
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Candidate;
 use crate::error::{Class, Result, ServerError};
-use crate::query::definitions::catalog::SqlCapability;
+use crate::query::definitions::capability::SqlCapability;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::release::StoredRelease;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::Dialect;
-use hstream_query::internal::Release;
+use hstream_query::internal::{FeatureNames, Release};
 
 impl Queries {
-    /// Returns the latest dialect that all present nodes have.
-    pub fn dialect(&self) -> Dialect {
-        // A node without capabilities is starting or has no SQL. `check_nodes` refuses new queries in both cases.
-        let others = self.node_dialects().into_iter().filter_map(|(_, dialect)| dialect);
-        others.fold(self.context.dialect(), Dialect::min)
-    }
-
-    /// Returns a present node of an earlier release. Push queries and work queues came with the same release.
-    pub(crate) fn earlier_node(&self) -> Option<NodeId> {
-        self.node_without(|known| known.push)
-    }
-
-    /// Returns a present node of a release before 0.7.
-    pub(crate) fn node_without_shared_subscriptions(&self) -> Option<NodeId> {
-        self.node_without(|known| known.shared_subscriptions)
-    }
-
-    fn node_without(&self, has: fn(SqlCapability) -> bool) -> Option<NodeId> {
-        self.nodes_lacking(has).first().copied()
-    }
-
-    /// Lists the present nodes whose published capabilities fail a test.
-    pub(super) fn nodes_lacking(&self, has: impl Fn(SqlCapability) -> bool) -> Vec<NodeId> {
+    /// Lists the present nodes whose published capabilities fail a test. A node that is starting has those of its last session.
+    pub(super) fn nodes_lacking(&self, has: impl Fn(&SqlCapability) -> bool) -> Vec<NodeId> {
         let ownership = &self.context.ownership;
         if ownership.session().is_exclusive() {
             return Vec::new();
         }
         let present = ownership.present();
         let catalog = self.context.catalog.read();
-        let earlier =
-            present.into_iter().filter(|node| catalog.capability(*node).is_some_and(|known| !has(known)));
-        earlier.map(|node| node.node).collect()
-    }
-
-    /// Like [`Queries::earlier_node`], but includes nodes that have published no capabilities: they are starting, or
-    /// run a release without SQL.
-    pub(crate) fn possibly_earlier_node(&self) -> Option<NodeId> {
-        self.earlier_node().or_else(|| self.silent_node())
+        let last = |node| catalog.capability(Candidate { node, session: None });
+        present
+            .into_iter()
+            .map(|one| one.node)
+            .filter(|node| last(*node).is_some_and(|known| !has(known)))
+            .collect()
     }
 
     /// Returns another present node that is starting, or runs a release before 0.8.
@@ -69,15 +44,8 @@ impl Queries {
         if ownership.session().is_exclusive() {
             return None;
         }
-        let mut others = ownership
-            .present()
-            .into_iter()
-            .map(|present| present.node)
-            .filter(|node| *node != ownership.me());
-        let earlier = others.find(|&node| {
-            let last = self.context.catalog.read().capability(Candidate { node, session: None });
-            last.is_some_and(|known| !known.annotations)
-        });
+        let earlier =
+            self.nodes_lacking(|known| known.annotations).into_iter().find(|node| *node != ownership.me());
         earlier
             .map(|node| format!("node {node}"))
             .or_else(|| ownership.have_earlier_release().then(|| "a node".into()))
@@ -85,40 +53,25 @@ impl Queries {
 
     /// Returns another present node that has published no capabilities.
     fn silent_node(&self) -> Option<NodeId> {
-        let me = self.context.ownership.me();
-        let silent =
-            self.node_dialects().into_iter().find(|(node, dialect)| *node != me && dialect.is_none());
-        silent.map(|(node, _)| node)
-    }
-
-    /// Returns the dialect of each present node that has published one. A node with an exclusive store has no peers.
-    fn node_dialects(&self) -> Vec<(NodeId, Option<Dialect>)> {
         let ownership = &self.context.ownership;
         if ownership.session().is_exclusive() {
-            return Vec::new();
+            return None;
         }
         let present = ownership.present();
         let catalog = self.context.catalog.read();
-        let dialect = |node| catalog.capability(node).map(|capability| Dialect(capability.dialect));
-        present.into_iter().map(|node| (node.node, dialect(node))).collect()
+        let silent = present.into_iter().filter(|one| catalog.capability(*one).is_none());
+        silent.map(|one| one.node).find(|node| *node != ownership.me())
     }
 
-    /// Lists the present nodes whose dialect passes `is_listed`, separated by commas.
-    pub(super) fn nodes_where(&self, is_listed: impl Fn(Option<Dialect>) -> bool) -> Option<String> {
-        let nodes = self.node_dialects().into_iter().filter(|(_, dialect)| is_listed(*dialect));
-        let nodes: Vec<String> = nodes.map(|(node, _)| node.to_string()).collect();
-        (!nodes.is_empty()).then(|| nodes.join(", "))
+    /// Lists the present nodes with SQL that lack one of these features.
+    pub(super) fn nodes_without(&self, features: &FeatureNames) -> Vec<NodeId> {
+        self.nodes_lacking(|known| !known.sql || features.is_subset(&known.features))
     }
 
-    /// Rejects a new query that some node could not run. Nodes without SQL would also let clients trim its journal.
-    pub(in crate::query) fn check_nodes(&self, needed: Dialect) -> Result<()> {
-        let Some(nodes) = self.nodes_where(|dialect| dialect.is_none_or(|dialect| dialect < needed)) else {
-            return Ok(());
-        };
-        let text = format!(
-            "nodes of an earlier release are in the cluster: {nodes}; queries can be created once they are upgraded"
-        );
-        Err(ServerError::new(Class::WrongExecutionPlan, text))
+    /// Returns those of the features that all present nodes with SQL have.
+    pub(in crate::query) fn common_features(&self, features: &FeatureNames) -> FeatureNames {
+        let is_common = |name: &&String| self.nodes_without(&[(*name).clone()].into()).is_empty();
+        features.iter().filter(is_common).cloned().collect()
     }
 
     /// Lists the present nodes with SQL that run an earlier release than this one.

@@ -1,21 +1,21 @@
-//! Chooses between the first and the second plan of a new query. `docs/decisions/0074-plan-versions.md` gives the reasons.
+//! Chooses the planner features of a new query. `docs/decisions/0085-query-rules-and-features.md` gives the reasons.
 //!
-//! | The query | All nodes have the second plan | A node lacks it |
+//! | The query | All nodes have the feature | A node lacks it |
 //! | --- | --- | --- |
-//! | is the same in both plans | first | first |
-//! | has a better second plan | second | first, with a warning |
-//! | has only a second plan | second | refused |
+//! | has a better plan with a feature | uses it | does without it, with a warning |
+//! | has no plan without it, or copies a view that uses it | uses it | is refused |
 
 use crate::cluster::NodeId;
 use crate::error::{Class, Result, ServerError};
-use crate::query::definitions::definition::{Definition, SECOND_PLAN_FORMAT};
-use crate::query::definitions::inputs::{Schemas, SecondPlan};
+use crate::query::definitions::definition::Definition;
+use crate::query::definitions::inputs::Schemas;
+use crate::query::definitions::versions::listed;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::Dialect;
+use hstream_query::internal::FeatureNames;
 
 impl Queries {
-    /// Plans a new definition, whose sources are resolved, and enters its plan. A query that has the second plan keeps it.
-    /// Returns a warning if a node forces it to have the first.
+    /// Plans a new definition, whose sources are resolved, and enters its features. A query that has never used one gets the first
+    /// plan. Returns a warning if a node keeps it from using a feature.
     ///
     /// # Errors
     /// [`Class::InvalidQuerySql`] if the query is invalid, or if a present node cannot run it.
@@ -24,70 +24,83 @@ impl Queries {
         definition: &mut Definition,
         schemas: Schemas,
     ) -> Result<Option<String>> {
-        if definition.dialect() == Dialect::FIRST {
+        let had_features = definition.rules().plans_with_features;
+        if !definition.try_allow_features(schemas) {
             return self.check_plan(definition).map(|()| None);
         }
-        let had_second_plan = !definition.has_first_plan();
-        definition.set_plan(Some(SecondPlan { schemas }));
-        self.check_plan(definition)?;
-        if had_second_plan {
-            return Ok(None);
+        let warning = self.choose_features(definition)?;
+        if !had_features && definition.features.is_empty() {
+            let (query, context) = self.stored(definition)?;
+            if self.context.engine()?.second_plan_feature(&query, &context).is_none()
+                && let Some(first) = self.with_first_plan(definition)
+            {
+                *definition = first;
+            }
         }
-        let (query, context) = self.stored(definition)?;
-        let feature = self.context.engine()?.second_plan_feature(&query, &context);
-        let Some(first) = self.with_first_plan(definition) else {
-            let feature = required_feature(definition).or(feature).unwrap_or("this statement");
-            return self.check_schema_nodes(feature).map(|()| None);
-        };
-        let warning = match (feature, self.nodes_with_only_first_plan()) {
-            (Some(_), None) => return Ok(None),
-            (None, _) => None,
-            (Some(feature), Some(nodes)) => Some(format!(
-                "the query is planned without {feature}, because these nodes run an earlier release: {nodes}; create it \
-                 again once they are upgraded"
-            )),
-        };
-        *definition = first;
         Ok(warning)
     }
 
-    /// Returns the definition with the first plan, if the query has one.
-    pub(in crate::query) fn with_first_plan(&self, definition: &Definition) -> Option<Definition> {
-        let mut first = definition.clone();
-        first.set_plan(None);
-        (required_feature(definition).is_none() && self.context.plan(&first).is_ok()).then_some(first)
-    }
-
-    /// Refuses a feature that needs the second plan while a node lacks it.
-    ///
-    /// # Errors
-    /// [`Class::InvalidQuerySql`], with the nodes.
-    pub fn check_schema_nodes(&self, feature: &str) -> Result<()> {
-        let Some(nodes) = self.nodes_with_only_first_plan() else { return Ok(()) };
-        let text = format!(
-            "release 0.7 is needed for {feature}; upgrade these nodes, which run an earlier release: {nodes}"
-        );
+    /// Enters the features that are stored by name. A replaced query may keep its own, whichever nodes are present.
+    fn choose_features(&self, definition: &mut Definition) -> Result<Option<String>> {
+        let supported = self.context.engine()?.features();
+        let allowed = &self.common_features(&supported) | &definition.features;
+        self.plan_with(definition, supported)?;
+        let missing = &definition.needed_features() - &allowed;
+        if missing.is_empty() {
+            return Ok(None);
+        }
+        let nodes = Vec::from_iter(self.nodes_without(&missing).iter().map(NodeId::to_string)).join(", ");
+        let missing = listed(&missing);
+        if self.plan_with(definition, allowed.clone()).is_ok()
+            && definition.needed_features().is_subset(&allowed)
+        {
+            return Ok(Some(format!(
+                "the query is planned without {missing}, because these nodes run an earlier release: {nodes}; create it \
+                 again once they are upgraded"
+            )));
+        }
+        let text =
+            format!("the query needs {missing}; upgrade these nodes, which run an earlier release: {nodes}");
         Err(ServerError::new(Class::InvalidQuerySql, text))
     }
 
-    /// Whether all present nodes have the second plan.
-    pub fn has_only_current_nodes(&self) -> bool {
-        self.nodes_with_only_first_plan().is_none()
+    /// Checks the plan that a definition has with these features, and enters those that it uses.
+    fn plan_with(&self, definition: &mut Definition, allowed: FeatureNames) -> Result<()> {
+        definition.features = allowed;
+        self.check_plan(definition)?;
+        if !definition.features.is_empty() {
+            let (query, context) = self.stored(definition)?;
+            let used = self.context.engine()?.used_features(&query, &context);
+            definition.features = used.map_err(|error| self.sql_error(&error))?;
+        }
+        Ok(())
     }
 
-    fn nodes_with_only_first_plan(&self) -> Option<String> {
-        let nodes = self.nodes_lacking(|known| known.format >= SECOND_PLAN_FORMAT);
-        (!nodes.is_empty()).then(|| Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(", "))
+    /// Returns `after` with only the features that `before` may use, if it has further ones and a plan without them.
+    pub(in crate::query) fn with_plan_of(
+        &self,
+        before: &Definition,
+        after: &Definition,
+    ) -> Option<Definition> {
+        if after.rules().plans_with_features && !before.rules().plans_with_features {
+            return self.with_first_plan(after);
+        }
+        let mut kept = (!after.features.is_subset(&before.features)).then(|| after.clone())?;
+        self.plan_with(&mut kept, before.features.clone()).ok()?;
+        Some(kept)
+    }
+
+    /// Returns the definition with the first plan, if the query has one.
+    fn with_first_plan(&self, definition: &Definition) -> Option<Definition> {
+        let mut first = definition.clone();
+        first.forbid_features();
+        (!sources_need_features(definition) && self.context.plan(&first).is_ok()).then_some(first)
     }
 }
 
-/// Names a source of a query that the first plan would ignore or misread.
-fn required_feature(definition: &Definition) -> Option<&'static str> {
-    if definition.is_table || definition.copies().any(|view| view.is_table) {
-        Some("a table")
-    } else if definition.context().schemas.values().any(|schema| schema.is_declared()) {
-        Some("declared columns")
-    } else {
-        definition.copies().any(|view| view.second_plan.is_some()).then_some("a view that this query reads")
-    }
+/// Whether the first plan would ignore or misread a source of the query.
+fn sources_need_features(definition: &Definition) -> bool {
+    definition.is_table
+        || definition.context().schemas.values().any(|schema| schema.is_declared())
+        || definition.copies().any(|view| view.is_table || view.context().rules().plans_with_features)
 }

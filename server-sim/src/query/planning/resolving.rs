@@ -13,7 +13,8 @@ use crate::query::definitions::statement::refused;
 use crate::query::running::manager::Queries;
 use crate::store::FIRST_LSN;
 use crate::stream::{Stream, StreamId};
-use hstream_query::engine::{Context, Dialect, Query, SqlError};
+use hstream_query::engine::{Context, Query, SqlError};
+use hstream_query::internal::Rules;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -87,7 +88,7 @@ impl Queries {
         &self,
         caller: &Principal,
         query: &Query,
-        dialect: Dialect,
+        rules: Rules,
     ) -> Result<Resolved> {
         let mut resolved = Resolved::default();
         futures::future::try_join(self.context.streams.catch_up(), async {
@@ -97,7 +98,7 @@ impl Queries {
         for (slot, name) in (0..=u8::MAX).zip(&query.sources) {
             let schema = if let Some(view) = self.view_as_source(name) {
                 view.check_read(caller)?;
-                self.check_view_source(&view, dialect)?;
+                self.check_view_source(&view, rules)?;
                 resolved.inputs.push(Input::View(view.to_copy()));
                 resolved.stream_ids.extend(view.sources.iter().map(|one| (one.name.clone(), one.stream)));
                 resolved.views.insert(slot, view.clone());
@@ -111,7 +112,7 @@ impl Queries {
             };
             resolved
                 .schemas
-                .extend(schema.filter(|_| dialect > Dialect::FIRST).map(|schema| (name.clone(), schema)));
+                .extend(schema.filter(|_| rules.knows_columns).map(|schema| (name.clone(), schema)));
             resolved.check_limits()?;
         }
         Ok(resolved)
@@ -123,9 +124,9 @@ impl Queries {
         view.filter(|view| view.is_table || self.context.streams.by_name(name).is_none())
     }
 
-    fn check_view_source(&self, view: &Definition, dialect: Dialect) -> Result<()> {
+    fn check_view_source(&self, view: &Definition, rules: Rules) -> Result<()> {
         let name = &view.result.name;
-        if dialect < Dialect::STANDARD {
+        if !rules.reads_views {
             let kind = if view.is_table { "table" } else { "view" };
             let text =
                 format!("{name} is a {kind}, and a continuous query of SQL dialect 1 reads only streams");
@@ -181,7 +182,7 @@ impl Queries {
         let is_continuous = ["EMIT", "CREATE", "INSERT"].iter().any(|word| words.has(word));
         let mut resolved = Resolved::default();
         for name in &query.sources {
-            match self.view_as_source(name).filter(|_| context.dialect > Dialect::FIRST) {
+            match self.view_as_source(name).filter(|_| context.rules().reads_views) {
                 Some(view) => resolved
                     .inputs
                     .push(view.check_see_columns(caller).map(|()| Input::View(view.to_copy()))?),
@@ -194,6 +195,9 @@ impl Queries {
             }
         }
         let mut context = context.clone();
+        if is_continuous {
+            context.features = self.common_features(&context.features);
+        }
         context.sources =
             context_sources(engine, &resolved.inputs).map_err(|error| self.sql_error(&error))?;
         let mut plan = engine.describe_plan(query, &context).map_err(|error| self.sql_error(&error))?;
@@ -206,7 +210,7 @@ impl Queries {
             );
         }
         let mut warnings = if is_continuous { engine.warnings(query, &context) } else { Vec::new() };
-        if query.is_view && context.dialect > Dialect::FIRST && !words.has("EARLIEST") {
+        if query.is_view && context.rules().warns_of_surprises && !words.has("EARLIEST") {
             let mut streams = Resolved::default();
             let names = resolved.inputs.iter().filter_map(Input::as_stream).map(|stream| &stream.name);
             let visible = names.filter(|name| caller.check(Right::Describe, name).is_ok());

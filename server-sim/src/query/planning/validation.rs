@@ -6,7 +6,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::{Definition, is_push};
 use crate::query::definitions::statement::{NewQuery, NewStatement};
 use crate::query::running::manager::Queries;
-use hstream_query::engine::{Command, Dialect, SqlError, Statement};
+use hstream_query::engine::{Command, SqlError, Statement};
 use hstream_query::internal::Words;
 
 /// Makes a continuous query of any `SELECT`, with or without `EMIT`. The name of the stream is not used.
@@ -40,17 +40,17 @@ impl Queries {
             .ok_or_else(no_query)
     }
 
-    /// From [`Dialect::STANDARD`] on, a push query is stored as it is, because `CREATE STREAM` refuses `LIMIT`.
+    /// A push query is stored as it is if its rules allow that, because `CREATE STREAM` refuses `LIMIT`.
     fn parse_push(&self, caller: &Principal, select: SqlText<'_>) -> Result<NewStatement> {
         let engine = self.context.engine()?;
         let words = Words { is_read: false, ..engine.words(select.text) };
         let Choice { text, context, .. } = self.choose(select, &self.known_names(caller, &words, ""))?;
-        let is_standard = context.dialect >= Dialect::STANDARD;
+        let is_plain = context.rules().stores_push_as_select;
         let plain_error = match engine.parse(&text, &context) {
-            Ok(Command::Statement(Statement::Select { query, emits: true, options })) if is_standard => {
+            Ok(Command::Statement(Statement::Select { query, emits: true, options })) if is_plain => {
                 return Ok(NewStatement::of_push(query, options, &text, context));
             }
-            other => other.err().filter(|error| is_standard || error.class == SqlError::DIALECT),
+            other => other.err().filter(|error| is_plain || error.class == SqlError::DIALECT),
         };
         let sql = format!("{PUSH_PREFIX}{text}");
         let command = engine.parse(&sql, &context).map_err(|error| {

@@ -13,7 +13,7 @@ use crate::stream::Stream;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_query::Failure;
-use hstream_query::engine::{Context, Dialect, FiniteQuery, Query, ScanRange, Source, SqlError};
+use hstream_query::engine::{Context, FiniteQuery, Query, ScanRange, Source, SqlError};
 use hstream_query::scan::{KeyPlacement, ReadAhead, Scan, ScanInput, ShardSpan, StreamShard};
 use hstreamdb_proto::extension::{QueryWarning, ScanProgress, SelectResponse};
 use std::collections::{HashSet, VecDeque};
@@ -64,7 +64,7 @@ impl Queries {
         context: &Context,
         sources: &[ScanSource],
     ) -> Result<(Box<dyn FiniteQuery>, Context)> {
-        if context.dialect < Dialect::STANDARD {
+        if !context.rules().reads_stored_records {
             let text = "a SELECT over stored records needs a later SQL dialect; end the statement with EMIT CHANGES to read new records";
             return Err(self.sql_error(&SqlError {
                 class: SqlError::DIALECT,

@@ -39,11 +39,12 @@ impl Queries {
         options: &Options,
     ) -> Result<Transient> {
         let engine = &**self.context.engine()?;
-        let mut resolved = self.resolve(caller, query, context.dialect).await?;
-        let schemas = resolved.schemas("");
+        let mut resolved = self.resolve(caller, query, context.rules()).await?;
+        let (schemas, features) = (resolved.schemas(""), self.common_features(&context.features));
         let plan = |inputs: &[Input]| {
             let mut context = context.clone();
             context.schemas.clone_from(&schemas);
+            context.features.clone_from(&features);
             context.sources = context_sources(engine, inputs)?;
             engine.plan(query, &context)
         };

@@ -13,7 +13,7 @@ use crate::store::{
 use crate::stream::Streams;
 use crate::subscription::Subscriptions;
 use crate::task::CheckpointStore;
-use hstream_query::engine::{Dialect, Operator, SqlError};
+use hstream_query::engine::{Operator, SqlError};
 use hstream_query::internal::Cause;
 use hstream_query::{Engine, Failure, QueryStats, QuiesceGate, RunStart};
 use std::sync::Arc;
@@ -58,12 +58,7 @@ impl QueryContext {
         })
     }
 
-    /// Returns the latest dialect of this node. A node without an engine runs no query, so it restricts no statement.
-    pub(in crate::query) fn dialect(&self) -> Dialect {
-        self.engine.as_ref().map_or(Dialect::STANDARD, |engine| engine.dialect())
-    }
-
-    /// Plans a stored query in its own dialect, and returns an operator with empty state.
+    /// Plans a stored query under its own rules, and returns an operator with empty state.
     pub(in crate::query) fn plan(&self, definition: &Definition) -> Result<Box<dyn Operator>, SqlError> {
         let no_engine = |error: ServerError| Cause::Internal.error(error.to_string());
         let engine = self.engine().map_err(no_engine)?;

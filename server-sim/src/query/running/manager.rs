@@ -10,18 +10,17 @@ use crate::auth::Principal;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
 use crate::error::{Class, Result, ServerError};
-use crate::query::definitions::catalog::{Catalog, PREFIXES, SqlCapability, closed_key, report_key, use_key};
-use crate::query::definitions::definition::{Definition, NEWEST_FORMAT, Source, is_push};
+use crate::query::definitions::capability::SqlCapability;
+use crate::query::definitions::catalog::{Catalog, PREFIXES, closed_key, report_key, use_key};
+use crate::query::definitions::definition::{Definition, Source, is_push};
 use crate::query::definitions::inputs::{Input, flatten};
 use crate::query::definitions::pending_holds::PendingHold;
-use crate::query::definitions::release::StoredRelease;
 use crate::query::definitions::report::Report;
 use crate::store::{Expect, Lag, Lsn, Measured, MetaMirror, MetaStore, ShardId, StoreError};
 use crate::task::{Activity, DesiredState, ManagedTask, Manager, Status, TaskHandle as _, checkpoint};
 use async_trait::async_trait;
 use futures::FutureExt as _;
 use futures::future::join_all;
-use hstream_query::internal::Release;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -173,19 +172,10 @@ impl Queries {
         if session.is_exclusive() || !term.is_valid() {
             return Ok(());
         }
-        let capability = SqlCapability {
-            session: term.generation(),
-            sql: engine.is_some(),
-            push: true,
-            shared_subscriptions: true,
-            holds: true,
-            annotations: true,
-            dialect: self.context.dialect().0,
-            format: NEWEST_FORMAT,
-            release: StoredRelease::of(engine.as_ref().map_or(Release::CURRENT, |engine| engine.release())),
-        };
-        let said = catalog.read().capability(Candidate { node: me, session: Some(term.generation()) });
-        if said != Some(capability) {
+        let capability = SqlCapability::of(engine.as_deref(), term.generation());
+        let me_now = Candidate { node: me, session: Some(term.generation()) };
+        let is_published = catalog.read().capability(me_now) == Some(&capability);
+        if !is_published {
             catalog.put(&SqlCapability::key(me), capability.encode()?, Expect::Any).await?;
         }
         Ok(())

@@ -154,7 +154,9 @@ impl RunLoop {
         definition: &Definition,
         view_reads: &mut mpsc::Receiver<SnapshotRead>,
     ) -> Result<(), RunError> {
-        self.context.engine().map_err(RunError::transient)?;
+        let engine = self.context.engine().map_err(RunError::transient)?;
+        // The query continues without the user once a node that supports it takes it over.
+        definition.check_engine(&**engine).map_err(RunError::transient)?;
         let operator = self.context.plan(definition)?;
         let start = prepare(&self.context, &self.claim, definition, self.stats.clone()).await?;
         let (streams, log) = (self.context.streams.clone(), start.log.clone());

@@ -1,0 +1,267 @@
+//! Reads and writes the version fields of stored queries. They give a statement its [`Rules`], name its hidden streams, and
+//! decide which nodes can run it. `docs/decisions/0085-query-rules-and-features.md` gives the reasons.
+
+use super::capability::SqlCapability;
+use super::definition::{Definition, is_push};
+use super::inputs::{Input, Schemas, ViewCopy};
+use crate::store::StoreError;
+use crate::task::{decode_definition, new_task};
+use bytes::Bytes;
+use hstream_query::Engine;
+use hstream_query::engine::{Context, Dialect};
+use hstream_query::internal::{FeatureNames, Rules};
+use serde::{Deserialize, Serialize};
+
+/// The first format of definitions. A release ignores queries with a higher format than it knows.
+const FORMAT: u32 = 1;
+/// The format of push queries in dialect 1.
+const PUSH_FORMAT: u32 = 2;
+/// The format of queries in dialect 2 with the first plan.
+const DIALECT_FORMAT: u32 = 3;
+/// The format of queries with the [second plan](SecondPlan).
+const SECOND_PLAN_FORMAT: u32 = 4;
+/// The highest format that this release reads. Release 0.7 would delete the journal of a query with a higher one.
+pub(super) const NEWEST_FORMAT: u32 = SECOND_PLAN_FORMAT;
+/// Stored in place of dialect 2 if a query needs features by name. Release 0.7 ignores those, but it neither runs, replaces nor
+/// copies a query whose dialect it lacks.
+const NEEDS_FEATURES: u32 = u32::MAX;
+
+/// Name prefix of the journals of queries in [`FORMAT`].
+const JOURNALS: &str = ".journal-";
+/// The same in the next two formats.
+const PROTECTED_JOURNALS: &str = ".state-";
+/// The same in [`SECOND_PLAN_FORMAT`].
+const SECOND_PLAN_JOURNALS: &str = ".state4-";
+/// All name prefixes of journals. They differ because a release deletes a journal with a known prefix and an unknown format.
+pub(crate) const JOURNAL_PREFIXES: [&str; 3] = [JOURNALS, PROTECTED_JOURNALS, SECOND_PLAN_JOURNALS];
+/// Prefix of the hidden streams that hold the rows of push queries.
+const PUSH_RESULTS: &str = ".results-";
+/// The same in [`SECOND_PLAN_FORMAT`].
+const SECOND_PLAN_RESULTS: &str = ".results4-";
+/// All name prefixes of such streams.
+pub(crate) const PUSH_RESULT_PREFIXES: [&str; 2] = [PUSH_RESULTS, SECOND_PLAN_RESULTS];
+
+/// The dialect that a node gives to statements that choose none. `None` is the latest.
+pub type DefaultDialect = Option<Dialect>;
+
+/// Marks a query whose planner may use features.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct SecondPlan {
+    /// The columns that its sources had when it was created, as in [`Context::schemas`].
+    #[serde(default, skip_serializing_if = "Schemas::is_empty")]
+    schemas: Schemas,
+}
+
+/// Returns the format of a query that has no statement yet.
+pub(super) fn earliest_format(id: &str) -> u32 {
+    if is_push(id) { PUSH_FORMAT } else { FORMAT }
+}
+
+fn context(
+    dialect: Dialect,
+    chose_first_dialect: bool,
+    plan: Option<&SecondPlan>,
+    features: &FeatureNames,
+) -> Context {
+    let mut context = Context::new(dialect);
+    // Release 0.6 leaves the field as it is when it moves the query to a later dialect.
+    context.chose_first_dialect = chose_first_dialect && dialect == Dialect::FIRST;
+    context.needs_first_plan = plan.is_none();
+    context.schemas = plan.map(|plan| plan.schemas.clone()).unwrap_or_default();
+    context.features.clone_from(features);
+    context
+}
+
+/// Checks that an engine can give a stored statement its meaning and its plan.
+///
+/// # Errors
+/// The reason why it cannot.
+pub(super) fn check_engine(engine: &dyn Engine, context: &Context) -> Result<(), String> {
+    const REASON: &str = "the query needs a later release than this node has";
+    match &context.features - &engine.features() {
+        missing if !missing.is_empty() => Err(format!("{REASON}, because it uses {}", listed(&missing))),
+        _ if context.dialect > engine.dialect() => Err(REASON.to_owned()),
+        _ => Ok(()),
+    }
+}
+
+/// Lists features in a message.
+pub(crate) fn listed(features: &FeatureNames) -> String {
+    Vec::from_iter(features.iter().map(String::as_str)).join(" and ")
+}
+
+impl ViewCopy {
+    /// Returns the settings with which the statement must be parsed.
+    pub(in crate::query) fn context(&self) -> Context {
+        context(Dialect(self.dialect), self.chose_first_dialect, self.second_plan.as_ref(), &self.features)
+            .with_parameters(&self.parameters)
+    }
+}
+
+/// The meaning and the plan of the statement.
+impl Definition {
+    /// Returns the settings with which the statement must be parsed.
+    pub fn context(&self) -> Context {
+        let dialect = Dialect(self.dialect_number());
+        context(dialect, self.chose_first_dialect, self.second_plan.as_ref(), &self.features)
+            .with_parameters(&self.parameters)
+    }
+
+    /// Returns the rules of the query. The engine of a node with `--sql-dialect` applies that flag when it plans.
+    pub(in crate::query) fn rules(&self) -> Rules {
+        self.context().rules()
+    }
+
+    /// Returns the dialect as users see it.
+    pub fn dialect_number(&self) -> u32 {
+        self.dialect.unwrap_or(Dialect::FIRST.0)
+    }
+
+    /// Whether the statement would have the same meaning in this context, given the same sources.
+    pub(super) fn is_parsed_as(&self, context: &Context) -> bool {
+        (self.dialect_number(), &self.parameters) == (context.dialect.0, &context.parameters)
+    }
+
+    /// Sets the statement. Its dialect must not be earlier than the current one.
+    pub(in crate::query) fn set_statement(&mut self, sql: String, context: &Context) {
+        (self.sql, self.parameters) = (sql, context.parameters.clone());
+        self.chose_first_dialect |= context.chose_first_dialect;
+        if context.dialect > Dialect::FIRST {
+            self.chose_first_dialect = false;
+            (self.format, self.dialect) = (self.format.max(DIALECT_FORMAT), Some(context.dialect.0));
+        }
+    }
+
+    /// Lets the planner use features and these columns. Returns `false` if the dialect has only the first plan.
+    pub(in crate::query) fn try_allow_features(&mut self, schemas: Schemas) -> bool {
+        let is_possible = self.format >= DIALECT_FORMAT;
+        if is_possible {
+            (self.format, self.second_plan) = (SECOND_PLAN_FORMAT, Some(SecondPlan { schemas }));
+        }
+        is_possible
+    }
+
+    /// Gives the query the first plan.
+    pub(in crate::query) fn forbid_features(&mut self) {
+        (self.format, self.second_plan) = (self.format.min(DIALECT_FORMAT), None);
+        self.features.clear();
+    }
+
+    /// Whether the query, or a view behind it, has taken columns from a declaration.
+    pub(super) fn uses_declarations(&self) -> bool {
+        let plans = self.all_copies().flat_map(|copy| &copy.second_plan).chain(&self.second_plan);
+        plans.flat_map(|plan| plan.schemas.values()).any(|schema| schema.is_declared())
+    }
+
+    /// Returns the definition of this view for a query that reads it.
+    pub(in crate::query) fn to_copy(&self) -> ViewCopy {
+        ViewCopy {
+            name: self.result.name.clone(),
+            task: self.task.clone(),
+            sql: self.sql.clone(),
+            dialect: self.dialect_number(),
+            parameters: self.parameters.clone(),
+            chose_first_dialect: self.context().chose_first_dialect,
+            second_plan: self.second_plan.clone(),
+            features: self.features.clone(),
+            is_table: self.is_table,
+            generation: self.generation,
+            inputs: self.inputs(),
+        }
+    }
+}
+
+/// The demands on nodes.
+impl Definition {
+    /// Returns the features that the query and its copies of views store by name.
+    pub(in crate::query) fn needed_features(&self) -> FeatureNames {
+        self.all_copies().flat_map(|copy| &copy.features).chain(&self.features).cloned().collect()
+    }
+
+    /// Whether a node has the dialect, the functions and the features of the query.
+    pub(super) fn is_supported_by(&self, node: &SqlCapability) -> bool {
+        self.dialect_number() <= node.dialect
+            && self.release <= node.release
+            && self.needed_features().is_subset(&node.features)
+    }
+
+    /// Like [`check_engine`], and covers the copies of views.
+    pub(in crate::query) fn check_engine(&self, engine: &dyn Engine) -> Result<(), String> {
+        let mut context = self.context();
+        context.features = self.needed_features();
+        check_engine(engine, &context)
+    }
+}
+
+/// The names of hidden streams.
+impl Definition {
+    /// Returns the name of the journal stream.
+    pub fn journal_name(&self) -> String {
+        self.protected_journal.clone().unwrap_or_else(|| format!("{JOURNALS}{}", self.task))
+    }
+
+    /// Chooses the name of a new journal stream.
+    pub(in crate::query) fn name_new_journal(&mut self) {
+        self.protected_journal =
+            (self.format > FORMAT).then(|| format!("{}{}", self.journal_prefix(), new_task()));
+    }
+
+    /// Whether the current journal has the prefix of an earlier format.
+    pub(in crate::query) fn needs_protected_journal(&self) -> bool {
+        !self.journal_name().starts_with(self.journal_prefix())
+    }
+
+    fn journal_prefix(&self) -> &'static str {
+        match self.format {
+            ..=FORMAT => JOURNALS,
+            PUSH_FORMAT | DIALECT_FORMAT => PROTECTED_JOURNALS,
+            SECOND_PLAN_FORMAT.. => SECOND_PLAN_JOURNALS,
+        }
+    }
+
+    /// Returns the name of the hidden stream for the rows of a push query.
+    pub(in crate::query) fn push_results_name(&self) -> String {
+        format!(
+            "{}{}",
+            if self.second_plan.is_none() { PUSH_RESULTS } else { SECOND_PLAN_RESULTS },
+            self.task
+        )
+    }
+}
+
+/// Encoding and decoding.
+impl Definition {
+    pub fn encode(&self) -> Result<Bytes, StoreError> {
+        let mut stored = self.clone();
+        if self.dialect == Some(Dialect::STANDARD.0) && !self.needed_features().is_empty() {
+            stored.dialect = Some(NEEDS_FEATURES);
+        }
+        if self.all_copies().any(|copy| !copy.features.is_empty()) {
+            stored.view_features = self.all_copies().map(|copy| copy.features.clone()).collect();
+        }
+        let text = serde_json::to_vec(&stored);
+        text.map(Bytes::from).map_err(|error| StoreError::Io(format!("query {}: {error}", self.id)))
+    }
+
+    pub fn decode(key: &str, value: &[u8]) -> Result<Definition, StoreError> {
+        let mut query: Definition = decode_definition(key, value, NEWEST_FORMAT, "query")?;
+        restore_features(&mut query.inputs, &mut query.view_features.drain(..));
+        if query.dialect == Some(NEEDS_FEATURES) && !query.needed_features().is_empty() {
+            query.dialect = Some(Dialect::STANDARD.0);
+        }
+        Ok(query)
+    }
+}
+
+/// Gives each copy of a view its features, in the order of [`Definition::all_copies`].
+fn restore_features(inputs: &mut [Input], stored: &mut impl Iterator<Item = FeatureNames>) {
+    for input in inputs {
+        if let Input::View(view) = input {
+            view.features = stored.next().unwrap_or_default();
+            restore_features(&mut view.inputs, stored);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,106 @@
+//! Tests of the stored form of definitions.
+
+use super::*;
+use crate::query::definitions::definition::{Source, Target};
+use crate::stream::StreamId;
+use crate::task::DesiredState;
+use serde_json::{Value, json};
+
+fn definition() -> Definition {
+    let mut definition = Definition::new("late".into(), "CREATE …;".into(), &Context::new(Dialect::FIRST), 1);
+    definition.sources = vec![Source { name: "rides".into(), stream: StreamId(1), start: vec![(2, 3)] }];
+    definition.result = Target { name: "late".into(), stream: StreamId(4), made: Some((Some(1), 60, 1)) };
+    definition
+}
+
+#[test]
+fn only_first_dialect_queries_keep_the_first_release_format() {
+    let mut query = definition();
+    query.name_new_journal();
+    let stored: Value = serde_json::from_slice(&query.encode().unwrap()).unwrap();
+    assert_eq!((&stored["format"], stored.get("dialect")), (&json!(1), None));
+    assert_eq!(query.journal_name(), format!(".journal-{}", query.task));
+
+    let context = Context::new(Dialect::STANDARD).with_parameters("[1]");
+    query.set_statement("CREATE …;".into(), &context);
+    assert!(query.needs_protected_journal());
+    query.name_new_journal();
+    assert!(!query.needs_protected_journal() && query.journal_name().starts_with(".state-"));
+    let stored = query.encode().unwrap();
+    assert!(decode_definition::<Value>("k", &stored, FORMAT, "query").is_err());
+    let mut first_plan = context;
+    first_plan.needs_first_plan = true;
+    assert_eq!(Definition::decode("k", &stored).unwrap().context(), first_plan);
+}
+
+#[test]
+fn earlier_releases_neither_read_a_second_plan_nor_delete_its_streams() {
+    let mut query = definition();
+    query.set_statement("CREATE …;".into(), &Context::new(Dialect::STANDARD));
+    query.name_new_journal();
+    let schema = json!({"kind": "stream", "columns": [{"name": "id", "type": "BIGINT"}]});
+    let schemas = Schemas::from([("rides".to_owned(), serde_json::from_value(schema).unwrap())]);
+    assert!(query.try_allow_features(schemas.clone()));
+    assert!(query.needs_protected_journal());
+    query.name_new_journal();
+    for name in [query.journal_name(), query.push_results_name()] {
+        assert!([".journal-", ".state-", ".results-"].iter().all(|known| !name.starts_with(known)), "{name}");
+    }
+    let stored = query.encode().unwrap();
+    assert!(decode_definition::<Value>("k", &stored, DIALECT_FORMAT, "query").is_err());
+    let context = Definition::decode("k", &stored).unwrap().context();
+    assert_eq!((context.schemas, context.needs_first_plan), (schemas, false));
+}
+
+#[test]
+fn definition_preserves_unknown_fields_of_later_releases() {
+    let stored = definition();
+    assert_eq!(Definition::decode("k", &stored.encode().unwrap()).unwrap(), stored);
+    let mut written: Value = serde_json::from_slice(&stored.encode().unwrap()).unwrap();
+    written["colour"] = json!("blue");
+    let mut read = Definition::decode("k", written.to_string().as_bytes()).unwrap();
+    read.intent.want(DesiredState::Paused);
+    let again: Value = serde_json::from_slice(&read.encode().unwrap()).unwrap();
+    assert_eq!((&again["colour"], &again["wanted"]), (&json!("blue"), &json!("paused")));
+}
+
+/// Returns a view with these features, which copies these views.
+fn view(features: &[&str], views: &[&Definition]) -> Definition {
+    let mut query = definition();
+    query.set_statement("CREATE …;".into(), &Context::latest());
+    assert!(query.try_allow_features(Schemas::new()));
+    query.features = features.iter().map(ToString::to_string).collect();
+    query.inputs = views.iter().map(|view| Input::View(view.to_copy())).collect();
+    query
+}
+
+#[test]
+fn features_add_only_top_level_fields_and_a_dialect_that_release_0_7_refuses() {
+    let inner = view(&["a"], &[]);
+    let reader = view(&[], &[&view(&[], &[&inner]), &view(&["b"], &[])]);
+    for (query, field, names) in
+        [(inner, "features", json!(["a"])), (reader, "view_features", json!([[], ["a"], ["b"]]))]
+    {
+        let bytes = query.encode().unwrap();
+        assert_eq!(Definition::decode("k", &bytes).unwrap(), query);
+        let mut stored: Value = serde_json::from_slice(&bytes).unwrap();
+        assert_eq!((&stored["format"], &stored["dialect"]), (&json!(4), &json!(u32::MAX)));
+        assert_eq!(stored.as_object_mut().unwrap().remove(field), Some(names));
+        assert!(!stored.to_string().contains("features"), "{stored}");
+    }
+}
+
+#[test]
+fn a_node_needs_the_features_of_a_query_and_of_its_views() {
+    let published_by_0_7 =
+        json!({"session": 1, "sql": true, "push": true, "dialect": 2, "format": 4, "release": [0, 7]});
+    let mut node: SqlCapability = serde_json::from_value(published_by_0_7).unwrap();
+    assert!(view(&[], &[]).is_supported_by(&node));
+    let query = view(&["a"], &[&view(&["b"], &[])]);
+    for feature in ["a", "b"] {
+        assert!(!query.is_supported_by(&node));
+        node.features.insert(feature.to_owned());
+    }
+    assert!(query.is_supported_by(&node));
+    assert!(query.check_engine(&hstream_sql::Sql).unwrap_err().ends_with("it uses a and b"));
+}
