@@ -1,7 +1,7 @@
 //! The capabilities that each node publishes to its peers.
 
 use super::release::StoredRelease;
-use super::versions::NEWEST_FORMAT;
+use super::versions::fields::NEWEST_FORMAT;
 use crate::cluster::NodeId;
 use crate::store::StoreError;
 use bytes::Bytes;

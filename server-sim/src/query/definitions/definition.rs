@@ -2,7 +2,7 @@
 
 use super::inputs::{Input, StreamInput, ViewCopy, context_sources, flatten, parse_stored, protected_names};
 use super::release::StoredRelease;
-use super::versions::{SecondPlan, earliest_format};
+use super::versions::fields::{SecondPlan, earliest_format};
 use crate::store::{FIRST_LSN, Lsn, ShardId};
 use crate::stream::StreamId;
 use crate::task::{DesiredState, Intent, TaskDefinition, new_task, producer};
@@ -163,7 +163,7 @@ impl Definition {
     /// Creates a definition in the running state. It has no sources, result or journal yet.
     pub fn new(id: String, sql: String, context: &Context, created_ms: u64) -> Definition {
         let mut definition = Definition {
-            format: earliest_format(&id),
+            format: earliest_format(is_push(&id)),
             id,
             sql: String::new(),
             dialect: None,

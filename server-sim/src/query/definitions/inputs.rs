@@ -1,9 +1,9 @@
 //! The stored meaning of the names after `FROM` and `JOIN`: streams, and views of which the query keeps its own copy.
 
-use super::versions::{SecondPlan, check_engine};
+use super::versions::fields::{SecondPlan, check_engine};
 use crate::store::{Lsn, ShardId};
 use hstream_query::engine::{Command, Context, Options, Query, Source, SqlError, Statement};
-use hstream_query::internal::{FeatureNames, Schema};
+use hstream_query::internal::{Cause, FeatureNames, Schema};
 use hstream_query::{Engine, Positions};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -197,10 +197,7 @@ pub(crate) fn parse_stored(
     sql: &str,
     context: &Context,
 ) -> Result<(Query, Options), SqlError> {
-    let refused = |text: &str| Err(SqlError { class: "Codegen", at: None, text: text.to_owned() });
-    if let Err(reason) = check_engine(engine, context) {
-        return refused(&reason);
-    }
+    check_engine(engine, context)?;
     if let Command::Statement(statement) | Command::IfNotExists(statement) = engine.parse(sql, context)?
         && let Statement::CreateStreamAs { query, options, .. }
         | Statement::InsertSelect { query, options, .. }
@@ -209,7 +206,7 @@ pub(crate) fn parse_stored(
     {
         return Ok((query, options));
     }
-    refused("the stored statement is not a query")
+    Err(Cause::State.error("the stored statement is not a query"))
 }
 
 /// Whether two queries have the same text, apart from the final semicolon.

@@ -2,7 +2,7 @@
 
 use super::definition::Definition;
 use super::inputs::is_same_select;
-use super::versions::DefaultDialect;
+use super::versions::fields::DefaultDialect;
 use crate::error::{Class, ServerError};
 use crate::stream::StreamId;
 use hstream_query::Engine;

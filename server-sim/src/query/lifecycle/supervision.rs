@@ -4,7 +4,7 @@ use super::temporary;
 use crate::cluster::ownership::{Kind, Ownership};
 use crate::error::Result;
 use crate::query::definitions::definition::Definition;
-use crate::query::definitions::versions::{JOURNAL_PREFIXES, PUSH_RESULT_PREFIXES};
+use crate::query::definitions::versions::fields::{JOURNAL_PREFIXES, PUSH_RESULT_PREFIXES};
 use crate::query::running::context::QueryContext;
 use crate::query::running::manager::Queries;
 use crate::query::running::quiesce;

@@ -13,8 +13,8 @@ use crate::cluster::NodeId;
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::rights::check_changed_name;
-use crate::query::definitions::statement::{NewQuery, NewStatement, invalid_sql, refused};
-use crate::query::definitions::versions::DefaultDialect;
+use crate::query::definitions::statement::{NewQuery, NewStatement, invalid_sql};
+use crate::query::definitions::versions::fields::DefaultDialect;
 use crate::query::running::manager::Queries;
 use hstream_query::engine::{Command, Context, Dialect, Engine, Query, SqlError, Statement};
 use std::borrow::Cow;
@@ -81,7 +81,7 @@ impl Queries {
 
     /// Refuses to replace a query whose state this node cannot read, or to move a query to an earlier dialect.
     pub(in crate::query) fn check_replaceable(&self, query: &Definition, new: &Context) -> Result<()> {
-        query.check_engine(&**self.context.engine()?).map_err(refused)?;
+        query.check_engine(&**self.context.engine()?).map_err(|error| invalid_sql(&error))?;
         let (id, from, to) = (&query.id, query.dialect_number(), new.dialect.0);
         if from <= to {
             return Ok(());
@@ -236,7 +236,7 @@ impl Queries {
     /// Refuses to forward a statement to a node whose release knows no holds.
     ///
     /// # Errors
-    /// [`Class::InvalidQuerySql`].
+    /// [`Class::QueryNeedsUpgrade`].
     pub fn check_forwarding(&self, caller: &Principal, to: NodeId, sql: SqlText<'_>) -> Result<()> {
         let sets_hold = |(command, choice): (Command, Choice<'_>)| {
             choice.holds_records.is_some() || matches!(command, Command::SetHold { .. })
@@ -247,7 +247,7 @@ impl Queries {
             let text = format!(
                 "node {to} must run this statement, and its release lacks HOLD_RECORDS; upgrade that node"
             );
-            return Err(ServerError::new(Class::InvalidQuerySql, text));
+            return Err(ServerError::new(Class::QueryNeedsUpgrade, text));
         }
         Ok(())
     }

@@ -83,7 +83,7 @@ impl Queries {
     /// Enters in a definition the release that its functions need, so that placement avoids earlier nodes that join later.
     ///
     /// # Errors
-    /// [`Class::InvalidQuerySql`] if a present node lacks one of the functions.
+    /// [`Class::QueryNeedsUpgrade`] if a present node lacks one of the functions.
     pub(super) fn require_functions(&self, definition: &mut Definition) -> Result<()> {
         let (query, context) = self.stored(definition)?;
         let newest = self.context.engine()?.newest_function(&query, &context);
@@ -97,6 +97,6 @@ impl Queries {
             "function {function} needs release {release}; upgrade these nodes, which run an earlier release: {}",
             nodes.join(", ")
         );
-        Err(ServerError::new(Class::InvalidQuerySql, text))
+        Err(ServerError::new(Class::QueryNeedsUpgrade, text))
     }
 }

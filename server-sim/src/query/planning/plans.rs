@@ -9,7 +9,7 @@ use crate::cluster::NodeId;
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::Schemas;
-use crate::query::definitions::versions::listed;
+use crate::query::definitions::versions::fields::listed;
 use crate::query::running::manager::Queries;
 use hstream_query::internal::FeatureNames;
 
@@ -18,7 +18,7 @@ impl Queries {
     /// plan. Returns a warning if a node keeps it from using a feature.
     ///
     /// # Errors
-    /// [`Class::InvalidQuerySql`] if the query is invalid, or if a present node cannot run it.
+    /// [`Class::InvalidQuerySql`] if the query is invalid; [`Class::QueryNeedsUpgrade`] if a present node cannot run it.
     pub(in crate::query) fn choose_plan(
         &self,
         definition: &mut Definition,
@@ -61,7 +61,7 @@ impl Queries {
         }
         let text =
             format!("the query needs {missing}; upgrade these nodes, which run an earlier release: {nodes}");
-        Err(ServerError::new(Class::InvalidQuerySql, text))
+        Err(ServerError::new(Class::QueryNeedsUpgrade, text))
     }
 
     /// Checks the plan that a definition has with these features, and enters those that it uses.

@@ -5,7 +5,7 @@
 //! between two steps. Nodes do not confirm: the backup checks the journals to see whether all queries were
 //! suspended.
 
-use crate::query::definitions::versions::JOURNAL_PREFIXES;
+use crate::query::definitions::versions::fields::JOURNAL_PREFIXES;
 use crate::store::{Expect, MetaChange, MetaStore, MetaWatch, ShardId, StoreError, WatchEvent};
 use crate::stream::Stream;
 use bytes::Bytes;

@@ -1,94 +1,22 @@
 //! Reads and writes the version fields of stored queries. They give a statement its [`Rules`], name its hidden streams, and
 //! decide which nodes can run it. `docs/decisions/0085-query-rules-and-features.md` gives the reasons.
 
+pub(crate) mod fields;
+
 use super::capability::SqlCapability;
-use super::definition::{Definition, is_push};
+use super::definition::Definition;
 use super::inputs::{Input, Schemas, ViewCopy};
 use crate::store::StoreError;
 use crate::task::{decode_definition, new_task};
 use bytes::Bytes;
+use fields::{
+    DIALECT_FORMAT, FORMAT, JOURNALS, NEEDS_FEATURES, NEWEST_FORMAT, PROTECTED_JOURNALS, PUSH_FORMAT,
+    PUSH_RESULTS, SECOND_PLAN_FORMAT, SECOND_PLAN_JOURNALS, SECOND_PLAN_RESULTS, SecondPlan, check_engine,
+    context,
+};
 use hstream_query::Engine;
-use hstream_query::engine::{Context, Dialect};
+use hstream_query::engine::{Context, Dialect, SqlError};
 use hstream_query::internal::{FeatureNames, Rules};
-use serde::{Deserialize, Serialize};
-
-/// The first format of definitions. A release ignores queries with a higher format than it knows.
-const FORMAT: u32 = 1;
-/// The format of push queries in dialect 1.
-const PUSH_FORMAT: u32 = 2;
-/// The format of queries in dialect 2 with the first plan.
-const DIALECT_FORMAT: u32 = 3;
-/// The format of queries with the [second plan](SecondPlan).
-const SECOND_PLAN_FORMAT: u32 = 4;
-/// The highest format that this release reads. Release 0.7 would delete the journal of a query with a higher one.
-pub(super) const NEWEST_FORMAT: u32 = SECOND_PLAN_FORMAT;
-/// Stored in place of dialect 2 if a query needs features by name. Release 0.7 ignores those, but it neither runs, replaces nor
-/// copies a query whose dialect it lacks.
-const NEEDS_FEATURES: u32 = u32::MAX;
-
-/// Name prefix of the journals of queries in [`FORMAT`].
-const JOURNALS: &str = ".journal-";
-/// The same in the next two formats.
-const PROTECTED_JOURNALS: &str = ".state-";
-/// The same in [`SECOND_PLAN_FORMAT`].
-const SECOND_PLAN_JOURNALS: &str = ".state4-";
-/// All name prefixes of journals. They differ because a release deletes a journal with a known prefix and an unknown format.
-pub(crate) const JOURNAL_PREFIXES: [&str; 3] = [JOURNALS, PROTECTED_JOURNALS, SECOND_PLAN_JOURNALS];
-/// Prefix of the hidden streams that hold the rows of push queries.
-const PUSH_RESULTS: &str = ".results-";
-/// The same in [`SECOND_PLAN_FORMAT`].
-const SECOND_PLAN_RESULTS: &str = ".results4-";
-/// All name prefixes of such streams.
-pub(crate) const PUSH_RESULT_PREFIXES: [&str; 2] = [PUSH_RESULTS, SECOND_PLAN_RESULTS];
-
-/// The dialect that a node gives to statements that choose none. `None` is the latest.
-pub type DefaultDialect = Option<Dialect>;
-
-/// Marks a query whose planner may use features.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct SecondPlan {
-    /// The columns that its sources had when it was created, as in [`Context::schemas`].
-    #[serde(default, skip_serializing_if = "Schemas::is_empty")]
-    schemas: Schemas,
-}
-
-/// Returns the format of a query that has no statement yet.
-pub(super) fn earliest_format(id: &str) -> u32 {
-    if is_push(id) { PUSH_FORMAT } else { FORMAT }
-}
-
-fn context(
-    dialect: Dialect,
-    chose_first_dialect: bool,
-    plan: Option<&SecondPlan>,
-    features: &FeatureNames,
-) -> Context {
-    let mut context = Context::new(dialect);
-    // Release 0.6 leaves the field as it is when it moves the query to a later dialect.
-    context.chose_first_dialect = chose_first_dialect && dialect == Dialect::FIRST;
-    context.needs_first_plan = plan.is_none();
-    context.schemas = plan.map(|plan| plan.schemas.clone()).unwrap_or_default();
-    context.features.clone_from(features);
-    context
-}
-
-/// Checks that an engine can give a stored statement its meaning and its plan.
-///
-/// # Errors
-/// The reason why it cannot.
-pub(super) fn check_engine(engine: &dyn Engine, context: &Context) -> Result<(), String> {
-    const REASON: &str = "the query needs a later release than this node has";
-    match &context.features - &engine.features() {
-        missing if !missing.is_empty() => Err(format!("{REASON}, because it uses {}", listed(&missing))),
-        _ if context.dialect > engine.dialect() => Err(REASON.to_owned()),
-        _ => Ok(()),
-    }
-}
-
-/// Lists features in a message.
-pub(crate) fn listed(features: &FeatureNames) -> String {
-    Vec::from_iter(features.iter().map(String::as_str)).join(" and ")
-}
 
 impl ViewCopy {
     /// Returns the settings with which the statement must be parsed.
@@ -186,7 +114,7 @@ impl Definition {
     }
 
     /// Like [`check_engine`], and covers the copies of views.
-    pub(in crate::query) fn check_engine(&self, engine: &dyn Engine) -> Result<(), String> {
+    pub(in crate::query) fn check_engine(&self, engine: &dyn Engine) -> Result<(), SqlError> {
         let mut context = self.context();
         context.features = self.needed_features();
         check_engine(engine, &context)

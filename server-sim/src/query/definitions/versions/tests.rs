@@ -102,5 +102,5 @@ fn a_node_needs_the_features_of_a_query_and_of_its_views() {
         node.features.insert(feature.to_owned());
     }
     assert!(query.is_supported_by(&node));
-    assert!(query.check_engine(&hstream_sql::Sql).unwrap_err().ends_with("it uses a and b"));
+    assert!(query.check_engine(&hstream_sql::Sql).unwrap_err().text.ends_with("it uses a and b"));
 }
