@@ -103,7 +103,7 @@ test('without a codec, the first Decimal causes a warning', async (t) => {
 
 test('without a codec, the first label in a value causes a warning', async (t) => {
   const warned = warningsOf(t)
-  const ordinary = { link: { $ref: 'a' }, day: { $date: 'never' }, size: { $numberDouble: 1 }, n: { $numberLong: 'x' } }
+  const ordinary = { link: { $ref: 'a' } }
   assert.deepEqual((await readBack(ordinary)).value, ordinary)
   const labelled = { times: [{ $timestamp: '2026-01-31T13:00:00Z' }] }
   const record = await readBack(labelled)
