@@ -99,9 +99,9 @@ fn of_query(node: &Access, query: &Definition) -> Result<Reply> {
         .and_then(|last| query.sql.get(..last.start + last.text.len()))
         .unwrap_or(&query.sql)
         .trim_start();
-    let dialect = queries.dialect_option(&context);
+    let option = queries.dialect_option(&context);
     let hold = if query.holds_records { " WITH (HOLD_RECORDS = TRUE)" } else { "" };
-    let mut reply = statement(format!("{sql}{hold}{dialect};"));
+    let mut reply = statement(format!("{sql}{hold}{option};"));
     reply.values.extend(changed_settings(node, query).map(Value::from));
     if !context.parameters.is_empty() {
         reply.warnings.push(format!("the statement ran with the parameters {}", context.parameters));

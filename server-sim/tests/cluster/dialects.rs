@@ -172,7 +172,9 @@ async fn a_query_with_a_feature_waits_unchanged_for_a_node_that_has_it() {
     };
     let newer = restart_with(&cluster, 1, Arc::new(NextRelease)).await;
     accepted(&newer, "CREATE STREAM s;").await;
-    let created = accepted(&newer, &view("plain")).await.to_string();
+    let create = async || newer.clone().execute_query(CommandQuery { stmt_text: view("plain") }).await.ok();
+    let rows = eventually("the view is created", DEADLINE, create).await.into_inner().result_set;
+    let created = json!(Vec::from_iter(rows.iter().map(Object))).to_string();
     assert!(created.contains(&format!("planned without {FEATURE}")), "{created}");
 
     let other = restart_with(&cluster, 2, Arc::new(NextRelease)).await;

@@ -11,7 +11,7 @@ use crate::operations::query::queries;
 use crate::query::{Definition, HeldViews, SqlText, Tails, ViewPages};
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use hstream_query::engine::{Command, Statement};
+use hstream_query::engine::{Command, Context, Statement};
 use hstream_query::internal::ViewFetch;
 use hstreamdb_proto::extension::QueryWarning;
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ impl ViewRead {
     pub(super) fn new(node: &Access, view: Arc<Definition>, fetch: ViewFetch) -> Result<ViewRead> {
         let (queries, name) = (queries(node)?, &view.result.name);
         let ViewFetch { items, filter, parameters } = fetch;
-        let option = if queries.default_dialect().is_some() { " WITH (DIALECT = 2)" } else { "" };
+        let option = queries.dialect_option(&Context::latest());
         let sql = format!("SELECT {items} FROM \"{}\"{filter}{option};", name.replace('"', "\"\""));
         let text = SqlText { parameters: &parameters, ..SqlText::new(&sql, queries.default_dialect()) };
         let (Command::Statement(Statement::Select { query, .. }), context) =

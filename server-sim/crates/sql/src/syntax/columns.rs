@@ -2,7 +2,7 @@
 
 use super::ast::Located;
 use super::cursor::Cursor;
-use super::dialect::Hooks;
+use super::hooks::Hooks;
 use super::keywords::{is_any_word, is_word};
 use hstream_query::engine::SqlError;
 use sqlparser::dialect::{Dialect as _, Precedence};

@@ -1,7 +1,7 @@
 //! The token cursor of the statement layer, and its error messages. The grammar rules are in the sibling modules.
 
 use super::ast::Located;
-use super::dialect::Hooks;
+use super::hooks::Hooks;
 use super::keywords::{bare, is_any_word, is_reserved, is_word};
 use super::source::Source;
 use super::unsupported::{CLAUSES, reason};

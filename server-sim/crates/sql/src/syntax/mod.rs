@@ -1,6 +1,6 @@
 //! Parses statements into syntax trees, without looking at their meaning.
 //!
-//! `sqlparser` parses expressions and types, with the hooks in `dialect`. The statements and the clauses of a `SELECT` are ours,
+//! `sqlparser` parses expressions and types, with our `hooks`. The statements and the clauses of a `SELECT` are ours,
 //! because streaming clauses such as `WINDOW`, `EMIT` and `WITH (…)` stand where `sqlparser` has no hooks.
 
 mod alter;
@@ -9,9 +9,9 @@ pub(crate) mod ast;
 mod client_tests;
 pub(crate) mod columns;
 mod cursor;
-mod dialect;
 mod from;
 mod grouping_sets;
+mod hooks;
 mod insert;
 mod keywords;
 mod lexer;
@@ -35,7 +35,7 @@ pub(crate) use unsupported::SUBQUERIES;
 
 use crate::expressions::MAX_LEVELS;
 use cursor::Cursor;
-use dialect::Hooks;
+use hooks::Hooks;
 use hstream_query::engine::SqlError;
 use hstream_query::internal::Rules;
 

@@ -4,6 +4,7 @@ use super::*;
 use crate::query::definitions::definition::{Source, Target};
 use crate::stream::StreamId;
 use crate::task::DesiredState;
+use hstream_query::internal::StateFormat::{Basic, Exact};
 use serde_json::{Value, json};
 
 fn definition() -> Definition {
@@ -103,4 +104,46 @@ fn a_node_needs_the_features_of_a_query_and_of_its_views() {
     }
     assert!(query.is_supported_by(&node));
     assert!(query.check_engine(&hstream_sql::Sql).unwrap_err().text.ends_with("it uses a and b"));
+}
+
+/// `released.jsonl` has one definition for each row of the table. Its name begins with its release.
+#[test]
+fn released_definitions_keep_their_bytes_and_their_rules() {
+    // The name, the state format, the lag clock without and with `--sql-dialect 1`, planner features, and the journal's prefix.
+    let expected = [
+        ("v06_views", Basic, [false, true], false, ".journal-"),
+        ("v06_joins_view", Exact, [false, false], false, ".state-"),
+        ("v06_joins_reader", Exact, [false, false], false, ".state-"),
+        ("v07_chosen", Basic, [true, true], false, ".journal-"),
+        ("v07_plain", Exact, [false, false], false, ".state-"),
+        ("v07_function", Exact, [false, false], false, ".state-"),
+        ("v07_ranked", Exact, [false, false], true, ".state4-"),
+        ("v07_table", Exact, [false, false], true, ".state4-"),
+        ("v07_reader", Exact, [false, false], true, ".state4-"),
+    ];
+    let lines = std::fs::read_to_string("src/query/definitions/versions/released.jsonl").unwrap();
+    assert_eq!(lines.lines().count(), expected.len());
+    let engine = &hstream_sql::Sql;
+    for (line, (name, format, lag_clock, has_features, prefix)) in lines.lines().zip(expected) {
+        let query = Definition::decode(name, line.as_bytes()).unwrap();
+        assert_eq!(query.result.name, name);
+        assert_eq!(query.encode().unwrap(), line);
+        assert!(query.journal_name().starts_with(prefix) && !query.needs_protected_journal(), "{name}");
+        let context = query.plan_context(engine).unwrap();
+        for (flag, lag_clock) in [Dialect::STANDARD, Dialect::FIRST].into_iter().zip(lag_clock) {
+            let rules = context.with_node_default(flag).rules();
+            assert_eq!((rules.state_format, rules.plans_with_features), (format, has_features), "{name}");
+            assert_eq!(
+                [rules.lag_clock, rules.any_number_is_time, rules.labels_decimal_keys],
+                [lag_clock; 3],
+                "{name}"
+            );
+            assert_eq!(
+                [rules.standard_syntax, rules.slice_includes_end, rules.week_starts_monday],
+                [format == Exact; 3],
+                "{name}"
+            );
+        }
+        engine.plan(&query.parse(engine).unwrap().0, &context).unwrap();
+    }
 }
