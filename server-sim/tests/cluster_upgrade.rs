@@ -18,6 +18,8 @@ mod moving;
 mod named_producers;
 #[path = "upgrade/older_releases.rs"]
 mod older_releases;
+#[path = "upgrade/planner_features.rs"]
+mod planner_features;
 #[path = "upgrade/plans.rs"]
 mod plans;
 #[path = "upgrade/release.rs"]
