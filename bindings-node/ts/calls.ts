@@ -299,6 +299,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
       shardCount?: number | undefined
       replicationFactor?: number | undefined
       offset?: 'earliest' | 'latest' | undefined
+      idempotencyWindowSecs?: number | undefined
     } & CallOptions,
   ): Promise<QueueInfo> {
     return this.call('create_queue', { name }, options)

@@ -201,6 +201,8 @@ export interface QueueInfo {
   backlogDurationSecs: number
   /** Number of shards. */
   shardCount: number
+  /** Seconds for which the queue remembers an idempotency key. */
+  idempotencyWindowSecs: number
 }
 
 /** The settings and the position of a subscription. */

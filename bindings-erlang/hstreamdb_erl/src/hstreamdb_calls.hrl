@@ -421,7 +421,8 @@
     backoff_max_ms := integer(),
     ack_timeout_secs := integer(),
     backlog_duration_secs := integer(),
-    shard_count := integer()
+    shard_count := integer(),
+    idempotency_window_secs := integer()
 }.
 %% The current settings of a job queue.
 %% <ul>
@@ -436,6 +437,7 @@
 %% <li>`backlog_duration_secs': Seconds for which finished jobs are kept, and the longest delay of a job. 0 is
 %% unlimited.</li>
 %% <li>`shard_count': Number of shards.</li>
+%% <li>`idempotency_window_secs': Seconds for which the queue remembers an idempotency key.</li>
 %% </ul>
 
 -type reader_loss() :: #{
@@ -1142,7 +1144,7 @@ create_queue(Client, Name) -> create_queue(Client, Name, #{}).
 %% whether they become jobs. An existing queue keeps its settings.
 %%
 %% Options: `order_by_key', `max_deliveries', `backoff_base_ms', `backoff_max_ms', `ack_timeout_secs',
-%% `backlog_duration_secs', `shard_count', `replication_factor', `offset'.
+%% `backlog_duration_secs', `shard_count', `replication_factor', `offset', `idempotency_window_secs'.
 %%
 %% Errors: `failed_precondition' if an existing stream, subscription or queue of this name does not fit;
 %% `invalid_argument'; `unimplemented'.

@@ -349,6 +349,7 @@ class ClientCalls:
         shard_count: Optional[int] = None,
         replication_factor: Optional[int] = None,
         offset: Optional[Literal["earliest", "latest"]] = None,
+        idempotency_window_secs: Optional[Union[int, timedelta]] = None,
         timeout: Optional[Seconds] = None,
     ) -> Future[resources.QueueInfo]:
         """Creates a job queue unless it exists: a stream and a subscription of this name, and a dead-letter
@@ -1463,6 +1464,7 @@ class SyncClientCalls:
         shard_count: Optional[int] = None,
         replication_factor: Optional[int] = None,
         offset: Optional[Literal["earliest", "latest"]] = None,
+        idempotency_window_secs: Optional[Union[int, timedelta]] = None,
         timeout: Optional[Seconds] = None,
     ) -> resources.QueueInfo:
         """Creates a job queue unless it exists: a stream and a subscription of this name, and a dead-letter

@@ -266,6 +266,8 @@ class QueueInfo(NamedTuple):
     backlog_duration_secs: int
     #: Number of shards.
     shard_count: int
+    #: Seconds for which the queue remembers an idempotency key.
+    idempotency_window_secs: int
 
 
 class SubscriptionSettings(NamedTuple):

@@ -430,7 +430,7 @@ impl ClientBase {
     /// Raises `FailedPreconditionError` if an existing stream, subscription or queue of this name does not
     /// fit; `InvalidArgumentError`; `UnimplementedError`; or, like every call, `UnavailableError`,
     /// `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (name, *, order_by_key = None, max_deliveries = None, backoff_base_ms = None, backoff_max_ms = None, ack_timeout_secs = None, backlog_duration_secs = None, shard_count = None, replication_factor = None, offset = None, timeout = None))]
+    #[pyo3(signature = (name, *, order_by_key = None, max_deliveries = None, backoff_base_ms = None, backoff_max_ms = None, ack_timeout_secs = None, backlog_duration_secs = None, shard_count = None, replication_factor = None, offset = None, idempotency_window_secs = None, timeout = None))]
     fn create_queue<'py>(
         &self,
         py: Python<'py>,
@@ -444,6 +444,7 @@ impl ClientBase {
         shard_count: Option<&Bound<'py, PyAny>>,
         replication_factor: Option<&Bound<'py, PyAny>>,
         offset: Option<String>,
+        idempotency_window_secs: Option<&Bound<'py, PyAny>>,
         timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let max_deliveries = integer("max_deliveries", max_deliveries)?;
@@ -453,6 +454,7 @@ impl ClientBase {
         let backlog_duration_secs = integer("backlog_duration_secs", backlog_duration_secs)?;
         let shard_count = integer("shard_count", shard_count)?;
         let replication_factor = integer("replication_factor", replication_factor)?;
+        let idempotency_window_secs = integer("idempotency_window_secs", idempotency_window_secs)?;
         let values = named_values![
             name,
             order_by_key,
@@ -463,7 +465,8 @@ impl ClientBase {
             backlog_duration_secs,
             shard_count,
             replication_factor,
-            offset
+            offset,
+            idempotency_window_secs
         ];
         self.call(py, "create_queue", timeout, values)
     }
