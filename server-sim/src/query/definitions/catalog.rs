@@ -7,13 +7,13 @@ use super::report::Report;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::{Candidate, Fitness};
 use crate::error::Result;
-use crate::store::{MetaMirror, Mirror, StoreError, Versioned, now_ms};
+use crate::store::{MetaMirror, Mirror, ShardId, StoreError, Versioned, now_ms};
 use crate::stream::{StreamId, StreamReaders};
 use crate::task::{DesiredState, TaskCatalog, TaskEntries};
 use async_trait::async_trait;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// Key prefix of the status reports that query owners write.
 const REPORTS: &str = "query/status/";
@@ -48,6 +48,8 @@ pub struct Catalog {
     uses: BTreeMap<String, u64>,
     closed: BTreeSet<String>,
     pending_holds: BTreeMap<String, PendingHold>,
+    /// The shards that tables read. It is computed at the first use after a definition has changed.
+    table_shards: OnceLock<BTreeSet<ShardId>>,
 }
 
 impl Deref for Catalog {
@@ -87,6 +89,7 @@ impl Mirror for Catalog {
                 None => self.nodes.remove(&node),
             };
         } else if let Some(id) = key.strip_prefix(DEFINITIONS) {
+            self.table_shards.take();
             let decoded = value.map(|found| Definition::decode(key, &found.value));
             if let Err(error) = self.entries.set_definition(id, decoded) {
                 tracing::error!(query = id, %error, "a query cannot be run here");
@@ -105,6 +108,14 @@ impl TaskCatalog for Catalog {
 }
 
 impl Catalog {
+    /// Returns whether a table applies the records of this shard as changes.
+    pub fn is_table_shard(&self, shard: ShardId) -> bool {
+        let sources = self.definitions().filter(|one| one.is_table).flat_map(|table| &table.sources);
+        self.table_shards
+            .get_or_init(|| sources.flat_map(|source| source.shards()).collect())
+            .contains(&shard)
+    }
+
     /// Returns the query that maintains this view.
     pub fn view(&self, name: &str) -> Option<&Arc<Definition>> {
         self.views(name).next()
