@@ -4,7 +4,7 @@ use super::capabilities::with_capabilities;
 use crate::error::{Class, Result, ServerError};
 use crate::limits::{MAX_UNCHARGED_RESPONSE_BYTES, charge_response};
 use crate::node_state::access::Access;
-use crate::node_state::append;
+use crate::operations::append;
 use crate::records::MAX_ID_BYTES;
 use crate::store::ProducerStamp;
 use bytes::Bytes;

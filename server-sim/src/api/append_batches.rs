@@ -4,7 +4,7 @@ use super::append::malformed;
 use super::capabilities::with_capabilities;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
-use crate::node_state::append;
+use crate::operations::append;
 use crate::store::{Appended, ProducerStamp};
 use futures::stream::{BoxStream, FuturesUnordered, StreamExt as _};
 use hstream_streams::idempotency::AnnotatedAppend;

@@ -50,6 +50,19 @@ impl Entry {
         }
     }
 
+    /// Ends a request that is never forwarded, and passes its outcome on.
+    pub(crate) fn finish_here<T>(mut self, outcome: Result<T, ServerError>) -> Result<T, ServerError> {
+        if let Some(call) = self.0.take() {
+            call.write(outcome.as_ref().map_or_else(ServerError::code, |_| Code::Ok));
+        }
+        outcome
+    }
+
+    /// Logs a request that was refused before it began.
+    pub(crate) fn refuse(node: &Access, change: Change, error: &ServerError) {
+        Call { caller: node.caller().clone(), change, is_forwarded: false }.write(error.code());
+    }
+
     /// Ends a gRPC call with its outcome, which may come from another node.
     pub(crate) fn end<T>(mut self, mut outcome: Result<Response<T>, Status>) -> Result<Response<T>, Status> {
         let Some(call) = self.0.take() else { return outcome };

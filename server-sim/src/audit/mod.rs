@@ -8,7 +8,9 @@
 //! | RPCs | `api::audit`; an RPC that is missing there does not compile |
 //! | admin commands | `api::admin::changes`; a test finds missing commands |
 //! | SQL statements | `statement::audit` |
+//! | appends | `appends` |
 
+pub(crate) mod appends;
 mod change;
 mod entry;
 

@@ -1,7 +1,6 @@
 //! The configuration and the services of a running node, and the rights checks that guard them.
 
 pub(crate) mod access;
-pub(crate) mod append;
 pub(crate) mod call_counts;
 pub(crate) mod config;
 pub(crate) mod context;

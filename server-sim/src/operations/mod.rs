@@ -3,6 +3,7 @@
 //! RPCs, admin commands and SQL statements share them. They use the messages of the protocol as plain data, and know no
 //! transport.
 
+pub(crate) mod append;
 pub(crate) mod connector;
 pub(crate) mod connector_inspection;
 pub(crate) mod counts;

@@ -23,6 +23,7 @@ pub(crate) use definitions::catalog::QueryReaders;
 pub(crate) use definitions::definition::Definition;
 pub(crate) use definitions::report::Report;
 pub(crate) use definitions::statement::{NewQuery, invalid_sql};
+pub(crate) use definitions::table_statement::TableStatement;
 pub(crate) use lifecycle::dependents::Dependency;
 pub(crate) use lifecycle::push::{PushId, PushResults};
 pub(crate) use lifecycle::tables::TableChange;

@@ -1,12 +1,17 @@
 //! Classifies SQL statements for the audit log.
 
-use crate::audit::Change;
+use crate::audit::{Change, Entry, appends};
+use crate::error::ServerError;
+use crate::node_state::access::Access;
+use crate::query::TableStatement;
 use hstream_query::engine::{Command, Kind, Statement};
 use hstream_query::internal::CatalogCommand;
 
-/// Describes a statement with the text `sql`, or returns `None` if it only reads or appends.
+/// Describes a statement with the text `sql`, or returns `None` if it only reads or inserts.
 pub(super) fn change(command: &Command, sql: &str) -> Option<Change> {
     match command {
+        Command::Statement(Statement::Insert { stream, .. }) => of_rows(sql, stream, 1),
+        Command::InsertRows { stream, records } => of_rows(sql, stream, records.len()),
         Command::Statement(statement) | Command::IfNotExists(statement) => of_statement(statement, sql),
         Command::AlterStream { name, .. } => Some(Change::new("alter_stream", name).with("sql", sql)),
         Command::CreateLimitedStream { name, .. } => {
@@ -15,8 +20,31 @@ pub(super) fn change(command: &Command, sql: &str) -> Option<Change> {
         Command::AlterTable { name, .. } => Some(Change::new("alter_table", name).with("sql", sql)),
         Command::SetHold { name, .. } => Some(Change::new("alter_query", name).with("sql", sql)),
         Command::Catalog(command) => of_catalog(command).map(|change| change.with("sql", sql)),
-        Command::InsertRows { .. } | Command::Describe(..) | Command::ShowFunctions => None,
+        Command::Describe(..) | Command::ShowFunctions => None,
         _ => Some(Change::new("sql", "")),
+    }
+}
+
+/// Logs a failed statement that [`change`] has not described: one that could not be parsed, or an `INSERT`.
+pub(super) fn refused(node: &Access, sql: &str, error: &ServerError) {
+    let Some((statement, name)) = TableStatement::of(sql) else { return };
+    match operation(statement) {
+        Some(operation) => Entry::refuse(node, Change::new(operation, &name), error),
+        None => appends::refused_by_name(node, &name, error),
+    }
+}
+
+/// `UPDATE` and `DELETE` are parsed into one change record per key. Their text has the values of rows, and is not logged.
+fn of_rows(sql: &str, table: &str, keys: usize) -> Option<Change> {
+    Some(Change::new(operation(TableStatement::of(sql)?.0)?, table).with("keys", keys))
+}
+
+fn operation(statement: TableStatement) -> Option<&'static str> {
+    match statement {
+        TableStatement::Insert => None,
+        TableStatement::Update => Some("update_rows"),
+        TableStatement::Delete => Some("delete_rows"),
+        TableStatement::Alter => Some("alter_table"),
     }
 }
 

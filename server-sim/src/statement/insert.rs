@@ -4,7 +4,7 @@ use super::outcome::Reply;
 use crate::auth::Right;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::{Access, no_shard};
-use crate::node_state::append::append;
+use crate::operations::append::append;
 use crate::operations::query::queries;
 use crate::records::encoder::{Batch, added_len};
 use crate::store::ShardId;

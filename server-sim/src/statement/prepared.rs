@@ -40,7 +40,8 @@ impl Prepared {
     /// # Errors
     /// [`Class::InvalidQuerySql`], [`Class::PermissionDenied`]; UNIMPLEMENTED if the node has no SQL engine.
     pub(crate) async fn new(node: &Access, text: SqlText<'_>) -> Result<Prepared> {
-        let (command, context) = queries(node)?.parse_text(node.caller(), text).await?;
+        let parsed = queries(node)?.parse_text(node.caller(), text).await;
+        let (command, context) = parsed.inspect_err(|error| audit::refused(node, text.text, error))?;
         let (sql, namespace) = (text.text.to_owned(), text.namespace.to_owned());
         Ok(Prepared {
             node: node.clone(),
@@ -98,7 +99,8 @@ impl Prepared {
             ));
         }
         let Prepared { node, sql, namespace, command, context, .. } = self;
-        let entry = Entry::begin(&node, audit::change(&command, &sql));
+        let change = audit::change(&command, &sql);
+        let (has_entry, entry) = (change.is_some(), Entry::begin(&node, change));
         let read = ReadOrigin::new(call, options.read_deadline);
         let outcome = match command {
             Command::Statement(Statement::Select { query, emits: true, options }) => {
@@ -120,6 +122,9 @@ impl Prepared {
                 let reply = Box::pin(owner::run(&node, call, command, &sql, &context));
                 // The general error for an expired deadline says that a change may have been applied.
                 let reply = if is_read { read.await_store(reply).await } else { reply.await };
+                if let (Err(error), false) = (&reply, has_entry) {
+                    audit::refused(&node, &sql, error);
+                }
                 reply.map(Outcome::Reply)
             }
         };

@@ -12,6 +12,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 const AUDIT: &str = "]audit ";
+const CLIENT: &str = r#" client="127.0.0.1:"#;
 
 /// The operation that each RPC is logged as. Those that begin with one of [`READS`] leave no line.
 const CHANGES: [(&str, &str); 34] = [
@@ -70,7 +71,7 @@ fn path(rpc: &str) -> String {
     format!("/hstream.server.HStreamApi/{rpc}")
 }
 
-/// Logs a last change and returns the earlier audit lines, without their prefix.
+/// Logs a last change and returns the earlier audit lines, without their prefix and the client's address.
 async fn lines_so_far(address: &str, logged: impl Fn() -> Vec<String>) -> Vec<String> {
     let last = AdminCommandRequest { command: "server reset-stats".into() };
     call(address, &path("SendAdminCommand"), last).await.unwrap();
@@ -78,7 +79,10 @@ async fn lines_so_far(address: &str, logged: impl Fn() -> Vec<String>) -> Vec<St
         logged().split_last().filter(|(last, _)| last.contains("=reset_stats")).map(|(_, rest)| rest.to_vec())
     };
     let lines = eventually("the log is written", TIMEOUT, complete).await;
-    lines.iter().map(|line| line.split_once(AUDIT).unwrap().1.to_owned()).collect()
+    lines
+        .iter()
+        .map(|line| line.split_once(AUDIT).unwrap().1.rsplit_once(CLIENT).expect(line).0.to_owned())
+        .collect()
 }
 
 fn address(server: &Server) -> String {
@@ -120,7 +124,7 @@ async fn each_entrance_logs_the_token_the_parameters_and_the_outcome() {
     .await;
     server.post_json("ops-secret", "/v1/streams/s/trim", &json!({"before": "latest"})).await;
     reader.delete_stream("s", DeleteStreamOptions::new()).await.unwrap_err();
-    server.http("ops-secret", "DELETE /v1/subscriptions/jobs", "").await;
+    let deleter = server.http("ops-secret", "DELETE /v1/subscriptions/jobs", "").await.client_address();
     server.post_json("ops-secret", "/v1/sql", &json!({"sql": "DROP STREAM s;"})).await;
     ops.admin_command("server stream delete 'x\n[INFO]audit token=\"admin\"'").await.unwrap_err();
     let expected = [
@@ -135,7 +139,49 @@ async fn each_entrance_logs_the_token_the_parameters_and_the_outcome() {
         r#"token="ops" operation=delete_stream resource="x\n[INFO]audit token=\"admin\"" outcome=InvalidArgument parameters={force=false}"#,
     ];
     assert_eq!(lines_so_far(&address(&server), || server.logged(AUDIT)).await, expected);
+    assert!(server.logged("=delete_subscription")[0].ends_with(&format!(r#"client="{deleter}""#)));
     assert_eq!(server.logged("-secret"), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changes_of_rows_are_logged_without_their_values() {
+    let server = Server::start("w name=app read write\nr name=reader read\no name=other read:x\n");
+    let (app, reader, other) = (server.client("w").await, server.client("r").await, server.client("o").await);
+    let setup = [
+        "CREATE STREAM plain;",
+        "CREATE STREAM events;",
+        "CREATE TABLE follower (id BIGINT PRIMARY KEY) FROM events;",
+        "CREATE TABLE t (id BIGINT PRIMARY KEY, v TEXT);",
+    ];
+    run(&server.client(ADMIN).await, &setup).await;
+    let (insert, delete) = ("INSERT INTO t VALUES (1, 'a');", "/* two */ delete from t WHERE id IN (1, 2);");
+    run(&app, &[insert, delete]).await;
+    server
+        .post_json("w", "/v1/sql", &json!({"sql": "UPDATE t SET v = 'b' WHERE id = $1", "params": [1]}))
+        .await;
+    for (client, sql) in [(&reader, delete), (&other, delete), (&reader, insert)] {
+        client.execute_query(sql).await.unwrap_err();
+    }
+    let truncate = || Record::hrecord_json(r#"{"_hstream_change":"truncate"}"#).unwrap();
+    for stream in ["plain", "t"] {
+        app.append(stream, truncate()).await.unwrap();
+        reader.append(stream, truncate()).await.unwrap_err();
+    }
+    let records = json!([{"data": {"_hstream_change": "truncate"}}]);
+    server.post_json("w", "/v1/streams/events/records", &records).await;
+    assert!(server.try_http("r", "POST /v1/streams/events/records", &records.to_string()).await.is_err());
+    let expected = [
+        r#"token="app" operation=delete_rows resource="t" outcome=Ok parameters={keys=2}"#,
+        r#"token="app" operation=update_rows resource="t" outcome=Ok parameters={keys=1}"#,
+        r#"token="reader" operation=delete_rows resource="t" outcome=PermissionDenied parameters={keys=2}"#,
+        r#"token="other" operation=delete_rows resource="t" outcome=PermissionDenied parameters={}"#,
+        r#"token="reader" operation=append resource="t" outcome=PermissionDenied parameters={}"#,
+        r#"token="app" operation=truncate_table resource="t" outcome=Ok parameters={}"#,
+        r#"token="reader" operation=append resource="t" outcome=PermissionDenied parameters={}"#,
+        r#"token="app" operation=truncate_table resource="events" outcome=Ok parameters={}"#,
+        r#"token="reader" operation=append resource="events" outcome=PermissionDenied parameters={}"#,
+    ];
+    assert_eq!(lines_so_far(&address(&server), || server.logged(AUDIT)).await[setup.len()..], expected);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -216,7 +262,9 @@ mod system {
             assert_eq!(lines.len(), 2, "{lines:?}");
         }
         let paused = logged(&log, "operation=pause_query");
-        let nodes = Vec::from_iter(paused.iter().map(|line| line.split_once("[node#").unwrap().1));
+        let nodes = Vec::from_iter(
+            paused.iter().map(|line| line.split_once("[node#").unwrap().1.split_once(CLIENT).unwrap().0),
+        );
         assert_eq!(nodes[0], nodes[1]);
     }
 }

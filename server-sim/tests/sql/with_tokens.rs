@@ -130,6 +130,11 @@ pub struct Body {
 }
 
 impl Body {
+    /// The address that the request came from.
+    pub fn client_address(self) -> std::net::SocketAddr {
+        self.lines.into_inner().get_ref().local_addr().unwrap()
+    }
+
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find_map(|header| header.strip_prefix(name)?.strip_prefix(": "))
     }

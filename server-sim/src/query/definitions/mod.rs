@@ -9,4 +9,5 @@ pub(super) mod release;
 pub(super) mod report;
 pub(super) mod rights;
 pub(super) mod statement;
+pub(super) mod table_statement;
 pub(super) mod versions;

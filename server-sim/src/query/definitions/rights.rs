@@ -1,29 +1,18 @@
 //! The rights that callers need to create, see, change and read queries and views, and the rights with which queries run.
 
 use super::definition::Definition;
+use super::table_statement::TableStatement;
 use crate::auth::{Principal, Right, Tokens};
 use crate::error::Result;
-use hstreamdb_proto::parse::sql::code;
-
-/// The first words of the statements that the parser understands only if it knows their table, and the right that each needs.
-const TABLE_STATEMENTS: [(&[&str], Right); 4] = [
-    (&["INSERT", "INTO"], Right::Write),
-    (&["UPDATE"], Right::Write),
-    (&["DELETE", "FROM"], Right::Write),
-    (&["ALTER", "TABLE"], Right::Manage),
-];
 
 /// Checks the right to the name that a statement changes, whether or not the name exists and the statement is valid.
 ///
 /// # Errors
 /// [`Class::PermissionDenied`](crate::error::Class::PermissionDenied).
 pub(crate) fn check_changed_name(caller: &Principal, sql: &str, namespace: &str) -> Result<()> {
-    let changed = TABLE_STATEMENTS.into_iter().find_map(|(words, right)| {
-        let mut tokens = code(sql);
-        let is_this = words.iter().all(|word| tokens.next().is_some_and(|token| token.is(word)));
-        Some((right, tokens.next().filter(|_| is_this)?.name()?))
-    });
-    changed.map_or(Ok(()), |(right, name)| caller.check(right, &format!("{namespace}{name}")))
+    let Some((statement, name)) = TableStatement::of(sql) else { return Ok(()) };
+    let right = if statement == TableStatement::Alter { Right::Manage } else { Right::Write };
+    caller.check(right, &format!("{namespace}{name}"))
 }
 
 /// Each check fails with [`Class::PermissionDenied`](crate::error::Class::PermissionDenied).

@@ -412,6 +412,7 @@ mod extended {
                 eventually("the view is restored or has failed", 3 * TIMEOUT, is_settled).await;
                 if let Err(error) = server.select(&top).await {
                     assert!(error.to_string().contains(SHORTAGE), "{error}");
+                    assert_eq!(error.code(), Some(450), "{error}");
                 }
                 server.assert_serves().await;
                 if mib == 256 {

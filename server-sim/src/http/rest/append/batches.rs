@@ -5,13 +5,14 @@
 
 use super::annotations::{Annotations, Prepared, of_batch};
 use super::outcome::{AppendFailure, Span, Stored};
+use crate::audit;
 use crate::auth::Right;
 use crate::error::{Class, ServerError};
 use crate::http::problem::Problem;
 use crate::http::rest::calls::Calls;
 use crate::http::rest::grpc_status::status_to_problem;
 use crate::node_state::access::Access;
-use crate::node_state::append::{append, append_built};
+use crate::operations::append::{append, append_built};
 use crate::records::lanes::{ReadyBatch, ShardBatcher, ShardQueueId};
 use crate::store::memory::scaled;
 use crate::store::{Appended, ShardId, background};
@@ -325,7 +326,10 @@ impl Batches {
 }
 
 async fn find(node: &Access, name: &str) -> Result<Arc<Stream>, ServerError> {
-    let found = node.stream(Right::Write, name)?.streams.find(name).await?;
+    let allowed = node
+        .stream(Right::Write, name)
+        .inspect_err(|error| audit::appends::refused_by_name(node, name, error));
+    let found = allowed?.streams.find(name).await?;
     found.ok_or_else(|| ServerError::new(Class::StreamNotFound, name))
 }
 

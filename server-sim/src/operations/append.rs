@@ -1,10 +1,11 @@
 //! The append hot path, shared by gRPC, REST and SQL.
 
-use super::resources::Resources;
+use crate::audit::{self, Entry};
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::{Access, no_shard};
 use crate::node_state::context::NodeContext;
+use crate::node_state::resources::Resources;
 use crate::records::{MAX_ID_BYTES, MAX_MESSAGE_BYTES};
 use crate::store::{Appended, LogStore, NewBatch, ProducerStamp, ShardId, StoreError};
 use bytes::Bytes;
@@ -36,9 +37,9 @@ pub(crate) async fn append(
     producer: Result<Option<ProducerStamp>>,
 ) -> Result<Appended> {
     timed(node, async {
-        let (Resources { log, .. }, batch) = admit(node, shard, records, producer?, false).await?;
+        let (Resources { log, .. }, batch, entry) = admit(node, shard, records, producer?, false).await?;
         let attempt = || log.append(shard, batch.clone()).err_into();
-        store(node, &**log, shard, batch.producer.is_some(), attempt).await
+        entry.finish_here(store(node, &**log, shard, batch.producer.is_some(), attempt).await)
     })
     .await
 }
@@ -52,10 +53,10 @@ pub(crate) async fn append_annotated(
     skipped_sequences: u32,
 ) -> Result<AnnotatedAppend> {
     timed(node, async {
-        let (Resources { log, streams, .. }, batch) =
+        let (Resources { log, streams, .. }, batch, entry) =
             admit(node, shard, Some(records), producer?, true).await?;
         let attempt = || streams.append_annotated(&**log, shard, batch.clone(), skipped_sequences).boxed();
-        store(node, &**log, shard, batch.producer.is_some(), attempt).await
+        entry.finish_here(store(node, &**log, shard, batch.producer.is_some(), attempt).await)
     })
     .await
 }
@@ -68,10 +69,10 @@ pub(crate) async fn append_built(
     annotations: BatchAnnotations,
 ) -> Result<Vec<Placed>> {
     timed(node, async {
-        let (Resources { log, streams, .. }, batch) =
+        let (Resources { log, streams, .. }, batch, entry) =
             admit(node, shard, Some(batch.bytes), None, false).await?;
         let attempt = || streams.append_built(&**log, shard, batch.clone(), annotations.clone()).boxed();
-        store(node, &**log, shard, false, attempt).await
+        entry.finish_here(store(node, &**log, shard, false, attempt).await)
     })
     .await
 }
@@ -82,22 +83,26 @@ fn timed<T>(node: &Access, append: impl Future<Output = T>) -> impl Future<Outpu
     append.inspect(move |_| node.stats.append_request_latency().record(arrived.elapsed()))
 }
 
-/// Checks the caller's right, the stamp and the batch.
+/// Checks the caller's right, the stamp and the batch, and begins the entry for the audit log.
 async fn admit(
     node: &Access,
     shard: ShardId,
     records: Option<Bytes>,
     producer: Option<ProducerStamp>,
     may_have_annotations: bool,
-) -> Result<(&Resources, NewBatch)> {
-    let resources @ Resources { streams, producers, .. } = node.shard(Right::Write, shard)?;
+) -> Result<(&Resources, NewBatch, Entry)> {
+    let resources @ Resources { streams, producers, .. } =
+        node.shard(Right::Write, shard).inspect_err(|error| audit::appends::refused(node, shard, error))?;
     if let Some(stamp) = &producer {
         let stream = || streams.by_shard(shard).map(|stream| stream.id.0).ok_or_else(|| no_shard(shard));
         producers.admit(shard, stamp, stream).await?;
     }
     // Report an invalid batch before a missing shard, as upstream servers do: clients retry only the latter.
     match check(node, records, may_have_annotations) {
-        Ok((bytes, records)) => Ok((resources, NewBatch { bytes, records, producer })),
+        Ok((bytes, records)) => {
+            let entry = audit::appends::begin(node, shard, &bytes).await;
+            Ok((resources, NewBatch { bytes, records, producer }, entry))
+        }
         Err(error) => {
             if let Some(counters) = node.stats.taking(shard) {
                 counters.append(None);
