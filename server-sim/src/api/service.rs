@@ -1,14 +1,14 @@
 //! The `HStreamApi` service: maps each RPC to its handler.
 
 use super::{
-    admin, append, audit, cluster, connector_logs, fetch, lookup, shard_reader, sql, stats, stream_metadata,
+    admin, append, audit, cluster, connector_logs, fetch, lookup, shard_reader, sql, stream_metadata,
     streaming_read, subscription,
 };
 use crate::cluster::ownership::Kind;
 use crate::error::Result;
 use crate::node_state::access::Access;
 use crate::node_state::context::NodeContext;
-use crate::operations::{connector, counts, query, stream, view};
+use crate::operations::{connector, counts, query, stats, stream, subscription_catalog, view};
 use crate::routing::call::Call;
 use crate::routing::forwarding::{OwnedCall, to_named_node};
 use crate::routing::peer::api_client;
@@ -194,14 +194,14 @@ service! {
             = stats::time_series [named node];
         per_stream_time_series_stats_all(PerStreamTimeSeriesStatsAllRequest)
             -> wire::PerStreamTimeSeriesStatsAllResponse = stats::time_series_of_all [named node];
-        list_subscriptions(ListSubscriptionsRequest) -> wire::ListSubscriptionsResponse = subscription::list;
+        list_subscriptions(ListSubscriptionsRequest) -> wire::ListSubscriptionsResponse = subscription_catalog::list;
         list_subscriptions_with_prefix(ListSubscriptionsWithPrefixRequest) -> wire::ListSubscriptionsResponse
-            = subscription::list_with_prefix;
+            = subscription_catalog::list_with_prefix;
         list_consumers(ListConsumersRequest) -> wire::ListConsumersResponse
-            = subscription::list_consumers [Subscription(subscription_id)];
+            = subscription_catalog::list_consumers [Subscription(subscription_id)];
         check_subscription_exist(CheckSubscriptionExistRequest) -> wire::CheckSubscriptionExistResponse
-            = subscription::check_exist;
-        delete_subscription(DeleteSubscriptionRequest) -> () = subscription::delete [Subscription(subscription_id)];
+            = subscription_catalog::check_exist;
+        delete_subscription(DeleteSubscriptionRequest) -> () = subscription_catalog::delete [Subscription(subscription_id)];
         list_connectors(ListConnectorsRequest) -> wire::ListConnectorsResponse = connector::list;
         get_connector(GetConnectorRequest) -> wire::Connector = connector::get;
         delete_connector(DeleteConnectorRequest) -> () = connector::delete [Connector(name)];

@@ -1,23 +1,15 @@
-//! The subscription RPCs: validates names and converts messages.
+//! The subscription RPCs that have metadata or a stream of requests.
 
 use super::capabilities::with_capabilities;
-use crate::auth::{Principal, Right};
-use crate::cluster::ownership::Kind;
+use crate::auth::Principal;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
-use crate::node_state::resources::Resources;
-use crate::operations::subscriptions::check_deletable_here;
-use crate::routing::placement;
+use crate::operations::subscription_catalog;
 use crate::stream::check_name;
-use crate::subscription::{
-    Caller, Definition, Fetch, NewSubscription, PolicyChange, QueueSettings, Subscriptions,
-};
+use crate::subscription::{Caller, Fetch, NewSubscription, PolicyChange, QueueSettings, Subscriptions};
 use futures::{Stream, StreamExt as _};
 use hstreamdb_proto::api::{
-    CheckSubscriptionExistRequest, CheckSubscriptionExistResponse, DeleteSubscriptionRequest,
-    GetSubscriptionRequest, GetSubscriptionResponse, ListConsumersRequest, ListConsumersResponse,
-    ListSubscriptionsRequest, ListSubscriptionsResponse, ListSubscriptionsWithPrefixRequest,
-    StreamingFetchRequest, Subscription, SubscriptionOffset,
+    GetSubscriptionRequest, GetSubscriptionResponse, StreamingFetchRequest, Subscription,
 };
 use hstreamdb_proto::metadata;
 use std::str::FromStr;
@@ -71,28 +63,10 @@ pub(super) async fn create_at(
     request: Request<Subscription>,
 ) -> Result<Response<Subscription>> {
     let (keys, _, request) = request.into_parts();
-    let subscriptions = subscriptions_of(node, &keys, &request)?;
-    let QueueSettings { strict_order, shared, .. } = queue_settings(&keys)?;
-    if shared || strict_order {
-        node.check_no_older_node()?;
-    }
+    let (policy, holds, settings) = (policy(&keys)?, holds_records(&keys)?, queue_settings(&keys)?);
+    let subscriptions =
+        subscription_catalog::check_creation(node, &request.stream_name, &policy, settings, holds)?;
     create_as(node.caller(), subscriptions, &keys, request).await.map(Response::new).map(with_capabilities)
-}
-
-/// Checks the rights needed to create a subscription: read on its stream, manage for a hold, and write on its
-/// dead-letter stream.
-fn subscriptions_of<'a>(
-    node: &'a Access,
-    keys: &MetadataMap,
-    request: &Subscription,
-) -> Result<&'a Arc<Subscriptions>> {
-    if let Some(dead_letters) = policy(keys)?.dead_letter_stream {
-        node.stream(Right::Write, &dead_letters)?;
-    }
-    if holds_records(keys)? {
-        node.stream(Right::Manage, &request.stream_name)?;
-    }
-    Ok(&node.stream(Right::Read, &request.stream_name)?.subscriptions)
 }
 
 fn malformed(key: &str, form: &str) -> ServerError {
@@ -141,75 +115,10 @@ pub(super) async fn get(
     request: Request<GetSubscriptionRequest>,
 ) -> Result<Response<GetSubscriptionResponse>> {
     let wants_stored = request.metadata().get(metadata::STORED_CHECKPOINTS).is_some_and(|value| value == "1");
-    let id = request.into_inner().id;
-    let Resources { subscriptions, .. } = node.subscription(Right::Describe, &id)?;
-    // Every node knows whether the subscription exists, so check that before its owner.
-    let definition = subscriptions.get(&id)?;
-    placement::here(node, Kind::Subscription, &id).await?;
-    let offsets = match wants_stored {
-        true => subscriptions.stored_checkpoints(&id).await?,
-        false => subscriptions.checkpoints(&id).await?,
-    };
-    let offsets =
-        offsets.into_iter().map(|(shard_id, batch_id)| SubscriptionOffset { shard_id, batch_id }).collect();
-    let stream_name = subscriptions.stream_name_inside(&definition);
-    let subscription = Some(definition.to_wire(&stream_name));
-    let mut response = Response::new(GetSubscriptionResponse { subscription, offsets });
-    response.metadata_mut().insert(metadata::SUBSCRIPTION_INCARNATION, definition.incarnation.into());
+    let (found, incarnation) = subscription_catalog::get(node, &request.get_ref().id, wants_stored).await?;
+    let mut response = Response::new(found);
+    response.metadata_mut().insert(metadata::SUBSCRIPTION_INCARNATION, incarnation.into());
     Ok(response)
-}
-
-/// Lists subscriptions in name order.
-pub(super) async fn list(node: &Access, _: ListSubscriptionsRequest) -> Result<ListSubscriptionsResponse> {
-    Ok(listed(node, ""))
-}
-
-/// Lists the subscriptions whose id starts with the prefix, which must be a valid name.
-pub(super) async fn list_with_prefix(
-    node: &Access,
-    request: ListSubscriptionsWithPrefixRequest,
-) -> Result<ListSubscriptionsResponse> {
-    check_name(Class::InvalidSubscriptionId, &request.prefix)?;
-    Ok(listed(node, &request.prefix))
-}
-
-fn listed(node: &Access, prefix: &str) -> ListSubscriptionsResponse {
-    let subscriptions = &node.as_server().subscriptions;
-    let to_wire = |definition: &Arc<Definition>| definition.to_wire(&subscriptions.stream_name(definition));
-    let subscription = node.visible_subscriptions(prefix).iter().map(to_wire).collect();
-    ListSubscriptionsResponse { subscription }
-}
-
-/// Returns whether a subscription exists. Fails only for callers that may not see any subscription.
-pub(super) async fn check_exist(
-    node: &Access,
-    request: CheckSubscriptionExistRequest,
-) -> Result<CheckSubscriptionExistResponse> {
-    node.cluster()?;
-    let exists = node.subscription(Right::Describe, &request.subscription_id);
-    let exists = exists.is_ok_and(|resources| resources.subscriptions.exists(&request.subscription_id));
-    Ok(CheckSubscriptionExistResponse { exists })
-}
-
-/// Lists the consumers that are currently attached.
-pub(super) async fn list_consumers(
-    node: &Access,
-    request: ListConsumersRequest,
-) -> Result<ListConsumersResponse> {
-    let id = request.subscription_id;
-    let Resources { subscriptions, .. } = node.subscription(Right::Describe, &id)?;
-    subscriptions.get(&id)?;
-    placement::here(node, Kind::Subscription, &id).await?;
-    Ok(ListConsumersResponse { consumers: subscriptions.consumers(&id)? })
-}
-
-pub(super) async fn delete(node: &Access, request: DeleteSubscriptionRequest) -> Result<()> {
-    let id = request.subscription_id;
-    check_name(Class::InvalidSubscriptionId, &id)?;
-    let Resources { subscriptions, .. } = node.subscription(Right::Read, &id)?;
-    subscriptions.get(&id)?;
-    check_deletable_here(node, &id).await?;
-    subscriptions.delete(&id, request.force).await
 }
 
 /// Receives a consumer's first message, which names its subscription. Later messages acknowledge records.

@@ -1,6 +1,7 @@
 //! Collects this node's statistics for the console's cluster-wide views.
 
 use super::process_usage;
+use super::stats::series;
 use crate::auth::Right;
 use crate::error::Result;
 use crate::io::{ConnectorInfo, ConnectorStatus as _};
@@ -59,11 +60,6 @@ pub(crate) async fn of_node(node: &NodeContext, request: &FiguresRequest) -> Res
 pub(crate) async fn for_peer(node: &Access, request: &FiguresRequest) -> Result<NodeStatistics> {
     node.everything(Right::Describe)?;
     of_node(node, request).await
-}
-
-/// Finds a time series by name or alias.
-pub(crate) fn series(series: &[(&str, usize)], name: &str) -> Option<usize> {
-    series.iter().find(|(known, _)| *known == name).map(|(_, series)| *series)
 }
 
 fn rate(rates: impl Fn(usize, &[Duration]) -> Vec<f64>, known: &[(&str, usize)], name: &str) -> f64 {

@@ -1,16 +1,15 @@
 //! The `stats` and `reset-stats` admin commands.
 
-use super::super::stats::{
-    CONNECTOR_COUNTERS, QUERY_COUNTERS, VIEW_READS, check_intervals, connector_counter, counter, names,
-    of_connectors, of_queries, of_streams, of_subscriptions, of_views, quote,
-};
 use super::interval::Interval;
 use super::output::CommandOutput;
 use crate::auth::Right;
 use crate::error::Result;
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
-use crate::operations::node_stats::series;
+use crate::operations::stats::{
+    CONNECTOR_COUNTERS, QUERY_COUNTERS, VIEW_READS, check_intervals, connector_counter, counter, names,
+    of_connectors, of_queries, of_streams, of_subscriptions, of_views, quote, series,
+};
 use crate::stats::{HANDLER_SERIES, HISTOGRAMS, StreamStats, SubscriptionStats};
 use clap::{Args, ValueEnum};
 use std::time::Duration;

@@ -9,6 +9,7 @@ use crate::error::{Result, ServerError};
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
 use crate::operations::counts;
+use crate::operations::subscription_catalog;
 use crate::records::decoder::timestamp;
 use crate::routing::forwarding::OwnedCall;
 use crate::routing::peer::api_client;
@@ -130,7 +131,7 @@ impl Sub {
             }
             Sub::Delete { id, force } => {
                 let request = DeleteSubscriptionRequest { subscription_id: id, force };
-                calls::delete(node, request).await.map(|()| CommandOutput::ok())
+                subscription_catalog::delete(node, request).await.map(|()| CommandOutput::ok())
             }
             Sub::DeleteAll { force } => {
                 // If one deletion fails, still delete the others.

@@ -1,11 +1,10 @@
-//! The statistics RPCs: this node's counters and rates, by their protocol names.
+//! This node's counters and rates, by their protocol names.
 
 use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::io::ConnectorCounters;
 use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
-use crate::operations::node_stats::series;
 use crate::query::QueryDetails;
 use crate::stats::{Counter, MAX_INTERVAL, StreamStats, SubscriptionStats};
 use hstreamdb_proto::api::{self as wire, stat_type::Stat};
@@ -18,10 +17,10 @@ const MAX_KINDS: usize = 64;
 const MAX_INTERVALS: usize = 64;
 
 /// Reads one counter of a connector.
-pub(super) type ConnectorCounter = fn(&ConnectorCounters) -> u64;
+pub(crate) type ConnectorCounter = fn(&ConnectorCounters) -> u64;
 
 /// Connector counters by name.
-pub(super) const CONNECTOR_COUNTERS: &[(&str, ConnectorCounter)] = ConnectorCounters::COUNTERS;
+pub(crate) const CONNECTOR_COUNTERS: &[(&str, ConnectorCounter)] = ConnectorCounters::COUNTERS;
 
 /// Reads one counter of a query.
 pub(crate) type QueryCounter = fn(&QueryDetails) -> u64;
@@ -35,7 +34,7 @@ pub(crate) const QUERY_COUNTERS: [(&str, QueryCounter); 3] = [
 /// The only counter of views: the number of answered reads.
 pub(crate) const VIEW_READS: &str = "total_execute_queries";
 
-pub(super) async fn get(node: &Access, request: wire::GetStatsRequest) -> Result<wire::GetStatsResponse> {
+pub(crate) async fn get(node: &Access, request: wire::GetStatsRequest) -> Result<wire::GetStatsResponse> {
     // Remove duplicates, which also bounds the response size.
     let mut wanted: Vec<Stat> = Vec::new();
     for stat in request.stats.into_iter().filter_map(|kind| kind.stat) {
@@ -140,17 +139,17 @@ fn subscription_counter(stat: wire::SubscriptionStats) -> &'static str {
 }
 
 /// Finds a counter by name.
-pub(super) fn counter<T>(counters: &[(&str, Counter<T>)], name: &str) -> Option<Counter<T>> {
+pub(crate) fn counter<T>(counters: &[(&str, Counter<T>)], name: &str) -> Option<Counter<T>> {
     counters.iter().find(|(known, _)| *known == name).map(|(_, counter)| *counter)
 }
 
 /// Finds a connector counter by name.
-pub(super) fn connector_counter(name: &str) -> Option<ConnectorCounter> {
+pub(crate) fn connector_counter(name: &str) -> Option<ConnectorCounter> {
     CONNECTOR_COUNTERS.iter().find(|(known, _)| *known == name).map(|(_, counter)| *counter)
 }
 
 /// Returns a counter for every connector that this node runs.
-pub(super) fn of_connectors(node: &Access, counter: ConnectorCounter) -> Vec<(String, u64)> {
+pub(crate) fn of_connectors(node: &Access, counter: ConnectorCounter) -> Vec<(String, u64)> {
     // Only operators see these counters: filtering by a caller's rights would need a store read.
     let counted = node.everything(Right::Manage).map(|resources| resources.connectors.counted());
     counted.unwrap_or_default().into_iter().map(|counted| (counted.name.clone(), counter(&counted))).collect()
@@ -163,29 +162,34 @@ async fn own_queries(node: &Access) -> impl Iterator<Item = QueryDetails> {
 }
 
 /// Returns a counter for every query that this node serves.
-pub(super) async fn of_queries(node: &Access, counter: QueryCounter) -> Vec<(String, u64)> {
+pub(crate) async fn of_queries(node: &Access, counter: QueryCounter) -> Vec<(String, u64)> {
     own_queries(node).await.map(|query| (query.definition.id.clone(), counter(&query))).collect()
 }
 
 /// Returns the number of reads of every view that this node serves.
-pub(super) async fn of_views(node: &Access) -> Vec<(String, u64)> {
+pub(crate) async fn of_views(node: &Access) -> Vec<(String, u64)> {
     let views = own_queries(node).await.map(|query| query.definition).filter(|query| query.is_view);
     views.map(|view| (view.result.name.clone(), node.as_server().queries.view_reads(&view.id))).collect()
 }
 
+/// Finds a time series by name or alias.
+pub(crate) fn series(series: &[(&str, usize)], name: &str) -> Option<usize> {
+    series.iter().find(|(known, _)| *known == name).map(|(_, series)| *series)
+}
+
 /// Returns a counter for every stream, with 0 for streams that have no statistics.
-pub(super) fn of_streams(node: &Access, counter: Counter<StreamStats>) -> Vec<(String, u64)> {
+pub(crate) fn of_streams(node: &Access, counter: Counter<StreamStats>) -> Vec<(String, u64)> {
     let streams = node.visible_streams("").into_iter();
     let value = |id| node.stats.find_stream(id).map_or(0, |stats| counter(&stats));
     streams.map(|stream| (stream.name.clone(), value(stream.id))).collect()
 }
 
 /// Returns a counter for every subscription.
-pub(super) fn of_subscriptions(node: &Access, counter: Counter<SubscriptionStats>) -> Vec<(String, u64)> {
+pub(crate) fn of_subscriptions(node: &Access, counter: Counter<SubscriptionStats>) -> Vec<(String, u64)> {
     node.visible_subscription_stats().map(|(id, stats)| (id, counter(&stats))).collect()
 }
 
-pub(super) async fn time_series(
+pub(crate) async fn time_series(
     node: &Access,
     request: wire::PerStreamTimeSeriesStatsRequest,
 ) -> Result<wire::PerStreamTimeSeriesStatsResponse> {
@@ -202,7 +206,7 @@ pub(super) async fn time_series(
     Ok(wire::PerStreamTimeSeriesStatsResponse { stats })
 }
 
-pub(super) async fn time_series_of_all(
+pub(crate) async fn time_series_of_all(
     node: &Access,
     request: wire::PerStreamTimeSeriesStatsAllRequest,
 ) -> Result<wire::PerStreamTimeSeriesStatsAllResponse> {
@@ -247,7 +251,7 @@ fn intervals(intervals: Option<wire::StatsIntervalVals>) -> Result<Option<Vec<Du
 ///
 /// # Errors
 /// [`Class::InvalidStatsInterval`].
-pub(super) fn check_intervals(intervals: &[Duration]) -> Result<()> {
+pub(crate) fn check_intervals(intervals: &[Duration]) -> Result<()> {
     if intervals.len() > MAX_INTERVALS {
         let text = format!("at most {MAX_INTERVALS} intervals can be asked for at once");
         return Err(ServerError::new(Class::InvalidStatsInterval, text));
@@ -266,11 +270,11 @@ fn invalid_interval(interval: String) -> ServerError {
 }
 
 /// Quotes and truncates client input for an error message.
-pub(super) fn quote(text: &str) -> String {
+pub(crate) fn quote(text: &str) -> String {
     format!("{:?}", text.chars().take(80).collect::<String>())
 }
 
 /// Joins names with commas.
-pub(super) fn names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+pub(crate) fn names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     names.into_iter().collect::<Vec<_>>().join(", ")
 }
