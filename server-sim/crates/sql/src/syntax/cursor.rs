@@ -63,7 +63,7 @@ impl<'a> Cursor<'a> {
         Cursor { parser, hooks, source, expected: Vec::new(), depth: 0 }
     }
 
-    pub(super) fn standard_syntax(&self) -> bool {
+    pub(super) fn has_standard_syntax(&self) -> bool {
         self.hooks.standard_syntax
     }
 
