@@ -66,17 +66,18 @@ export function unnested(row) {
   if (columns !== undefined && Array.isArray(value)) return value.map((thing) => listed(thing, columns))
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return [row]
   const { settings = {}, fields = [], columns: results = [], declaredColumns = [], ...others } = value
-  const { primaryKey = [], defaultColumns = [], ...properties } = others
+  const { primaryKey = [], defaultColumns = [], isTable, ...properties } = { ...others, ...settings }
+  if (isTable) properties.kind = 'table'
   /** @type {Map<string, ColumnDescription>} */
   const described = new Map()
-  for (const column of [...declaredColumns, ...(value.isTable ? [] : results)]) {
+  for (const column of [...declaredColumns, ...(isTable ? [] : results)]) {
     described.set(column.name, { ...described.get(column.name), ...column })
   }
   return [
     ...[...described].map(([name, column]) => [`column ${name}`, definition(column, defaultColumns.includes(name))]),
     ...(primaryKey.length > 0 ? [['primary key', primaryKey.join(', ')]] : []),
     ...fields.map((/** @type {any} */ { name, types }) => [`field ${name}`, types.join(', ')]),
-    ...Object.entries({ ...properties, ...settings }).map(([name, shown]) => [name, inWords(shown)]),
+    ...Object.entries(properties).map(([name, shown]) => [name, readable(name, shown)]),
   ].map(([name, shown]) => new Map(Object.entries({ Property: JSON.stringify(name), Value: JSON.stringify(shown) })))
 }
 
@@ -91,10 +92,13 @@ function definition({ type, notNull, expression }, hasDefault) {
 }
 
 /**
- * Joins a list of names or messages. Other values stay as they are.
- * @param {unknown} value
+ * Formats a property as the lists do, and joins names or messages.
+ * @param {string} name
+ * @param {any} value
  */
-function inWords(value) {
+function readable(name, value) {
+  const format = [...LISTS.values()].flat().find(([, field]) => field === name)?.[2]
+  if (format !== undefined && typeof value !== 'object') return format(value)
   return Array.isArray(value) && value.every((item) => typeof item === 'string') ? value.join(', ') : value
 }
 
