@@ -126,6 +126,8 @@ impl Server {
             error.kind() == ErrorKind::InvalidArgument && error.to_string().contains("memory"),
             "{sql}: {error}"
         );
+        let code = if error.to_string().contains(SHORTAGE) { 450 } else { 451 };
+        assert_eq!(error.code(), Some(code), "{sql}: {error}");
     }
 
     /// Checks that an append reaches the small view.
@@ -412,7 +414,6 @@ mod extended {
                 eventually("the view is restored or has failed", 3 * TIMEOUT, is_settled).await;
                 if let Err(error) = server.select(&top).await {
                     assert!(error.to_string().contains(SHORTAGE), "{error}");
-                    assert_eq!(error.code(), Some(450), "{error}");
                 }
                 server.assert_serves().await;
                 if mib == 256 {
