@@ -101,7 +101,7 @@ export function labelNameOf(object: object): string | undefined {
   return found
 }
 
-const LABEL_NAME = /^\$(number(Int|Long|Double|Decimal)|binary|date|time|timestamp|interval)$/
+const LABEL_NAME = /^\$(number(Long|Double|Decimal)|binary|date|time|timestamp|interval)$/
 
 /** Whether the fields or items of stored JSON have a label, at any depth. */
 export function hasLabels(stored: unknown): boolean {
