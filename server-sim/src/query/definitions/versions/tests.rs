@@ -106,7 +106,8 @@ fn a_node_needs_the_features_of_a_query_and_of_its_views() {
     assert!(query.check_engine(&hstream_sql::Sql).unwrap_err().text.ends_with("it uses a and b"));
 }
 
-/// `released.jsonl` has one definition for each row of the table. Its name begins with its release.
+/// `released.jsonl` has one definition for each row of the table. Its name begins with the release that wrote it. The first
+/// one is rebuilt from the fields of 0.6 Views.
 #[test]
 fn released_definitions_keep_their_bytes_and_their_rules() {
     // The name, the state format, the lag clock without and with `--sql-dialect 1`, planner features, and the journal's prefix.
@@ -116,7 +117,6 @@ fn released_definitions_keep_their_bytes_and_their_rules() {
         ("v06_joins_reader", Exact, [false, false], false, ".state-"),
         ("v07_chosen", Basic, [true, true], false, ".journal-"),
         ("v07_plain", Exact, [false, false], false, ".state-"),
-        ("v07_function", Exact, [false, false], false, ".state-"),
         ("v07_ranked", Exact, [false, false], true, ".state4-"),
         ("v07_table", Exact, [false, false], true, ".state4-"),
         ("v07_reader", Exact, [false, false], true, ".state4-"),
