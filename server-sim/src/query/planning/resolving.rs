@@ -224,7 +224,7 @@ impl Queries {
     }
 
     /// Returns the warning for a view that starts after stored records of the streams that it names.
-    fn skipped_records(&self, inputs: &[Input]) -> Option<String> {
+    pub(in crate::query) fn skipped_records(&self, inputs: &[Input]) -> Option<String> {
         let log = &self.context.records;
         let skipping = inputs.iter().filter_map(Input::as_stream).filter(|stream| {
             stream

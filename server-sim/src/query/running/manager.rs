@@ -253,7 +253,7 @@ impl Queries {
         self.final_activity(definition) == Some(Activity::Completed)
     }
 
-    fn final_activity(&self, definition: &Definition) -> Option<Activity> {
+    pub(in crate::query) fn final_activity(&self, definition: &Definition) -> Option<Activity> {
         let task = self.report_of(&definition.id).task;
         (task.revision == definition.intent.revision && task.is_final()).then_some(task.activity)
     }
