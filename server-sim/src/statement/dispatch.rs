@@ -128,7 +128,7 @@ async fn run_statement(
         Statement::Pause(Kind::Connector, name) => {
             connector::pause(node, wire::PauseConnectorRequest { name: name.clone() }).await?;
             let warning = node.connector(&name).await?.connectors.pause_warning(&name);
-            Ok(Reply::default().with_warnings(warning))
+            Ok(Reply::default().with_warnings(warning.map(str::to_owned)))
         }
         Statement::Resume(Kind::Connector, name) => {
             done(connector::resume(node, wire::ResumeConnectorRequest { name }).await)
