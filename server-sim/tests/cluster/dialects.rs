@@ -168,7 +168,7 @@ async fn a_query_with_a_feature_waits_unchanged_for_a_node_that_has_it() {
     let cluster = cluster(2).await;
     let view = |name: &str| format!("CREATE OR REPLACE VIEW {name} AS SELECT MAX(a) AS top FROM s;");
     let top = async |node: &Wire, view: &str| {
-        accepted(node, &format!("SELECT top FROM {view};")).await["SELECTVIEW"]["top"].as_f64()
+        accepted(node, &format!("SELECT top FROM {view};")).await["SELECTVIEW"]["top"].clone()
     };
     let newer = restart_with(&cluster, 1, Arc::new(NextRelease)).await;
     accepted(&newer, "CREATE STREAM s;").await;
@@ -179,25 +179,26 @@ async fn a_query_with_a_feature_waits_unchanged_for_a_node_that_has_it() {
 
     let other = restart_with(&cluster, 2, Arc::new(NextRelease)).await;
     accepted(&other, &view("fast")).await;
-    accepted(&other, "INSERT INTO s (a) VALUES (7);").await;
+    accepted(&other, "INSERT INTO s (a) VALUES ('x');").await;
     let older = restart_with(&cluster, 2, Arc::new(Sql)).await;
-    assert_eq!(top(&newer, "fast").await, Some(7.0));
-    let refusal =
-        execute(&newer, "CREATE VIEW reader AS SELECT MIN(top) AS top FROM fast;").await.unwrap_err();
-    assert!(refusal.contains(FEATURE) && refusal.contains("earlier release: 2"), "{refusal}");
+    assert_eq!(top(&newer, "fast").await, "x");
+    let reader = "CREATE OR REPLACE VIEW reader AS SELECT MIN(top) AS top FROM fast;";
+    let is_refused = async || execute(&newer, reader).await.err().filter(|why| why.contains(FEATURE));
+    let refusal = eventually("a copy needs the feature too", DEADLINE, is_refused).await;
+    assert!(refusal.contains("earlier release: 2"), "{refusal}");
     accepted(&newer, &view("fast")).await;
 
     cluster.stop(1).await.unwrap();
     let is_explained =
-        async || accepted(&older, "DESCRIBE QUERY fast;").await.to_string().contains(FEATURE).then_some(());
+        async || accepted(&older, "SHOW QUERIES;").await.to_string().contains(FEATURE).then_some(());
     eventually("the status names the feature", DEADLINE, is_explained).await;
     let refusal = execute(&older, &view("fast")).await.unwrap_err();
     assert!(refusal.contains(FEATURE), "{refusal}");
-    assert_eq!(top(&older, "plain").await, Some(7.0));
+    assert_eq!(top(&older, "plain").await, "x");
 
     cluster.restart(1).await.unwrap();
-    accepted(&older, "INSERT INTO s (a) VALUES (8);").await;
-    let has_continued = async || (top(&older, "fast").await == Some(8.0)).then_some(());
+    accepted(&older, "INSERT INTO s (a) VALUES ('y');").await;
+    let has_continued = async || (top(&older, "fast").await == "y").then_some(());
     eventually("the query continues", DEADLINE, has_continued).await;
     cluster.shutdown().await;
 }

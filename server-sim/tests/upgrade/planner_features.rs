@@ -47,7 +47,7 @@ async fn the_preceding_release_neither_runs_nor_replaces_a_query_with_an_unknown
     let server = start(&old, folder.path(), Store::Embedded);
     let client = client_of(server.port()).await;
     let is_explained = async || {
-        format!("{:?}", client.execute_query("DESCRIBE QUERY v;").await.ok()?).contains(REASON).then_some(())
+        format!("{:?}", client.execute_query("SHOW QUERIES;").await.ok()?).contains(REASON).then_some(())
     };
     eventually("the status has the reason", DEADLINE, is_explained).await;
     client.execute_query(VIEW).await.unwrap_err();

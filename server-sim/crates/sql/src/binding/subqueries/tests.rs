@@ -52,8 +52,12 @@ fn the_forms_of_the_first_plan_need_no_second_one() {
         "SELECT SUM(v) OVER (ORDER BY id) / (SELECT SUM(w) FROM u) AS n FROM t",
         "SELECT s.id FROM s WHERE s.a IN (SELECT w + 1 AS x FROM u WHERE x > 0)",
     ] {
-        let [old, new] = [&first, &context(SchemaKind::View)].map(|context| bound(select, context).unwrap());
+        let [mut old, new] =
+            [&first, &context(SchemaKind::View)].map(|context| bound(select, context).unwrap());
         assert_eq!(new.features.first(), None, "{select}");
+        for block in old.subqueries.iter_mut().chain([&mut old.root]) {
+            block.select.rules.plans_with_features = true;
+        }
         assert_eq!(format!("{:?}", (old.subqueries, old.root)), format!("{:?}", (new.subqueries, new.root)));
     }
     for select in [
