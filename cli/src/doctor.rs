@@ -307,7 +307,7 @@ fn advice_for(node: &Node) -> String {
             node.id
         ),
         _ => {
-            "it is about to stop or does not reach its store: `/readyz` on its HTTP port and its log say why"
+            "unless its release is too old, it is about to stop or does not reach its store: `/readyz` on its HTTP port and its log say why"
                 .into()
         }
     }
