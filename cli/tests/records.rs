@@ -78,6 +78,26 @@ fn a_repeated_input_is_stored_once_and_can_be_scheduled() {
 }
 
 #[test]
+fn a_copy_stops_exactly_at_a_refused_due_time() {
+    let cluster = Cluster::start(&[("s", 1)]);
+    let run = |command: &str| cluster.printed(&Vec::from_iter(command.split(' ')));
+    let record = |(value, minutes)| {
+        let time = chrono::Utc::now() + chrono::TimeDelta::minutes(minutes);
+        format!("{}\n", serde_json::json!({"value": value, "deliver_at": time.to_rfc3339()}))
+    };
+    cluster.file("dump", [("a", -1), ("b", 5), ("c", -1), ("d", 60), ("e", -1)].map(record).concat());
+    run("append s dump --format records");
+    run("stream create short -b 10m");
+    let (code, _, said) = cluster.with_input(&["copy", "s", "short", "--state", "position"], b"");
+    assert!(
+        code == Some(1) && said.contains("3 records copied") && said.contains("--ignore-due-times"),
+        "{said}"
+    );
+    run("copy s short --state position --ignore-due-times");
+    assert_eq!(run("read short"), run("read s"));
+}
+
+#[test]
 fn keys_come_from_fields_columns_and_separators() {
     let cluster = Cluster::start(&[("s", 3)]);
     cluster.file("a.ndjson", "{\"id\": 7, \"text\": \"x\"}\n\n{\"id\":\"b\",\"n\":{\"a\":[1,null]}}\r\n");

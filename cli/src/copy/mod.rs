@@ -1,6 +1,7 @@
 //! `hstream copy`: copies a stream within a cluster or to another cluster.
 
 mod checkpoint;
+mod parts;
 
 use crate::connection::Destination;
 use crate::interrupt::{INTERRUPTED, Interrupt};
@@ -13,13 +14,13 @@ use checkpoint::Checkpoint;
 use clap::Args;
 use hstreamdb::bindings::DueTimes;
 use hstreamdb::{
-    Client, ErrorKind, ManyReceipt, Offset, Producer, ReadFrom, Reader, ReceivedBatch, Record, RecordBatch,
-    RecordId, StreamOptions,
+    Client, ErrorKind, ManyReceipt, Offset, Producer, ReadFrom, Reader, RecordId, StreamOptions,
 };
+use parts::{Part, Schedule, next_parts};
 use serde_json::json;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 /// Maximum bytes that the destination has not acknowledged.
 const IN_FLIGHT_BYTES: usize = 64 << 20;
@@ -72,9 +73,14 @@ impl Copy {
         checkpoint.begin(reader.position());
         let producer = target.producer(&self.to_stream).flow_control_bytes(IN_FLIGHT_BYTES);
         let producer = producer.build().await?;
-        let due_times = (!self.ignore_due_times).then(|| DueTimes::new(client, &self.from_stream));
+        let schedule = match self.ignore_due_times {
+            true => None,
+            false => {
+                Some(Schedule::new(DueTimes::new(client, &self.from_stream), &target, &self.to_stream).await)
+            }
+        };
         let progress = Progress::new(None, false);
-        let (copied, outcome) = copy(&reader, due_times, &producer, &mut checkpoint, &progress).await;
+        let (copied, outcome) = copy(&reader, schedule, &producer, &mut checkpoint, &progress).await;
         progress.clear();
         checkpoint.save()?;
         let next = match &self.state {
@@ -108,14 +114,21 @@ impl Copy {
     }
 }
 
-/// An in-flight batch and its last record.
-type Sent = (ManyReceipt, usize, Option<RecordId>, u64);
+/// A part in flight.
+struct Sent {
+    receipt: ManyReceipt,
+    count: u64,
+    last: RecordId,
+    bytes: u64,
+    /// Releases the later parts, if they wait for this one.
+    on_stored: Option<oneshot::Sender<()>>,
+}
 
 /// Copies until the reader ends or the user interrupts. Returns the number of records and whether it was interrupted. The first
-/// failed record stops the copy, which preserves the order within its key.
+/// failed record stops the copy.
 async fn copy(
     reader: &Reader,
-    mut due_times: Option<DueTimes>,
+    mut schedule: Option<Schedule>,
     producer: &Producer,
     checkpoint: &mut Checkpoint,
     progress: &Progress,
@@ -130,28 +143,41 @@ async fn copy(
                 () = interrupt.asked() => return Ok(true),
                 // The half that awaits receipts has failed.
                 () = handed_over.closed() => return Ok(false),
-                batch = next_batch(reader, due_times.as_mut()) => batch?,
+                batch = next_parts(reader, schedule.as_mut()) => batch?,
             };
-            let Some((batch, records)) = batch else { return Ok(false) };
-            let receipt = producer.append_many(records).await?;
-            let sent = (receipt, batch.len(), batch.ids().last().copied(), batch.encoded_bytes() as u64);
-            if handed_over.send(sent).await.is_err() {
-                return Ok(false);
+            let Some((parts, mut bytes)) = batch else { return Ok(false) };
+            for Part { records, last, may_be_refused } in parts {
+                let (count, bytes) = (records.len() as u64, std::mem::take(&mut bytes));
+                let (on_stored, stored) = may_be_refused.then(oneshot::channel).unzip();
+                let receipt = producer.append_many(records).await?;
+                if handed_over.send(Sent { receipt, count, last, bytes, on_stored }).await.is_err() {
+                    return Ok(false);
+                }
+                if let Some(stored) = stored
+                    && stored.await.is_err()
+                {
+                    return Ok(false);
+                }
             }
         }
     };
     let settle = async move {
         let mut copied = 0;
-        while let Some((receipt, records, last, bytes)) = waiting.recv().await {
+        while let Some(Sent { receipt, count, last, bytes, on_stored }) = waiting.recv().await {
             if let Err(error) = receipt.await.into_result() {
-                return (copied, Err(error.into()));
+                let note = match on_stored {
+                    Some(_) => "the next record is scheduled; --ignore-due-times makes its copy due at once",
+                    None => "later records may be stored too, and would then be repeated",
+                };
+                return (copied, Err(error).context(note));
             }
-            copied += records as u64;
+            copied += count;
             progress.advance(bytes, copied);
-            if let Some(last) = last
-                && let Err(error) = checkpoint.advance(last)
-            {
+            if let Err(error) = checkpoint.advance(last) {
                 return (copied, Err(error));
+            }
+            if let Some(on_stored) = on_stored {
+                let _ = on_stored.send(());
             }
         }
         (copied, Ok(()))
@@ -162,23 +188,4 @@ async fn copy(
         never = watching => match never {},
     };
     (copied, settled.and(ended))
-}
-
-/// Reads a batch, and rebuilds its records for appending. The destination assigns new ids and append times.
-async fn next_batch(
-    reader: &Reader,
-    mut due_times: Option<&mut DueTimes>,
-) -> Result<Option<(ReceivedBatch, RecordBatch)>> {
-    let Some(batch) = reader.next_batch().await? else { return Ok(None) };
-    let mut records = RecordBatch::with_capacity(batch.len(), batch.encoded_bytes());
-    for (index, record) in batch.records()?.into_iter().enumerate() {
-        let id = record.id;
-        records.push_record(&Record::from(record));
-        if let Some(due_times) = &mut due_times
-            && let Some(ms) = due_times.of(id).await?
-        {
-            records.set_deliver_at_ms(index, ms);
-        }
-    }
-    Ok(Some((batch, records)))
 }
