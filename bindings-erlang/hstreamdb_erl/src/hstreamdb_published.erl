@@ -320,14 +320,19 @@ handle_info(_Message, State) ->
     {noreply, State}.
 
 -spec terminate(term(), #state{}) -> ok.
-terminate(_Reason, #state{open = undefined, queue = Queue, options = Options}) ->
+terminate(_Reason, #state{name = Name} = State) ->
+    ok = close(State),
+    %% The registry may learn of the exit only after `stop_producer/1' has returned.
+    hstreamdb_names:unset_handle(Name).
+
+close(#state{open = undefined, queue = Queue, options = Options}) ->
     #{stream := Stream} = Shown = hstreamdb_secret:show(Options),
     case callback(Shown) of
         undefined -> ok;
         Callback -> [apply_callback(Callback, {{flush, Stream, 1}, {error, terminating}}) || Records <- Queue, _ <- Records]
     end,
     ok;
-terminate(_Reason, #state{open = {Client, Producer}, options = Options}) ->
+close(#state{open = {Client, Producer}, options = Options}) ->
     _ = hstreamdb_core:close_producer(Producer, maps:get(stop_timeout, hstreamdb_secret:show(Options), ?STOP_MS)),
     _ = hstreamdb_core:close(Client, ?STOP_MS),
     ok.
