@@ -21,7 +21,7 @@ extended_tests=$(any_of \
 system_tests="($(any_of \
     'test(/(^|::)(system|privileged)::/)' \
     'binary(/^(cluster|cluster_end|gossip|jetstream|published|shared_store)$/)' \
-    'binary(=connectors) & test(/^connectors::(capture|cluster|file_sinks|included_cluster|memory|migrations|moving|table_sinks)::/)' \
+    'binary(=connectors) & test(/^connectors::(capture|cluster|file_sinks|included_cluster|memory|migrations|moving|silent_node|table_sinks)::/)' \
     'binary(=meta_store) - test(/^contract::embedded::/)' \
     'binary(=node) & test(/^http::console_peers::/)' \
     'binary(=sql) & test(/^memory_limit::/)' \

@@ -6,7 +6,7 @@ use super::origin::Origin;
 use super::peer::untyped_client;
 use super::placement;
 use crate::cluster::ownership::Kind;
-use crate::error::{Result, ServerError};
+use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use hstream_streams::status::status;
 use hstreamdb_proto::internal::call_unary;
@@ -72,6 +72,18 @@ impl Call {
         outcome.map(Response::into_inner).map_err(server_error)
     }
 
+    /// Prepares another attempt if the error says that the resource has moved. Only the node that the client called does that.
+    pub(crate) fn try_reroute(&self, error: &ServerError) -> bool {
+        let reroutes = error.class() == Some(Class::WrongServer)
+            && !self.is_forwarded
+            && !self.is_owner_unreachable.load(Ordering::Relaxed);
+        if reroutes {
+            // The node that refused has written no audit line.
+            self.is_logged.store(false, Ordering::Relaxed);
+        }
+        reroutes
+    }
+
     /// Returns whether this node must write the audit line, because no other node has. A forwarding node is told not to.
     pub(crate) fn claim_audit_line(&self) -> bool {
         !self.is_logged.swap(self.is_forwarded, Ordering::Relaxed)
@@ -93,4 +105,20 @@ impl Call {
 /// Converts the status of a call to another node.
 pub(super) fn server_error(status: Status) -> ServerError {
     ServerError::from_wire(status.code(), status.message())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_moved_resource_reroutes_a_call_and_its_audit_line_stays_due() {
+        let (moved, refused) =
+            (placement::wrong_node(Kind::Query), || Call { is_logged: true.into(), ..Call::default() });
+        assert!(!refused().try_reroute(&ServerError::new(Class::ServerNotAvailable, "x")));
+        assert!(!Call { is_forwarded: true, ..refused() }.try_reroute(&moved));
+        assert!(!Call { is_owner_unreachable: true.into(), ..refused() }.try_reroute(&moved));
+        let call = refused();
+        assert!(call.try_reroute(&moved) && call.claim_audit_line());
+    }
 }

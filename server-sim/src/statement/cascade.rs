@@ -42,18 +42,26 @@ pub(super) async fn drop_cascade(
         Err(error) if if_exists && is_missing(&error) => return Ok(Reply::default()),
         cascade => cascade?,
     };
-    let mut dropped = Vec::new();
+    let (mut dropped, mut has_begun) = (Vec::new(), false);
     for query in &cascade.queries {
         let (kind, name) = match query.is_view {
             true if query.is_table() => ("table", &query.result.name),
             true => ("view", &query.result.name),
             false => ("query", &query.id),
         };
-        drop_query(node, query, run_step).await.map_err(|error| interrupted(error, &dropped))?;
+        if !query.is_view && !query.terminated {
+            terminate(node, query, run_step)
+                .await
+                .map_err(|error| interrupted(error, has_begun, &dropped))?;
+            has_begun = true;
+        }
+        let step = format!("DROP {} {} IF EXISTS;", kind.to_uppercase(), quoted_name(name));
+        run_step(node, step).await.map_err(|error| interrupted(error, has_begun, &dropped))?;
+        has_begun = true;
         dropped.push((kind, name));
     }
     if let Some(stream) = &cascade.stream {
-        drop_stream(node, stream).await.map_err(|error| interrupted(error, &dropped))?;
+        drop_stream(node, stream).await.map_err(|error| interrupted(error, has_begun, &dropped))?;
         dropped.push(("stream", &stream.name));
     }
     let dropped: Value = dropped.iter().map(|(kind, name)| json!({"kind": kind, "name": name})).collect();
@@ -151,20 +159,12 @@ impl Cascade {
     }
 }
 
-async fn drop_query(node: &Access, query: &Definition, run_step: RunStep) -> Result<()> {
-    if query.is_view {
-        let kind = if query.is_table() { "TABLE" } else { "VIEW" };
-        return run_step(node, format!("DROP {kind} {} IF EXISTS;", quoted_name(&query.result.name))).await;
+async fn terminate(node: &Access, query: &Definition, run_step: RunStep) -> Result<()> {
+    match run_step(node, format!("TERMINATE QUERY {};", quoted_name(&query.id))).await {
+        // Another statement has terminated or dropped it.
+        Err(error) if matches!(error.code(), Code::Aborted | Code::NotFound) => Ok(()),
+        terminated => terminated,
     }
-    let id = quoted_name(&query.id);
-    if !query.terminated {
-        match run_step(node, format!("TERMINATE QUERY {id};")).await {
-            // Another statement has terminated or dropped it.
-            Err(error) if matches!(error.code(), Code::Aborted | Code::NotFound) => {}
-            terminated => terminated?,
-        }
-    }
-    run_step(node, format!("DROP QUERY {id} IF EXISTS;")).await
 }
 
 async fn drop_stream(node: &Access, stream: &Stream) -> Result<()> {
@@ -180,8 +180,11 @@ async fn drop_stream(node: &Access, stream: &Stream) -> Result<()> {
     .await
 }
 
-/// Adds the progress to an error. The result has no JSON body, because a body tells clients that nothing was applied.
-fn interrupted(error: ServerError, dropped: &[(&str, &String)]) -> ServerError {
+/// Adds the progress to an error. After the first step, the result has no JSON body, because a body tells clients that nothing was applied.
+fn interrupted(error: ServerError, has_begun: bool, dropped: &[(&str, &String)]) -> ServerError {
+    if !has_begun && error.class().is_some() {
+        return error;
+    }
     let dropped: Vec<String> = dropped.iter().map(|(kind, name)| format!("{kind} {name}")).collect();
     let text = format!(
         "the statement is incomplete; repeat it to drop the rest: {error}; dropped so far: {}",

@@ -15,9 +15,9 @@ use hstreamdb_proto::api::{CommandQuery, CommandQueryResponse};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Maximum attempts to create a query whose name has an owner that this node does not know yet, and the delay between them.
-const MAX_CREATE_ATTEMPTS: u32 = 20;
-const CREATE_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Maximum attempts while the nodes disagree about the owner, and the delay between them.
+const MAX_ATTEMPTS: u32 = 20;
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(
     node: &Access,
@@ -27,30 +27,28 @@ pub(super) async fn run(
     context: &Context,
 ) -> Result<Reply> {
     let text = SqlText::parsed_as(sql, context);
-    if let Some((kind, id)) = target(node, &command, text).await?
-        && let Some(owner) = call.other_owner(node, kind, &id).await?
-    {
-        return forward(node, call, owner, text).await;
-    }
-    let Some(id) = created_query(&command).filter(|_| !call.is_forwarded) else {
+    let (target, created) = (target(node, &command, text).await?, created_query(&command));
+    if target.is_none() && created.is_none() {
         return dispatch::run(node, call, command, sql, context).await;
-    };
-    // A new query runs on this node, unless another node has claimed its name in a concurrent or an interrupted statement.
+    }
     let mut attempts = 1;
     loop {
-        match dispatch::run(node, call, command.clone(), sql, context).await {
-            Err(error) if error.class() == Some(Class::WrongServer) && attempts < MAX_CREATE_ATTEMPTS => {
-                attempts += 1
-            }
-            reply => return reply,
+        // A new query runs on this node, unless another node has claimed its name in a concurrent or an interrupted statement.
+        let claimed = created.filter(|id| attempts > 1 && node.ownership.is_elsewhere(Owned::Query, id));
+        let owner = match (&target, claimed) {
+            (Some((kind, id)), _) => call.other_owner(node, *kind, id).await?,
+            (None, Some(id)) => call.other_owner(node, Owned::Query, id).await?,
+            (None, None) => None,
+        };
+        let reply = match owner {
+            Some(owner) => forward(node, call, owner, text).await,
+            None => dispatch::run(node, call, command.clone(), sql, context).await,
+        };
+        if attempts == MAX_ATTEMPTS || !reply.as_ref().is_err_and(|error| call.try_reroute(error)) {
+            return reply;
         }
-        // This node may not have seen the claim yet, or the other statement may have failed and released it.
-        if node.ownership.is_elsewhere(Owned::Query, id)
-            && let Some(owner) = call.other_owner(node, Owned::Query, id).await?
-        {
-            return forward(node, call, owner, text).await;
-        }
-        sleep(CREATE_RETRY_DELAY).await;
+        attempts += 1;
+        sleep(RETRY_DELAY).await;
     }
 }
 

@@ -61,16 +61,17 @@ async fn calls_for_a_frozen_node_are_refused_as_not_applied() {
     let create =
         CreateConnectorRequest { name, r#type: "SINK".into(), target: TARGET.into(), config: "{}".into() };
     let test = InspectConnectorRequest { r#type: "SINK".into(), target: TARGET.into(), ..Default::default() };
-    let for_program = [
+    let for_other_nodes = [
         spec().boxed_local(),
+        execute("DROP VIEW v CASCADE;").boxed_local(),
         async { entrance.clone().create_connector(create).await.map(drop) }.boxed_local(),
         async { call_unary::<_, _, ()>(&mut extensions, TEST_CONNECTOR, Request::new(test)).await.map(drop) }
             .boxed_local(),
     ];
-    let (for_owner, for_program) = tokio::join!(join_all(for_owner), join_all(for_program));
+    let (for_owner, for_other_nodes) = tokio::join!(join_all(for_owner), join_all(for_other_nodes));
     for (outcomes, expected) in [
         (for_owner, (Code::FailedPrecondition, "WrongServer", true)),
-        (for_program, (Code::Unavailable, "ServerNotAvailable", false)),
+        (for_other_nodes, (Code::Unavailable, "ServerNotAvailable", false)),
     ] {
         for outcome in outcomes {
             let is_marked = outcome.as_ref().unwrap_err().metadata().contains_key(OWNER_UNREACHABLE);
