@@ -13,6 +13,7 @@ mod member;
 pub mod net;
 pub mod ownership;
 mod peers;
+#[doc(hidden)]
 pub mod releases;
 mod seed;
 pub mod swim;

@@ -43,6 +43,7 @@ impl OlderNode {
 
 impl Members {
     /// Returns the nodes that are too old for this one, unless they are dead or have left.
+    #[doc(hidden)]
     pub fn older_nodes(&self) -> impl Iterator<Item = OlderNode> {
         let older = self.nodes.values().filter(|node| is_too_old(&node.version) && !self.is_gone(node.id));
         older.map(|node| OlderNode {

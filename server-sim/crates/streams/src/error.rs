@@ -12,6 +12,7 @@ use hstreamdb_proto::metadata::{OTHER_CLUSTER, producer_error};
 use serde_json::Value;
 
 /// The general category of an error. Each protocol maps it to its own status.
+#[doc(hidden)]
 pub use tonic::Code;
 
 /// Result of a domain operation.
@@ -257,6 +258,7 @@ impl ServerError {
     }
 
     /// Returns the status code.
+    #[doc(hidden)]
     pub fn code(&self) -> Code {
         match self {
             ServerError::Classified { class, .. } => class.status(),
@@ -265,6 +267,7 @@ impl ServerError {
     }
 
     /// Returns the detail if it is a text, and otherwise the whole message.
+    #[doc(hidden)]
     pub fn detail(&self) -> String {
         match self {
             ServerError::Classified { extra: Value::String(text), .. } => text.clone(),
@@ -273,6 +276,7 @@ impl ServerError {
     }
 
     /// Reverses [`ServerError::to_wire`]. The message of an unknown class stays as it is, so it can be passed on.
+    #[doc(hidden)]
     pub fn from_wire(status: Code, message: &str) -> Self {
         let classified = ErrorBody::parse(message).and_then(|body| {
             let sent = (status, body.error, body.message.as_str());

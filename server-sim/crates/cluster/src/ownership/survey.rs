@@ -43,6 +43,7 @@ pub async fn renewed_by_others(
 ///
 /// # Errors
 /// Returns any error from the store.
+#[doc(hidden)]
 pub async fn running_older_node(
     meta: &dyn MetaStore,
     me: NodeId,
