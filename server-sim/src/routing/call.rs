@@ -84,6 +84,12 @@ impl Call {
         reroutes
     }
 
+    /// Notes the error of a step that was routed by itself, so that the client waits for the next owner.
+    pub(crate) fn note_refused_step(&self, node: &Access, error: &ServerError) {
+        let is_unreachable = error.class() == Some(Class::WrongServer) && !node.is_isolated();
+        self.is_owner_unreachable.store(is_unreachable, Ordering::Relaxed);
+    }
+
     /// Returns whether this node must write the audit line, because no other node has. A forwarding node is told not to.
     pub(crate) fn claim_audit_line(&self) -> bool {
         !self.is_logged.swap(self.is_forwarded, Ordering::Relaxed)

@@ -62,6 +62,14 @@ pub(crate) fn unreachable_owner(kind: Kind, why: &str) -> ServerError {
     )
 }
 
+/// Converts `WrongServer` in the middle of a larger change, which no other node would serve better.
+pub(crate) fn without_redirect(error: ServerError) -> ServerError {
+    match error.class() {
+        Some(Class::WrongServer) => ServerError::new(Class::ServerNotAvailable, error.detail()),
+        _ => error,
+    }
+}
+
 fn bound_elsewhere(kind: Kind) -> String {
     let resource = match kind {
         Kind::Subscription => "Subscription",

@@ -10,6 +10,7 @@ use crate::node_state::dead_letter_users::DeadLetterUsers;
 use crate::operations::query::queries;
 use crate::operations::stream;
 use crate::query::{Definition, Dependency};
+use crate::routing::placement::without_redirect;
 use crate::stream::{Stream, check_name};
 use futures::future::BoxFuture;
 use hstream_query::engine::Kind;
@@ -185,6 +186,7 @@ fn interrupted(error: ServerError, has_begun: bool, dropped: &[(&str, &String)])
     if !has_begun && error.class().is_some() {
         return error;
     }
+    let error = without_redirect(error);
     let dropped: Vec<String> = dropped.iter().map(|(kind, name)| format!("{kind} {name}")).collect();
     let text = format!(
         "the statement is incomplete; repeat it to drop the rest: {error}; dropped so far: {}",

@@ -115,7 +115,10 @@ impl Prepared {
             }
             Command::Catalog(CatalogCommand::DropCascade { kind, name, if_exists }) => {
                 let reply = cascade::drop_cascade(&node, (kind, &name), if_exists, &sql, run_step);
-                Box::pin(reply).await.map(Outcome::Reply)
+                Box::pin(reply)
+                    .await
+                    .inspect_err(|error| call.note_refused_step(node, error))
+                    .map(Outcome::Reply)
             }
             command => {
                 let is_read = reads_catalog(&command);
@@ -143,17 +146,9 @@ fn reads_catalog(command: &Command) -> bool {
 }
 
 /// Runs one step of a larger change like a statement of the caller. The future is boxed, because statements call this.
-///
-/// # Errors
-/// The statement's error. An unreachable owner is [`Class::ServerNotAvailable`], because no other node would serve the change better.
 pub(super) fn run_step(node: &Access, sql: String) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
         let statement = Prepared::with_defaults(node, &sql, "").await?;
-        match statement.run(&Call::default(), Options::default()).await {
-            Err(error) if error.class() == Some(Class::WrongServer) => {
-                Err(ServerError::new(Class::ServerNotAvailable, error.detail()))
-            }
-            outcome => outcome.map(drop),
-        }
+        statement.run(&Call::default(), Options::default()).await.map(drop)
     })
 }

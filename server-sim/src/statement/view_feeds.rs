@@ -7,6 +7,7 @@ use crate::node_state::access::Access;
 use crate::node_state::context::NodeContext;
 use crate::operations::query::{delete_leftover, queries};
 use crate::operations::query_progress::live_query;
+use crate::routing::placement::without_redirect;
 use crate::stream::check_name;
 use hstream_connectors::view_feed::ViewFeeds;
 use hstream_query::internal::{Conformer, Schema, SchemaColumn};
@@ -41,7 +42,7 @@ impl ViewFeeds for ClusterFeeds {
 
     async fn set_hold(&self, caller: &Principal, feed: &str, holds_records: bool) -> Result<()> {
         let sql = format!("ALTER QUERY `{feed}` SET (HOLD_RECORDS = {holds_records});");
-        match run_step(&self.access(caller.clone())?, sql).await {
+        match run_step(&self.access(caller.clone())?, sql).await.map_err(without_redirect) {
             Err(error) if error.code() != Code::NotFound => {
                 let why = error.detail();
                 let text = format!("\"hold_records\" cannot be applied to query {feed}: {why}");

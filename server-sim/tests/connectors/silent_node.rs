@@ -53,7 +53,8 @@ async fn calls_for_a_frozen_node_are_refused_as_not_applied() {
     frozen.pause().unwrap();
     let replace = CreateQueryRequest { sql: QUERY.into(), query_name: "other".into() };
     let delete = DeleteViewRequest { view_id: "v".into(), ignore_non_exist: false };
-    let for_owner = [VIEW, "DROP VIEW v;", "TERMINATE QUERY q;", &sink].map(|sql| execute(sql).boxed_local());
+    let for_owner = [VIEW, "DROP VIEW v;", "DROP VIEW v CASCADE;", "TERMINATE QUERY q;", &sink]
+        .map(|sql| execute(sql).boxed_local());
     let for_owner = for_owner.into_iter().chain([
         async { entrance.clone().create_query(replace).await.map(drop) }.boxed_local(),
         async { entrance.clone().delete_view(delete).await.map(drop) }.boxed_local(),
@@ -61,17 +62,16 @@ async fn calls_for_a_frozen_node_are_refused_as_not_applied() {
     let create =
         CreateConnectorRequest { name, r#type: "SINK".into(), target: TARGET.into(), config: "{}".into() };
     let test = InspectConnectorRequest { r#type: "SINK".into(), target: TARGET.into(), ..Default::default() };
-    let for_other_nodes = [
+    let for_program = [
         spec().boxed_local(),
-        execute("DROP VIEW v CASCADE;").boxed_local(),
         async { entrance.clone().create_connector(create).await.map(drop) }.boxed_local(),
         async { call_unary::<_, _, ()>(&mut extensions, TEST_CONNECTOR, Request::new(test)).await.map(drop) }
             .boxed_local(),
     ];
-    let (for_owner, for_other_nodes) = tokio::join!(join_all(for_owner), join_all(for_other_nodes));
+    let (for_owner, for_program) = tokio::join!(join_all(for_owner), join_all(for_program));
     for (outcomes, expected) in [
         (for_owner, (Code::FailedPrecondition, "WrongServer", true)),
-        (for_other_nodes, (Code::Unavailable, "ServerNotAvailable", false)),
+        (for_program, (Code::Unavailable, "ServerNotAvailable", false)),
     ] {
         for outcome in outcomes {
             let is_marked = outcome.as_ref().unwrap_err().metadata().contains_key(OWNER_UNREACHABLE);
