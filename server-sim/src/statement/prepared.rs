@@ -117,7 +117,7 @@ impl Prepared {
                 let reply = cascade::drop_cascade(&node, (kind, &name), if_exists, &sql, run_step);
                 Box::pin(reply)
                     .await
-                    .inspect_err(|error| call.note_refused_step(node, error))
+                    .inspect_err(|error| call.note_refused_step(&node, error))
                     .map(Outcome::Reply)
             }
             command => {
