@@ -87,8 +87,7 @@ test('forwarding a record whose value was changed gets a warning', async () => {
   const codecs = [undefined, schema, schema.refine(async () => true)]
   const records = await Promise.all(codecs.map(async (codec) => (await firstRecords('changed', 1, { codec }))[0]))
   const forward = () => warningsOf(() => client.appendMany('changed-dead', records))
-  const onReading = await warningsOf(() => records.forEach(({ value }) => assert.equal(value.n, 1)))
-  assert.match(onReading.join(), /read with type labels/)
+  for (const { value } of records) assert.equal(value.n, 1)
   assert.deepEqual(await forward(), [])
   for (const record of records) {
     delete record.value.n

@@ -100,15 +100,3 @@ test('without a codec, the first Decimal causes a warning', async (t) => {
   assert.deepEqual((await readBack({ price, tip: price })).value, { price: '2.50', tip: '2.50' })
   warned(/field "price" has a Decimal/)
 })
-
-test('without a codec, the first label in a value causes a warning', async (t) => {
-  const warned = warningsOf(t)
-  const ordinary = { link: { $ref: 'a' } }
-  assert.deepEqual((await readBack(ordinary)).value, ordinary)
-  const labelled = { times: [{ $timestamp: '2026-01-31T13:00:00Z' }] }
-  const record = await readBack(labelled)
-  assert.deepEqual(record.json(), labelled)
-  warned()
-  assert.deepEqual([record.value, (await readBack(labelled)).value], [labelled, labelled])
-  warned(/read with type labels/)
-})

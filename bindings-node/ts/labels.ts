@@ -101,15 +101,6 @@ export function labelNameOf(object: object): string | undefined {
   return found
 }
 
-const LABEL_NAME = /^\$(number(Long|Double|Decimal)|binary|date|time|timestamp|interval)$/
-
-/** Whether the fields or items of stored JSON have a label, at any depth. */
-export function hasLabels(stored: unknown): boolean {
-  if (typeof stored !== 'object' || stored === null) return false
-  const isLabel = (value: unknown) => isPlain(value) && LABEL_NAME.test(labelNameOf(value) ?? '')
-  return Object.values(stored).some((value) => isLabel(value) || hasLabels(value))
-}
-
 /** Returns stored JSON with native values for its labels. */
 export function nativeOf(stored: unknown): unknown {
   if (typeof stored !== 'object' || stored === null) return stored

@@ -5,7 +5,6 @@ import { ackerOf, type Acker } from './acker.js'
 import { Undecoded, decodeAll, type Decoder } from './codec.js'
 import { differenceOf, snapshotOf } from './equality.js'
 import { CodecError, native } from './errors.js'
-import { hasLabels } from './labels.js'
 import { binding, type NativeBatch } from './native.js'
 import { idColumn, idsOf, type RecordId } from './record-id.js'
 import type { Row } from './resources.js'
@@ -78,13 +77,6 @@ export interface ReceivedRecord<T = unknown> {
 
 type Attributes = ReadonlyArray<readonly [string, string]>
 
-const LABEL_WARNING =
-  'a record was read with type labels, such as { $timestamp: … }, in place of its times, decimals, bytes or large ' +
-  'integers; to get the values, use a codec or record.row({ native: true }). record.json() returns the labels without ' +
-  'this warning'
-
-let hasWarnedOfLabels = false
-
 const NO_ATTRIBUTES: Attributes = Object.freeze([])
 
 /** The constructor behind `Buffer.subarray`, which is twice as fast without that method's argument checks. */
@@ -151,19 +143,11 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
       const value = this.#decoded()
       // Only `runRecords` decodes records singly, so this is a record of a failure whose validation has not ended.
       if (value instanceof AsyncValue) throw refuse(`the asynchronous schema has not yet validated record ${this.id}`)
-      // One record per batch is enough, and costs the others nothing.
-      if (values.length === 0) this.#warnOfLabels(value)
       values[this.#index] = value
     }
     const value = values[this.#index]
     if (value instanceof Undecoded) throw value.error
     return value as T
-  }
-
-  #warnOfLabels(value: unknown): void {
-    if (hasWarnedOfLabels || this.#origin.decode !== undefined || this.type === 'raw' || !hasLabels(value)) return
-    hasWarnedOfLabels = true
-    warn(LABEL_WARNING)
   }
 
   /** Decodes `value` ahead of a handler, or throws. Returns a promise only if the validator is asynchronous. */
