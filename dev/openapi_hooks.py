@@ -18,7 +18,8 @@ def before_load_schema(context, raw_schema):
     while nodes:
         node = nodes.pop()
         if isinstance(node, dict):
-            if (node.get("minLength"), node.get("maxLength")) == (1, 255):
+            # The name of a queue is shorter, to leave room for that of its dead-letter stream.
+            if (node.get("minLength"), node.get("maxLength")) in ((1, 255), (1, 242)):
                 node["pattern"] = "^[A-Za-z][A-Za-z0-9_-]*$"
             nodes.extend(node.values())
         elif isinstance(node, list):

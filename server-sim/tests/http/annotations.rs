@@ -99,6 +99,8 @@ async fn records_wait_for_their_own_time_or_that_of_the_request() {
         let (status, problem) = post(&node, "/records", &[], record).await;
         assert!(status == 400 && problem["message"].as_str().unwrap().contains(reason), "{problem}");
     }
+    let path = format!("/records?delay_ms={}", u64::MAX);
+    assert_eq!(post(&node, &path, &[], json!({"data": 1, "delay_ms": 0})).await.0, 400);
     let fetched = manage(&node, Method::POST, "subscriptions/w/fetch", json!({"wait_ms": 60_000})).await;
     assert_eq!((&fetched["records"][0]["data"], fetched["records"].get(1)), (&json!("past"), None));
     let status = async || manage(&node, Method::GET, "subscriptions/w/status", "").await;

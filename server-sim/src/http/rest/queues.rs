@@ -30,7 +30,7 @@ struct NewQueue {
     order_by_key: Option<bool>,
     /// Attempts before a job becomes a dead letter; 0 means no limit. Default: 25.
     #[serde(default, deserialize_with = "given")]
-    #[schema(minimum = 0, maximum = 2147483647, value_type = u32, required = false)]
+    #[schema(minimum = 0, maximum = 4294967295i64, value_type = i64, required = false)]
     max_deliveries: Option<u32>,
     /// Milliseconds before the first retry, doubled with each further failure. Default: 1000.
     #[serde(default, deserialize_with = "given")]
@@ -46,7 +46,7 @@ struct NewQueue {
     ack_timeout_seconds: Option<u32>,
     /// Seconds for which finished jobs are kept, and the longest delay of a job; 0 means no limit. Default: 31 days.
     #[serde(default, deserialize_with = "given")]
-    #[schema(minimum = 0, maximum = 2147483647, value_type = u32, required = false)]
+    #[schema(minimum = 0, maximum = 4294967295i64, value_type = i64, required = false)]
     backlog_duration: Option<u32>,
     /// Default: 1. It does not limit the number of workers.
     #[serde(default, deserialize_with = "given")]
@@ -128,7 +128,7 @@ struct QueueDeletion {
 }
 
 /// Deletes a job queue with its stream and its dead letters.
-#[utoipa::path(delete, path = "/v1/queues/{queue}", tag = "Queues", params(("queue" = String, Path), QueueDeletion),
+#[utoipa::path(delete, path = "/v1/queues/{queue}", tag = "Queues", params(("queue" = String, Path, min_length = 1, max_length = 242), QueueDeletion),
     responses((status = OK, body = Done)))]
 async fn delete_queue(
     calls: Calls,

@@ -127,7 +127,10 @@ fn due_ms(deliver_at: Option<String>, delay_ms: Option<u64>) -> Result<Option<i6
             Ok(ms) => Ok(Some(ms.max(0))),
             Err(reason) => Err(format!("deliver_at: {reason}")),
         },
-        (None, delay_ms) => Ok(delay_ms.map(|ms| -i64::try_from(ms).unwrap_or(i64::MAX))),
+        (None, Some(ms)) => {
+            i64::try_from(ms).map(|ms| Some(-ms)).map_err(|_| format!("delay_ms: {ms} is too large"))
+        }
+        (None, None) => Ok(None),
     }
 }
 
