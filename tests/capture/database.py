@@ -5,25 +5,13 @@ from __future__ import annotations
 import os
 import pwd
 import signal
-import socket
 import subprocess
 from contextlib import contextmanager
 from tempfile import TemporaryDirectory
 from typing import Any, Iterator
 
 from postgres import program
-from server import poll
-
-_reservations: list[socket.socket] = []
-
-
-def free_port() -> int:
-    """Reserves a port until this process exits. A server that allows address reuse can listen on it repeatedly."""
-    reservation = socket.socket()
-    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    reservation.bind(("127.0.0.1", 0))
-    _reservations.append(reservation)
-    return int(reservation.getsockname()[1])
+from server import free_port, poll
 
 
 class Database:

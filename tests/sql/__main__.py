@@ -18,7 +18,10 @@ import joins
 import manual
 import names
 import nexmark
+import serial_order
 import subqueries
+import table_histories
+import table_outcomes
 import tutorial
 import view_equality
 from generated import Round
@@ -30,6 +33,7 @@ WORKERS = 2
 #: A round of joins takes as long as the other generated queries of several seeds.
 SEEDS_PER_JOIN_ROUND = 4
 SEEDS_PER_SUBQUERY_ROUND = 8
+SEEDS_PER_TABLE_HISTORY = 8
 
 
 def seeds() -> range:
@@ -61,6 +65,12 @@ def tests() -> Iterator[tuple[str, str, Callable[[Server, Reference], str | None
         for kind in ("declared streams", "undeclared streams", "views"):
             name = f"subqueries over {kind} (HSTREAM_TEST_SEED={seed})"
             yield "subqueries", name, lambda *_, seed=seed, kind=kind: subqueries.check(seed, kind)
+    yield "tables", "the search for a serial order", lambda *_: serial_order.check_itself()
+    yield "tables", "table outcomes against PostgreSQL", lambda *_: table_outcomes.check(seeds())
+    for seed in seeds()[::SEEDS_PER_TABLE_HISTORY]:
+        for place, check in (("one node", table_histories.check_node), ("a cluster", table_histories.check_cluster)):
+            name = f"table histories on {place} (HSTREAM_TEST_SEED={seed})"
+            yield "tables", name, lambda *_, seed=seed, check=check: check(seed)
     for page in manual.pages():
         yield "manual", f"the manual page {page.name}", lambda *_, page=page: manual.check(page)
     for seed in seeds()[::SEEDS_PER_JOIN_ROUND]:

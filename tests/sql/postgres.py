@@ -56,8 +56,14 @@ class Postgres:
 
     def read(self, select: str) -> list[Row]:
         """The rows of a SELECT as JSON. A number with a fraction is a `Decimal`. Columns need distinct names."""
-        lines = self.execute(f"SELECT row_to_json(result) FROM ({select}) AS result")
-        return [json.loads(line, parse_float=Decimal) for line in lines]
+        return self._rows(f"SELECT row_to_json(result) FROM ({select}) AS result")
+
+    def change(self, statement: str) -> list[Row]:
+        """Like `read`, for a statement with RETURNING."""
+        return self._rows(f"WITH result AS ({statement}) SELECT row_to_json(result) FROM result")
+
+    def _rows(self, sql: str) -> list[Row]:
+        return [json.loads(line, parse_float=Decimal) for line in self.execute(sql)]
 
     def load(self, table: str, columns: str, rows: list[Row]) -> None:
         """Creates a table with columns such as `id BIGINT, at TIMESTAMP`."""

@@ -7,13 +7,14 @@ import itertools
 import json
 import os
 import re
+import socket
 import subprocess
 import time
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Callable, Iterator, TypeVar
+from typing import Any, Callable, Iterator, Sequence, TypeVar
 
 Row = dict[str, Any]
 T = TypeVar("T")
@@ -46,6 +47,18 @@ def poll(what: str, attempt: Callable[[], T | None]) -> T:
     raise TimeoutError(f"waited {TIMEOUT_SECONDS} s for {what}")
 
 
+_reservations: list[socket.socket] = []
+
+
+def free_port() -> int:
+    """Reserves a port until this process exits. A server that allows address reuse can listen on it repeatedly."""
+    reservation = socket.socket()
+    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reservation.bind(("127.0.0.1", 0))
+    _reservations.append(reservation)
+    return int(reservation.getsockname()[1])
+
+
 def without_labels(value: Any) -> Any:
     """Converts a value of a result record to the plain JSON that `/v1/sql` returns."""
     if isinstance(value, list):
@@ -66,18 +79,20 @@ def without_labels(value: Any) -> Any:
 
 
 class Server:
-    """A server process with its data in a folder."""
+    """A server process with its log in a folder. Its data is there too, unless the flags name a store."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, flags: Sequence[str] = ()) -> None:
         self._folder = folder
+        embedded = ["--internal-port", "0", "--no-sync", "--data-dir", str(folder / "data")]
+        self._flags = flags if "--store" in flags else [*embedded, *flags]
         self._names = (f"result_{number}" for number in itertools.count())
         self._process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
         log = self._folder / "log"
-        ports = ["--bind-address", "127.0.0.1", "--port", "0", "--internal-port", "0", "--http-port", "0"]
+        ports = ["--bind-address", "127.0.0.1", "--port", "0", "--http-port", "0"]
         with log.open("w") as output:
-            command = [BINARY, *ports, "--no-sync", "--data-dir", self._folder / "data"]
+            command = [BINARY, *ports, *self._flags]
             process = self._process = subprocess.Popen(command, stderr=output)
 
         def http_port() -> int | None:
@@ -88,6 +103,11 @@ class Server:
             return int(address[1]) if address and "Cluster is ready!" in text else None
 
         self._port = poll("the server to start", http_port)
+
+    def stop(self) -> None:
+        if self._process is not None:
+            self._process.terminate()
+            self._process.wait(TIMEOUT_SECONDS)
 
     def kill(self) -> None:
         if self._process is not None:
@@ -175,9 +195,9 @@ class Server:
 
 
 @contextmanager
-def started() -> Iterator[Server]:
+def started(*flags: str) -> Iterator[Server]:
     with TemporaryDirectory(prefix="hstream-sql-") as folder:
-        server = Server(Path(folder))
+        server = Server(Path(folder), flags)
         try:
             server.start()
             yield server
