@@ -39,6 +39,7 @@ COMPARISONS = {
     "workers": "workers",
     "network": "network",
     "capture": "capture",
+    "tables": "tables",
 }
 
 
@@ -298,6 +299,7 @@ def main() -> None:
     parser.add_argument("--nexmark", action="store_true", help="Nexmark beside Flink (not with --only hstream)")
     parser.add_argument("--queries", help="the queries of Nexmark: q0,q5 (default: all)")
     parser.add_argument("--stored", action="store_true", help="SELECT over stored records beside DuckDB")
+    parser.add_argument("--tables", action="store_true", help="a table and its views, and updates beside PostgreSQL")
     parser.add_argument("--capture", action="store_true", help="change capture beside pg_recvlogical and COPY")
     parser.add_argument(
         "--cluster", action="store_true", help="three copies beside three Kafka brokers, and nothing else"
@@ -306,7 +308,7 @@ def main() -> None:
     parser.add_argument("--plot", help="draw the medians to this SVG file")
     programs = (
         "server yardstick pacer idler python peers kafka kafka-node nats published sql-server flink structured-rust"
-        " workers-rust nats-workers nats-node node-package network-rust link"
+        " workers-rust nats-workers nats-node node-package network-rust link statements"
     )
     for program in programs.split():
         parser.add_argument("--" + program, default="", help=argparse.SUPPRESS)

@@ -38,6 +38,12 @@ if [[ " $* " = *" --capture "* ]]; then
     PYTHONPATH=tests/capture:tests/sql exec python3 -B dev/benches/compare/compare.py --server target/release/hstream-server "$@"
 fi
 
+if [[ " $* " = *" --tables "* ]]; then
+    build_server
+    PYTHONPATH=tests/capture:tests/sql exec python3 -B dev/benches/compare/compare.py --server target/release/hstream-server \
+        --statements "$(program_of_core statements)" "$@"
+fi
+
 if [[ " $* " = *" --workers "* ]]; then
     build_server
     cargo build -q --release --locked --manifest-path dev/benches/compare/peers/Cargo.toml --target-dir target/peers --no-default-features
