@@ -17,6 +17,7 @@
 //! | `process` | detects that a local lease holder has exited |
 //! | `resource`, `record` | resources and their owner records |
 //! | `placement` | chooses the node for an unowned resource |
+//! | `room` | restricts that choice to nodes with enough memory |
 //! | `decision` | pure ownership decisions |
 //! | `claim` | the right to serve one resource |
 //! | `resource_handler` | callbacks for each kind of resource |
@@ -39,6 +40,7 @@ mod rebalance;
 mod record;
 mod resource;
 mod resource_handler;
+mod room;
 mod session;
 mod survey;
 mod table;

@@ -4,7 +4,7 @@ use super::call_key::CallKey;
 use super::claim::{Claim, ClaimError};
 use super::decision::{View, locate, stays};
 use super::lease::{LEASE_PREFIX, Leases};
-use super::placement::{place, place_resource};
+use super::placement::place;
 use super::record::Holder;
 use super::resource::{Kind, OWNER_PREFIX, Resource};
 use super::resource_handler::{Candidate, Fitness, ResourceHandler};
@@ -366,7 +366,7 @@ impl View for ResourceView<'_> {
 
     fn preferred_node(&self) -> Option<NodeId> {
         let takers = self.state.candidates_among(&self.members, self.now);
-        place_resource(self.resource, self.state.fittest(self.resource, takers))
+        self.state.place_unowned(self.resource, self.state.fittest(self.resource, takers))
     }
 
     fn declines(&self) -> bool {

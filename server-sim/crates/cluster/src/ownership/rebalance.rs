@@ -5,9 +5,11 @@ use super::placement::place_resource;
 use super::record::OwnerRecord;
 use super::resource::{Kind, Resource};
 use super::resource_handler::Fitness;
+use super::room::FreeMemory;
 use crate::NodeId;
 use futures::stream::{self, StreamExt as _};
 use hstream_store::{Expect, StoreError};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -74,6 +76,7 @@ impl Surplus {
         mut self,
         mine: impl Iterator<Item = Movable>,
         at_most: usize,
+        mut free: FreeMemory,
     ) -> Vec<(Resource, NodeId)> {
         let rated = mine.map(|movable| {
             let home = place_resource(&movable.resource, movable.takers.iter().copied());
@@ -83,12 +86,12 @@ impl Surplus {
         let mut rated: Vec<_> = rated.collect();
         rated.sort_by(|(one, a), (other, b)| one.cmp(other).then_with(|| a.resource.cmp(&b.resource)));
         let mut chosen = Vec::new();
-        for (_, Movable { resource, idle, takers }) in rated {
+        for (_, Movable { resource, idle, takers, bytes }) in rated {
             if chosen.len() >= at_most.min(if idle { self.idle } else { self.busy }) {
                 break;
             }
             let room = |node: &NodeId| self.room.get(node).is_some_and(|room| *room > 0);
-            let Some(to) = place_resource(&resource, takers.into_iter().filter(room)) else { continue };
+            let Some(to) = free.place(&resource, bytes, takers.into_iter().filter(room)) else { continue };
             self.room.entry(to).and_modify(|room| *room -= 1);
             chosen.push((resource, to));
         }
@@ -104,6 +107,8 @@ pub(super) struct Movable {
     pub(super) idle: bool,
     /// The nodes that can serve it.
     pub(super) takers: Vec<NodeId>,
+    /// The memory that its next node must have left.
+    pub(super) bytes: u64,
 }
 
 impl OwnershipState {
@@ -124,12 +129,19 @@ impl OwnershipState {
                 continue;
             }
             self.give(self.misplaced(), "nodes that can serve them").await;
+            // One move may relieve the others, and it outdates the published memory of two nodes.
+            if let Some(starved) = self.starved() {
+                self.give(vec![starved], "nodes with enough memory").await;
+                continue;
+            }
             let takers = self.takers();
             let mut chosen = Vec::new();
             for (kind, pace) in &mut paces {
                 let surplus = Surplus::of(self.me(), &takers, &self.table().counts(*kind));
                 let of_kind = match surplus.filter(|surplus| surplus.should_continue(pace)) {
-                    Some(surplus) => surplus.choose(self.movable(*kind, &takers), *pace),
+                    Some(surplus) => {
+                        surplus.choose(self.movable(*kind, &takers), *pace, self.free_memory(*kind, &takers))
+                    }
                     None => Vec::new(),
                 };
                 if of_kind.is_empty() {
@@ -160,8 +172,23 @@ impl OwnershipState {
         let mine: Vec<Resource> = self.table().of(self.me()).cloned().collect();
         let cannot = |resource: &Resource| self.fitness(resource, self.me()) != Fitness::Serves;
         let mine = mine.into_iter().filter(|resource| cannot(resource) && self.may_move(resource));
-        let given = mine.map(|resource| (self.next_of(&resource), resource));
-        given.filter_map(|(to, resource)| Some((resource, to?))).collect()
+        self.with_successors(mine.collect())
+    }
+
+    /// Returns a resource that lacks memory on this node, and a node that is known to have enough.
+    fn starved(&self) -> Option<(Resource, NodeId)> {
+        let mine: Vec<Resource> = self.table().of(self.me()).cloned().collect();
+        let is_starved = |resource: &Resource| {
+            self.handler(resource.kind).is_some_and(|handler| handler.lacks_memory(&resource.id))
+                && self.may_move(resource)
+        };
+        mine.into_iter().filter(is_starved).find_map(|resource| {
+            let mut nodes = self.capable(&resource, &self.other_takers());
+            let mut free = self.free_memory(resource.kind, &nodes);
+            nodes.retain(|node| free.is_known(*node));
+            let to = free.place(&resource, self.needed_bytes(&resource), nodes)?;
+            Some((resource, to))
+        })
     }
 
     /// Returns the resources of one kind that may move for load balancing.
@@ -171,6 +198,7 @@ impl OwnershipState {
         mine.into_iter().filter(|resource| self.may_move(resource)).map(|resource| Movable {
             idle: self.handler(resource.kind).is_none_or(|handler| handler.is_idle(&resource.id)),
             takers: self.capable(&resource, takers),
+            bytes: self.needed_bytes(&resource),
             resource,
         })
     }
@@ -185,10 +213,24 @@ impl OwnershipState {
         nodes.iter().copied().filter(serves).collect()
     }
 
-    /// Returns the node that should take over a resource from this one.
-    fn next_of(&self, resource: &Resource) -> Option<NodeId> {
-        let others: Vec<NodeId> = self.takers().into_iter().filter(|node| *node != self.me()).collect();
-        place_resource(resource, self.capable(resource, &others))
+    fn other_takers(&self) -> Vec<NodeId> {
+        self.takers().into_iter().filter(|node| *node != self.me()).collect()
+    }
+
+    /// Chooses the nodes that take over resources which cannot stay here. The largest resources choose first.
+    fn with_successors(&self, mut resources: Vec<Resource>) -> Vec<(Resource, NodeId)> {
+        resources.sort_by_cached_key(|resource| Reverse(self.needed_bytes(resource)));
+        let (others, mut free) = (self.other_takers(), BTreeMap::new());
+        let with_successor = |resource: Resource| {
+            let free = free.entry(resource.kind).or_insert_with(|| self.free_memory(resource.kind, &others));
+            let to = free.place_anyway(
+                &resource,
+                self.needed_bytes(&resource),
+                &self.capable(&resource, &others),
+            )?;
+            Some((resource, to))
+        };
+        resources.into_iter().filter_map(with_successor).collect()
     }
 
     /// Stops accepting resources and hands all of them over.
@@ -199,8 +241,7 @@ impl OwnershipState {
                 tracing::warn!(%error, "cannot read the owner records of this node");
             }
             let mine: Vec<Resource> = self.table().of(self.me()).cloned().collect();
-            let given = stream::iter(mine).map(async |resource: Resource| {
-                let Some(to) = self.next_of(&resource) else { return };
+            let given = stream::iter(self.with_successors(mine)).map(async |(resource, to): (Resource, NodeId)| {
                 if let Err(error) = self.hand_over(&resource, to).await {
                     tracing::warn!(%resource, %to, %error, "the handover failed; another node takes over after this one has left");
                 }
@@ -291,7 +332,7 @@ mod tests {
         surplus: &Surplus,
         at_most: usize,
     ) -> Vec<(Resource, NodeId)> {
-        surplus.clone().choose(mine, at_most)
+        surplus.clone().choose(mine, at_most, FreeMemory::default())
     }
 
     #[test]
@@ -329,8 +370,12 @@ mod tests {
             (0..40).map(|id| Resource::new(Kind::Subscription, format!("s{id:02}"))).collect();
         let belongs = |thing: &Resource| place_resource(thing, all.iter().copied()) == Some(NodeId(3));
         let idle = |thing: &Resource| thing.id.as_str() >= "s20";
-        let movable =
-            |thing: &Resource| Movable { resource: thing.clone(), idle: idle(thing), takers: all.clone() };
+        let movable = |thing: &Resource| Movable {
+            resource: thing.clone(),
+            idle: idle(thing),
+            takers: all.clone(),
+            bytes: 0,
+        };
         let mine = || things.iter().map(movable);
         let surplus = Surplus { idle: 30, busy: 25, room: counts(&[(3, 30)]) };
         let order = given(mine(), &surplus, 30);
@@ -375,9 +420,9 @@ mod tests {
                     let movable = |thing: &Resource| Movable {
                         resource: thing.clone(),
                         idle: usize::from(thing.id.as_bytes()[thing.id.len() - 1]) % 10 < idle,
-                        takers: takers.clone(),
+                        takers: takers.clone(), bytes: 0,
                     };
-                    let given = surplus.choose(has[me].iter().map(movable), *pace);
+                    let given = surplus.choose(has[me].iter().map(movable), *pace, FreeMemory::default());
                     if given.is_empty() {
                         *pace = 0;
                     }

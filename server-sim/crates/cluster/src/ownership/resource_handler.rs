@@ -33,6 +33,24 @@ pub trait ResourceHandler: Send + Sync + fmt::Debug + 'static {
         Fitness::Serves
     }
 
+    /// Internal. Returns the memory that a node has left for resources of this kind, if the node has published it.
+    #[doc(hidden)]
+    fn free_bytes(&self, _node: Candidate) -> Option<u64> {
+        None
+    }
+
+    /// Internal. Returns the memory that a node must have left to receive a resource, which need not exist.
+    #[doc(hidden)]
+    fn needed_bytes(&self, _id: &str) -> u64 {
+        0
+    }
+
+    /// Internal. Whether a resource lacks memory on this node, and should move to a node that has enough.
+    #[doc(hidden)]
+    fn lacks_memory(&self, _id: &str) -> bool {
+        false
+    }
+
     /// Whether the resource can move without affecting a client.
     fn is_idle(&self, id: &str) -> bool;
 
