@@ -7,6 +7,8 @@ pub use crate::deprecated::*;
 #[doc(hidden)]
 pub use crate::producer::{Withdrawer, weak::WeakProducer};
 #[doc(hidden)]
+pub use crate::push_query::{Executed, StatementOptions};
+#[doc(hidden)]
 pub use crate::{admin::due_times::DueTimes, record::split_label};
 pub use crate::{
     calls::{ArgumentKind, ArgumentSpec, CallGroup, CallSpec, call_table},

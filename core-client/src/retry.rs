@@ -92,11 +92,13 @@ pub(crate) struct Operation {
     pub effect: Effect,
     /// Overrides the request timeout if that is shorter.
     pub min_timeout: Duration,
+    /// Whether the default timeouts give way while the node responds to probes.
+    pub grows_with_data: bool,
 }
 
 impl Operation {
     pub(crate) const fn read(name: &'static str) -> Self {
-        Operation { name, effect: Effect::Read, min_timeout: Duration::ZERO }
+        Operation { name, effect: Effect::Read, min_timeout: Duration::ZERO, grows_with_data: false }
     }
 
     /// A SQL statement without side effects. A server waits up to 20 s for a view to fail over and catch up.
@@ -104,12 +106,17 @@ impl Operation {
         Operation::read(name).with_min_timeout(Duration::from_secs(25))
     }
 
+    /// A SQL statement with side effects, whose work can grow with the stored data.
+    pub(crate) const fn sql_write(name: &'static str) -> Self {
+        Operation { grows_with_data: true, ..Operation::once(name) }
+    }
+
     pub(crate) const fn repeatable(name: &'static str) -> Self {
-        Operation { name, effect: Effect::Repeatable, min_timeout: Duration::ZERO }
+        Operation { name, effect: Effect::Repeatable, min_timeout: Duration::ZERO, grows_with_data: false }
     }
 
     pub(crate) const fn once(name: &'static str) -> Self {
-        Operation { name, effect: Effect::Once, min_timeout: Duration::ZERO }
+        Operation { name, effect: Effect::Once, min_timeout: Duration::ZERO, grows_with_data: false }
     }
 
     /// Sets the minimum timeout, for calls that take long on the server.

@@ -81,6 +81,9 @@ pub mod extension {
 
     /// Path of the call that runs an `INSERT` with parameters.
     pub const EXECUTE_WITH_PARAMETERS: &str = "/hstream.extension.Extensions/ExecuteWithParameters";
+    /// Path of the call that runs a statement with default options.
+    #[doc(hidden)]
+    pub const EXECUTE: &str = "/hstream.extension.Extensions/Execute";
 
     /// Path of the call that checks a connector's configuration.
     pub const TEST_CONNECTOR: &str = "/hstream.server.HStreamApi/TestConnector";

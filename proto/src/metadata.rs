@@ -64,6 +64,9 @@ pub const CAPABILITY_PUSH_QUERY: &str = "push-query";
 /// Capability: the server supports `Select`.
 pub const CAPABILITY_SELECT: &str = "select";
 
+/// Capability: the server supports `Execute`.
+pub const CAPABILITY_EXECUTE: &str = "execute";
+
 /// `StreamingFetch` request metadata: decimal `u32`. The number of batches that the server may send before the
 /// consumer grants more credit.
 pub const BATCH_CREDIT: &str = "x-hstream-batch-credit";
@@ -123,6 +126,10 @@ pub const JOB_QUEUE: &str = "x-hstream-job-queue";
 /// `StreamingFetch` response metadata: the `host:port` of the subscription's owner, with IPv6 addresses in brackets.
 /// Sent if another node relays the call and the client can reach the owner directly.
 pub const SUBSCRIPTION_OWNER: &str = "x-hstream-subscription-owner";
+
+/// Response metadata of a statement that was forwarded to the owner of its target: the owner's address, as in
+/// [`SUBSCRIPTION_OWNER`]. Clients send further changes of that table there.
+pub const STATEMENT_OWNER: &str = "x-hstream-statement-owner";
 
 /// Request metadata of streaming reads: `1` to request gap reports. A server that supports them returns the same key
 /// and value in its response metadata.

@@ -26,6 +26,8 @@ fn generated(folder: &Path) -> Result<(), Box<dyn std::error::Error>> {
     ours().compile_fds(protox::compile(management, ["."])?)?;
     // The stubs are hidden, because each new RPC would break implementations of the server trait.
     let internal = [
+        "ExecuteRequest",
+        "ExecuteResponse",
         "ExecuteWithParametersRequest",
         "BatchAnnotations",
         "AnnotatedBatch",

@@ -24,7 +24,7 @@ use std::{fmt, time::Duration};
 /// The server limits the program's time (`answer-within`) and then responds, so this is only a fallback. A shorter
 /// timeout could expire first and lose the reason for a rejection. A broken connection still ends the call
 /// immediately.
-pub(super) const CONNECTOR_CALL_TIMEOUT: Duration = Duration::from_hours(1);
+pub(crate) const CONNECTOR_CALL_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// The direction in which a connector moves records.
 #[non_exhaustive]

@@ -36,6 +36,7 @@ pub use answer::AdminAnswer;
 pub use backlog::{ShardLag, SubscriptionLag};
 pub use cluster::ClusterDescription;
 pub use connector_inspection::{ConnectorTest, SourceColumn, SourceStream};
+pub(crate) use connectors::CONNECTOR_CALL_TIMEOUT;
 pub use connectors::{ConnectorInfo, ConnectorKind, ConnectorState};
 pub use lookups::ResourceKind;
 pub use policy::SubscriptionPolicy;

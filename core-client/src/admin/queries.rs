@@ -1,19 +1,15 @@
 //! Management of continuous queries, and one-off SQL statements.
 
-use super::{
-    connectors::CONNECTOR_CALL_TIMEOUT,
-    names, positive_secs_as_ms,
-    row::{self, Row},
-};
+use super::{names, positive_secs_as_ms, row::Row};
 use crate::{
     client::Client,
     cluster::{Target, unary},
     error::Result,
+    push_query::Parameters,
     retry::Operation,
     value::{described, words},
 };
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
-use hstreamdb_proto::parse::sql::{code, is_read};
 
 /// The state of a query, or of the query that maintains a view.
 #[non_exhaustive]
@@ -177,7 +173,7 @@ impl Client {
     pub async fn create_query(&self, name: &str, sql: &str) -> Result<QueryInfo> {
         check("create query", name)?;
         let request = api::CreateQueryRequest { sql: sql.to_owned(), query_name: name.to_owned() };
-        let operation = Operation::once("create query");
+        let operation = Operation::sql_write("create query");
         let query = unary!(self.cluster, create_query(request), operation, Some(name), owner(name)).await?;
         Ok(query.into())
     }
@@ -199,7 +195,7 @@ impl Client {
             query_name: name.to_owned(),
             namespace: namespace.to_owned(),
         };
-        let operation = Operation::once("create query");
+        let operation = Operation::sql_write("create query");
         let query =
             unary!(self.cluster, create_query_with_namespace(request), operation, Some(name), owner(name))
                 .await?;
@@ -282,6 +278,9 @@ impl Client {
     ///
     /// For a `SELECT`, prefer [`select`](Self::select), which returns plain values and results of any size.
     ///
+    /// A change of a table that ends with `WITH (WAIT = TRUE)` returns one row with its `row_count`. With `RETURNING`,
+    /// it returns the changed rows.
+    ///
     /// Upstream servers accept only `EXPLAIN` and statements that pause or resume connectors. For other statements,
     /// their error names the call to use.
     ///
@@ -291,22 +290,7 @@ impl Client {
     /// `OutcomeUnknown` as for [`create_query`](Self::create_query). A `SELECT`, `SHOW`, `DESCRIBE` or
     /// `EXPLAIN` has no side effects, so the client retries it instead.
     pub async fn execute_query(&self, sql: &str) -> Result<Vec<Row>> {
-        let request = api::CommandQuery { stmt_text: sql.to_owned() };
-        let operation = if is_read(sql) { Operation::sql_read } else { Operation::once };
-        if code(sql)
-            .next()
-            .is_some_and(|first| ["INSERT", "UPDATE", "DELETE"].iter().any(|word| first.is(word)))
-        {
-            self.cluster.write_barriers().pass().await;
-        }
-        let mut operation = operation("execute query");
-        // Creating or dropping a connector waits for its program, which may wait for another system.
-        if !is_read(sql) && code(sql).skip(1).take(2).any(|word| word.is("CONNECTOR")) {
-            operation = operation.with_min_timeout(CONNECTOR_CALL_TIMEOUT);
-        }
-        // Statements may contain secrets, so they are left out of errors and spans.
-        let response = unary!(self.cluster, execute_query(request), operation, None).await?;
-        Ok(response.result_set.into_iter().map(row::from_wire).collect())
+        self.execute_query_with(sql, &Parameters::default()).await
     }
 
     /// Asks the server to parse and classify a statement.

@@ -181,7 +181,7 @@ impl Client {
     }
 
     /// Returns a client whose calls share one deadline, `timeout` from now.
-    fn within(self, timeout: Option<Duration>) -> Client {
+    pub(crate) fn within(self, timeout: Option<Duration>) -> Client {
         match timeout {
             Some(timeout) => Client { cluster: self.cluster.with_timeout(timeout), direct: self.direct },
             None => self,
@@ -579,7 +579,8 @@ calls! {
         /// Runs a statement, such as `CREATE`, `DROP` or `INSERT`, and returns its rows, in which SQL numbers
         /// and times have type labels such as `{"$numberLong": "22"}`. For a `SELECT`, prefer `select`, which
         /// returns plain values and results of any size. `params` has the values for the placeholders of an
-        /// `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`.
+        /// `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`. A change of a table that ends with
+        /// `WITH (WAIT = TRUE)` returns one row with its `row_count`. With `RETURNING`, it returns the changed rows.
         execute_query(sql: String; params: Parameters) -> Vec<Row>,
         [
             InvalidArgument "if the server rejects the statement", NotFound, AlreadyExists,

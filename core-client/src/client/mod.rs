@@ -294,6 +294,8 @@ impl ClientBuilder {
 
     /// Sets the timeout of one attempt of a call. Default: 5 s; minimum: 1 ms.
     ///
+    /// Unless it is set, a SQL statement whose work grows with the data can take an hour while its node responds.
+    ///
     /// # Errors
     /// `InvalidArgument` if the value is out of range.
     pub fn request_timeout(self, timeout: Duration) -> Result<Self> {

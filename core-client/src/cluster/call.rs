@@ -157,20 +157,36 @@ impl Cluster {
         Q: prost::Message + Clone + 'static,
         T: prost::Message + Default + 'static,
     {
-        let max_bytes = self.settings().connection.max_receive_bytes;
-        let call = |node_client: &NodeClient| {
-            let mut calls = Grpc::new(node_client.channel.clone()).max_decoding_message_size(max_bytes);
-            let request = tonic::Request::new(request.clone());
-            async move { call_unary(&mut calls, path, request).await }
-        };
-        match self.call_contact(operation, Some(resource), target, call).await {
-            Ok((_, response)) => Ok(response.into_inner()),
+        match self.call_path(operation, Some(resource), target, path, request).await {
+            Ok(response) => Ok(response.into_inner()),
             // An error with a code comes from a server that has the call.
             Err(error) if error.kind() == ErrorKind::Unimplemented && error.code().is_none() => {
                 Err(error.with_message("the node is an upstream server, or runs an earlier release"))
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Like [`call_extension`](Self::call_extension), with the response metadata and the node's own error.
+    pub(crate) async fn call_path<Q, T>(
+        &self,
+        operation: Operation,
+        resource: Option<&str>,
+        target: Target<'_>,
+        path: &'static str,
+        request: Q,
+    ) -> Result<tonic::Response<T>>
+    where
+        Q: prost::Message + Clone + 'static,
+        T: prost::Message + Default + 'static,
+    {
+        let max_bytes = self.settings().connection.max_receive_bytes;
+        let call = |node_client: &NodeClient| {
+            let mut calls = Grpc::new(node_client.channel.clone()).max_decoding_message_size(max_bytes);
+            let request = tonic::Request::new(request.clone());
+            async move { call_unary(&mut calls, path, request).await }
+        };
+        Ok(self.call_contact(operation, resource, target, call).await?.1)
     }
 
     /// Runs the call with tracing and metrics, and returns the node that responded.
@@ -250,6 +266,9 @@ impl Cluster {
                 .with_message("the caller's timeout expired before anything was sent")
                 .with_retryable(true));
         }
+        // Only the wait for a response is extended. Retries still end after `total`.
+        let extended =
+            self.settings().statement_timeout.filter(|_| operation.grows_with_data && self.end().is_none());
         let mut delays = self.backoff();
         let mut tried: Vec<NodeAddress> = Vec::new();
         let mut last_failure: Option<Error> = None;
@@ -262,17 +281,20 @@ impl Cluster {
                 && (target.has_owner() || !matches!(target, Target::Node(_)) && tries - looks < most);
             let policy = match (operation.min_timeout.is_zero(), repeatable) {
                 (true, true) => SilencePolicy::FailOver,
+                (true, false) if extended.is_some() => SilencePolicy::WhileResponsive,
                 (true, false) => SilencePolicy::WaitForDeadline,
                 (false, repeatable) => SilencePolicy::LongRunning { repeatable },
             };
-            let limit = self.try_timeout(operation, total).min(total.saturating_sub(started.elapsed()));
+            let end = started + extended.unwrap_or(total);
+            let limit = extended.unwrap_or_else(|| self.try_timeout(operation, total));
+            let limit = limit.min(end.saturating_duration_since(Instant::now()));
             let (progress, attempt_started) = (Progress::default(), Instant::now());
             let attempt = self.try_once(operation, target, &tried, &progress, f, (limit, policy));
             let mut has_finished = false;
             let result = tokio::select! {
                 biased;
                 () = self.closed() => Err(self.closed_error_for(operation, &progress)),
-                result = progress.within(limit, started + total, attempt) => {
+                result = progress.within(limit, end, attempt) => {
                     has_finished = result.is_some();
                     result.unwrap_or_else(|| Err(self.timeout_error(operation, &progress, limit, last_failure.as_ref())))
                 }
@@ -343,7 +365,7 @@ impl Cluster {
         }
         let Some(delay) = delays.next() else { return false };
         // An untried node is available, so skip the back-off.
-        let elsewhere = matches!(target, Target::Any | Target::Shard(_))
+        let elsewhere = matches!(target, Target::Any | Target::Shard(_) | Target::Table(_))
             && self.candidates().iter().any(|node| !tried.contains(node) && !self.is_suspect(node));
         if elsewhere {
             return !left().is_zero();
@@ -424,7 +446,7 @@ impl Cluster {
         let answer = answer.inspect_err(|_| progress.at(&node, Stage::Silent));
         match answer.map_err(|error| error.with_operation(operation.name))? {
             Ok(()) => {
-                if matches!(target, Target::Any) {
+                if matches!(target, Target::Any | Target::Table(_)) {
                     self.prefer_if_free(&node);
                 } else {
                     self.trust(&node);

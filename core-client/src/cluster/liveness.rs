@@ -48,6 +48,8 @@ pub(crate) enum SilencePolicy {
     Session,
     /// Mark the node as suspect but wait for the deadline, because the call cannot be retried elsewhere.
     WaitForDeadline,
+    /// Like `WaitForDeadline`, but fail once the connection has been silent for the request timeout.
+    WhileResponsive,
     /// A long-running call, which fails before its deadline if the silence persists.
     LongRunning {
         /// Whether to retry on another node as soon as this one is silent.
@@ -88,10 +90,16 @@ impl Cluster {
             let error = silence_error(node, node_client.state.adjusted_limit(limit));
             self.mark_suspect(node, &error);
             found = true;
-            let lost = Instant::now() + NODE_LOST_TIMEOUT;
+            let lost = match policy {
+                SilencePolicy::LongRunning { .. } => Some(Instant::now() + NODE_LOST_TIMEOUT),
+                SilencePolicy::WhileResponsive => {
+                    Some(node_client.state.last_heard().received_at().max(started) + self.request_timeout())
+                }
+                _ => None,
+            };
             let may_fail_over = match policy {
                 SilencePolicy::FailOver | SilencePolicy::Session => true,
-                SilencePolicy::WaitForDeadline => false,
+                SilencePolicy::WaitForDeadline | SilencePolicy::WhileResponsive => false,
                 SilencePolicy::LongRunning { repeatable } => repeatable,
             };
             loop {
@@ -101,7 +109,7 @@ impl Cluster {
                 tokio::select! {
                     biased;
                     answer = &mut call => return Ok(answer),
-                    () = sleep_until(lost), if matches!(policy, SilencePolicy::LongRunning { .. }) => return Err(error),
+                    () = sleep_until(lost.unwrap_or(started)), if lost.is_some() => return Err(error),
                     changed = status_changes.changed() => if changed.is_err() { return Ok(call.await) },
                 }
                 if !self.is_suspect(node) {
@@ -163,9 +171,10 @@ impl Cluster {
     fn silence_limit(&self, policy: SilencePolicy) -> Duration {
         let limit = self.settings().silence_timeout;
         match policy {
-            SilencePolicy::FailOver | SilencePolicy::WaitForDeadline | SilencePolicy::LongRunning { .. } => {
-                limit
-            }
+            SilencePolicy::FailOver
+            | SilencePolicy::WaitForDeadline
+            | SilencePolicy::WhileResponsive
+            | SilencePolicy::LongRunning { .. } => limit,
             SilencePolicy::Session => limit.saturating_mul(SESSION_FACTOR),
         }
     }

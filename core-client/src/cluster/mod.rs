@@ -76,9 +76,9 @@ use dialer::Dialer;
 use futures::future::{BoxFuture, join_all, pending};
 use hstreamdb_proto::metadata::{
     CAPABILITIES, CAPABILITY_ACK_CONFIRMATION, CAPABILITY_ANNOTATED_APPENDS, CAPABILITY_APPEND_BATCHES,
-    CAPABILITY_BATCH_CREDIT, CAPABILITY_HOLDS, CAPABILITY_PRODUCER_SEQUENCE, CAPABILITY_PUSH_QUERY,
-    CAPABILITY_READ_SHARDS, CAPABILITY_SELECT, CAPABILITY_SESSION_LEASES, CAPABILITY_SUBSCRIPTION_POLICY,
-    CAPABILITY_WORK_QUEUES,
+    CAPABILITY_BATCH_CREDIT, CAPABILITY_EXECUTE, CAPABILITY_HOLDS, CAPABILITY_PRODUCER_SEQUENCE,
+    CAPABILITY_PUSH_QUERY, CAPABILITY_READ_SHARDS, CAPABILITY_SELECT, CAPABILITY_SESSION_LEASES,
+    CAPABILITY_SUBSCRIPTION_POLICY, CAPABILITY_WORK_QUEUES,
 };
 use identity::Identity;
 use members::Members;
@@ -124,6 +124,8 @@ pub(crate) struct Capabilities {
     pub push_query: bool,
     /// Supports the `Select` call.
     pub select: bool,
+    /// Supports the `Execute` call.
+    pub execute: bool,
     /// Accepts back-off and strict order for a subscription, and reports policies.
     pub work_queues: bool,
     /// Grants leases to consumers, and accepts shared subscriptions.
@@ -148,6 +150,7 @@ impl Capabilities {
             read_shards: has(CAPABILITY_READ_SHARDS),
             push_query: has(CAPABILITY_PUSH_QUERY),
             select: has(CAPABILITY_SELECT),
+            execute: has(CAPABILITY_EXECUTE),
             work_queues: has(CAPABILITY_WORK_QUEUES),
             session_leases: has(CAPABILITY_SESSION_LEASES),
             holds: has(CAPABILITY_HOLDS),
@@ -552,11 +555,15 @@ impl Cluster {
     /// # Errors
     /// As [`call`](Self::call).
     pub(crate) async fn any_node_has(&self, capability: fn(&Capabilities) -> bool) -> Result<bool> {
-        let is_known = || self.0.capabilities.lock().values().any(capability);
-        if !is_known() {
+        if !self.has_seen(capability) {
             self.describe(Target::Any).await?;
         }
-        Ok(is_known())
+        Ok(self.has_seen(capability))
+    }
+
+    /// Like [`any_node_has`](Self::any_node_has), without asking a node.
+    pub(crate) fn has_seen(&self, capability: fn(&Capabilities) -> bool) -> bool {
+        self.0.capabilities.lock().values().any(capability)
     }
 
     /// Caches the capabilities in a response's metadata, and marks the node as alive.

@@ -9,8 +9,10 @@ use crate::{
 use hstreamdb_proto::api::{
     LookupResourceRequest, LookupShardRequest, LookupSubscriptionRequest, ResourceType, ServerNode,
 };
+use hstreamdb_proto::metadata::STATEMENT_OWNER;
 use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, sleep_until, timeout};
+use tonic::metadata::MetadataMap;
 
 /// Maximum number of nodes asked in one owner lookup.
 const MAX_LOOKUP_NODES: usize = 3;
@@ -26,6 +28,8 @@ pub(crate) enum Target<'a> {
     Node(NodeAddress),
     /// Preferably the node that the shard is assigned to; any other node also works.
     Shard(u64),
+    /// Preferably the node that a response has named as the table's owner; any other node forwards the call.
+    Table(&'a str),
     /// The owner of the subscription. Other nodes forward the call, or reject it before 0.7.
     Subscription(&'a str),
     /// The owner of a query, view or connector. Other nodes treat the call likewise.
@@ -42,6 +46,7 @@ impl Target<'_> {
         match self {
             Target::Any | Target::Node(_) => None,
             Target::Shard(id) => Some(Resource::Shard(*id)),
+            Target::Table(name) => Some(Resource::Named(ResourceType::ResView, (*name).to_owned())),
             Target::Subscription(id) => Some(Resource::Subscription((*id).to_owned())),
             Target::Named(kind, id) => Some(Resource::Named(*kind, (*id).to_owned())),
         }
@@ -145,6 +150,10 @@ impl Cluster {
                     Err(error) => Err(error),
                 }
             }
+            Target::Table(_) => match target.resource().and_then(|table| self.0.owners.get(&table)) {
+                Some(owner) if !tried.contains(&owner) && !self.should_avoid(&owner) => Ok(owner),
+                _ => self.any_node(tried),
+            },
             Target::Subscription(id) => self.owner(Resource::Subscription((*id).to_owned()), progress).await,
             Target::Named(kind, id) => self.owner(Resource::Named(*kind, (*id).to_owned()), progress).await,
         }
@@ -312,6 +321,21 @@ impl Cluster {
             }),
         };
         result.map_err(|error| error.with_operation("look up shard").with_resource(shard.to_string()))
+    }
+
+    /// Caches the owner that the response to a forwarded statement names.
+    pub(crate) fn note_owner(&self, target: &Target<'_>, keys: &MetadataMap) {
+        if let Some(owner) = self.address_in(keys, STATEMENT_OWNER)
+            && let Some(resource) = target.resource()
+        {
+            self.0.owners.put(resource, owner);
+        }
+    }
+
+    /// Returns the mapped address in a metadata value.
+    pub(crate) fn address_in(&self, keys: &MetadataMap, key: &str) -> Option<NodeAddress> {
+        let address: NodeAddress = keys.get(key)?.to_str().ok()?.parse().ok()?;
+        Some(self.settings().host_mapping.apply(address.host(), address.port()))
     }
 
     /// Forgets a cached owner after it refused or failed.

@@ -320,12 +320,9 @@ impl Session {
 
     /// Returns the owner: the called node, or the node that it forwards to.
     fn served_by(&self, keys: &MetadataMap) -> NodeAddress {
-        let reported_owner =
-            keys.get(metadata::SUBSCRIPTION_OWNER).and_then(|value| value.to_str().ok()?.parse().ok());
-        reported_owner.map_or_else(
-            || self.owner.address.clone(),
-            |owner: NodeAddress| self.cluster.settings().host_mapping.apply(owner.host(), owner.port()),
-        )
+        self.cluster
+            .address_in(keys, metadata::SUBSCRIPTION_OWNER)
+            .unwrap_or_else(|| self.owner.address.clone())
     }
 
     /// Applies a message, and passes the shard of each of its batches to `on_batch`.

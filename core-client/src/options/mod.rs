@@ -189,7 +189,7 @@ static TABLE: &[OptionSpec] = &[
     spec(Client, "metadata", TextMap, "", "", "gRPC metadata (headers) sent with every call. Names are in lower case."),
     spec(Client, "user_agent_lang", Text, "", "rust", "Language in the user agent `hstreamdb-<lang>/<version>`. Bindings set it."),
     spec(Client, "host_mapping", TextMap, "", "", "Maps the addresses that the cluster advertises to the addresses to connect to, for NAT and containers. Keys and values are host:port, or just a host."),
-    spec(Client, "request_timeout_ms", integer(1, MAX_MS), "milliseconds", "5000", "Timeout of one attempt of a call. A SQL statement that only reads gets at least 25 s, because the server may wait for a view."),
+    spec(Client, "request_timeout_ms", integer(1, MAX_MS), "milliseconds", "5000", "Timeout of one attempt of a call. A SQL statement that only reads gets at least 25 s, because the server may wait for a view. Unless it is set, other statements except a plain INSERT can take an hour while their node responds."),
     spec(Client, "total_timeout_ms", integer(1, MAX_MS), "milliseconds", "30000", "Timeout of a whole call, including retries and back-off. Unless it is set, calls that wait for a connector program time out after an hour."),
     spec(Client, "connect_timeout_ms", integer(1, MAX_MS), "milliseconds", "5000", "Timeout for opening a connection, and for finding the first node that responds."),
     spec(Client, "max_outage_ms", integer(0, MAX_MS), "milliseconds", "60000", "If a reader or a push query reaches no server for this long, it fails. 0: no limit. Consumers always keep reconnecting."),

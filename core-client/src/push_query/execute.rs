@@ -1,21 +1,48 @@
-//! [`Client::execute_query_with`]: statements with parameters that are not a `SELECT`.
+//! Runs statements that have one response: chooses their call, their node and their timeout.
 
-use super::parameters::Parameters;
+use super::{Parameters, PushQuery, Rows};
 use crate::{
-    admin::{Row, row_from_wire},
+    admin::{CONNECTOR_CALL_TIMEOUT, Row, row_from_wire},
     client::Client,
-    cluster::{NodeClient, Target},
+    cluster::Target,
     error::{Error, ErrorKind, Result},
     retry::Operation,
 };
 use hstreamdb_proto::{
-    api::CommandQueryResponse,
-    extension::{EXECUTE_WITH_PARAMETERS, ExecuteWithParametersRequest},
-    parse::sql::is_read,
+    extension::{
+        EXECUTE, EXECUTE_WITH_PARAMETERS, ExecuteRequest, ExecuteResponse, ExecuteWithParametersRequest,
+        QueryWarning, SelectResponse,
+    },
+    parse::sql::{RowChange, code, is_read},
 };
-use http::uri::PathAndQuery;
-use tonic::{Request, Status, client::Grpc};
-use tonic_prost::ProstCodec;
+use prost::Message as _;
+use prost_types::Struct;
+use std::time::Duration;
+
+const OPERATION: &str = "execute query";
+const EXECUTE_QUERY: &str = "/hstream.server.HStreamApi/ExecuteQuery";
+
+/// Internal: the options of [`Client::execute_statement`].
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default)]
+pub struct StatementOptions {
+    /// A change of a table returns its outcome, if the cluster supports that.
+    pub wait: bool,
+    /// The default of `STRICT`. A server without that mode refuses the statement.
+    pub strict: bool,
+    /// Replaces the client's timeouts.
+    pub timeout: Option<Duration>,
+}
+
+/// Internal: the result of [`Client::execute_statement`].
+#[doc(hidden)]
+#[derive(Debug)]
+pub enum Executed {
+    /// As from [`Client::execute_query`].
+    Reply(Vec<Row>),
+    /// The rows of `RETURNING`, with their columns and the statement's warnings.
+    Returned(Rows),
+}
 
 impl Client {
     /// Like [`execute_query`](Self::execute_query), with values for the placeholders of an `INSERT … VALUES`,
@@ -33,34 +60,98 @@ impl Client {
     /// As [`execute_query`](Self::execute_query). `InvalidArgument` if the values do not match the placeholders.
     /// `Unimplemented` if the server does not support parameters.
     pub async fn execute_query_with(&self, sql: &str, parameters: &Parameters) -> Result<Vec<Row>> {
-        if parameters.is_empty() {
-            return self.execute_query(sql).await;
+        rows(self.send_statement(sql, parameters, StatementOptions::default()).await?)
+    }
+
+    /// Internal. Runs a statement other than `SELECT` for a shell.
+    ///
+    /// # Errors
+    /// As [`execute_query`](Self::execute_query).
+    #[doc(hidden)]
+    pub async fn execute_statement(&self, sql: &str, options: StatementOptions) -> Result<Executed> {
+        let client = self.clone().within(options.timeout);
+        let response = client.send_statement(sql, &Parameters::default(), options).await?;
+        if response.columns.is_empty() {
+            return rows(response).map(Executed::Reply);
         }
-        let request =
-            ExecuteWithParametersRequest { sql: sql.to_owned(), parameters: parameters.json().to_owned() };
-        let operation = if is_read(sql) { Operation::sql_read } else { Operation::once };
-        let max_bytes = self.cluster.settings().connection.max_receive_bytes;
-        let attempt = |node: &NodeClient| {
-            let mut calls = Grpc::new(node.channel.clone()).max_decoding_message_size(max_bytes);
-            let request = Request::new(request.clone());
-            async move {
-                calls.ready().await.map_err(Status::from_error)?;
-                let codec = ProstCodec::<ExecuteWithParametersRequest, CommandQueryResponse>::default();
-                calls.unary(request, PathAndQuery::from_static(EXECUTE_WITH_PARAMETERS), codec).await
-            }
+        let ExecuteResponse { rows, columns, warnings, .. } = response;
+        let warning = |message| QueryWarning { reason: "statement".to_owned(), rows: 0, message };
+        let warnings = warnings.into_iter().map(warning).collect();
+        let page = SelectResponse { rows, columns, warnings, ..SelectResponse::default() };
+        PushQuery::of_page(self, page).map(Rows::new).map(Executed::Returned)
+    }
+
+    async fn send_statement(
+        &self,
+        sql: &str,
+        parameters: &Parameters,
+        StatementOptions { wait, strict, .. }: StatementOptions,
+    ) -> Result<ExecuteResponse> {
+        let (cluster, change) = (&self.cluster, RowChange::of(sql));
+        if change.is_some() {
+            cluster.write_barriers().pass().await;
+        }
+        let wait = wait && change.is_some();
+        let is_append = change.as_ref().is_some_and(|change| change.is_plain_insert) && !wait && !strict;
+        let operation = if is_append { Operation::once(OPERATION) } else { operation_of(sql) };
+        let target = change.as_ref().map_or(Target::Any, |change| Target::Table(&change.target));
+        let received = |response: tonic::Response<ExecuteResponse>| {
+            cluster.note_owner(&target, response.metadata());
+            response.into_inner()
         };
-        self.cluster.write_barriers().pass().await;
-        let called = self.cluster.call_contact(operation("execute query"), None, Target::Any, attempt).await;
-        Ok(called.map_err(explain)?.1.into_inner().result_set.into_iter().map(row_from_wire).collect())
+        let json = || if parameters.is_empty() { String::new() } else { parameters.json().to_owned() };
+        // Statements may contain secrets, so errors and spans have no resource.
+        if wait || strict || change.is_some() && !is_append && cluster.has_seen(|node| node.execute) {
+            let request = ExecuteRequest { sql: sql.to_owned(), parameters: json(), wait, strict };
+            match cluster.call_path(operation, None, target.clone(), EXECUTE, request).await {
+                Err(error) if is_unknown_call(&error) && strict => {
+                    return Err(error.with_message("this server has no strict mode; upgrade all nodes"));
+                }
+                Err(error) if is_unknown_call(&error) => {}
+                response => return response.map(received),
+            }
+        }
+        // On the wire, the messages of the earlier calls have the first fields of those of the later ones.
+        let path = if parameters.is_empty() { EXECUTE_QUERY } else { EXECUTE_WITH_PARAMETERS };
+        let request = ExecuteWithParametersRequest { sql: sql.to_owned(), parameters: json() };
+        match cluster.call_path(operation, None, target.clone(), path, request).await {
+            Err(error) if is_unknown_call(&error) && !parameters.is_empty() => Err(error.with_message(
+                "this server cannot bind parameters in this call; upgrade all nodes, or append a record instead",
+            )),
+            response => response.map(received),
+        }
     }
 }
 
-/// Names the feature if the server does not know the call.
-fn explain(error: Error) -> Error {
-    if error.kind() != ErrorKind::Unimplemented || error.code().is_some() {
-        return error;
+fn operation_of(sql: &str) -> Operation {
+    if is_read(sql) {
+        Operation::sql_read(OPERATION)
+    } else if code(sql).skip(1).take(2).any(|word| word.is("CONNECTOR")) {
+        // Creating or dropping a connector waits for its program, which may wait for another system.
+        Operation::once(OPERATION).with_min_timeout(CONNECTOR_CALL_TIMEOUT)
+    } else {
+        Operation::sql_write(OPERATION)
     }
-    error.with_message(
-        "this server cannot bind parameters in this call; upgrade all nodes, or append a record instead",
-    )
+}
+
+fn is_unknown_call(error: &Error) -> bool {
+    error.kind() == ErrorKind::Unimplemented && error.code().is_none()
+}
+
+/// Decodes the rows. Warnings follow as rows, but are logged where they would look like rows of `RETURNING`.
+fn rows(response: ExecuteResponse) -> Result<Vec<Row>> {
+    let decoded = response.rows.into_iter().map(|row| Struct::decode(row).map(row_from_wire));
+    let mut rows: Vec<Row> = decoded.collect::<Result<_, _>>().map_err(|error| {
+        Error::new(ErrorKind::Internal, OPERATION)
+            .with_message(error.to_string())
+            .with_may_have_been_applied(true)
+    })?;
+    for warning in response.warnings {
+        if response.columns.is_empty() {
+            rows.push(Row::from_iter([("warning".to_owned(), warning.into())]));
+        } else {
+            tracing::warn!(warning, "a statement has succeeded with a warning");
+        }
+    }
+    Ok(rows)
 }

@@ -14,7 +14,10 @@ use crate::{
     record::{ReceivedBatch, ReceivedRecord},
 };
 use futures::future::BoxFuture;
-use hstreamdb_proto::{extension::SelectRequest, label::TypedRow};
+use hstreamdb_proto::{
+    extension::{SelectRequest, SelectResponse},
+    label::TypedRow,
+};
 use prost::Message as _;
 use std::{
     fmt,
@@ -91,6 +94,11 @@ impl PushQuery {
         let closable: Weak<Running> = Arc::downgrade(&running);
         client.cluster.register(closable)?;
         Ok(PushQuery(running))
+    }
+
+    /// Wraps a result that is already complete.
+    pub(super) fn of_page(client: &Client, page: SelectResponse) -> Result<Self> {
+        Running::of_page(client, page).map(Arc::new).map(PushQuery)
     }
 
     /// Waits for results and returns up to `max_batches` undecoded batches. The vector is empty at the end.
@@ -216,6 +224,11 @@ impl Running {
         }
     }
 
+    fn of_page(client: &Client, page: SelectResponse) -> Result<Self> {
+        let (results, info) = select::of_page(&client.cluster, page)?;
+        Ok(Running::new(client, results, info))
+    }
+
     fn starting<'a>(
         client: &'a Client,
         statement: Statement,
@@ -255,7 +268,7 @@ impl Running {
             parameters.refuse_unless_empty()?;
             let rows = client.view_rows(statement.select()).await?;
             let rows = rows.into_iter().map(|row| row.encode_to_vec().into()).collect();
-            Ok(Running::new(client, select::of_rows(&client.cluster, rows)?, Arc::default()))
+            Running::of_page(client, SelectResponse { rows, ..SelectResponse::default() })
         })
     }
 

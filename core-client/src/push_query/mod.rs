@@ -15,6 +15,7 @@ pub use conversion::{
     positional_parameters,
 };
 pub use delivery::{QueryDelivery, plain_json, rows_json};
+pub use execute::{Executed, StatementOptions};
 pub use handle::{PushQuery, rows_of, typed_rows_of};
 pub use parameters::Parameters;
 pub use rows::Rows;

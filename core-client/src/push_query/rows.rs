@@ -125,7 +125,7 @@ pub struct Rows {
 }
 
 impl Rows {
-    fn new(query: PushQuery) -> Self {
+    pub(super) fn new(query: PushQuery) -> Self {
         Rows { query, buffered: VecDeque::new() }
     }
 

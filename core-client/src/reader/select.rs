@@ -15,7 +15,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::record::codec::{BatchEncoder, RecordLayout};
 use crate::record::{PayloadKind, ReceivedBatch, RecordView};
 use crate::retry::Operation;
-use bytes::Bytes;
 use futures::StreamExt as _;
 use hstreamdb_proto::api;
 use hstreamdb_proto::extension::{SELECT, SelectRequest, SelectResponse};
@@ -92,15 +91,15 @@ pub(crate) async fn open(
     Ok(Some((reader(cluster, queue, tasks)?, info)))
 }
 
-/// Returns a reader of a result that is already complete. Each row is an encoded `Struct`.
+/// Returns a reader of a result that has only this page.
 ///
 /// # Errors
 /// `Closed`.
-pub(crate) fn of_rows(cluster: &Cluster, rows: Vec<Bytes>) -> Result<Reader> {
+pub(crate) fn of_page(cluster: &Cluster, page: SelectResponse) -> Result<(Reader, Arc<ResultInfo>)> {
     let mut pages = Pages::new(Arc::default());
-    pages.add(SelectResponse { rows, ..SelectResponse::default() })?;
+    pages.add(page)?;
     pages.queue.finish(0);
-    reader(cluster, pages.queue, Vec::new())
+    Ok((reader(cluster, pages.queue, Vec::new())?, pages.info))
 }
 
 fn reader(cluster: &Cluster, queue: Arc<Prefetch>, tasks: Vec<AbortHandle>) -> Result<Reader> {

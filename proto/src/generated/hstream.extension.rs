@@ -222,6 +222,40 @@ pub struct RunConnectorResponse {
     #[prost(bool, tag = "1")]
     pub started: bool,
 }
+/// A statement other than SELECT, with defaults for the options that its text does not set.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExecuteRequest {
+    #[prost(string, tag = "1")]
+    pub sql: ::prost::alloc::string::String,
+    /// As in `SelectRequest`.
+    #[prost(string, tag = "2")]
+    pub parameters: ::prost::alloc::string::String,
+    /// A change of a table returns its outcome, if every node of the cluster supports that.
+    #[prost(bool, tag = "3")]
+    pub wait: bool,
+    /// The default of the option STRICT.
+    #[prost(bool, tag = "4")]
+    pub strict: bool,
+}
+/// The result of a statement other than SELECT.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExecuteResponse {
+    /// Encoded google.protobuf.Struct messages: the rows of RETURNING with their fields in column order, or else the rows that
+    /// `ExecuteQuery` returns, without its warnings.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub rows: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The column names of RETURNING in order. Empty for any other statement.
+    #[prost(string, repeated, tag = "2")]
+    pub columns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The number of changed rows, if the statement has waited for its outcome and the caller may read the table.
+    #[prost(uint64, optional, tag = "3")]
+    pub row_count: ::core::option::Option<u64>,
+    /// Sentences for the user.
+    #[prost(string, repeated, tag = "4")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 /// A message from the client in a call of `Select`, which reads the finite result of a SELECT.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SelectRequest {
@@ -615,6 +649,31 @@ pub mod extensions_client {
                         "ExecuteWithParameters",
                     ),
                 );
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
+        /// Runs any statement other than SELECT, and keeps the order of the columns of RETURNING. Since 0.8.
+        pub async fn execute(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExecuteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExecuteResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/Execute",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("hstream.extension.Extensions", "Execute"));
             crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
         /// Checks the configuration of a connector.
@@ -1339,6 +1398,11 @@ pub mod extensions_server {
             tonic::Response<crate::api::CommandQueryResponse>,
             tonic::Status,
         >;
+        /// Runs any statement other than SELECT, and keeps the order of the columns of RETURNING. Since 0.8.
+        async fn execute(
+            &self,
+            request: tonic::Request<super::ExecuteRequest>,
+        ) -> std::result::Result<tonic::Response<super::ExecuteResponse>, tonic::Status>;
         /// Checks the configuration of a connector.
         async fn test_connector(
             &self,
@@ -1900,6 +1964,51 @@ pub mod extensions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExecuteWithParametersSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/Execute" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExecuteSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<super::ExecuteRequest>
+                    for ExecuteSvc<T> {
+                        type Response = super::ExecuteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExecuteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::execute(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExecuteSvc(inner);
                         let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -23,6 +23,7 @@ pub(super) fn with_capabilities<T>(mut response: Response<T>) -> Response<T> {
             metadata::CAPABILITY_NAMED_PRODUCERS,
             metadata::CAPABILITY_HOLDS,
             metadata::CAPABILITY_ANNOTATED_APPENDS,
+            metadata::CAPABILITY_EXECUTE,
         ];
         MetadataValue::try_from(names.join(",")).unwrap_or_else(|_| MetadataValue::from_static(""))
     });
