@@ -8,9 +8,8 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from database import free_port
 from postgres import program
-from server import BINARY, ROOT, poll
+from server import BINARY, ROOT, free_port, poll
 
 PROGRAMS = ("hstream-server", "hstream", "hstream-source", "hstream-destination")
 

@@ -126,7 +126,8 @@ class History:
             self.random.choice(self.nodes).request("/v1/streams/stock/records", records)
         state = dict(self.settled(operations.read(*VIEWS["whole"])).result)
         for name, (_, rows_of) in VIEWS.items():
-            if difference := set(self.settled(operations.read_view(name)).result) ^ set(rows_of(state)):
+            difference = set(self.settled(operations.read_view(name)).result) ^ set(rows_of(state))
+            if difference:
                 raise Violation(f"the view {name} and its SELECT differ in {ordered(list(difference))}")
         self.execute("TRUNCATE stock")
 

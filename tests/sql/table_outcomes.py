@@ -98,7 +98,8 @@ def check(seeds: range) -> str | None:
         for seed in seeds:
             draw = random.Random(seed)
             outcomes = (compare(server, oracle, draw) for _ in range(STATEMENTS_PER_SEED))
-            if problem := next(filter(None, outcomes), None):
+            problem = next(filter(None, outcomes), None)
+            if problem:
                 problems.append(f"HSTREAM_TEST_SEED={seed}: {problem}")
             server.execute("TRUNCATE items")
             oracle.execute("TRUNCATE items")
