@@ -62,6 +62,15 @@ test('values come back native or plain', async () => {
   assert.deepEqual(Object.entries(row), Object.entries({ price: '12.50', day: new Date('2026-01-02') }))
 })
 
+test('the rows of RETURNING can have native values', async () => {
+  await client.executeQuery('CREATE TABLE returned (id BIGINT PRIMARY KEY, price DECIMAL(5,2), at TIMESTAMPTZ)')
+  const row = { id: 9007199254740993n, price: '12.50', at: new Date(5) }
+  const options = { params: row, native: true }
+  assert.deepEqual(await client.executeQuery('INSERT INTO returned VALUES ($id, $price, $at) RETURNING *', options), [
+    row,
+  ])
+})
+
 test('an error names the parameter', async () => {
   const cycle = []
   cycle.push(cycle, cycle)

@@ -51,6 +51,9 @@ export abstract class Calls extends Emitter<ClientEvents> {
   /** Runs a call from the core's table. `scope` names the additional options in `last`. @internal */
   protected abstract call<T>(name: string, placed: object, last: object | undefined, scope?: string): Promise<T>
 
+  /** Like `call`, for rows with type labels. @internal */
+  protected abstract callForRows(name: string, placed: object, last: object | undefined): Promise<Row[]>
+
   /**
    * Creates a stream and returns it.
    *
@@ -533,13 +536,19 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * Runs a statement, such as `CREATE`, `DROP` or `INSERT`, and returns its rows, in which SQL numbers
    * and times have type labels such as `{"$numberLong": "22"}`. For a `SELECT`, prefer `select`, which
    * returns plain values and results of any size. `params` has the values for the placeholders of an
-   * `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`.
+   * `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`. A change of a table that ends with
+   * `WITH (WAIT = TRUE)` returns one row with its `rowCount`. With `RETURNING`, it returns the changed rows.
+   *
+   * With `native: true` the rows have numbers, `Date` and other native values instead of labels.
    *
    * Rejects with `InvalidArgumentError` if the server rejects the statement; `NotFoundError`; `AlreadyExistsError`;
    * `InternalError` if execution fails; `UnimplementedError`; `OutcomeUnknownError`.
    */
-  executeQuery(sql: string, options?: { params?: QueryParameters | undefined } & CallOptions): Promise<Row[]> {
-    return this.call('execute_query', { sql }, options)
+  executeQuery(
+    sql: string,
+    options?: { params?: QueryParameters | undefined; native?: boolean | undefined } & CallOptions,
+  ): Promise<Row[]> {
+    return this.callForRows('execute_query', { sql }, options)
   }
 
   /**
@@ -586,11 +595,16 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * `select`, which returns plain values and results of any size. Use this call if you need the
    * labels, or `namespace`, which is a prefix for the names in the statement.
    *
+   * With `native: true` the rows have numbers, `Date` and other native values instead of labels.
+   *
    * Rejects with `InvalidArgumentError` if the statement is not a `SELECT`; `NotFoundError` if it does not name a view;
    * `InternalError` if execution fails; `UnimplementedError`.
    */
-  executeViewQuery(sql: string, options?: { namespace?: string | undefined } & CallOptions): Promise<Row[]> {
-    return this.call('execute_view_query', { sql }, options)
+  executeViewQuery(
+    sql: string,
+    options?: { namespace?: string | undefined; native?: boolean | undefined } & CallOptions,
+  ): Promise<Row[]> {
+    return this.callForRows('execute_view_query', { sql }, options)
   }
 
   /**

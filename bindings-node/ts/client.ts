@@ -8,6 +8,7 @@ import { Consumer } from './consumer.js'
 import { native } from './errors.js'
 import { eventOf, type ClientEvents } from './events.js'
 import { callingHandler } from './handler-call.js'
+import { nativeRowOf } from './labels.js'
 import { startLogging } from './logger.js'
 import {
   binding,
@@ -505,6 +506,14 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     return fromText(
       await ask<string>(this.#keepAlive, what, limits, (...to) => this.#native.call(...to, name, text)),
     ) as T
+  }
+
+  /** @internal */
+  protected override async callForRows(name: string, placed: object, last?: { native?: unknown }): Promise<Row[]> {
+    if (last?.native === undefined) return this.call(name, placed, last)
+    const { native: isNative, ...others } = last
+    const rows = await this.call<Row[]>(name, placed, others)
+    return isNative ? rows.map(nativeRowOf) : rows
   }
 
   /** @internal */

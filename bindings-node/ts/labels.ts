@@ -115,14 +115,18 @@ export function nativeContentOf(stored: unknown): unknown {
   return stored instanceof LongNumber ? stored.native() : stored
 }
 
+/** Gives a row with labels the values that `select` returns with the option `native`. */
+export function nativeRowOf(row: Record<string, unknown>): Record<string, unknown> {
+  return rowsOf(native(() => binding.payloadRow(Buffer.from(JSON.stringify(row)), false, true)))[0]!
+}
+
 /** Reads the most common forms directly, and leaves all others to the core. */
 function valueOf(label: string, object: Record<string, unknown>): unknown {
   const content = object[label]
   const direct =
     typeof content === 'string' ? valueOfText(label, content) : label === '$binary' ? bytesOf(content) : undefined
   if (direct !== undefined) return direct
-  const payload = Buffer.from(JSON.stringify({ value: object }))
-  const { value } = rowsOf(native(() => binding.payloadRow(payload, false, true)))[0]!
+  const { value } = nativeRowOf({ value: object })
   // An ordinary object, such as `{ $ref: … }`, can contain labels.
   return isPlain(value) ? nativeContentOf(object) : value
 }

@@ -195,6 +195,23 @@ fn tables_declarations_and_missing_fields_are_printed() {
 }
 
 #[test]
+fn flags_make_statements_wait_strict_and_limited() {
+    let cluster = Cluster::start(&[]);
+    let script = "CREATE TABLE t (k INT PRIMARY KEY, a INT); INSERT INTO t VALUES (1, 1), (2, 0); \
+                  UPDATE t SET a = a - 1 WHERE k IN (1, 2) AND a > 0; DELETE FROM t WHERE k = 2 RETURNING k, a";
+    let expected = "Table t created.\n2 rows written.\n1 row updated.\n{\"k\":2,\"a\":0}\n";
+    assert_eq!(cluster.printed(&["sql", "--wait", "-e", script]), expected);
+    for (flag, sql, reason) in [
+        ("--strict", "INSERT INTO t VALUES (1, 1)", "duplicate key"),
+        ("--strict", "SELECT 1 / a FROM t", "division by zero"),
+        ("--timeout=0s", "TRUNCATE t", "timeout"),
+    ] {
+        let (code, _, stderr) = cluster.run(&["sql", flag, "-e", sql]);
+        assert!(code == Some(1) && stderr.contains(reason), "{sql}: {stderr}");
+    }
+}
+
+#[test]
 fn rows_are_printed_as_csv() {
     let cluster = Cluster::start(&[]);
     let script = "CREATE TABLE t (z BIGINT PRIMARY KEY, note TEXT, price DECIMAL(5,2)); \

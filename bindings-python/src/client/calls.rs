@@ -854,7 +854,8 @@ impl ClientBase {
     /// Runs a statement, such as `CREATE`, `DROP` or `INSERT`, and returns its rows, in which SQL numbers
     /// and times have type labels such as `{"$numberLong": "22"}`. For a `SELECT`, prefer `select`, which
     /// returns plain values and results of any size. `params` has the values for the placeholders of an
-    /// `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`.
+    /// `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`. A change of a table that ends with `WITH
+    /// (WAIT = TRUE)` returns one row with its `row_count`. With `RETURNING`, it returns the changed rows.
     ///
     /// Result: `List[Dict[str, Any]]`.
     ///

@@ -20,7 +20,7 @@ pub(super) fn warnings(answer: &[Row]) -> impl Iterator<Item = &str> {
 /// Formats a response, without its warnings.
 pub(super) fn text(answer: &[Row], statement: &Statement) -> String {
     let records = answer.iter().filter(|row| row.contains_key("record_id")).count();
-    if let Some(verb) = statement.row_change() {
+    if let Some(verb) = statement.row_change().filter(|_| records > 0) {
         return format!("{verb} stored for {records} {}.", if records == 1 { "key" } else { "keys" });
     }
     if records > 1 {
@@ -43,6 +43,9 @@ fn message(label: &str, value: &Json, statement: &Statement) -> String {
     match (label, value) {
         ("explain" | "create_statement", Json::String(text)) => text.trim_end().to_owned(),
         ("record_id", Json::String(id)) => format!("Record {id} stored."),
+        ("row_count", Json::Number(count)) => {
+            format!("{count} {} {}.", if *value == 1 { "row" } else { "rows" }, statement.effect())
+        }
         ("created_stream", Json::Object(stream)) => match stream.get("streamName").and_then(Json::as_str) {
             Some(name) => format!("Stream {name} created."),
             None => "Stream created.".to_owned(),
@@ -130,6 +133,9 @@ mod tests {
                 json!([{"record_id": "1-2-3"}, {"record_id": "1-2-4"}]),
                 "Deletion stored for 2 keys.",
             ),
+            ("UPDATE t SET a = 1", json!([{"row_count": 1}]), "1 row updated."),
+            ("TRUNCATE t", json!([{"row_count": 0}]), "0 rows deleted."),
+            ("CREATE TABLE public.t (k INT)", json!([{"view_query_id": "t"}]), "Table t created."),
             ("SHOW NEWS", json!([{"news": [1]}, {"more": "x"}]), "news: [1]\nmore: x"),
         ] {
             let statement = Statement { text: sql.to_owned(), line: 1, column: 1, input: None };

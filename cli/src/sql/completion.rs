@@ -83,7 +83,7 @@ fn names_after(before: &[&Token<'_>]) -> Option<&'static [Names]> {
         "FROM" | "JOIN" => Some(&[Streams, Views]),
         "INTO" | "STREAM" => Some(&[Streams]),
         "(" if before.last().filter(is_window).is_some() => Some(&[Streams]),
-        "VIEW" | "TABLE" | "UPDATE" => Some(&[Views]),
+        "VIEW" | "TABLE" | "UPDATE" | "TRUNCATE" => Some(&[Views]),
         "DESCRIBE" => Some(&[Streams, Views, Queries, Connectors]),
         "QUERY" => Some(&[Queries]),
         "CONNECTOR" => Some(&[Connectors]),

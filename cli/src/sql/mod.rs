@@ -28,11 +28,14 @@ use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
 use csv_rows::CsvOptions;
 use hstreamdb::Client;
+use hstreamdb::bindings::StatementOptions;
+use hstreamdb_proto::parse::duration;
 use input::Input;
 use session::{Outcome, Session};
 use std::io::{IsTerminal as _, stdin, stdout};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 use tokio::sync::mpsc::error::TryRecvError;
 
 #[derive(Debug, Args)]
@@ -55,6 +58,15 @@ pub(crate) struct Sql {
     /// CSV: write text unchanged; by default, text that a spreadsheet would run as a formula is prefixed with '
     #[arg(long)]
     raw: bool,
+    /// Wait until a table has applied each change, and print the row count or the error; the default in the interactive shell
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    wait: Option<bool>,
+    /// Run every statement in strict mode: PostgreSQL's rules apply, and a failed expression is an error
+    #[arg(long)]
+    strict: bool,
+    /// Fail a statement that takes longer, such as 30s; it does not apply to SELECT … EMIT CHANGES
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    timeout: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -71,11 +83,14 @@ impl Sql {
             bail!("give either --json or --output csv");
         }
         let csv = (self.output == Format::Csv).then_some(CsvOptions { is_raw: self.raw });
-        let session = Session { client, show, count: self.count, csv };
+        let options =
+            StatementOptions { wait: self.wait == Some(true), strict: self.strict, timeout: self.timeout };
+        let mut session = Session { client, show, count: self.count, csv, options };
         let given = self.execute.iter().cloned().map(Input::Given);
         let mut inputs: Vec<Input> = given.chain(self.file.iter().cloned().map(Input::File)).collect();
         if inputs.is_empty() {
             if stdin().is_terminal() && stdout().is_terminal() {
+                session.options.wait = self.wait.unwrap_or(!show.json);
                 return shell::run(&session).await;
             }
             inputs.push(Input::File("-".into()));

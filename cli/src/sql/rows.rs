@@ -21,7 +21,7 @@ pub(super) enum RowPrinter {
     Lines(ColumnOrder),
     /// The output of `--json`.
     Json {
-        is_push: bool,
+        is_wrapped: bool,
     },
     Table(LiveTable),
     Csv(CsvRows),
@@ -30,7 +30,7 @@ pub(super) enum RowPrinter {
 impl RowPrinter {
     pub fn new(rows: &Rows, statement: &Statement, show: Show, csv: Option<CsvOptions>) -> Self {
         if show.json {
-            return RowPrinter::Json { is_push: rows.is_push() };
+            return RowPrinter::Json { is_wrapped: statement.is_select() && !rows.is_push() };
         }
         let columns = rows.columns();
         let order = ColumnOrder::new(if columns.is_empty() { statement.selected() } else { columns.clone() });
@@ -57,8 +57,8 @@ impl RowPrinter {
         };
         let text = match self {
             RowPrinter::Lines(order) => lines(&|row| ordered_line(&row, order))?,
-            RowPrinter::Json { is_push: true } => lines(&|row| Ok(json_line(row)))?,
-            RowPrinter::Json { is_push: false } => {
+            RowPrinter::Json { is_wrapped: false } => lines(&|row| Ok(json_line(row)))?,
+            RowPrinter::Json { is_wrapped: true } => {
                 lines(&|row| Ok(json_line(Row::from_iter([(VIEW_ROW.to_owned(), row.into())]))))?
             }
             RowPrinter::Csv(table) => table.lines(records, columns)?,

@@ -10,8 +10,10 @@ use super::warnings::{WarningLog, warn};
 use crate::show::Show;
 use crate::stdout::{ReaderGone, print_line, reader_gone};
 use crate::text::plain;
-use anyhow::Result;
+use anyhow::{Context as _, Result};
+use hstreamdb::bindings::{Executed, StatementOptions};
 use hstreamdb::{Client, Parameters, Row, Rows, plain_row};
+use hstreamdb_proto::parse::sql::with_option;
 use serde_json::Value as Json;
 use std::io::{IsTerminal as _, stdout};
 use std::pin::pin;
@@ -31,6 +33,7 @@ pub(super) struct Session<'a> {
     pub count: Option<u64>,
     /// Set if rows are printed as CSV.
     pub csv: Option<CsvOptions>,
+    pub options: StatementOptions,
 }
 
 /// The outcome of a statement that did not fail.
@@ -50,17 +53,28 @@ impl Session<'_> {
     /// The statement or writing to stdout failed.
     pub async fn run(&self, statement: &Statement, stop: impl Future<Output = ()>) -> Result<Outcome> {
         if statement.is_select() {
-            return self.select(statement, stop).await;
+            let select = self.select(statement, stop);
+            return match self.options.timeout.filter(|_| !statement.is_push_query()) {
+                Some(limit) => timeout(limit, select)
+                    .await
+                    .ok()
+                    .with_context(|| format!("the SELECT did not end within {limit:?}"))?,
+                None => select.await,
+            };
         }
-        let sql = statement.sql();
+        let (sql, mut stop) = (statement.sql(), pin!(stop));
         let answer = tokio::select! {
             biased;
-            () = stop => {
+            () = &mut stop => {
                 leave_line();
                 eprintln!("hstream: interrupted; the server may have carried out the statement");
                 return Ok(Outcome::GivenUp);
             }
             answer = self.execute(&sql) => answer?,
+        };
+        let answer = match answer {
+            Executed::Reply(answer) => answer,
+            Executed::Returned(rows) => return self.print_result(rows, statement, stop).await,
         };
         if self.show.json {
             answer.into_iter().try_for_each(|object| print_line(json_line(object)))?;
@@ -75,8 +89,11 @@ impl Session<'_> {
     }
 
     /// Runs a statement other than SELECT. For a table, listed views get the progress of their queries.
-    async fn execute(&self, sql: &str) -> Result<Vec<Row>> {
-        let mut answer: Vec<Row> = self.client.execute_query(sql).await?.into_iter().map(plain_row).collect();
+    async fn execute(&self, sql: &str) -> Result<Executed> {
+        let mut answer: Vec<Row> = match self.client.execute_statement(sql, self.options).await? {
+            Executed::Reply(answer) => answer.into_iter().map(plain_row).collect(),
+            returned => return Ok(returned),
+        };
         if let Some(Json::Array(views)) = answer.first_mut().and_then(|row| row.get_mut("views"))
             && !self.show.json
             && !views.is_empty()
@@ -86,33 +103,44 @@ impl Session<'_> {
         {
             listing::add_progress(views, &queries);
         }
-        Ok(answer)
+        Ok(Executed::Reply(answer))
     }
 
     /// Prints the rows of a SELECT as they arrive.
     async fn select(&self, statement: &Statement, stop: impl Future<Output = ()>) -> Result<Outcome> {
         let (mut stop, is_push) = (pin!(stop), statement.is_push_query());
-        let interrupted = if is_push { Outcome::Ended } else { Outcome::GivenUp };
         let sql = statement.sql();
+        // In the text, so that a server without the option refuses it.
+        let sql = if self.options.strict { with_option(&sql, "STRICT", "TRUE") } else { sql };
         let open = async {
             match is_push {
                 true => self.client.query(&sql).await,
                 false => self.client.select(&sql, &Parameters::default()).await,
             }
         };
-        let mut rows = tokio::select! {
+        let rows = tokio::select! {
             biased;
-            () = &mut stop => return Ok(interrupted),
+            () = &mut stop => return Ok(interrupted(statement)),
             rows = open => rows?,
         };
         if rows.is_push() && stdout().is_terminal() {
             eprintln!("Rows appear as records are appended; Ctrl-C stops the query.");
         }
+        self.print_result(rows, statement, stop).await
+    }
+
+    /// Prints rows and warnings, and closes the result.
+    async fn print_result(
+        &self,
+        mut rows: Rows,
+        statement: &Statement,
+        stop: impl Future<Output = ()>,
+    ) -> Result<Outcome> {
         let mut printer = RowPrinter::new(&rows, statement, self.show, self.csv);
         let mut warnings = WarningLog::default();
         let printed = tokio::select! {
             biased;
-            () = &mut stop => {
+            () = stop => {
                 leave_line();
                 Ok(None)
             }
@@ -128,7 +156,7 @@ impl Session<'_> {
             Ok(Ok(())) => {}
             Err(_) => eprintln!("hstream: the server has not confirmed the end of the query"),
         }
-        Ok(printed?.map_or(interrupted, |_| Outcome::Done))
+        Ok(printed?.map_or(interrupted(statement), |_| Outcome::Done))
     }
 
     /// Prints rows up to the end of the result or the row limit, and returns their number.
@@ -165,6 +193,10 @@ impl Session<'_> {
         }
         Ok(count)
     }
+}
+
+fn interrupted(statement: &Statement) -> Outcome {
+    if statement.is_push_query() { Outcome::Ended } else { Outcome::GivenUp }
 }
 
 /// Starts a new line after the `^C` that the terminal echoes.

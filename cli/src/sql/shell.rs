@@ -23,7 +23,7 @@ Statements end with a semicolon and may have several lines:
   CREATE VIEW worst AS SELECT line, MAX(delay) AS top FROM rides GROUP BY line;
   SELECT * FROM worst ORDER BY top DESC LIMIT 3;
   CREATE TABLE lines (line TEXT PRIMARY KEY, cars INTEGER);
-  UPDATE lines SET cars = 8 WHERE line = 'U2';             also INSERT, DELETE
+  UPDATE lines SET cars = 8 WHERE line = 'U2';             also INSERT, DELETE, TRUNCATE; RETURNING shows rows
   DESCRIBE name;   SHOW CREATE VIEW name;   EXPLAIN SELECT ...;
   TERMINATE QUERY name;   DROP STREAM name [CASCADE];
 Tab completes words and names. Ctrl-C discards the input or stops the running statement.

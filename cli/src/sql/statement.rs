@@ -1,6 +1,6 @@
 //! Splits input into statements and inspects them.
 
-use hstreamdb_proto::parse::sql::{StatementKind, Token, TokenKind, code};
+use hstreamdb_proto::parse::sql::{StatementKind, Token, TokenKind, code, relation_name};
 use std::sync::Arc;
 
 /// Maximum size of a statement. The servers' limit is lower.
@@ -51,13 +51,22 @@ impl Statement {
             .map(|(_, noun)| *noun)
     }
 
+    /// The word for the rows that a change counts. An `INSERT` can add or replace them.
+    pub fn effect(&self) -> &'static str {
+        match code(&self.text).next() {
+            Some(verb) if verb.is("UPDATE") => "updated",
+            Some(verb) if verb.is("DELETE") || verb.is("TRUNCATE") => "deleted",
+            _ => "written",
+        }
+    }
+
     /// The stream or view that it creates or writes into.
     pub fn target(&self) -> Option<String> {
         let behind = code(&self.text)
             .skip_while(|token| !["STREAM", "VIEW", "TABLE", "INTO"].iter().any(|word| token.is(word)));
-        let mut names =
+        let names =
             behind.skip(1).skip_while(|token| ["IF", "NOT", "EXISTS"].iter().any(|word| token.is(word)));
-        names.next()?.name()
+        relation_name(&mut names.peekable())
     }
 
     /// The column names in the select list, for servers that do not report them. Expressions have no spaces.

@@ -16,6 +16,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 pub(crate) enum AdmissionKind {
     /// A management call.
     Call,
+    /// A SQL statement that can take long, and must not hold up the other calls.
+    Statement,
     /// An append. A node accepts 8192 short calls from all clients together, and one client may write to more
     /// shards than that. The limit allows five batches for each of 800 shards, because a batch that overtakes
     /// its predecessor holds its permit for up to two seconds.
@@ -28,7 +30,7 @@ impl AdmissionKind {
     /// Returns the concurrency limit per node.
     fn permits(self) -> usize {
         match self {
-            AdmissionKind::Call => 32,
+            AdmissionKind::Call | AdmissionKind::Statement => 32,
             AdmissionKind::Append => 4096,
             AdmissionKind::Session => 16,
         }

@@ -426,10 +426,11 @@ impl Cluster {
         let mut permit = None;
         if operation.min_timeout.is_zero() {
             progress.at(&node, Stage::Queued);
+            let kind = if operation.grows_with_data { AdmissionKind::Statement } else { AdmissionKind::Call };
             permit = match target {
                 // The call cannot move to another node.
-                Target::Node(_) => self.0.admission.acquire(&node, AdmissionKind::Call).await,
-                _ => Some(self.admission_permit(&node, AdmissionKind::Call).await.inspect_err(|_| {
+                Target::Node(_) => self.0.admission.acquire(&node, kind).await,
+                _ => Some(self.admission_permit(&node, kind).await.inspect_err(|_| {
                     progress.at(&node, Stage::Silent);
                 })?),
             };

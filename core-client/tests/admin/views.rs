@@ -3,7 +3,10 @@
 use super::published::Published;
 use crate::node_under_test::soon;
 use hstream_testkit::simulated_test;
-use hstreamdb::{ErrorKind, Parameters, TaskState, bindings::plain_row};
+use hstreamdb::{
+    ErrorKind, Parameters, TaskState,
+    bindings::{StatementOptions, plain_row},
+};
 use hstreamdb_proto::api::ResourceType;
 use serde_json::json;
 use std::time::Duration;
@@ -125,7 +128,9 @@ const READS: [&str; 6] = [
     "// DROP\n(SELECT 1)",
     "LIST STREAMS",
 ];
-const WRITES: [&str; 7] = [
+const WRITES: [&str; 9] = [
+    "TRUNCATE public.t",
+    "DELETE FROM t RETURNING *",
     "INSERT INTO s WITH t AS (SELECT * FROM u) SELECT * FROM t",
     "WITH t AS (SELECT * FROM u) INSERT INTO s SELECT * FROM t",
     "CREATE STREAM s AS (SELECT * FROM u)",
@@ -166,4 +171,26 @@ async fn reads_outlast_the_request_timeout_and_writes_do_not() {
         assert_eq!(error.kind(), expected, "{sql}: {error}");
     });
     soon(futures::future::join_all(calls)).await;
+}
+
+#[simulated_test]
+async fn by_default_only_a_plain_insert_times_out_on_a_node_that_responds() {
+    let published = Published::start(1).await;
+    let client = published.client().await;
+    published.state().delays.insert("ExecuteQuery".into(), Duration::from_secs(40));
+    let kind = async |sql| client.execute_query(sql).await.unwrap_err().kind();
+    // The refusal of an upstream server is `Internal`.
+    assert_eq!(tokio::join!(kind(SQL), kind("TRUNCATE t")), (ErrorKind::Internal, ErrorKind::Internal));
+    assert_eq!(kind("INSERT INTO s VALUES (1)").await, ErrorKind::OutcomeUnknown);
+}
+
+#[simulated_test]
+async fn an_earlier_server_gets_a_statement_without_wait_but_never_without_strict() {
+    let published = Published::start(1).await;
+    let client = published.client().await;
+    for (strict, expected) in [(true, (ErrorKind::Unimplemented, 0)), (false, (ErrorKind::Internal, 1))] {
+        let options = StatementOptions { wait: true, strict, timeout: None };
+        let error = client.execute_statement("DELETE FROM t WHERE k = 1", options).await.unwrap_err();
+        assert_eq!((error.kind(), published.nodes_of("ExecuteQuery").len()), expected, "{error}");
+    }
 }

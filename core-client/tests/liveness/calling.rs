@@ -1,9 +1,9 @@
 //! Tests of unary calls to a node that falls silent.
 
-use super::World;
+use super::{World, client_builder};
 use crate::node_under_test::soon;
 use hstream_testkit::simulated_test;
-use hstreamdb::StreamOptions;
+use hstreamdb::{ErrorKind, StreamOptions};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -61,4 +61,15 @@ async fn appends_avoid_a_node_reported_as_unavailable() {
     let before = world.members[0].calls("Append");
     soon(soon(producer.append(hstreamdb::Record::raw("x"))).await.unwrap()).await.unwrap();
     assert_eq!(world.members[0].calls("Append"), before);
+}
+
+#[simulated_test]
+async fn a_long_statement_ends_after_the_request_timeout_on_a_silent_node() {
+    let world = World::start().await;
+    let client =
+        client_builder().url(format!("hstream://{}", world.members[0].address())).connect().await.unwrap();
+    world.silence();
+    let started = tokio::time::Instant::now();
+    let error = client.execute_query("TRUNCATE t").await.unwrap_err();
+    assert_eq!((error.kind(), started.elapsed().as_secs()), (ErrorKind::OutcomeUnknown, 5), "{error}");
 }

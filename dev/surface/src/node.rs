@@ -1,5 +1,6 @@
 //! Generates the TypeScript class of management calls and the interfaces of their results and of all options.
 
+use crate::python::has_rows;
 use crate::{
     output::GeneratedFile,
     text::{camel, lines, respell, wrap},
@@ -75,6 +76,9 @@ const CLASS_HEAD: &str = "
 export abstract class Calls extends Emitter<ClientEvents> {
   /** Runs a call from the core's table. `scope` names the additional options in `last`. @internal */
   protected abstract call<T>(name: string, placed: object, last: object | undefined, scope?: string): Promise<T>
+
+  /** Like `call`, for rows with type labels. @internal */
+  protected abstract callForRows(name: string, placed: object, last: object | undefined): Promise<Row[]>
 ";
 
 fn resources() -> String {
@@ -145,6 +149,9 @@ pub fn structs() -> Vec<&'static StructSpec> {
 
 fn method(file: &mut String, call: &CallSpec) {
     let mut doc = call.doc.trim_end().to_owned();
+    if has_rows(call) {
+        doc.push_str("\n\n With `native: true` the rows have numbers, `Date` and other native values instead of labels.");
+    }
     if !call.errors.is_empty() {
         let errors: Vec<_> = call
             .errors
@@ -161,8 +168,9 @@ fn method(file: &mut String, call: &CallSpec) {
         _ => None,
     });
     let placed: Vec<_> = call.arguments.iter().filter(|argument| !argument.is_named).collect();
-    let named: Vec<_> =
+    let mut named: Vec<_> =
         call.arguments.iter().filter(|argument| argument.is_named).map(named_member).collect();
+    named.extend(has_rows(call).then(|| "native?: boolean | undefined".to_owned()));
     let last = match scope {
         // A reader's `timeoutMs` is how long a read waits, not a limit for the call.
         Some(OptionScope::Reader) => "PolledReaderOptions & Pick<CallOptions, 'signal'>".to_owned(),
@@ -191,7 +199,8 @@ fn method(file: &mut String, call: &CallSpec) {
         .collect();
     let members = if members.is_empty() { "{}".to_owned() } else { format!("{{ {} }}", members.join(", ")) };
     let scope = scope.map(|scope| format!(", '{}'", scope.name())).unwrap_or_default();
-    let _ = writeln!(file, "    return this.call('{}', {members}, options{scope})\n  }}", call.name);
+    let method = if has_rows(call) { "callForRows" } else { "call" };
+    let _ = writeln!(file, "    return this.{method}('{}', {members}, options{scope})\n  }}", call.name);
 }
 
 fn parameter(argument: &ArgumentSpec) -> String {

@@ -208,7 +208,7 @@ fn text_signature(call: &CallSpec) -> String {
 }
 
 /// Whether a call returns rows with type labels. Its method then takes `native`.
-fn has_rows(call: &CallSpec) -> bool {
+pub fn has_rows(call: &CallSpec) -> bool {
     matches!(call.answer, Shape::List(Shape::Row))
 }
 

@@ -70,7 +70,7 @@ const TASKS: [(&str, &str, [&str; 4]); 7] = [
         ],
     ),
     (
-        "Create or drop with SQL",
+        "Create, update or drop with SQL",
         "querying",
         [
             "`client.execute_query`",
